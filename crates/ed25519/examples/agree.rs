@@ -1,4 +1,4 @@
-//! Holds four signatures side by side against ed25519-dalek's `verify_strict`, on all cores: good ones, each with seven damaged in some bit, and some
+//! Holds signatures side by side against ed25519-dalek's `verify_strict`, on all cores: good ones, each with seven damaged in some bit, and some
 //! with parts of small order. Then says how long each way takes.
 //! Usage: cargo run --ignore-rust-version --release -p tandem-ed25519 --example agree [HOW_MANY]
 #![allow(clippy::unwrap_used)]

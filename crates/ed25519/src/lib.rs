@@ -1,16 +1,16 @@
-//! When an ed25519 signature is one: the same strict rule for one and for many, which are checked four at a time where the processor can.
-//! Owns: the rule, and the arithmetic of four signatures side by side.   Never knows: what is signed, who may sign.
+//! When an ed25519 signature is one: the same strict rule for one and for many, which are checked four or eight at a time where the processor can.
+//! Owns: the rule, and the arithmetic of several signatures side by side.   Never knows: what is signed, who may sign.
 //! In: signatures, keys, messages.  Out: for each whether it holds.
-//! Read first: this file, `plain.rs` (the rule), then `four.rs` (the same in fewer steps).
+//! Read first: this file, `plain.rs` (the rule), then `equations.rs` (the same in fewer steps).
 //! Must match: ed25519-dalek's `verify_strict`, which agave's transactions, votes, shreds and gossip go by.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod plain;
 
 #[cfg(target_arch = "x86_64")]
-mod field;
+mod equations;
 #[cfg(target_arch = "x86_64")]
-mod four;
+mod field;
 #[cfg(target_arch = "x86_64")]
 mod halve;
 #[cfg(target_arch = "x86_64")]
@@ -30,9 +30,8 @@ pub struct Claim<'a> {
 #[must_use]
 pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
     #[cfg(target_arch = "x86_64")]
-    if claims.len() >= four::WORTHWHILE && is_x86_feature_detected!("avx2") {
-        // SAFETY: the processor has AVX2.
-        return unsafe { four::verify_each(claims) };
+    if let Some(answers) = equations::EIGHT.verify_each(claims).or_else(|| equations::FOUR.verify_each(claims)) {
+        return answers;
     }
     claims.iter().map(verify).collect()
 }

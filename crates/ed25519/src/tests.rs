@@ -23,14 +23,22 @@ fn judge(all: &[Signed]) -> Vec<bool> {
     let expected: Vec<_> = claims.iter().map(theirs).collect();
     assert_eq!(claims.iter().map(verify).collect::<Vec<_>>(), expected);
     for (first, claim) in claims.iter().enumerate() {
-        assert_eq!(verify_each(&[*claim; 3]), [expected[first]; 3], "{claim:?}");
+        assert_eq!(in_all_ways(&[*claim; 3]), [expected[first]; 3], "{claim:?}");
     }
     // Every number of them, and each in every place.
-    for first in 0..claims.len().min(9) {
-        assert_eq!(verify_each(&claims[first..]), expected[first..]);
-        assert_eq!(verify_each(&claims[..first]), expected[..first]);
+    for first in 0..claims.len().min(17) {
+        assert_eq!(in_all_ways(&claims[first..]), expected[first..]);
+        assert_eq!(in_all_ways(&claims[..first]), expected[..first]);
     }
     expected
+}
+
+/// A processor that takes eight at a time can take four, too.
+fn in_all_ways(claims: &[Claim]) -> Vec<bool> {
+    let answers = verify_each(claims);
+    #[cfg(target_arch = "x86_64")]
+    assert!(equations::FOUR.verify_each(claims).is_none_or(|by_four| by_four == answers));
+    answers
 }
 
 /// From a seed, so that a fault comes again.

@@ -28,7 +28,7 @@ const FORBIDDEN: [(&str, &str); 21] = [
 
 /// Where pure work is spread over threads, or its tables are kept: the result is the same without.
 const ALLOWED: [(&str, &str); 7] = [
-    ("crates/ed25519/src/four.rs", "LazyLock"),
+    ("crates/ed25519/src/equations.rs", "LazyLock"),
     ("crates/entry/src/chain.rs", "rayon"),
     ("crates/entry/src/transactions.rs", "rayon"),
     ("crates/epoch/src/ranks.rs", "rayon"),

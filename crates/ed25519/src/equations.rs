@@ -1,4 +1,4 @@
-//! Four signatures at once, each with a result of its own.
+//! Several signatures at once, each with a result of its own.
 //!
 //! The rule is [s]B = R + [k]A. With a multiple of it that has shorter numbers (`halve.rs`) this is [a]A + [r]R + [b]B = 0, and b's upper half goes to a
 //! multiple of B that is known: 33 times four doublings in place of 252.
@@ -6,6 +6,7 @@
 use {
     crate::{
         Claim,
+        field::{Eight, Field, Four},
         halve::{Halves, halve},
         plain::{self, SMALL_ORDER},
         point::{Entry, Flat, Point, Projective, Summand},
@@ -15,8 +16,16 @@ use {
     std::{array, sync::LazyLock},
 };
 
-/// Fewer are done sooner one by one.
-pub const WORTHWHILE: usize = 3;
+/// A way to check N signatures at once.
+pub struct Lanes<F: Field<N>, const N: usize> {
+    /// Fewer are done sooner one by one.
+    worthwhile: usize,
+    /// The base point 0 to 128 times, and the same of 2^128 times the base point.
+    base: LazyLock<[Vec<Entry<F, N>>; 2]>,
+}
+
+pub static FOUR: Lanes<Four, 4> = Lanes { worthwhile: 3, base: LazyLock::new(base) };
+pub static EIGHT: Lanes<Eight, 8> = Lanes { worthwhile: 2, base: LazyLock::new(base) };
 
 /// What is left to be shown of one claim: that a sum is no point but the neutral one.
 #[derive(Clone, Copy)]
@@ -33,32 +42,39 @@ struct Equation {
 /// 131 bits, and a sign.
 const SIXTEENTHS: usize = 33;
 
-/// The answer for each claim, in their order.
-#[target_feature(enable = "avx2")]
-pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
-    let mut answers = vec![false; claims.len()];
-    let mut open = Vec::with_capacity(4);
-    for (place, claim) in claims.iter().enumerate() {
-        match Equation::of(claim) {
-            Ok(equation) => open.push((place, equation)),
-            Err(answer) => answers[place] = answer,
+impl<F: Field<N>, const N: usize> Lanes<F, N> {
+    /// The answer for each claim, in their order. `None`: not on this processor, or not for so few.
+    pub fn verify_each(&self, claims: &[Claim<'_>]) -> Option<Vec<bool>> {
+        if claims.len() < self.worthwhile || !F::is_available() {
+            return None;
         }
-        if open.len() == 4 {
-            settle(&mut open, &mut answers);
+        let mut answers = vec![false; claims.len()];
+        let mut open = Vec::with_capacity(N);
+        for (place, claim) in claims.iter().enumerate() {
+            match Equation::of(claim) {
+                Ok(equation) => open.push((place, equation)),
+                Err(answer) => answers[place] = answer,
+            }
+            if open.len() == N {
+                self.settle(&mut open, &mut answers);
+            }
         }
+        if open.len() >= self.worthwhile {
+            self.settle(&mut open, &mut answers);
+        }
+        open.iter().for_each(|(place, _)| answers[*place] = plain::verify(&claims[*place]));
+        Some(answers)
     }
-    if open.len() >= WORTHWHILE {
-        settle(&mut open, &mut answers);
-    }
-    open.iter().for_each(|(place, _)| answers[*place] = plain::verify(&claims[*place]));
-    answers
-}
 
-/// Up to four; the last stands in for those that are missing.
-#[target_feature(enable = "avx2")]
-fn settle(open: &mut Vec<(usize, Equation)>, answers: &mut [bool]) {
-    let hold = hold(&array::from_fn(|lane| open[lane.min(open.len() - 1)].1));
-    open.drain(..).zip(hold).for_each(|((place, _), holds)| answers[place] = holds);
+    /// Up to N; the last stands in for those that are missing.
+    fn settle(&self, open: &mut Vec<(usize, Equation)>, answers: &mut [bool]) {
+        let equations = array::from_fn(|lane| open[lane.min(open.len() - 1)].1);
+        let hold = F::run(
+            #[inline(always)]
+            || hold(&equations, &self.base),
+        );
+        open.drain(..).zip(hold).for_each(|((place, _), holds)| answers[place] = holds);
+    }
 }
 
 impl Equation {
@@ -131,8 +147,7 @@ fn bytes(number: &Scalar) -> [i8; 32] {
     })
 }
 
-/// The base point 0 to 128 times, and the same of 2^128 times the base point.
-static BASE: LazyLock<[Vec<Entry>; 2]> = LazyLock::new(|| {
+fn base<F: Field<N>, const N: usize>() -> [Vec<Entry<F, N>>; 2] {
     let upper = ED25519_BASEPOINT_POINT * scalar(&[0, 0, 1, 0]);
     [ED25519_BASEPOINT_POINT, upper].map(|base| {
         let mut next = EdwardsPoint::identity();
@@ -141,20 +156,18 @@ static BASE: LazyLock<[Vec<Entry>; 2]> = LazyLock::new(|| {
             next += base;
             point.compress()
         })
-        .take(132)
+        .take(129usize.next_multiple_of(N))
         .collect();
-        // SAFETY: whoever asks for these runs with AVX2.
-        packed.as_chunks::<4>().0.iter().flat_map(|four| unsafe { Point::entries(four) }).collect()
+        packed.as_chunks::<N>().0.iter().flat_map(Point::entries).collect()
     })
-});
+}
 
 /// Whether each sum is the neutral point.
-#[target_feature(enable = "avx2")]
-fn hold(equations: &[Equation; 4]) -> [bool; 4] {
+#[inline(always)]
+fn hold<F: Field<N>, const N: usize>(equations: &[Equation; N], [lower, upper]: &[Vec<Entry<F, N>>; 2]) -> [bool; N] {
     let (signers, are_signers) = Point::unpack(&equations.each_ref().map(|equation| equation.signer));
     let (rs, are_rs) = Point::unpack(&equations.each_ref().map(|equation| equation.r));
     let (signers, rs) = (signers.multiples(), rs.multiples());
-    let [lower, upper] = &*BASE;
     let mut sum = Projective::neutral();
     for at in (0..SIXTEENTHS).rev() {
         for _ in 0..3 {
@@ -165,8 +178,8 @@ fn hold(equations: &[Equation; 4]) -> [bool; 4] {
         let with_both = sum.doubled().point().plus(&signer).point().plus(&r);
         sum = if at % 2 == 0 && at < 32 {
             let [low, high] = [at / 2, 16 + at / 2].map(|at| equations.each_ref().map(|equation| equation.of_base[at]));
-            let with_lower = with_both.point().plus_flat(&Flat::pick([&lower[..]; 4], low));
-            with_lower.point().plus_flat(&Flat::pick([&upper[..]; 4], high)).projective()
+            let with_lower = with_both.point().plus_flat(&Flat::pick([&lower[..]; N], low));
+            with_lower.point().plus_flat(&Flat::pick([&upper[..]; N], high)).projective()
         } else {
             with_both.projective()
         };
