@@ -97,7 +97,7 @@ impl RepairServer {
         let affordable = 2 * self.bytes.left(now) / (PACKET_BYTES_MAX as u64 * self.cost_of_byte());
         let looked_at = affordable.min(LOOKED_AT_MAX);
         let me = signer.pubkey();
-        let mut asked = Vec::new();
+        let (mut senders, mut requests) = (Vec::new(), Vec::new());
         self.forget_askers(now);
         let mut count = 0;
         for packet in packets {
@@ -106,13 +106,27 @@ impl RepairServer {
             } else if self.may_ask(now, packet.from) {
                 count += 1;
                 self.looks.take(now, 1);
-                self.check(now, wall, &me, packet)
+                read(wall, &me, &packet)
             } else {
                 Err(Reason::TooMany)
             };
             match checked {
-                Ok(request) => asked.extend(request),
+                Ok(request) => {
+                    senders.push(packet.from);
+                    requests.push(request);
+                }
                 Err(reason) => out.push(Effect::Counted(reason)),
+            }
+        }
+        let mut asked = Vec::new();
+        for ((is_signed, request), from) in RepairRequest::verify_each(&requests).into_iter().zip(requests).zip(senders)
+        {
+            match request {
+                _ if !is_signed => out.push(Effect::Counted(Reason::BadSignature)),
+                RepairRequest::Pong(pong) => out.extend(self.receive_pong(now, &pong, from).err().map(Effect::Counted)),
+                RepairRequest::Ask { header, kind, .. } => {
+                    asked.push(Asked { from, sender: header.sender, nonce: header.nonce, kind });
+                }
             }
         }
         asked.sort_by_key(|request| Reverse(self.stakes.get(&request.sender).copied().unwrap_or(0)));
@@ -135,33 +149,6 @@ impl RepairServer {
         if now >= self.next_tidying {
             self.next_tidying = now + Duration::from_secs(1);
             self.askers.retain(|_, tokens| tokens.left(now) < REQUESTS_OF_ONE);
-        }
-    }
-
-    /// serve_repair.rs:decode_request and verify_signed_packet. None: a good pong, which asks for nothing.
-    fn check(&mut self, now: Tick, wall: UnixMillis, me: &Pubkey, packet: Packet) -> Result<Option<Asked>, Reason> {
-        let Packet { from, bytes } = packet;
-        let unanswerable = from.port() == 0 || from.ip().is_unspecified() || from.ip().is_multicast();
-        if unanswerable {
-            return Err(Reason::BadAddress);
-        }
-        let request = RepairRequest::decode(&bytes).map_err(Reason::Rejected)?;
-        if let RepairRequest::Ask { header, .. } = &request {
-            if header.recipient != *me || header.sender == *me {
-                return Err(Reason::NotForUs);
-            }
-            if wall.0.abs_diff(header.timestamp.0) > TIME_WINDOW_MS {
-                return Err(Reason::WrongTime);
-            }
-        }
-        if !request.verify() {
-            return Err(Reason::BadSignature);
-        }
-        match request {
-            RepairRequest::Pong(pong) => self.receive_pong(now, &pong, from).map(|()| None),
-            RepairRequest::Ask { header, kind, .. } => {
-                Ok(Some(Asked { from, sender: header.sender, nonce: header.nonce, kind }))
-            }
         }
     }
 
@@ -249,6 +236,25 @@ impl RepairServer {
     fn cost_of_byte(&self) -> u64 {
         if self.leading { LEADING_COST } else { 1 }
     }
+}
+
+/// All but the signature (serve_repair.rs:decode_request and verify_signed_packet).
+fn read(wall: UnixMillis, me: &Pubkey, packet: &Packet) -> Result<RepairRequest, Reason> {
+    let Packet { from, bytes } = packet;
+    let unanswerable = from.port() == 0 || from.ip().is_unspecified() || from.ip().is_multicast();
+    if unanswerable {
+        return Err(Reason::BadAddress);
+    }
+    let request = RepairRequest::decode(bytes).map_err(Reason::Rejected)?;
+    if let RepairRequest::Ask { header, .. } = &request {
+        if header.recipient != *me || header.sender == *me {
+            return Err(Reason::NotForUs);
+        }
+        if wall.0.abs_diff(header.timestamp.0) > TIME_WINDOW_MS {
+            return Err(Reason::WrongTime);
+        }
+    }
+    Ok(request)
 }
 
 /// The highest shred of the slot and of each ancestor, as far as we have them without a hole.

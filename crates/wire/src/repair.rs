@@ -10,7 +10,8 @@ use {
         codec::{Reader, Writer},
         ping::{Ping, Pong},
     },
-    tandem_types::{BlockId, Hash, PACKET_BYTES_MAX, Pubkey, Signature, Slot, UnixMillis, verify_signature},
+    tandem_ed25519::{Claim, verify_each},
+    tandem_types::{BlockId, Hash, PACKET_BYTES_MAX, Pubkey, Signature, Slot, UnixMillis},
 };
 
 /// Sent back behind every answer, so that an answer can be matched with its question.
@@ -76,13 +77,24 @@ impl RepairRequest {
         }
     }
 
+    /// Whether it has its sender's signature.
     pub fn verify(&self) -> bool {
-        match self {
-            Self::Pong(pong) => pong.verify(),
-            Self::Ask { header, kind, signature } => {
-                verify_signature(signature, &header.sender, &signable(header, kind))
-            }
-        }
+        Self::verify_each(std::slice::from_ref(self)) == [true]
+    }
+
+    /// The same of each, in less time than one after the other.
+    pub fn verify_each(requests: &[Self]) -> Vec<bool> {
+        let signed = requests.iter().map(|request| match request {
+            Self::Pong(pong) => (&pong.signature, &pong.from, pong.hash.as_ref().to_vec()),
+            Self::Ask { header, kind, signature } => (signature, &header.sender, signable(header, kind)),
+        });
+        let signed: Vec<_> = signed.collect();
+        let claims = signed.iter().map(|(signature, signer, message)| Claim {
+            signature: signature.as_array(),
+            signer: signer.as_array(),
+            message,
+        });
+        verify_each(&claims.collect::<Vec<_>>())
     }
 
     pub fn encode(&self) -> Vec<u8> {

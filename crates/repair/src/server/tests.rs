@@ -108,6 +108,19 @@ fn a_stranger_is_pinged_once_and_answered_after_its_pong() {
 }
 
 #[test]
+fn a_forged_request_among_many_is_the_only_one_refused() {
+    let mut case = Case::new(&[(1, 0, 40)]);
+    case.prove(7);
+    let asks = |shred_index| request(&case.me, &Key::new(7), RequestKind::WindowIndex { slot: 1, shred_index }, WALL);
+    let mut packets: Vec<_> = (0..20).map(|index| Packet { from: addr(7), bytes: asks(index) }).collect();
+    packets[3].from.set_port(0);
+    packets[11].bytes[40] ^= 1;
+    let refused = [Reason::BadAddress, Reason::BadSignature].map(Effect::Counted);
+    let answers = (0..20).filter(|index| ![3, 11].contains(index)).map(|index| answer(7, 1, index));
+    assert_eq!(case.handle(ServerEvent::Requests(packets)), refused.into_iter().chain(answers).collect::<Vec<_>>());
+}
+
+#[test]
 fn highest_and_orphan() {
     let mut case = Case::new(&[(1, 0, 40), (2, 1, 32), (5, 2, 64), (6, 5, 3)]);
     case.prove(7);
