@@ -77,7 +77,8 @@ impl Vault {
                 BallotVoter::Authorized(voter) => (self.voter(&voter).ok(), Refusal::NoVoterKey(voter)),
             };
             let key = key.ok_or(refusal)?;
-            Ok(key.for_ballots().ok_or(refusal)?.sign(ballot, shred_version))
+            let secret = key.for_ballots().ok_or(refusal)?;
+            Ok(if self.leaves_ballots_blank { [0; 192] } else { secret.sign(ballot, shred_version) })
         };
         let (mut ballots, mut unsigned) = (Vec::new(), Vec::new());
         for ballot in promised.ballots() {

@@ -36,6 +36,7 @@ pub struct Vault {
     /// Under which of the first two gossip, repair and TLS speak.
     speaker: ArcSwap<SecretKey>,
     gate: Gate,
+    pub(crate) leaves_ballots_blank: bool,
 }
 
 impl Vault {
@@ -50,7 +51,14 @@ impl Vault {
             voters: ArcSwap::default(),
             identity_votes: AtomicBool::new(true),
             gate: Gate::default(),
+            leaves_ballots_blank: false,
         }
+    }
+
+    /// For the simulator, where nobody reads a ballot's signature and making it costs more than all else: it refuses what any other refuses, and
+    /// gives zeros where that would sign.
+    pub fn with_blank_ballots(standby: Keypair) -> Self {
+        Self { leaves_ballots_blank: true, ..Self::new(standby) }
     }
 
     /// Takes in the contested identity's key: at start, or with `set-identity`. Holding it gives no right to sign.

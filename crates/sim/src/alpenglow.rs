@@ -2,7 +2,7 @@
 //! never fail. What they lead in is another matter (`leaders.rs`); the machines' own side is `ballots.rs`, and what must hold of it `record.rs`.
 //! Behind them there may be a fifth for a while: the machines' twin, which has the identity's keys and a record of its own.
 //!
-//! The machines sign with BLS, as they do in a node. What they hear of the others has one signature for all, and the others do without: to sign
+//! The machines need their BLS keys, as they do in a node, but leave their ballots blank. What they hear has one signature for all, and the others do without: to sign
 //! costs more than all else here, and nobody forges any.
 
 mod ballots;

@@ -223,7 +223,7 @@ impl Life {
         instance[..8].copy_from_slice(&salt.to_le_bytes());
         instance[8] = node as u8;
         let instance = InstanceId(instance);
-        let vault = Arc::new(Vault::new(standby_key(node)));
+        let vault = Arc::new(Vault::with_blank_ballots(standby_key(node)));
         if spec.knows_identity {
             vault.hold_identity(identity.insecure_clone());
         }
