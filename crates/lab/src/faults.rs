@@ -141,6 +141,9 @@ fn play_rounds(
 ) -> Result<(), Failure> {
     let wanted = if scenario.needs.contains(&Need::Minutes) { 1 } else { labs.args.rounds };
     for number in 1..=wanted {
+        if scenario.needs.contains(&Need::NewCluster) {
+            labs.current = None;
+        }
         let lab = labs.ready(scenario.genesis)?;
         if let Some(reason) = scenario.needs.iter().find_map(|need| need.missing(lab)) {
             println!("SKIPPED {}: {reason}", scenario.name);
@@ -181,7 +184,7 @@ impl Need {
             Self::Network if lab.network.is_none() => {
                 Some("network namespaces need root, iproute2 and nftables".into())
             }
-            Self::Network | Self::Minutes => None,
+            Self::Network | Self::Minutes | Self::NewCluster => None,
             Self::Program(program) => {
                 let mut command = Command::new(program);
                 command.arg("--version");

@@ -187,6 +187,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "twin-file-store",
         what: "a second process with the identity's key and a file store: it ends with status 10, the owner goes on",
         target: SAFE_ONLY,
+        needs: &[Need::NewCluster],
         run: twin::file_store,
         ..USUAL
     },
@@ -201,7 +202,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "twin-of-a-young-owner",
         what: "the same, a few seconds after the owner's first vote, and without --adopt-chain-tower",
         target: SAFE_ONLY,
-        ruins: true,
+        needs: &[Need::NewCluster],
         run: twin::young,
         ..USUAL
     },

@@ -27,4 +27,6 @@ pub enum Need {
     SmallDisk,
     /// Seven of them: played once, however many rounds are asked for.
     Minutes,
+    /// Each round begins a cluster: in its first seconds the chain does not show yet that the owner votes.
+    NewCluster,
 }
