@@ -6,7 +6,7 @@
   bench.py replay WHO LEDGER [unchecked]                 replays a stopped node's ledger (a folder in the work folder), with or without checking signatures
   bench.py table                                         medians and ratios of all that was measured
 
-WHO: ours or agave. LOAD: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), memo:200 (real work).
+WHO: ours or agave. LOAD: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (all to one account), token, memo:200 (real work).
 Each measurement is a line of JSON, on standard output and in results.jsonl of the work folder. With PROFILE=1 the twenty functions that took most of the node's
 processor time follow as text.
 """
@@ -36,7 +36,7 @@ DEFAULT_RATE, DEFAULT_SECONDS = "8000", "22"
 FIRST_SLOT = 97
 WARM_UP_S = 4.0
 # Block cost of one transaction, by both nodes' getBlock, and what a block of 200 ms may cost.
-UNITS = {"cheap": 1_783, "plain": 1_481, "greedy": 1_784, "memo:200": 73_299}
+UNITS = {"cheap": 1_783, "hot": 1_783, "plain": 1_481, "greedy": 1_784, "memo:200": 73_299}
 BLOCK_UNITS = 50e6
 
 Line = dict[str, Any]
@@ -109,6 +109,7 @@ def follow(leader: Who, follower: Who, loads: list[str]) -> None:
             equal = sum(slot in followed and followed[slot].bank_hash == made[slot].bank_hash for slot in inside)
             save({"what": "follow", "who": follower, "leader": leader} | line | {
                 "late_ms_median": round(statistics.median(late)), "late_ms_p90": round(late[int(len(late) * 0.9)]),
+                "late_ms_p99": round(late[int(len(late) * 0.99)]),
                 "follower_cores": round(second.cpu_s(begin, end) / (end - begin), 2),
                 "follower_rss_mb": round(second.rss_mb()), "equal_hashes": f"{equal} of {len(inside)}",
             })  # fmt: skip
@@ -123,6 +124,7 @@ def measure(node: Node, load: str) -> tuple[Line, tuple[float, float]]:
     """Sends one load and says what became of it. The first seconds are not counted, nor what comes after the last was sent."""
     kind, *given = load.split("@")
     rate, seconds = given + [DEFAULT_RATE, DEFAULT_SECONDS][len(given) :]
+    Path(f"{node.ledger}.load").write_text(kind)
     profile = profiled(node) if os.environ.get("PROFILE") else None
     busy = busy_s()
     command = [SENDER, "send", kind, str(node.rpc_port), seconds, rate, KEYS / "identity-0.json", str(ACCOUNTS), WORK / "nonces"]
@@ -216,7 +218,8 @@ def replay_agave(ledger: str, signatures: bool) -> None:
 
 def replayed(who: Who, ledger: str, signatures: bool) -> Line:
     what = "replay" if signatures else "replay, signatures not checked"
-    return {"what": what, "who": who, "load": f"blocks of {ledger.rsplit('-')[-1]}"}
+    leader = ledger.rsplit("-")[-1]
+    return {"what": what, "who": who, "load": f"{(WORK / f'leader-{leader}.load').read_text()}, blocks of {leader}"}
 
 
 if __name__ == "__main__":

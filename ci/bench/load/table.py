@@ -8,7 +8,7 @@ Line = dict[str, Any]
 
 FIGURES = {
     "leader": ("tps", "block_median", "block_max", "block_units_percent", "slot_ms_median", "slot_ms_max", "skipped", "cores", "cpu_ms_per_1000", "rss_mb"),
-    "follow": ("tps", "late_ms_median", "late_ms_p90", "follower_cores", "follower_rss_mb"),
+    "follow": ("tps", "late_ms_median", "late_ms_p90", "late_ms_p99", "follower_cores", "follower_rss_mb"),
     "replay": ("seconds", "cpu_s", "rss_mb"),
     "replay, signatures not checked": ("seconds", "cpu_s", "rss_mb"),
 }
@@ -24,7 +24,7 @@ def print_table(lines: list[Line]) -> None:
         behind = f", behind {leader}" if leader else ""
         print(f"\n{what}: {load}{offered}{behind}\n\n| | ours | agave | ratio |\n|---|---|---|---|")
         for figure in FIGURES[what]:
-            ours, agave = ([line[figure] for line in runs if line["who"] == who] for who in ("ours", "agave"))
+            ours, agave = ([line[figure] for line in runs if line["who"] == who and figure in line] for who in ("ours", "agave"))
             print(f"| {figure} | {cell(ours)} | {cell(agave)} | {ratio(ours, agave)} |")
 
 

@@ -1,13 +1,16 @@
 //! Loads a validator with transactions over its TPU's QUIC port, on loopback only.
 //!
-//!   load accounts COUNT                    a primordial accounts file for solana-genesis: COUNT accounts that this program can sign for
+//!   load accounts COUNT                    a primordial accounts file for solana-genesis: COUNT accounts that this program can sign for, some with tokens
 //!   load nonces COUNT FILE                 work for signatures, done ahead (see below)
 //!   load send KIND RPC_PORT SECONDS RATE IDENTITY ACCOUNTS NONCES
 //!
-//! KIND: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), memo (BYTES of a memo: real work), as `memo:200`.
+//! KIND: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (cheap, all to one account),
+//! token (a transfer of tokens), memo (BYTES of a memo: real work), as `memo:200`.
 //!
 //! A signature of Ed25519 is (R, r + H(R, A, M) a). The costly part, R = r B, does not depend on the message: `nonces` makes pairs (r, R) ahead of time, and while
 //! the load runs a signature costs a hash and a multiplication. So blockhashes can always be fresh. The keys are test keys.
+mod token;
+
 use {
     curve25519_dalek::{EdwardsPoint, Scalar},
     quinn::{ClientConfig, Endpoint, TransportConfig, VarInt, crypto::rustls::QuicClientConfig},
@@ -67,6 +70,8 @@ enum Kind {
     Cheap,
     Plain,
     Greedy,
+    Hot,
+    Token,
     Memo(usize),
 }
 
@@ -97,18 +102,25 @@ fn message(kind: &Kind, payer: &[u8; 32], receiver: &[u8; 32], blockhash: &[u8; 
             let text = format!("{number:0bytes$}");
             instructions.push((2, vec![], text.into_bytes()));
         }
+        Kind::Token => {
+            keys.extend([token::account_of(payer), token::account_of(receiver), *token::PROGRAM, *BUDGET]);
+            readonly += 1;
+            instructions.push((4, vec![], limit(6_000)));
+            instructions.push((4, vec![], loaded(1 << 18)));
+            instructions.push((3, vec![1, 2, 0], token::transfer(number + 1)));
+        }
         Kind::Plain => {
             keys.push(*receiver);
             keys.push(system);
             instructions.push((2, vec![0, 1], transfer));
         }
-        Kind::Cheap | Kind::Greedy => {
+        Kind::Cheap | Kind::Greedy | Kind::Hot => {
             keys.push(*receiver);
             keys.push(system);
             keys.push(*BUDGET);
             readonly += 1;
-            instructions.push((3, vec![], limit(if matches!(kind, Kind::Cheap) { 450 } else { 200_000 })));
-            if matches!(kind, Kind::Cheap) {
+            instructions.push((3, vec![], limit(if matches!(kind, Kind::Cheap | Kind::Hot) { 450 } else { 200_000 })));
+            if matches!(kind, Kind::Cheap | Kind::Hot) {
                 instructions.push((3, vec![], loaded(1 << 15)))
             } else {
                 instructions.push((3, vec![], [&[3u8][..], &0u64.to_le_bytes()].concat()))
@@ -163,6 +175,7 @@ async fn main() {
                     bs58::encode(account(index).key).into_string()
                 );
             }
+            token::print_accounts((0..token::OWNERS).map(|index| account(index).key));
         }
         ["nonces", count, file] => {
             let mut all = Vec::new();
@@ -181,6 +194,8 @@ async fn main() {
                 _ if kind == "cheap" => Kind::Cheap,
                 _ if kind == "plain" => Kind::Plain,
                 _ if kind == "greedy" => Kind::Greedy,
+                _ if kind == "hot" => Kind::Hot,
+                _ if kind == "token" => Kind::Token,
                 _ => panic!("no such kind of load: {kind}"),
             };
             let nonces = fs::read(nonces).expect("the nonces can be read");
@@ -220,7 +235,7 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
     let cpu = cpu();
     let (mut sent, mut credit_waits) = (0u64, Duration::ZERO);
     let all = (nonces.len() / 64) as u64;
-    let n = accounts.len() as u64;
+    let n = if matches!(kind, Kind::Token) { accounts.len().min(token::OWNERS) } else { accounts.len() } as u64;
     println!("begin {:.3}", unix());
     while begin.elapsed().as_secs_f64() < seconds && sent < all {
         if hash_at.elapsed() > Duration::from_secs(2) {
@@ -234,7 +249,10 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
         let until = due.min(all).min(sent + 512);
         while sent < until {
             // Payers in turn, so that neighbours share no account.
-            let (from, to) = (sent % n, (sent + n / 2 + sent / n) % n);
+            let (from, to) = match kind {
+                Kind::Hot => (1 + sent % (n - 1), 0),
+                _ => (sent % n, (sent + n / 2 + sent / n) % n),
+            };
             let from = &accounts[from as usize];
             let message = message(&kind, &from.key, &accounts[to as usize].key, &hash, sent);
             let transaction = signed(message, from, &nonces[sent as usize * 64..][..64]);

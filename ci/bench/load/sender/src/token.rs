@@ -1,0 +1,37 @@
+//! One token of the SPL token program, and accounts that hold it from the genesis on.
+
+use {
+    base64::{Engine, engine::general_purpose::STANDARD},
+    std::sync::LazyLock,
+};
+
+const NAME: &str = "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA";
+pub static PROGRAM: LazyLock<[u8; 32]> = LazyLock::new(|| crate::program(NAME));
+/// Not all payers: a genesis may have 10 MB.
+pub const OWNERS: usize = 4_000;
+const MINT: [u8; 32] = [7; 32];
+const AMOUNT: u64 = 1 << 40;
+
+pub fn account_of(owner: &[u8; 32]) -> [u8; 32] {
+    owner.map(|byte| !byte)
+}
+
+/// The instruction's data. Its accounts: from, to, the owner.
+pub fn transfer(amount: u64) -> Vec<u8> {
+    [&[3][..], &amount.to_le_bytes()].concat()
+}
+
+/// The mint, and an account for each owner, as solana-genesis reads them.
+pub fn print_accounts(owners: impl Iterator<Item = [u8; 32]>) {
+    let (nobody, initialized, decimals) = ([0; 36], 1, 6);
+    print(MINT, &[&nobody, &(AMOUNT * OWNERS as u64).to_le_bytes(), &[decimals, initialized], &nobody]);
+    for owner in owners {
+        // Neither wrapped SOL, nor anything delegated.
+        print(account_of(&owner), &[&MINT, &owner, &AMOUNT.to_le_bytes(), &nobody, &[initialized], &[0; 20], &nobody]);
+    }
+}
+
+fn print(key: [u8; 32], fields: &[&[u8]]) {
+    let (key, data) = (bs58::encode(key).into_string(), STANDARD.encode(fields.concat()));
+    println!("{key}:\n  balance: 10000000\n  owner: {NAME}\n  data: {data}\n  executable: false");
+}
