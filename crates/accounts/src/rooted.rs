@@ -75,7 +75,7 @@ pub struct Version {
 /// All of it in memory, for tools and tests that need no more.
 #[derive(Default)]
 pub struct MemoryStore {
-    accounts: DashMap<Pubkey, (AccountSharedData, Slot)>,
+    accounts: DashMap<Pubkey, (AccountSharedData, Slot), ahash::RandomState>,
     owners: Owners,
     notes: DashMap<String, Vec<u8>>,
 }

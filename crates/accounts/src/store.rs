@@ -10,7 +10,9 @@
 
 use {
     crate::{Ancestors, Batch, MemoryStore, Note, RootedStore, StoreError, rooted::Version as RootedVersion},
+    ahash::RandomState,
     dashmap::DashMap,
+    rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         collections::{HashMap, HashSet},
@@ -21,8 +23,8 @@ use {
 
 pub struct Accounts {
     /// Versions by unrooted slots, ascending by slot.
-    unrooted: DashMap<Pubkey, Vec<Version>>,
-    written: Mutex<HashMap<Slot, HashSet<Pubkey>>>,
+    unrooted: DashMap<Pubkey, Vec<Version>, RandomState>,
+    written: Mutex<HashMap<Slot, HashSet<Pubkey, RandomState>>>,
     rooted: Arc<dyn RootedStore>,
     broken: OnceLock<StoreError>,
 }
@@ -38,7 +40,7 @@ impl Accounts {
     }
 
     pub fn over(rooted: Arc<dyn RootedStore>) -> Self {
-        Self { unrooted: DashMap::new(), written: Mutex::new(HashMap::new()), rooted, broken: OnceLock::new() }
+        Self { unrooted: DashMap::default(), written: Mutex::new(HashMap::new()), rooted, broken: OnceLock::new() }
     }
 
     /// Writes accounts in an unrooted slot; a later write of the same slot replaces an earlier one.
@@ -49,7 +51,7 @@ impl Accounts {
             written.entry(slot).or_default().extend(accounts.iter().map(|(pubkey, _)| *pubkey));
         }
         for (pubkey, account) in accounts {
-            let mut versions = self.unrooted.entry(*pubkey).or_default();
+            let mut versions = self.unrooted.entry(*pubkey).or_insert_with(|| Vec::with_capacity(1));
             match versions.binary_search_by_key(&slot, |version| version.slot) {
                 Ok(index) => versions[index].account = account.clone(),
                 Err(index) => versions.insert(index, Version { slot, account: account.clone() }),
@@ -83,12 +85,13 @@ impl Accounts {
     /// has moved. `notes` go along: see `Batch`.
     pub fn root(&self, slots: &[Slot], notes: &[Note]) -> Result<(), StoreError> {
         let Some(root) = slots.last() else { return Ok(()) };
-        let mut newest = HashMap::new();
+        let mut newest = HashMap::with_hasher(RandomState::new());
         for slot in slots {
             newest.extend(self.keys_written_in(*slot).into_iter().map(|key| (key, *slot)));
         }
         let version = |(key, slot)| self.written_in(&key, slot).map(|account| RootedVersion { key, account, slot });
-        let accounts: Vec<RootedVersion> = newest.into_iter().filter_map(version).collect();
+        let newest = Vec::from_iter(newest).into_par_iter().with_min_len(KEYS_A_THREAD_MIN);
+        let accounts: Vec<RootedVersion> = newest.filter_map(version).collect();
         self.rooted.commit(&Batch { slot: *root, accounts: &accounts, notes })?;
         slots.iter().for_each(|slot| self.purge(*slot));
         Ok(())
@@ -103,9 +106,7 @@ impl Accounts {
 
     /// Forgets what a dropped slot wrote.
     pub fn purge(&self, slot: Slot) {
-        for pubkey in self.take_keys(slot) {
-            self.remove_version(&pubkey, slot);
-        }
+        self.take_keys(slot).par_iter().with_min_len(KEYS_A_THREAD_MIN).for_each(|key| self.remove_version(key, slot));
     }
 
     /// All accounts the view can see for which `wanted` holds. Walks everything: for checks and rare requests.
@@ -180,21 +181,21 @@ impl Accounts {
         Some((version.account.clone(), version.slot))
     }
 
-    fn take_keys(&self, slot: Slot) -> HashSet<Pubkey> {
+    fn take_keys(&self, slot: Slot) -> Vec<Pubkey> {
         let mut written = self.written.lock().expect("invariant: no panic while the list of keys is held");
-        written.remove(&slot).unwrap_or_default()
+        written.remove(&slot).map(Vec::from_iter).unwrap_or_default()
     }
 
     fn remove_version(&self, pubkey: &Pubkey, slot: Slot) {
-        let is_last = self.unrooted.get_mut(pubkey).is_some_and(|mut versions| {
+        self.unrooted.remove_if_mut(pubkey, |_, versions| {
             versions.retain(|version| version.slot != slot);
             versions.is_empty()
         });
-        if is_last {
-            self.unrooted.remove_if(pubkey, |_, versions| versions.is_empty());
-        }
     }
 }
+
+/// Fewer are looked up before another thread is awake.
+const KEYS_A_THREAD_MIN: usize = 256;
 
 impl Default for Accounts {
     fn default() -> Self {

@@ -4,14 +4,18 @@
 //! Must match: solana-runtime-4.4.0 block_component_processor.rs, bank.rs (update_clock_from_footer).
 
 mod epoch;
+mod proven;
 mod standing;
 mod votes;
 
-pub(crate) use votes::FooterVotes;
-pub use {standing::Standing, votes::SlotVoters};
+pub(crate) use proven::Proven;
+pub use {
+    standing::Standing,
+    votes::{FooterVotes, SlotVoters},
+};
 
 use {
-    crate::Bank,
+    crate::{Bank, Verify},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_clock::Clock,
     solana_rent::Rent,
@@ -63,9 +67,13 @@ impl Bank {
     /// Takes in what the block's leader says at its end: after all transactions, before the tick. Whether the bank hash is as it says, the caller sees
     /// once the bank is frozen.
     pub fn apply_footer(&self, footer: &Footer, shred_version: u16) -> Result<(), FooterError> {
+        self.apply_votes(footer.time_ns, self.votes_of(footer, shred_version, Verify::Signatures)?)
+    }
+
+    /// The same, if the footer's votes were looked at before (`votes_of`).
+    pub fn apply_votes(&self, time_ns: u64, votes: FooterVotes) -> Result<(), FooterError> {
         let _open = self.hold_open().expect("invariant: a footer comes before the bank is frozen");
-        let time_ns = self.checked_time(footer.time_ns).ok_or(FooterError::Time)?;
-        let votes = self.votes_of(footer, shred_version)?;
+        let time_ns = self.checked_time(time_ns).ok_or(FooterError::Time)?;
         // A leader may try another footer if this one fails, so the time comes after all that can.
         self.record_votes(&votes, time_ns)?;
         // Nobody takes in two.

@@ -1,7 +1,11 @@
 //! What a block's state consists of.
 
 use {
-    crate::{BlockhashQueue, Forks, SlotTree, alpenglow::FooterVotes, runtime::RuntimeCaches},
+    crate::{
+        BlockhashQueue, Forks, SlotTree,
+        alpenglow::{FooterVotes, Proven},
+        runtime::RuntimeCaches,
+    },
     agave_feature_set::FeatureSet,
     agave_reserved_account_keys::ReservedAccountKeys,
     solana_cost_model::cost_tracker::CostTracker,
@@ -98,6 +102,7 @@ pub struct EpochEntry {
     pub schedule: Option<Arc<LeaderSchedule>>,
     /// Made when first asked for: reading thousands of keys takes a while.
     ranks: OnceLock<Ranks>,
+    pub(crate) proven: Proven,
 }
 
 /// The lattice hash of a frozen bank.
@@ -111,12 +116,21 @@ impl EpochEntry {
     pub(crate) fn new(stakes: EpochStakes, schedule: &EpochSchedule) -> Self {
         let epoch = stakes.epoch();
         let leaders = LeaderSchedule::new(epoch, schedule.get_slots_in_epoch(epoch), &stakes).ok();
-        Self { stakes: Arc::new(stakes), schedule: leaders.map(Arc::new), ranks: OnceLock::new() }
+        Self {
+            stakes: Arc::new(stakes),
+            schedule: leaders.map(Arc::new),
+            ranks: OnceLock::new(),
+            proven: Proven::default(),
+        }
     }
 
     /// Who may vote in the epoch under Alpenglow.
     pub(crate) fn ranks(&self) -> &Ranks {
-        self.ranks.get_or_init(|| Ranks::new(self.stakes.vote_accounts()))
+        self.ranks.get().unwrap_or_else(|| {
+            // Made with the pool's threads, which ask for it too: one that waited here could wait for itself.
+            let ranks = Ranks::new(self.stakes.vote_accounts());
+            self.ranks.get_or_init(|| ranks)
+        })
     }
 }
 

@@ -4,10 +4,7 @@ use {
     crate::{Bank, PreparedTx},
     agave_feature_set::raise_block_limits_to_100m,
     solana_cost_model::{cost_model::CostModel, transaction_cost::TransactionCost},
-    solana_runtime_transaction::{
-        transaction_meta::TransactionMeta,
-        transaction_with_meta::{StaticTransactionWithMeta, writable_accounts},
-    },
+    solana_runtime_transaction::{transaction_meta::TransactionMeta, transaction_with_meta::writable_accounts},
     solana_transaction_error::TransactionError,
     tandem_epoch::CostLimits,
 };
@@ -27,8 +24,6 @@ pub struct PackingFigures {
     /// The most compute units it can take of the block.
     pub cost: u64,
     pub alloc_bytes: u64,
-    /// Its size in an entry.
-    pub entry_bytes: u64,
 }
 
 impl Bank {
@@ -40,7 +35,6 @@ impl Bank {
             reward: self.reward_for(tx, &config),
             cost: cost.sum(),
             alloc_bytes: cost.allocated_accounts_data_size(),
-            entry_bytes: bincode::serialized_size(&tx.to_versioned_transaction()).ok()?,
         })
     }
 

@@ -123,8 +123,11 @@ impl Bank {
 
     /// One entry of another's block: every transaction must be processed and fit, or the block is dead.
     pub fn execute_entry(&self, txs: Vec<VersionedTransaction>, verify: Verify) -> Result<Vec<CommitInfo>, DeadBlock> {
-        let prepared = txs.into_iter().map(|tx| self.prepare_or_die(tx, verify)).collect::<Result<Vec<_>, _>>()?;
-        self.execute_prepared(&prepared)
+        let prepare = |tx| {
+            let dead = self.death_by(&tx);
+            self.prepare(tx, verify).map_err(dead)
+        };
+        self.execute_prepared(&txs.into_iter().map(prepare).collect::<Result<Vec<_>, _>>()?)
     }
 
     /// As `execute_entry`, for transactions prepared already (on other threads, say).
@@ -140,19 +143,33 @@ impl Bank {
         for (tx, result) in txs.iter().zip(batch.processed()) {
             result.map_err(|error| DeadBlock::Transaction { signature: *tx.signature(), error: error.clone() })?;
         }
-        let committed: Vec<CommitInfo> = self
-            .commit(batch)
-            .into_iter()
-            .map(|result| result.expect("invariant: every transaction was processed"))
-            .collect();
-        for (tx, info) in txs.iter().zip(&committed) {
-            self.charge(tx, info.compute_units, info.loaded_accounts_bytes)
-                .map_err(|error| DeadBlock::Cost { signature: *tx.signature(), error })?;
-        }
-        Ok(committed)
+        self.commit_and_charge(batch).into_iter().collect()
     }
 
-    pub(crate) fn prepare_or_die(&self, tx: VersionedTransaction, verify: Verify) -> Result<PreparedTx, DeadBlock> {
+    /// Transactions of any entries, as if each ran by itself. One result for each.
+    pub(crate) fn execute_in_turn(&self, txs: &[PreparedTx]) -> Vec<Result<CommitInfo, DeadBlock>> {
+        let batch = self.execute(txs, Mode::Replay);
+        if txs.len() == 1 || batch.processed().all(|result| result.is_ok()) {
+            return self.commit_and_charge(batch);
+        }
+        // It may be the batch that was in its way, and the leader did not make that.
+        drop(batch);
+        txs.chunks(1).flat_map(|alone| self.execute_in_turn(alone)).collect()
+    }
+
+    fn commit_and_charge(&self, batch: ExecutedBatch<'_>) -> Vec<Result<CommitInfo, DeadBlock>> {
+        let charged = batch.txs.iter().zip(self.commit(batch)).map(|(tx, committed)| {
+            let signature = *tx.signature();
+            let info = committed.map_err(|error| DeadBlock::Transaction { signature, error })?;
+            self.charge(tx, info.compute_units, info.loaded_accounts_bytes)
+                .map_err(|error| DeadBlock::Cost { signature, error })?;
+            Ok(info)
+        });
+        charged.collect()
+    }
+
+    /// What it means for a block if this transaction cannot be prepared.
+    pub(crate) fn death_by(&self, tx: &VersionedTransaction) -> impl Fn(TransactionError) -> DeadBlock + use<> {
         let signature = tx.signatures.first().copied().unwrap_or_default();
         let wide = match &tx.message {
             VersionedMessage::V1(message) if self.features.snapshot().increase_tx_account_lock_limit => {
@@ -160,10 +177,10 @@ impl Bank {
             }
             VersionedMessage::V1(_) | VersionedMessage::V0(_) | VersionedMessage::Legacy(_) => None,
         };
-        self.prepare(tx, verify).map_err(|error| match wide {
+        move |error| match wide {
             Some(accounts) => DeadBlock::TooWide { signature, accounts },
             None => DeadBlock::Transaction { signature, error },
-        })
+        }
     }
 
     /// `AccountInUse`: that one must run without another one of the batch.

@@ -2,6 +2,7 @@
 
 use {
     crate::{Bank, bank::Lattice},
+    rayon::prelude::*,
     sha2::{Digest, Sha256},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_sdk_ids::incinerator,
@@ -90,7 +91,8 @@ impl Bank {
         let parent_view = self.ancestors.without_tip();
         let changes: Vec<Change> = accounts
             .keys_written_in(self.slot)
-            .into_iter()
+            .into_par_iter()
+            .with_min_len(LOOKS_A_THREAD_MIN)
             .filter_map(|key| {
                 let after = accounts.written_in(&key, self.slot)?;
                 let before = accounts.load(&key, &parent_view).map(|(account, _)| account);
@@ -120,6 +122,9 @@ impl Bank {
         }
     }
 }
+
+/// Fewer accounts are looked up before another thread is awake.
+const LOOKS_A_THREAD_MIN: usize = 128;
 
 fn hash_of(parts: &[&[u8]]) -> Hash {
     let mut hasher = Sha256::new();

@@ -40,7 +40,7 @@ mod sysvars;
 #[cfg(test)]
 mod tests;
 
-pub use alpenglow::{Certificate, FooterError, SlotVoters, Standing};
+pub use alpenglow::{Certificate, FooterError, FooterVotes, SlotVoters, Standing};
 pub use bank::{Bank, EpochEntry};
 pub use beyond::{BeyondUs, GateAccount};
 pub use blockhashes::BlockhashQueue;
@@ -51,8 +51,8 @@ pub use execute::{ExecutedBatch, Fate, Mode};
 pub use forks::{Forks, RootReport, SlotTree};
 pub use freeze::OpenGuard;
 pub use gates::{Gate, Rules};
-pub use prepare::{PreparedTx, Verify};
-pub use replay::ExecutedEntry;
+pub use prepare::{PreparedBy, PreparedTx, Verify};
+pub use replay::ReplayedTx;
 pub use restore::{RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes};
 pub use save::SavedBank;
 pub use simulate::SimulationResult;

@@ -2,6 +2,7 @@
 
 use {
     crate::Bank,
+    agave_reserved_account_keys::ReservedAccountKeys,
     solana_account::ReadableAccount,
     solana_address_lookup_table_interface::{error::AddressLookupError, program, state::AddressLookupTable},
     solana_message::{
@@ -12,6 +13,7 @@ use {
     solana_slot_hashes::SlotHashes,
     solana_transaction::sanitized::{MessageHash, SanitizedTransaction},
     solana_transaction_error::{AddressLoaderError, TransactionError},
+    std::sync::Arc,
     tandem_entry::{check_transaction, verify_signatures},
     tandem_types::{Hash, VersionedTransaction},
 };
@@ -26,9 +28,11 @@ pub enum Verify {
     Signatures,
     /// They were checked, or (in a simulation) shall not be.
     Done,
-    /// They were checked, and the message has this hash.
-    Hashed(Hash),
 }
+
+/// What a bank goes by when it prepares a transaction, besides lookup tables: the accounts that nobody may write.
+#[derive(Clone)]
+pub struct PreparedBy(Arc<ReservedAccountKeys>);
 
 impl Bank {
     /// Size, counts, signatures, lookup tables (bank.rs:verify_transaction_with_serialized_message).
@@ -36,19 +40,31 @@ impl Bank {
         check_transaction(&tx)?;
         let hash = match verify {
             Verify::Signatures => verify_signatures(&tx)?,
-            Verify::Hashed(hash) => hash,
             Verify::Done => VersionedMessage::hash_raw_message(&tx.message.serialize()),
         };
         self.resolve(tx, hash)
     }
 
-    /// As `prepare`, if the signatures were checked and that gave the message's hash (`tandem_entry::verify_entries`).
+    /// As `prepare`, if the signatures were checked and that gave the message's hash (`tandem_entry::verify_together`).
     pub fn prepare_hashed(&self, tx: VersionedTransaction, hash: Hash) -> Result<PreparedTx, TransactionError> {
         check_transaction(&tx)?;
         self.resolve(tx, hash)
     }
 
-    fn resolve(&self, tx: VersionedTransaction, hash: Hash) -> Result<PreparedTx, TransactionError> {
+    /// To be kept with a transaction that another bank may execute.
+    pub fn prepared_by(&self) -> PreparedBy {
+        PreparedBy(self.reserved.clone())
+    }
+
+    /// What another bank has prepared, as this one would have. Mostly that is the same.
+    pub fn prepare_again(&self, tx: PreparedTx, by: &PreparedBy) -> Result<PreparedTx, TransactionError> {
+        if Arc::ptr_eq(&by.0, &self.reserved) && tx.message().message_address_table_lookups().is_empty() {
+            return Ok(tx);
+        }
+        self.resolve(tx.to_versioned_transaction(), *tx.message_hash())
+    }
+
+    pub(crate) fn resolve(&self, tx: VersionedTransaction, hash: Hash) -> Result<PreparedTx, TransactionError> {
         RuntimeTransaction::try_create(
             tx,
             MessageHash::Precomputed(hash),
@@ -114,11 +130,49 @@ mod tests {
         super::*,
         crate::{
             DeadBlock,
-            tests::{World, new_key, world},
+            tests::{SOL, World, new_key, transfer, world},
         },
-        solana_message::{MessageHeader, v1},
+        solana_account::AccountSharedData,
+        solana_message::{MessageHeader, v0, v1},
         solana_signer::Signer,
     };
+
+    #[test]
+    fn what_waits_for_a_block_is_looked_up_again_on_its_fork() {
+        let World { start, payers, .. } = world();
+        let (with, without, key) = (Bank::child(&start, 1), Bank::child(&start, 2), new_key(70));
+        let table = AddressLookupTable { meta: Default::default(), addresses: vec![new_key(71)].into() };
+        let mut account = AccountSharedData::new(SOL, 0, &program::id());
+        account.set_data_from_slice(&table.serialize_for_tests().unwrap());
+        with.store(&[(key, account)]);
+        let message = VersionedMessage::V0(v0::Message {
+            header: MessageHeader { num_required_signatures: 1, ..MessageHeader::default() },
+            account_keys: vec![payers[0].pubkey()],
+            address_table_lookups: vec![MessageAddressTableLookup {
+                account_key: key,
+                writable_indexes: vec![0],
+                readonly_indexes: Vec::new(),
+            }],
+            ..v0::Message::default()
+        });
+        let tx = with.prepare(VersionedTransaction::try_new(message, &[&payers[0]]).unwrap(), Verify::Done).unwrap();
+        assert_eq!(
+            without.prepare_again(tx, &with.prepared_by()).err(),
+            Some(TransactionError::AddressLookupTableNotFound)
+        );
+    }
+
+    #[test]
+    fn what_waits_for_a_block_does_not_write_an_account_that_is_reserved_by_then() {
+        let World { start, payers, .. } = world();
+        let (mut before, key) = (ReservedAccountKeys::default(), solana_sdk_ids::secp256r1_program::id());
+        before.active.remove(&key);
+        let sent = transfer(&start, &payers[0], key, SOL);
+        let tx =
+            PreparedTx::try_create(sent, MessageHash::Compute, None, LookupTables(&start), &before.active).unwrap();
+        assert!(tx.message().is_writable(1));
+        assert!(!start.prepare_again(tx, &PreparedBy(Arc::new(before))).unwrap().message().is_writable(1));
+    }
 
     /// Both are refused, but the cluster may take the first one: it is not said to be wrong.
     #[test]

@@ -1,122 +1,74 @@
 //! Executing a run of a block's entries with all cores.
 
+mod order;
+#[cfg(test)]
+mod tests;
+mod workers;
+
+pub use workers::ReplayedTx;
+
 use {
-    crate::{Bank, CommitInfo, DeadBlock, PreparedTx, Verify},
+    crate::{Bank, DeadBlock, PreparedTx, Verify},
+    ahash::AHashSet,
     rayon::prelude::*,
-    solana_svm_transaction::svm_message::SVMMessage,
-    std::collections::HashSet,
-    tandem_entry::Entry,
-    tandem_types::{Hash, Pubkey},
+    solana_runtime_transaction::transaction_meta::TransactionMeta,
+    tandem_entry::{Entry, Signed, TOGETHER, are_signed, check_transaction},
+    tandem_types::{Hash, TransactionError, VersionedTransaction},
 };
 
-/// An entry of a block after it was executed; a tick's is empty.
-#[derive(Debug, Default)]
-pub struct ExecutedEntry {
-    pub txs: Vec<PreparedTx>,
-    /// One per transaction.
-    pub infos: Vec<CommitInfo>,
-}
-
 impl Bank {
-    /// Executes the next entries of another's block and counts its ticks. Signatures are checked, if they shall be, on all
-    /// cores. Entries that share no account one of them writes run side by side (blockstore_processor.rs:process_entries);
-    /// the outcome is that of running them in order.
-    pub fn execute_entries(&self, entries: Vec<Entry>, verify: Verify) -> Result<Vec<ExecutedEntry>, DeadBlock> {
-        self.execute_each(entries, |_| verify)
-    }
-
-    /// The same, if the signatures were checked. `hashes`: of the messages, in their order.
-    pub fn execute_hashed(&self, entries: Vec<Entry>, hashes: &[Hash]) -> Result<Vec<ExecutedEntry>, DeadBlock> {
-        self.execute_each(entries, |number| Verify::Hashed(hashes[number]))
-    }
-
-    fn execute_each(
-        &self,
-        entries: Vec<Entry>,
-        verify: impl Fn(usize) -> Verify + Sync,
-    ) -> Result<Vec<ExecutedEntry>, DeadBlock> {
-        let ticks: Vec<Option<Hash>> = entries.iter().map(|entry| entry.is_tick().then_some(entry.hash)).collect();
-        let prepared = self.prepare_entries(entries, verify)?;
-        let mut committed: Vec<Vec<CommitInfo>> = Vec::with_capacity(prepared.len());
-        let mut group = Group::default();
-        for (position, (txs, tick)) in prepared.iter().zip(&ticks).enumerate() {
-            // Of the ticks only the last looks at what was executed before it: it registers the blockhash.
-            let is_last_tick = tick.is_some() && self.tick_height() + 1 == self.max_tick_height();
-            if is_last_tick || !group.admits(txs) {
-                self.execute_group(&prepared[committed.len()..position], &mut committed)?;
-                group = Group::default();
-            }
-            match tick {
-                Some(hash) => self.register_tick(hash),
-                None => group.add(txs),
-            }
-        }
-        self.execute_group(&prepared[committed.len()..], &mut committed)?;
-        Ok(prepared.into_iter().zip(committed).map(|(txs, infos)| ExecutedEntry { txs, infos }).collect())
-    }
-
-    /// Entries hold few transactions each, so the work is split over all of them.
-    fn prepare_entries(
-        &self,
-        entries: Vec<Entry>,
-        verify: impl Fn(usize) -> Verify + Sync,
-    ) -> Result<Vec<Vec<PreparedTx>>, DeadBlock> {
+    /// Executes the next entries of another's block and counts its ticks; the outcome is that of running them in order. Signatures are checked, if
+    /// they shall be, beside the execution: after an error the bank may have what nobody has signed, and is good for nothing.
+    pub fn execute_entries(&self, entries: Vec<Entry>, verify: Verify) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        let ticks: Vec<Hash> = entries.iter().filter(|entry| entry.is_tick()).map(|entry| entry.hash).collect();
         let counts: Vec<usize> = entries.iter().map(|entry| entry.transactions.len()).collect();
-        let transactions: Vec<_> = entries.into_iter().flat_map(|entry| entry.transactions).collect();
-        let prepare = |(number, tx)| self.prepare_or_die(tx, verify(number));
-        let prepared: Vec<Result<PreparedTx, DeadBlock>> = if transactions.len() < PARALLEL_TRANSACTIONS_MIN {
-            transactions.into_iter().enumerate().map(prepare).collect()
-        } else {
-            transactions.into_par_iter().enumerate().with_min_len(PARALLEL_TRANSACTIONS_MIN / 2).map(prepare).collect()
-        };
-        let mut prepared = prepared.into_iter();
-        counts.into_iter().map(|count| prepared.by_ref().take(count).collect()).collect()
-    }
-
-    fn execute_group(&self, group: &[Vec<PreparedTx>], committed: &mut Vec<Vec<CommitInfo>>) -> Result<(), DeadBlock> {
-        let run = |txs: &Vec<PreparedTx>| if txs.is_empty() { Ok(Vec::new()) } else { self.execute_prepared(txs) };
-        let results: Vec<Result<Vec<CommitInfo>, DeadBlock>> = match group.iter().filter(|txs| !txs.is_empty()).count()
-        {
-            0 | 1 => group.iter().map(run).collect(),
-            _ => group.par_iter().map(run).collect(),
-        };
-        // All of them ran, but the error of the earliest entry is the one that is reported, on every run.
-        for result in results {
-            committed.push(result?);
-        }
-        Ok(())
-    }
-}
-
-/// The accounts of entries that may run side by side.
-#[derive(Default)]
-struct Group {
-    written: HashSet<Pubkey>,
-    read: HashSet<Pubkey>,
-}
-
-impl Group {
-    fn admits(&self, txs: &[PreparedTx]) -> bool {
-        txs.iter().all(|tx| {
-            tx.account_keys()
-                .iter()
-                .enumerate()
-                .all(|(index, key)| !self.written.contains(key) && (!tx.is_writable(index) || !self.read.contains(key)))
-        })
-    }
-
-    fn add(&mut self, txs: &[PreparedTx]) {
-        for tx in txs {
-            for (index, key) in tx.account_keys().iter().enumerate() {
-                if tx.is_writable(index) {
-                    self.written.insert(*key);
-                } else {
-                    self.read.insert(*key);
-                }
+        let sent: Vec<_> = entries.into_iter().flat_map(|entry| entry.transactions).collect();
+        // What a block does to a lookup table holds from the next one on, so none has to wait.
+        let opened: Vec<_> = sent.into_par_iter().with_min_len(TOGETHER).map(|tx| self.open(tx)).collect();
+        let (txs, signed): (Vec<_>, Vec<_>) = opened.into_iter().collect::<Result<_, _>>()?;
+        check_doubles(&txs, &counts)?;
+        let execute = || workers::execute(self, txs);
+        let replayed = match verify {
+            Verify::Done => execute(),
+            Verify::Signatures if signed.len() < TOGETHER => check_signatures(&signed).and_then(|()| execute()),
+            Verify::Signatures => {
+                let (replayed, checked) = rayon::join(execute, || check_signatures(&signed));
+                checked.and(replayed)
             }
-        }
+        }?;
+        // Transactions see no tick but the last, which registers the blockhash, and none comes after that one.
+        ticks.iter().for_each(|hash| self.register_tick(hash));
+        Ok(replayed)
+    }
+
+    /// Its form first: a message is written out again for its signatures, and a leader can send anything.
+    fn open(&self, tx: VersionedTransaction) -> Result<(PreparedTx, Signed), DeadBlock> {
+        let dead = self.death_by(&tx);
+        let signed = check_transaction(&tx).and_then(|()| Signed::of(&tx)).map_err(&dead)?;
+        Ok((self.resolve(tx, signed.message_hash()).map_err(dead)?, signed))
     }
 }
 
-/// Below this many transactions (some 50 microseconds each with signatures) one core is enough.
-const PARALLEL_TRANSACTIONS_MIN: usize = 4;
+/// No entry has a message twice. `counts`: how many transactions each has.
+fn check_doubles(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> {
+    let mut txs = txs.iter();
+    for count in counts {
+        let mut seen = AHashSet::with_capacity(*count);
+        if let Some(tx) = txs.by_ref().take(*count).find(|tx| !seen.insert(tx.message_hash())) {
+            return Err(DeadBlock::Transaction {
+                signature: *tx.signature(),
+                error: TransactionError::AlreadyProcessed,
+            });
+        }
+    }
+    Ok(())
+}
+
+fn check_signatures(signed: &[Signed]) -> Result<(), DeadBlock> {
+    let forged =
+        |some: &[Signed]| are_signed(some.iter()).iter().position(|holds| !holds).map(|at| some[at].signature());
+    match signed.par_chunks(TOGETHER).find_map_first(forged) {
+        Some(signature) => Err(DeadBlock::Transaction { signature, error: TransactionError::SignatureFailure }),
+        None => Ok(()),
+    }
+}

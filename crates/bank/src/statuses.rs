@@ -1,6 +1,7 @@
 //! Which transactions were processed, on which fork, and how they ended.
 
 use {
+    ahash::RandomState,
     serde::{Deserialize, Serialize},
     solana_signature::Signature,
     solana_transaction_error::TransactionResult,
@@ -17,8 +18,8 @@ use {
 /// answers are the same (solana-runtime-4.4.0/src/status_cache.rs).
 #[derive(Debug)]
 pub struct Statuses {
-    messages: HashMap<Hash, Vec<Slot>>,
-    signatures: HashMap<Signature, Vec<(Slot, TransactionResult<()>)>>,
+    messages: HashMap<Hash, Vec<Slot>, RandomState>,
+    signatures: HashMap<Signature, Vec<(Slot, TransactionResult<()>)>, RandomState>,
     /// Shared with whoever writes a snapshot; a rooted slot's never change.
     by_slot: BTreeMap<Slot, Arc<Vec<Ended>>>,
     roots: BTreeSet<Slot>,
@@ -87,8 +88,8 @@ pub type KeySlice = [u8; KEY_SLICE_BYTES];
 impl Default for Statuses {
     fn default() -> Self {
         Self {
-            messages: HashMap::new(),
-            signatures: HashMap::new(),
+            messages: HashMap::default(),
+            signatures: HashMap::default(),
             by_slot: BTreeMap::new(),
             roots: BTreeSet::from([0]),
             restored: Arc::default(),
@@ -98,10 +99,14 @@ impl Default for Statuses {
 
 impl Statuses {
     pub fn insert(&mut self, slot: Slot, processed: Processed, result: TransactionResult<()>) {
+        // Nearly all are in one block only, and a list that grows by itself has room for four.
         if let Some(message) = processed.message {
-            self.messages.entry(message).or_default().push(slot);
+            self.messages.entry(message).or_insert_with(|| Vec::with_capacity(1)).push(slot);
         }
-        self.signatures.entry(processed.signature).or_default().push((slot, result.clone()));
+        self.signatures
+            .entry(processed.signature)
+            .or_insert_with(|| Vec::with_capacity(1))
+            .push((slot, result.clone()));
         Arc::make_mut(self.by_slot.entry(slot).or_default()).push((processed, result));
     }
 
@@ -279,7 +284,11 @@ impl SnapshotStatuses {
     }
 }
 
-fn remove_slot<K: std::hash::Hash + Eq, V>(map: &mut HashMap<K, Vec<V>>, key: &K, is_of_slot: impl Fn(&V) -> bool) {
+fn remove_slot<K: std::hash::Hash + Eq, V>(
+    map: &mut HashMap<K, Vec<V>, RandomState>,
+    key: &K,
+    is_of_slot: impl Fn(&V) -> bool,
+) {
     if let Some(entries) = map.get_mut(key) {
         entries.retain(|entry| !is_of_slot(entry));
         if entries.is_empty() {

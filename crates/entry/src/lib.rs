@@ -22,5 +22,5 @@ pub use {
     marked::{Aggregate, Finalized, Footer, Header, MarkedError, MarkedPart, MarkedReader, SlotVotes},
     poh::{Poh, PohEntry},
     ticks::{TickError, TickVerifier},
-    transactions::{TOGETHER, check_transaction, verify_entries, verify_signatures, verify_together},
+    transactions::{Signed, TOGETHER, are_signed, check_transaction, verify_signatures, verify_together},
 };

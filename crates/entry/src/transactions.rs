@@ -1,13 +1,11 @@
 //! What a transaction in a block must satisfy before anyone executes it.
 
 use {
-    crate::entry::Entry,
-    rayon::prelude::*,
     solana_message::{VersionedMessage, v1},
     solana_transaction::versioned::TransactionVersion,
     std::borrow::Borrow,
     tandem_ed25519::{Claim, verify_each},
-    tandem_types::{Hash, PACKET_BYTES_MAX, TransactionError, VersionedTransaction},
+    tandem_types::{Hash, PACKET_BYTES_MAX, Pubkey, Signature, TransactionError, VersionedTransaction},
 };
 
 /// Size, counts and inner consistency, in the order agave applies them
@@ -36,46 +34,58 @@ pub fn verify_signatures(transaction: &VersionedTransaction) -> Result<Hash, Tra
 
 /// The same of each of them, in less time than one after the other.
 pub fn verify_together<T: Borrow<VersionedTransaction>>(transactions: &[T]) -> Vec<Result<Hash, TransactionError>> {
-    let messages: Vec<Option<Vec<u8>>> = transactions
-        .iter()
-        .map(|transaction| has_its_signatures(transaction.borrow()).then(|| transaction.borrow().message.serialize()))
-        .collect();
-    let mut claims = Vec::with_capacity(transactions.len());
-    for (transaction, message) in transactions.iter().zip(&messages) {
-        let (Some(message), transaction) = (message, transaction.borrow()) else { continue };
-        let signed = transaction.signatures.iter().zip(transaction.message.static_account_keys());
-        claims.extend(signed.map(|(signature, signer)| Claim {
-            signature: signature.as_array(),
-            signer: signer.as_array(),
-            message,
-        }));
-    }
-    let mut answers = verify_each(&claims).into_iter();
-    let judged = transactions.iter().zip(&messages).map(|(transaction, message)| {
-        let message = message.as_ref().ok_or(TransactionError::SanitizeFailure)?;
-        let answers = answers.by_ref().take(transaction.borrow().signatures.len());
-        let are_genuine = answers.fold(true, |all, holds| all & holds);
-        are_genuine.then(|| VersionedMessage::hash_raw_message(message)).ok_or(TransactionError::SignatureFailure)
+    let signed: Vec<_> = transactions.iter().map(|transaction| Signed::of(transaction.borrow())).collect();
+    let mut answers = are_signed(signed.iter().flatten()).into_iter();
+    let judged = signed.into_iter().map(|signed| {
+        let signed = signed?;
+        (answers.next() == Some(true)).then(|| signed.message_hash()).ok_or(TransactionError::SignatureFailure)
     });
     judged.collect()
 }
 
-fn has_its_signatures(transaction: &VersionedTransaction) -> bool {
-    let signers = usize::from(transaction.message.header().num_required_signatures);
-    transaction.signatures.len() == signers && transaction.message.static_account_keys().len() >= signers
+/// What is needed of a transaction to check its signatures, while it is executed elsewhere.
+pub struct Signed {
+    message: Vec<u8>,
+    by: Vec<(Signature, Pubkey)>,
 }
 
-/// Of a batch of entries, on all cores: `result[e][t]` is the message hash of transaction t of entry e; or the first fault found.
-/// Entries hold few transactions each, so the work is split across all of them.
-pub fn verify_entries(entries: &[Entry]) -> Result<Vec<Vec<Hash>>, TransactionError> {
-    let all: Vec<&VersionedTransaction> = entries.iter().flat_map(|entry| &entry.transactions).collect();
-    let hashes: Vec<Hash> = all.par_chunks(TOGETHER).flat_map_iter(verify_together).collect::<Result<_, _>>()?;
-    let mut hashes = hashes.into_iter();
-    Ok(entries.iter().map(|entry| hashes.by_ref().take(entry.transactions.len()).collect()).collect())
+impl Signed {
+    /// If it has as many signatures as it says.
+    pub fn of(transaction: &VersionedTransaction) -> Result<Self, TransactionError> {
+        let VersionedTransaction { signatures, message } = transaction;
+        let (signers, keys) = (usize::from(message.header().num_required_signatures), message.static_account_keys());
+        if signatures.len() != signers || keys.len() < signers {
+            return Err(TransactionError::SanitizeFailure);
+        }
+        Ok(Self { message: message.serialize(), by: signatures.iter().copied().zip(keys.iter().copied()).collect() })
+    }
+
+    /// By which a bank knows that it has processed it.
+    pub fn message_hash(&self) -> Hash {
+        VersionedMessage::hash_raw_message(&self.message)
+    }
+
+    /// The first, which is the transaction's name.
+    pub fn signature(&self) -> Signature {
+        self.by.first().map(|(signature, _)| *signature).unwrap_or_default()
+    }
+}
+
+/// For each whether all its signatures hold.
+pub fn are_signed<'a>(all: impl Iterator<Item = &'a Signed> + Clone) -> Vec<bool> {
+    let claims = all.clone().flat_map(|Signed { message, by }| {
+        by.iter().map(|(signature, signer)| Claim {
+            signature: signature.as_array(),
+            signer: signer.as_array(),
+            message,
+        })
+    });
+    let mut answers = verify_each(&claims.collect::<Vec<_>>()).into_iter();
+    all.map(|signed| answers.by_ref().take(signed.by.len()).fold(true, |all, holds| all & holds)).collect()
 }
 
 /// So many transactions are checked by one thread: twice as many as have their signatures side by side.
-pub const TOGETHER: usize = 8;
+pub const TOGETHER: usize = 16;
 
 /// solana-transaction-context: MAX_INSTRUCTION_TRACE_LENGTH, MAX_ACCOUNTS_PER_INSTRUCTION.
 const INSTRUCTIONS_MAX: usize = 64;
@@ -135,25 +145,14 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_signature_refuses_the_batch() {
+    fn one_wrong_signature_is_told_from_the_others() {
         let good: Vec<_> = (0..20).map(transfer).collect();
         let hashes: Vec<_> = good.iter().map(|transaction| transaction.message.hash()).collect();
-        let entries = [
-            Entry::after(&Hash::default(), 1, good[..7].to_vec()),
-            Entry::after(&Hash::default(), 1, vec![]),
-            Entry::after(&Hash::default(), 1, good[7..].to_vec()),
-        ];
-        assert_eq!(verify_entries(&entries), Ok(vec![hashes[..7].to_vec(), vec![], hashes[7..].to_vec()]));
-
         let mut bad = good;
         bad[13].signatures[0] = resign(&bad[12]);
         let at = |bad: &[VersionedTransaction]| {
             let judged = verify_together(bad);
             assert!((0..20).all(|place| place == 13 || judged[place] == Ok(hashes[place])), "the others hold");
-            assert_eq!(
-                verify_entries(&[Entry::after(&Hash::default(), 1, bad.to_vec())]).err(),
-                judged[13].clone().err()
-            );
             judged[13].clone()
         };
         assert_eq!(at(&bad), Err(TransactionError::SignatureFailure));

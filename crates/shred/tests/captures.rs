@@ -14,7 +14,7 @@ use {
         io::{BufReader, ErrorKind, Read},
         path::PathBuf,
     },
-    tandem_entry::{TickVerifier, check_transaction, decode_entries, encode_entries, verify_chain, verify_entries},
+    tandem_entry::{TickVerifier, check_transaction, decode_entries, encode_entries, verify_chain, verify_together},
     tandem_shred::{
         Body, Cursor, Deshredder, Policy, SET_DATA_BYTES_LAST, Shred, ShredKind, Shredder, block_id, max_slot, recover,
         shred_version,
@@ -188,7 +188,10 @@ impl Capture {
             }
             hash = entries.last().expect("components are not empty").hash;
 
-            assert!(verify_entries(&entries).is_ok(), "slot {slot}: signatures");
+            assert!(
+                entries.iter().flat_map(|entry| verify_together(&entry.transactions)).all(|hash| hash.is_ok()),
+                "slot {slot}: signatures"
+            );
             for transaction in entries.iter().flat_map(|entry| &entry.transactions) {
                 assert_eq!(check_transaction(transaction), Ok(()), "slot {slot}");
                 signatures += transaction.signatures.len() as u64;

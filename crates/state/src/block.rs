@@ -2,24 +2,32 @@
 
 use {
     crate::marked::Marked,
+    rayon::prelude::*,
     std::sync::Arc,
-    tandem_bank::{Bank, DeadBlock, ExecutedEntry, FooterError, Verify},
+    tandem_bank::{Bank, DeadBlock, FooterError, Verify},
     tandem_chain::TransactionRecord,
-    tandem_entry::{
-        DecodeError, Entry, MarkedError, MarkedPart, TickError, TickVerifier, check_transaction, verify_chain,
-        verify_entries,
-    },
+    tandem_entry::{DecodeError, Entry, Footer, MarkedError, MarkedPart, TickError, TickVerifier, verify_chain},
     tandem_ledger::LedgerReader,
-    tandem_shred::Component,
+    tandem_shred::{Component, shred_version},
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Signature, Slot, VersionedTransaction},
 };
 
 /// A complete block of the ledger on its parent, from its first entry to its hash.
 pub fn replay_block(parent: &Arc<Bank>, slot: Slot, ledger: &LedgerReader) -> Result<Finished, Dead> {
+    replay_read(parent, slot, &ledger.components(slot, 0), ledger)
+}
+
+/// The same, if its components were read ahead.
+pub(crate) fn replay_read(
+    parent: &Arc<Bank>,
+    slot: Slot,
+    components: &[Component],
+    ledger: &LedgerReader,
+) -> Result<Finished, Dead> {
     let checked_before = ledger.bank_hash(slot).filter(|_| slot <= ledger.root());
     let mut building = Building::begin(parent, slot, checked_before, None);
     building.check_parent(ledger.parent_block_id(slot))?;
-    building.execute(&ledger.components(slot, 0), |_| {})?;
+    building.execute(components, |_| {})?;
     building.finish(ledger)
 }
 
@@ -37,7 +45,7 @@ pub struct Building {
     rules: Rules,
     parent_id: Option<BlockId>,
     last_hash: Hash,
-    /// This node froze the block before and kept its hash: its signatures and its hash chain held then.
+    /// This node froze the block before and kept its hash: its signatures, certificates and hash chain held then.
     checked_before: Option<Hash>,
     records: Vec<TransactionRecord>,
     vote_account: Option<Pubkey>,
@@ -104,58 +112,63 @@ impl Building {
         }
     }
 
-    /// What is complete of the block so far, in its order. `hears` of entries before they are looked at. While one component is executed, the next one's
-    /// signatures are checked.
+    /// What is complete of the block so far, in its order. `hears` of entries before they are looked at.
     pub fn execute(&mut self, components: &[Component], hears: impl Fn(&[Entry])) -> Result<(), Dead> {
-        let mut checked = None;
+        // All at once: the end of a component is no reason for a transaction to wait.
+        let mut waiting = Vec::new();
         for component in components {
             let entries = match &mut self.rules {
-                Rules::Tower(_) => component.entries()?,
-                Rules::Alpenglow(marked) => match marked.read(&component.bytes)? {
+                Rules::Tower(ticks) => {
+                    let entries = component.entries()?;
+                    // The ticks first: they bound how much hashing a leader can make us do.
+                    ticks.check(&entries, component.last_in_slot)?;
+                    entries
+                }
+                Rules::Alpenglow(marked) => match marked.read(&component.bytes, &self.bank, self.parent_id)? {
+                    MarkedPart::Header(_) => continue,
                     MarkedPart::Entries(entries) => entries,
-                    part => {
-                        let executed = checked.take().map(|checked| run(&self.bank, checked)).transpose()?;
-                        let entries = marked.take(part, &self.bank, self.parent_id)?;
-                        self.keep(executed);
-                        entries
+                    MarkedPart::Footer(footer) => {
+                        self.run_to_footer(std::mem::take(&mut waiting), &footer)?;
+                        continue;
                     }
+                    MarkedPart::Tick(tick) => vec![tick],
                 },
             };
             hears(&entries);
-            if let Rules::Tower(ticks) = &mut self.rules {
-                // The ticks first: they bound how much hashing a leader can make us do.
-                ticks.check(&entries, component.last_in_slot)?;
-            }
-            let (bank, last_hash, is_checked) = (&self.bank, self.last_hash, self.checked_before.is_some());
-            if let Some(last) = entries.last() {
-                self.last_hash = last.hash;
-            }
-            let (executed, next) = match checked.take() {
-                None => (None, check(entries, last_hash, is_checked)),
-                Some(before) => {
-                    let (executed, next) = rayon::join(|| run(bank, before), || check(entries, last_hash, is_checked));
-                    (Some(executed?), next)
-                }
-            };
-            self.keep(executed);
-            checked = Some(next?);
+            waiting.extend(entries);
         }
-        let executed = checked.map(|checked| run(&self.bank, checked)).transpose()?;
-        self.keep(executed);
+        self.run(waiting)
+    }
+
+    /// The footer's certificates are checked while the last transactions run.
+    fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), Dead> {
+        let (bank, verify) = (self.bank.clone(), self.verify());
+        let votes = || bank.votes_of(footer, shred_version(&bank.genesis_hash(), &bank.hard_forks_before()), verify);
+        let (ran, votes) =
+            if entries.is_empty() { (Ok(()), votes()) } else { rayon::join(|| self.run(entries), votes) };
+        ran?;
+        Ok(bank.apply_votes(footer.time_ns, votes?)?)
+    }
+
+    fn run(&mut self, entries: Vec<Entry>) -> Result<(), Dead> {
+        let Some(last) = entries.last() else { return Ok(()) };
+        if self.verify() == Verify::Signatures && !verify_chain(&self.last_hash, &entries) {
+            return Err(Dead::Chain);
+        }
+        self.last_hash = last.hash;
+        let replayed =
+            self.bank.execute_entries(entries, self.verify())?.into_par_iter().with_min_len(RECORDS_A_THREAD_MIN);
+        let first = self.records.len();
+        self.records.par_extend(replayed.map(|(tx, info)| TransactionRecord::new(&tx, info)));
+        if let Some(account) = &self.vote_account {
+            let own = self.records[first..].iter().filter(|record| record.accounts.contains(account));
+            self.own_votes.extend(own.map(|record| record.transaction.clone()));
+        }
         Ok(())
     }
 
-    /// For those who ask later.
-    fn keep(&mut self, executed: Option<Vec<ExecutedEntry>>) {
-        for entry in executed.into_iter().flatten() {
-            for (tx, info) in entry.txs.iter().zip(entry.infos) {
-                let is_ours = |account: &Pubkey| tx.message().account_keys().iter().any(|key| key == account);
-                if self.vote_account.as_ref().is_some_and(is_ours) {
-                    self.own_votes.push(tx.to_versioned_transaction());
-                }
-                self.records.push(TransactionRecord::new(tx, info));
-            }
-        }
+    fn verify(&self) -> Verify {
+        if self.checked_before.is_some() { Verify::Done } else { Verify::Signatures }
     }
 
     /// Freezes the bank, if the block is whole. `ledger` has the shreds it came in. Not to be called again.
@@ -179,31 +192,8 @@ impl Building {
     }
 }
 
-/// Entries that follow from those before them, and the hashes of their messages where their signatures are good.
-struct Checked {
-    entries: Vec<Entry>,
-    verify: Verify,
-    hashes: Vec<Hash>,
-}
-
-/// `is_done`: this node did so before.
-fn check(entries: Vec<Entry>, last_hash: Hash, is_done: bool) -> Result<Checked, Dead> {
-    if is_done {
-        return Ok(Checked { entries, verify: Verify::Done, hashes: Vec::new() });
-    }
-    if !verify_chain(&last_hash, &entries) {
-        return Err(Dead::Chain);
-    }
-    // Their form first: a message is written out again for its signatures, and a leader can send anything. What is wrong with one, its execution says in full.
-    let are_sound = entries.iter().flat_map(|entry| &entry.transactions).all(|tx| check_transaction(tx).is_ok());
-    let hashes = if are_sound { verify_entries(&entries).unwrap_or_default().concat() } else { Vec::new() };
-    Ok(Checked { entries, verify: Verify::Signatures, hashes })
-}
-
-fn run(bank: &Bank, checked: Checked) -> Result<Vec<ExecutedEntry>, DeadBlock> {
-    let Checked { entries, verify, hashes } = checked;
-    if hashes.is_empty() { bank.execute_entries(entries, verify) } else { bank.execute_hashed(entries, &hashes) }
-}
+/// Fewer are written before another thread is awake.
+const RECORDS_A_THREAD_MIN: usize = 64;
 
 /// Of all transactions.
 pub fn signatures_of(entries: &[Entry]) -> Vec<Signature> {

@@ -3,9 +3,9 @@
 use {
     crate::block::Dead,
     tandem_bank::Bank,
-    tandem_entry::{Entry, Header, MarkedPart, MarkedReader},
+    tandem_entry::{Header, MarkedPart, MarkedReader},
     tandem_ledger::LedgerReader,
-    tandem_shred::{BlockTree, marked_block_id, shred_version},
+    tandem_shred::{BlockTree, marked_block_id},
     tandem_types::{BlockId, BlockKey, Hash, Slot},
 };
 
@@ -25,15 +25,10 @@ pub(crate) struct Marked {
 }
 
 impl Marked {
-    /// The next component.
-    pub fn read(&mut self, component: &[u8]) -> Result<MarkedPart, Dead> {
-        Ok(self.reader.read(component)?)
-    }
-
-    /// What it says is taken in, once all before it was executed; the entries in it are to be executed. `parent_id`: none of a genesis, or a root from before ids
-    /// were known.
-    pub fn take(&mut self, part: MarkedPart, bank: &Bank, parent_id: Option<BlockId>) -> Result<Vec<Entry>, Dead> {
-        match part {
+    /// The next component of `bank`'s block. `parent_id`: none of a genesis, or a root from before ids were known.
+    pub fn read(&mut self, component: &[u8], bank: &Bank, parent_id: Option<BlockId>) -> Result<MarkedPart, Dead> {
+        let part = self.reader.read(component)?;
+        match &part {
             MarkedPart::Header(header) => {
                 let said = header.parent_id;
                 let is_other = bank.parent_slot() > 0 && parent_id.is_some_and(|parent| parent != said);
@@ -41,17 +36,12 @@ impl Marked {
                     let parent = BlockKey::new(bank.parent_slot(), bank.parent_hash());
                     return Err(Dead::Header { said, slot: header.parent, parent });
                 }
-                self.header = Some(header);
-                Ok(Vec::new())
+                self.header = Some(*header);
             }
-            MarkedPart::Entries(entries) => Ok(entries),
-            MarkedPart::Footer(footer) => {
-                bank.apply_footer(&footer, shred_version(&bank.genesis_hash(), &bank.hard_forks_before()))?;
-                self.bank_hash = Some(footer.bank_hash).filter(|_| !bank.is_at_fork());
-                Ok(Vec::new())
-            }
-            MarkedPart::Tick(tick) => Ok(vec![tick]),
+            MarkedPart::Footer(footer) => self.bank_hash = Some(footer.bank_hash).filter(|_| !bank.is_at_fork()),
+            MarkedPart::Entries(_) | MarkedPart::Tick(_) => {}
         }
+        Ok(part)
     }
 
     /// `None`: not all of it is there.

@@ -1,12 +1,17 @@
 //! A stopped node's rooted blocks once more, from its archives or its genesis on: whether they still come out as they did.
 
 use {
-    crate::{block::replay_block, first::first_bank},
-    std::{path::Path, sync::Arc},
+    crate::{block::replay_read, first::first_bank},
+    std::{
+        path::Path,
+        sync::{Arc, mpsc::sync_channel},
+        thread,
+    },
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_ledger::{Ledger, Options},
+    tandem_ledger::{Ledger, LedgerReader, Options},
+    tandem_shred::Component,
     tandem_types::{Hash, Slot},
 };
 
@@ -33,8 +38,23 @@ pub fn replay_ledger(
     let (_lock, reader) = Ledger::open(ledger, Options::default()).map_err(|error| failed(&error))?;
     let genesis = Genesis::load(ledger).map_err(|error| failed(&error))?;
     let until = until.unwrap_or_else(|| reader.root());
-    let mut bank = first_bank(Some(snapshots), &genesis, until)?.bank;
-    for slot in reader.roots_from(bank.slot() + 1, usize::MAX).into_iter().take_while(|slot| *slot <= until) {
+    let first = first_bank(Some(snapshots), &genesis, until)?.bank;
+    let mut slots = reader.roots_from(first.slot() + 1, usize::MAX).into_iter().take_while(|slot| *slot <= until);
+    // The next block is read while one is executed.
+    let ((read, blocks), reader) = (sync_channel(1), &reader);
+    thread::scope(|scope| {
+        scope.spawn(move || slots.try_for_each(|slot| read.send((slot, reader.components(slot, 0)))));
+        replay_on(first, blocks.into_iter(), reader, each)
+    })
+}
+
+fn replay_on(
+    mut bank: Arc<Bank>,
+    blocks: impl Iterator<Item = (Slot, Vec<Component>)>,
+    reader: &LedgerReader,
+    each: &mut dyn FnMut(&Replayed),
+) -> Result<(), Failure> {
+    for (slot, components) in blocks {
         let meta = reader.slot_meta(slot).filter(|meta| meta.is_complete());
         if meta.and_then(|meta| meta.parent) != Some(bank.slot()) {
             return Err(Failure::failed(format!(
@@ -43,7 +63,7 @@ pub fn replay_ledger(
             ))
             .remedy("name a folder with a newer snapshot to begin from with --snapshots"));
         }
-        let finished = replay_block(&bank, slot, &reader)
+        let finished = replay_read(&bank, slot, &components, reader)
             .map_err(|dead| Failure::failed(format!("the block of slot {slot} is not valid: {dead}")))?;
         let replayed = Replayed { bank: finished.bank, hash_before: reader.bank_hash(slot) };
         each(&replayed);
@@ -55,7 +75,7 @@ pub fn replay_ledger(
             ))
             .remedy("keep the ledger folder for a report"));
         }
-        bank.forks().set_root(&bank).map_err(|error| failed(&error))?;
+        bank.forks().set_root(&bank).map_err(|error| Failure::caused(Status::Failed, &error))?;
     }
     Ok(())
 }

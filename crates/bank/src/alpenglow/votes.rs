@@ -1,8 +1,12 @@
 //! Who voted, by a footer's certificates, and what they get for it (vote_reward.rs, validated_reward_certificate.rs).
 
 use {
-    super::FooterError,
-    crate::{Bank, bank::EpochEntry},
+    super::{
+        FooterError,
+        proven::{Shows, named},
+    },
+    crate::{Bank, Verify, bank::EpochEntry},
+    rayon::prelude::*,
     std::collections::{BTreeMap, BTreeSet},
     tandem_bls::{Ballot, Certified},
     tandem_entry::{Aggregate, Finalized, Footer},
@@ -16,8 +20,8 @@ pub struct SlotVoters {
     pub voters: BTreeSet<Pubkey>,
 }
 
-#[derive(Default)]
-pub(crate) struct FooterVotes {
+/// All that a footer has.
+pub struct FooterVotes {
     /// For Notarize and Skip, and nothing else, validators are paid.
     paid: Option<SlotVoters>,
     finalized: Option<SlotVoters>,
@@ -34,51 +38,62 @@ impl Bank {
         self.footer_votes.get()?.finalized.as_ref()
     }
 
-    pub(super) fn votes_of(&self, footer: &Footer, shred_version: u16) -> Result<FooterVotes, FooterError> {
+    /// Who has voted by this block's footer, if that is true. No transaction of the block changes it, so it may be asked while they run.
+    pub fn votes_of(&self, footer: &Footer, shred_version: u16, verify: Verify) -> Result<FooterVotes, FooterError> {
         let skipped = footer.skipped.iter().map(|votes| (Ballot::Skip { slot: votes.slot }, votes));
         let notarized = footer.notarized.iter().map(|(block, votes)| {
             let ballot = Ballot::Notarize { slot: votes.slot, block: *block };
             (ballot, votes)
         });
-        let mut paid: Option<SlotVoters> = None;
-        for (ballot, votes) in skipped.chain(notarized) {
-            let slot = votes.slot;
+        let paid: Vec<Sum<'_>> =
+            skipped.chain(notarized).map(|(ballot, votes)| (Shows::Cast(ballot), &votes.votes)).collect();
+        for slot in paid.iter().map(|(shows, _)| shows.slot()) {
             let is_paid_here = slot.checked_add(PAID_AFTER) == Some(self.slot) && Some(slot) > self.tower_until;
             if !is_paid_here {
                 return Err(FooterError::NotPaidHere(slot));
             }
-            let voters = self
-                .ranks(slot)?
-                .casters(ballot, read(&votes.votes), shred_version)
-                .map_err(|error| FooterError::Votes { slot, error })?;
-            let paid = paid.get_or_insert(SlotVoters { slot, voters: BTreeSet::new() });
-            paid.voters.extend(voters.into_iter().map(|voter| voter.vote));
         }
-        let finalized = footer.finalized.as_ref().map(|finalized| self.finalizers(finalized, shred_version));
-        Ok(FooterVotes { paid, finalized: finalized.transpose()? })
+        let finalized = footer.finalized.as_ref().map(proofs).unwrap_or_default();
+        if verify == Verify::Signatures {
+            self.check_sums(&[&paid[..], &finalized].concat(), shred_version)?;
+        }
+        let of_slot = |sums: &[Sum<'_>]| {
+            sums.first()
+                .map(|(shows, _)| Ok(SlotVoters { slot: shows.slot(), voters: self.named_in(sums)? }))
+                .transpose()
+        };
+        Ok(FooterVotes { paid: of_slot(&paid)?, finalized: of_slot(&finalized)? })
     }
 
     /// The vote accounts of those who made a block final, if that is true. This bank has to know the stakes of that block's epoch, and nothing else of it.
     pub fn finalizers_of(&self, said: &Finalized, shred_version: u16) -> Result<BTreeSet<Pubkey>, FooterError> {
-        self.finalizers(said, shred_version).map(|votes| votes.voters)
+        let sums = proofs(said);
+        self.check_sums(&sums, shred_version)?;
+        self.named_in(&sums)
     }
 
-    fn finalizers(&self, said: &Finalized, shred_version: u16) -> Result<SlotVoters, FooterError> {
-        let Finalized { slot, block, votes, notarized } = said;
-        let (slot, block) = (*slot, *block);
-        let proofs = match notarized {
-            None => vec![(Certified::FinalizedFast { slot, block }, votes)],
-            Some(notarized) => {
-                vec![(Certified::Notarized { slot, block }, notarized), (Certified::Finalized { slot }, votes)]
-            }
+    /// Our vote waits for these. Side by side where there are cores to spare.
+    fn check_sums(&self, sums: &[Sum<'_>], shred_version: u16) -> Result<(), FooterError> {
+        let check = |(shows, votes): &Sum<'_>| {
+            let (slot, entry) = (shows.slot(), self.entry_of(shows.slot())?);
+            entry
+                .proven
+                .check(entry.ranks(), *shows, votes, shred_version)
+                .map_err(|error| FooterError::Votes { slot, error })
         };
-        let mut voters = BTreeSet::new();
-        for (proves, votes) in proofs {
-            let certifiers = self.ranks(slot)?.certifiers(proves, read(votes), shred_version);
-            let certifiers = certifiers.map_err(|error| FooterError::Votes { slot, error })?;
-            voters.extend(certifiers.into_iter().map(|voter| voter.vote));
+        if rayon::current_num_threads() < SPARE_FROM_THREADS {
+            return sums.iter().try_for_each(check);
         }
-        Ok(SlotVoters { slot, voters })
+        sums.par_iter().find_map_first(|sum| check(sum).err()).map_or(Ok(()), Err)
+    }
+
+    fn named_in(&self, sums: &[Sum<'_>]) -> Result<BTreeSet<Pubkey>, FooterError> {
+        let mut voters = BTreeSet::new();
+        for (shows, votes) in sums {
+            let slot = shows.slot();
+            voters.extend(named(self.ranks(slot)?, *shows, votes).map_err(|error| FooterError::Votes { slot, error })?);
+        }
+        Ok(voters)
     }
 
     /// Who may vote in a slot, if this bank knows the stakes of its epoch.
@@ -157,9 +172,20 @@ impl Prize {
     }
 }
 
-fn read(votes: &Aggregate) -> tandem_bls::Aggregate<'_, [u8; 96]> {
-    tandem_bls::Aggregate { signature: &votes.signature, signers: &votes.signers }
+/// Votes of many under one signature.
+type Sum<'a> = (Shows, &'a Aggregate);
+
+fn proofs(said: &Finalized) -> Vec<Sum<'_>> {
+    let Finalized { slot, block, ref votes, ref notarized } = *said;
+    match notarized {
+        None => vec![(Shows::Certified(Certified::FinalizedFast { slot, block }), votes)],
+        Some(notarized) => vec![
+            (Shows::Certified(Certified::Notarized { slot, block }), notarized),
+            (Shows::Certified(Certified::Finalized { slot }), votes),
+        ],
+    }
 }
 
+const SPARE_FROM_THREADS: usize = 4;
 /// Slots from a vote to the block that pays it (reward_certificate.rs: NUM_SLOTS_FOR_REWARD).
 const PAID_AFTER: u64 = 8;

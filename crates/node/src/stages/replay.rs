@@ -304,12 +304,12 @@ impl ReplayStage {
         views.counters.add("transactions_replayed", records.len() as u64);
         self.pace.slots += 1;
         self.frozen.insert(slot, bank.clone());
-        views.history.add(BlockRecord::new(&bank, records));
-        let block = Box::new(self.observer.block(&bank));
         // Before anybody else: each thread that wakes up first takes time from the vote.
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
             self.out.ballots.send(BallotInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
         }
+        views.history.add(BlockRecord::new(&bank, records));
+        let block = Box::new(self.observer.block(&bank));
         self.tell_voter(VoteInput::Frozen { bank: bank.clone(), block, at })?;
         self.tell_shreds(ShredInput::Frozen { key: BlockKey::new(slot, bank.hash()), at })?;
         self.tell_frozen_ballots(&bank)?;

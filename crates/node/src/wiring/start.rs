@@ -48,7 +48,8 @@ pub fn load_root(
         None => root.forks().ignore_deletions(),
     };
     noted.map_err(|error| Failure::caused(Status::Failed, &error))?;
-    root.forks().record_transactions(true);
+    // Logs and balances are for JSON-RPC alone, now or after a later start.
+    root.forks().record_transactions(config.network.rpc.is_some() || config.transaction_history);
     let shred_version = shred_version(&genesis.hash, &root.hard_forks());
     if let Some(expected) = config.expected_shred_version.filter(|expected| *expected != shred_version) {
         return Err(Failure::refused(format!(

@@ -84,6 +84,12 @@ fn what_a_block_says_of_itself_has_to_be_true() {
     assert!(matches!(damaged(footer, 14), Dead::BankHash { .. }));
     assert!(matches!(damaged(footer, time_at + 7), Dead::Footer(FooterError::Time)));
     assert!(matches!(damaged(footer, certificate_at + 8), Dead::Footer(FooterError::Votes { .. })));
+    // The true certificate is known by now, and stands for no other signature; nor is a false one known the second time. With many threads too.
+    for threads in [1, 8] {
+        let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
+        let dead = pool.install(|| damaged(footer, certificate_at + 8 + 32 + 50));
+        assert!(matches!(dead, Dead::Footer(FooterError::Votes { .. })), "{dead}");
+    }
     assert!(replay(&bank, &good).is_ok());
 }
 

@@ -80,7 +80,7 @@ impl Block {
         let executed = bank.execute(&prepared.txs, Mode::Leader);
         let fates: Vec<Fate> = executed.fates().collect();
         let entry = self.record_processed(executed, &prepared, &fates, pacer, ticks);
-        intake.complete(&prepared.batch, &prepared.outcomes(&fates, entry.is_some()));
+        prepared.complete(&fates, entry.is_some(), intake);
         entry
     }
 

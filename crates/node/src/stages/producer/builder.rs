@@ -126,7 +126,7 @@ impl Builder {
         if batches.is_empty() {
             return Ok(false);
         }
-        let prepared = prepare(block.bank(), batches, &mut self.intake);
+        let prepared = prepare(block.bank(), batches);
         for batch in prepared {
             let mut ticks = Vec::new();
             let entry = block.record(batch, pacer, &mut ticks, &mut self.intake);

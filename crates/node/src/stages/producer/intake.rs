@@ -4,28 +4,23 @@ use {
     crate::topology::VerifiedTransaction,
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     std::{collections::HashMap, num::NonZero, thread::available_parallelism},
-    tandem_bank::Bank,
+    tandem_bank::{Bank, PreparedBy, PreparedTx},
     tandem_producer::pack::{BatchId, BlockLimits, Candidate, Drop, Outcome, Pack, PackConfig, VoteKey},
-    tandem_types::{Hash, VersionedTransaction},
+    tandem_types::VersionedTransaction,
     tandem_wire::vote_tx::ParsedVote,
 };
 
 pub struct Intake {
     pack: Pack,
-    waiting: HashMap<u64, Waiting>,
+    waiting: HashMap<u64, Packed>,
     next_id: u64,
 }
 
-struct Waiting {
-    transaction: VersionedTransaction,
-    message_hash: Hash,
-}
-
-#[derive(Clone)]
+/// A transaction is prepared when it comes, and handed on from then on, not copied.
 pub struct Packed {
     pub id: u64,
-    pub transaction: VersionedTransaction,
-    pub message_hash: Hash,
+    pub tx: PreparedTx,
+    pub by: PreparedBy,
 }
 
 pub struct PackedBatch {
@@ -56,9 +51,10 @@ impl Intake {
     /// Takes a transaction in, if it could be processed on top of `bank`.
     pub fn insert(&mut self, verified: VerifiedTransaction, bank: &Bank) {
         let VerifiedTransaction { transaction, message_hash, is_vote } = verified;
-        let Ok(prepared) = bank.prepare_hashed(transaction.clone(), message_hash) else { return };
-        let Some(figures) = bank.packing_figures(&prepared) else { return };
+        let Ok(entry_bytes) = wincode::serialized_size(&transaction) else { return };
         let vote = if is_vote { vote_key(&transaction) } else { None };
+        let Ok(prepared) = bank.prepare_hashed(transaction, message_hash) else { return };
+        let Some(figures) = bank.packing_figures(&prepared) else { return };
         let (mut writes, mut reads) = (Vec::new(), Vec::new());
         for (index, key) in prepared.account_keys().iter().enumerate() {
             if prepared.is_writable(index) { writes.push(*key) } else { reads.push(*key) }
@@ -70,13 +66,13 @@ impl Intake {
             reward: figures.reward,
             cost: figures.cost,
             alloc_bytes: figures.alloc_bytes,
-            entry_bytes: figures.entry_bytes,
+            entry_bytes,
             writes,
             reads,
             expires_after_height: lifetime.unwrap_or(bank.block_height() + 150),
             vote,
         };
-        self.waiting.insert(self.next_id, Waiting { transaction, message_hash });
+        self.waiting.insert(self.next_id, Packed { id: self.next_id, tx: prepared, by: bank.prepared_by() });
         self.next_id += 1;
         let mut drops = Vec::new();
         self.pack.insert(candidate, &mut drops);
@@ -105,37 +101,19 @@ impl Intake {
         let mut batches = Vec::new();
         let mut drops = Vec::new();
         while let Some(batch) = self.pack.next_batch(&mut drops) {
-            let transactions = batch
-                .ids
-                .iter()
-                .filter_map(|id| {
-                    let waiting = self.waiting.get(id)?;
-                    Some(Packed {
-                        id: *id,
-                        transaction: waiting.transaction.clone(),
-                        message_hash: waiting.message_hash,
-                    })
-                })
-                .collect();
+            let transactions = batch.ids.iter().filter_map(|id| self.waiting.remove(id)).collect();
             batches.push(PackedBatch { id: batch.id, transactions });
         }
         self.drop_all(&drops);
         batches
     }
 
-    pub fn complete(&mut self, batch: &PackedBatch, outcomes: &[Outcome]) {
+    /// `again`: those of the batch that are to be tried once more.
+    pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], again: Vec<Packed>) {
         let mut drops = Vec::new();
-        self.pack.complete(batch.id, outcomes, &mut drops);
-        for (packed, outcome) in batch.transactions.iter().zip(outcomes) {
-            if !matches!(outcome, Outcome::Retry | Outcome::NextBlock) {
-                self.waiting.remove(&packed.id);
-            }
-        }
+        self.pack.complete(batch, outcomes, &mut drops);
+        self.waiting.extend(again.into_iter().map(|packed| (packed.id, packed)));
         self.drop_all(&drops);
-    }
-
-    pub fn forget(&mut self, id: u64) {
-        self.waiting.remove(&id);
     }
 
     fn drop_all(&mut self, drops: &[Drop]) {

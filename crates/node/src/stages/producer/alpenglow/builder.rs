@@ -92,9 +92,9 @@ impl Builder {
         let Some(open) = &mut self.open else { return Ok(Progress::Idle(None)) };
         let batches = self.intake.next_batches();
         let has_packed = !batches.is_empty();
-        for (prepared, executed) in execute(open.making.bank(), batches, &mut self.intake) {
+        for (prepared, executed) in execute(open.making.bank(), batches) {
             let fates = open.making.add(executed);
-            self.intake.complete(&prepared.batch, &prepared.outcomes(&fates, true));
+            prepared.complete(&fates, true, &mut self.intake);
         }
         if open.making.waiting_bytes() > 0 {
             let since = *open.waiting_since.get_or_insert(now);
