@@ -25,7 +25,7 @@ impl Network {
     /// As many machines as there are names. Fails without leaving anything behind when this user may not do such things.
     pub fn create(names: &[&str]) -> Result<Self, Failure> {
         let id = std::process::id();
-        let octet = u8::try_from(id % 200).unwrap_or_default();
+        let octet = free_octet(id)?;
         let bridge = format!("tnd{}", id % 1_000_000);
         let mut network = Self { prefix: [10, 42, octet], names: Vec::new(), bridge };
         let bridge = network.bridge.clone();
@@ -105,6 +105,16 @@ impl Drop for Network {
         }
         ip(&format!("link del {}", self.bridge)).unwrap_or_else(|failure| eprintln!("{failure}"));
     }
+}
+
+/// The third of an address, which no run beside this one has. Each begins to look in another place.
+fn free_octet(id: u32) -> Result<u8, Failure> {
+    let mut command = Command::new("ip");
+    command.args(["-4", "-oneline", "addr"]);
+    let taken = process::output(command, Duration::from_secs(10))?;
+    let mut octets = (id..id + 200).map(|id| u8::try_from(id % 200).unwrap_or_default());
+    let free = octets.find(|octet| !taken.contains(&format!(" 10.42.{octet}.")));
+    free.ok_or_else(|| Failure::failed("no network of 10.42.0.0/16 is free"))
 }
 
 fn ip(words: &str) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use {
             round::Round,
         },
         harness::{
-            ACTIVE, Genesis, active,
+            self, ACTIVE, Genesis, active,
             cluster::{PRIMARY, SECONDARY, VOTER_A, VOTER_B},
             standing_by,
         },
@@ -95,7 +95,10 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
     if lab.genesis == Genesis::WeightyAlpenglow {
         // Somebody has its last vote in his monitoring.
         let last_vote = last_vote.ok_or_else(|| Failure::failed("the store did not say what was voted last"))?;
-        lab.recover(PRIMARY, &["--last-vote", &last_vote.to_string()])?;
+        // A node that was slow to start has not watched the cluster stand still for long enough yet, and says so.
+        harness::until("the last vote is believed", END, &mut [], || {
+            lab.recover(PRIMARY, &["--last-vote", &last_vote.to_string()]).map_err(|refusal| refusal.to_string())
+        })?;
         lab.cluster.take_over(PRIMARY)?;
         lab.wait_vote(PRIMARY, CATCH_UP)?;
         let root = lab.cluster.status(VOTER_A)?.root;
