@@ -10,7 +10,7 @@ use {
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+pub enum Kind {
     Notarize([u8; 32]),
     Finalize,
     Skip,
@@ -36,41 +36,53 @@ pub fn skipped_slot(message: &[u8]) -> Option<u64> {
     read(message).filter(|(_, kind, _)| *kind == Kind::Skip).map(|(slot, ..)| slot)
 }
 
-/// By slot and shred version, each once: what is signed for one version says nothing in another, as after a hard fork.
+/// By slot, each once.
 #[derive(Default)]
-pub struct Ballots(BTreeMap<(u64, u16), Vec<(Kind, Place)>>);
+pub struct Ballots(BTreeMap<u64, Vec<Said>>);
+
+struct Said {
+    kind: Kind,
+    /// What is signed for one shred version says nothing in another, as after a hard fork. A vote history does not tell it.
+    version: Option<u16>,
+    place: Place,
+}
 
 impl Ballots {
     /// As it was sent to other voters. `false`: it cannot be read.
     pub fn add(&mut self, message: &[u8], place: Place) -> bool {
-        let Some((slot, kind, version)) = read(message) else { return false };
-        let said = self.0.entry((slot, version)).or_default();
-        if !said.iter().any(|(known, _)| *known == kind) {
-            said.push((kind, place));
+        read(message).map(|(slot, kind, version)| self.note(slot, kind, Some(version), place)).is_some()
+    }
+
+    /// One without a version is held against those of every version.
+    pub fn note(&mut self, slot: u64, kind: Kind, version: Option<u16>, place: Place) {
+        let said = self.0.entry(slot).or_default();
+        if !said.iter().any(|known| (known.kind, known.version) == (kind, version)) {
+            said.push(Said { kind, version, place });
         }
-        true
     }
 
     /// Each pair that contradicts itself.
     pub fn findings(&self, places: &Places) -> Vec<Finding> {
-        let pairs = self.0.iter().flat_map(|((slot, _), said)| {
+        let pairs = self.0.iter().flat_map(|(slot, said)| {
             let later = |number: usize| said[number + 1..].iter();
-            said.iter().enumerate().flat_map(move |(number, one)| later(number).map(move |other| (*slot, *one, *other)))
+            said.iter().enumerate().flat_map(move |(number, one)| later(number).map(move |other| (*slot, one, other)))
         });
-        pairs.filter(|(_, (one, _), (other, _))| contradict(*one, *other)).map(|pair| finding(pair, places)).collect()
+        pairs
+            .filter(|(_, one, other)| one.version.zip(other.version).is_none_or(|(one, other)| one == other))
+            .filter(|(_, one, other)| contradict(one.kind, other.kind))
+            .map(|pair| finding(pair, places))
+            .collect()
     }
 }
 
-fn finding((slot, one, other): (u64, (Kind, Place), (Kind, Place)), places: &Places) -> Finding {
-    let item = |(kind, place): (Kind, Place)| Item {
-        what: format!("{} for slot {slot}", name(kind)),
-        seen: places.name(place),
-    };
+fn finding((slot, one, other): (u64, &Said, &Said), places: &Places) -> Finding {
+    let item =
+        |said: &Said| Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) };
     Finding {
         kind: FindingKind::ConflictingVotes,
         account: String::new(),
         slot,
-        reason: format!("slot {slot}: {} and {} contradict each other", name(one.0), name(other.0)),
+        reason: format!("slot {slot}: {} and {} contradict each other", name(one.kind), name(other.kind)),
         items: vec![item(one), item(other)],
     }
 }
@@ -88,7 +100,15 @@ fn name(kind: Kind) -> String {
 /// u8 version 1 | u8 kind | u64 slot | the block's id, for two kinds | signature of 192 bytes | u16 shred version.
 fn read(message: &[u8]) -> Option<(u64, Kind, u16)> {
     let mut reader = Reader(message);
-    let (1, kind, slot) = (reader.u8()?, reader.u8()?, reader.u64()?) else { return None };
+    let (1, (slot, kind)) = (reader.u8()?, read_ballot(&mut reader)?) else { return None };
+    reader.take(192)?;
+    let version = reader.u16()?;
+    reader.0.is_empty().then_some((slot, kind, version))
+}
+
+/// Kind, slot and block: what a message and a vote history have in common.
+pub fn read_ballot(reader: &mut Reader<'_>) -> Option<(u64, Kind)> {
+    let (kind, slot) = (reader.u8()?, reader.u64()?);
     let kind = match kind {
         1 => Kind::Notarize(reader.array()?),
         2 => Kind::Finalize,
@@ -97,9 +117,7 @@ fn read(message: &[u8]) -> Option<(u64, Kind, u16)> {
         5 => Kind::SkipFallback,
         _ => return None,
     };
-    reader.take(192)?;
-    let version = reader.u16()?;
-    reader.0.is_empty().then_some((slot, kind, version))
+    Some((slot, kind))
 }
 
 fn contradict(one: Kind, other: Kind) -> bool {

@@ -4,7 +4,7 @@ use {
     crate::{
         block::BlockReader,
         bytes::Reader,
-        gossip,
+        gossip, history,
         judge::Judge,
         log, pcap,
         shred::{ShredView, has_length_of_shred},
@@ -40,7 +40,7 @@ pub enum InputError {
     Pcap { path: PathBuf, source: pcap::PcapError },
     #[error("{}: a pcapng file; convert it first: editcap -F pcap FROM TO (or write it with tshark -F pcap)", .0.display())]
     PcapNg(PathBuf),
-    #[error("{}: neither a release log, nor a packet capture (pcap), nor a slot file of a ledger, nor a capture of shreds", .0.display())]
+    #[error("{}: neither a release log, nor a packet capture (pcap), nor a slot file of a ledger, nor a capture of shreds, nor a whole vote history", .0.display())]
     Unknown(PathBuf),
     #[error("{}: a folder without slot files (*.shreds) of a ledger and without a shreds.bin.zst", .0.display())]
     EmptyFolder(PathBuf),
@@ -54,7 +54,7 @@ const PCAPNG_MAGIC: [u8; 4] = [0x0a, 0x0d, 0x0d, 0x0a];
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 impl Judge {
-    /// Reads a release log, a packet capture, a ledger (a folder, or one slot file), or a capture of shreds.
+    /// Reads a release log, a packet capture, a ledger (a folder, or one slot file), a capture of shreds, or a vote history.
     pub fn add_path(&mut self, path: &Path) -> Result<Input, InputError> {
         let io_error = |source| InputError::Io { path: path.to_owned(), source };
         if path.is_dir() {
@@ -89,6 +89,13 @@ impl Judge {
         let length = first.first_chunk().map(|bytes: &[u8; 4]| u32::from_le_bytes(*bytes)).unwrap_or_default();
         if matches!(length, 1203 | 1228) {
             return input("capture of shreds", self.add_shred_capture(path, &mut reopened()?)?);
+        }
+        if first.starts_with(&history::MAGIC) {
+            let mut bytes = Vec::new();
+            reopened()?.take(history::BYTES_MAX).read_to_end(&mut bytes).map_err(io_error)?;
+            let history = history::read(&bytes).ok_or_else(|| InputError::Unknown(path.to_owned()))?;
+            self.add_history(&path.display().to_string(), &history);
+            return input("vote history", history.ballots.len() as u64);
         }
         if log::may_begin(first) {
             let records = log::read_log(path)?;

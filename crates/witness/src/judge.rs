@@ -13,6 +13,7 @@ use {
     crate::{
         ballots::Ballots,
         blocks::Blocks,
+        history::History,
         log::{PromisedAt, Record, RecordKind},
         shred::ShredView,
         verdict::{Finding, FindingKind, Item, Place, Places, Verdict},
@@ -90,6 +91,20 @@ impl Judge {
                     Some(shred) => self.add_shred(&shred, place, Some(machine)),
                 },
             }
+        }
+    }
+
+    /// What agave has voted, by its own file.
+    pub(crate) fn add_history(&mut self, name: &str, history: &History) {
+        let count = history.ballots.len() as u64;
+        if !self.identities.is_empty() && !self.identities.contains(&history.identity) {
+            self.verdict.foreign += count;
+            return;
+        }
+        self.verdict.votes_checked += count;
+        let source = self.places.add(name, "ballot");
+        for (number, (slot, kind)) in (1..).zip(&history.ballots) {
+            self.ballots.note(*slot, *kind, None, Place { source, number });
         }
     }
 

@@ -1,7 +1,7 @@
 //! Judges what the machines of a pair released: conflicting votes, lockout violations, duplicate blocks.
 //! Owns: the release log's format, parsers of votes, gossip, shreds, blocks and packet captures, and lockout rules, all written a second time.
 //! Never knows: our other crates. A mistake in `vote` or `tower-storage` must not be repeated here.
-//! In: release logs (`ReleaseLog`), packet captures, ledgers.  Out: `Verdict`.
+//! In: release logs (`ReleaseLog`), packet captures, ledgers, agave's vote histories.  Out: `Verdict`.
 //! Read first: `judge.rs`, then `input.rs`.
 
 mod ballots;
@@ -9,6 +9,7 @@ mod block;
 mod blocks;
 mod bytes;
 mod gossip;
+mod history;
 mod input;
 mod judge;
 mod log;

@@ -10,7 +10,7 @@ use {super::OutputFormat, clap::Args, std::path::PathBuf};
                         itself; 1: something does, or there was nothing to judge."
 )]
 pub struct AuditArgs {
-    /// Release logs, packet captures, ledger folders
+    /// Release logs, packet captures, ledger folders, vote histories of agave
     #[arg(required = true, value_name = "FILE_OR_LEDGER")]
     pub inputs: Vec<PathBuf>,
 
