@@ -26,13 +26,7 @@ pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let mut chosen = chosen(&args.only)?;
-    if args.alpenglow {
-        chosen.retain(|scenario| scenario.genesis.under_alpenglow().is_some());
-        if chosen.is_empty() {
-            return Err(Failure::usage("what --only names is about Tower BFT").remedy("leave out --alpenglow"));
-        }
-    }
+    let chosen = chosen(&args.only)?;
     interrupt::catch_signals();
     let folder = Folder::open(args.dir.as_deref())?;
     let started = Instant::now();
@@ -102,7 +96,7 @@ struct Labs<'a> {
 
 impl Labs<'_> {
     fn ready(&mut self, genesis: Genesis) -> Result<&mut Lab, Failure> {
-        let genesis = genesis.under_alpenglow().filter(|_| self.args.alpenglow).unwrap_or(genesis);
+        let genesis = if self.args.alpenglow { genesis.under_alpenglow() } else { genesis };
         if self.current.as_ref().is_some_and(|lab| lab.genesis != genesis) {
             self.current = None;
         }

@@ -255,7 +255,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "far-vote",
-        what: "a small voter votes for a slot far ahead, by gossip and to both vote ports; then a planned handover",
+        what: "a small voter votes for a slot far ahead, by each way that votes come; then a planned handover",
         target: PLANNED,
         genesis: Genesis::SmallVoter,
         run: voters::far_vote,

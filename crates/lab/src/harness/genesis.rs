@@ -20,6 +20,8 @@ pub enum Genesis {
     WeightyAlpenglow,
     /// A voter with a thirtieth of the stake, whose node never runs: its keys are at hand.
     SmallVoter,
+    /// The same under Alpenglow.
+    SmallVoterAlpenglow,
     /// Epochs of half a minute, and an authorized voter that can be changed by itself.
     ShortEpochs,
     /// Alpenglow, with the same epochs.
@@ -29,14 +31,19 @@ pub enum Genesis {
 }
 
 impl Genesis {
-    /// The same in a cluster of Alpenglow, if there is anything like it there.
-    pub fn under_alpenglow(self) -> Option<Self> {
+    /// The same in a cluster of Alpenglow.
+    pub fn under_alpenglow(self) -> Self {
         match self {
-            Self::Usual | Self::Alpenglow => Some(Self::Alpenglow),
-            Self::Weighty | Self::WeightyAlpenglow => Some(Self::WeightyAlpenglow),
-            Self::Rotating | Self::ShortAlpenglow => Some(Self::ShortAlpenglow),
-            Self::SmallVoter | Self::ShortEpochs => None,
+            Self::Usual | Self::Alpenglow => Self::Alpenglow,
+            Self::Weighty | Self::WeightyAlpenglow => Self::WeightyAlpenglow,
+            Self::Rotating | Self::ShortEpochs | Self::ShortAlpenglow => Self::ShortAlpenglow,
+            Self::SmallVoter | Self::SmallVoterAlpenglow => Self::SmallVoterAlpenglow,
         }
+    }
+
+    /// Or else of Tower BFT.
+    pub fn is_alpenglow(self) -> bool {
+        self.under_alpenglow() == self
     }
 }
 
@@ -63,22 +70,22 @@ pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) 
         Genesis::Usual
         | Genesis::Alpenglow
         | Genesis::SmallVoter
+        | Genesis::SmallVoterAlpenglow
         | Genesis::ShortEpochs
         | Genesis::ShortAlpenglow
         | Genesis::Rotating => STAKES,
     }
     .to_vec();
-    if plan.under_alpenglow() != Some(plan) {
+    if plan.is_alpenglow() {
+        command.arg("--alpenglow");
+    } else {
         // As `--tower-bft`, but earlier versions understand it too.
         command.arg("--deactivate-feature").arg(agave_feature_set::alpenglow::id().to_string());
     }
     match plan {
-        Genesis::Usual | Genesis::Weighty | Genesis::Rotating => {}
-        Genesis::Alpenglow | Genesis::WeightyAlpenglow => _ = command.arg("--alpenglow"),
-        Genesis::ShortAlpenglow => {
-            command.args(["--alpenglow", "--slots-per-epoch"]).arg(SHORT_EPOCH_SLOTS.to_string());
-        }
-        Genesis::SmallVoter => {
+        Genesis::Usual | Genesis::Weighty | Genesis::Rotating | Genesis::Alpenglow | Genesis::WeightyAlpenglow => {}
+        Genesis::ShortAlpenglow => _ = command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string()),
+        Genesis::SmallVoter | Genesis::SmallVoterAlpenglow => {
             command.arg("--bootstrap-validator");
             command.args(["identity", "vote", "stake"].map(|part| key(&format!("voter-small-{part}"))));
             stakes.push(SMALL_STAKE);

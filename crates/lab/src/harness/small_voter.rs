@@ -1,21 +1,26 @@
 //! A voter of the cluster whose node never runs, and whose votes say what it likes: signed and genuine.
 
 use {
+    super::until,
     crate::interrupt,
     solana_transaction::Transaction,
     std::{
         collections::BTreeMap,
         net::{SocketAddr, UdpSocket},
+        sync::{Arc, atomic::Ordering::Relaxed},
         time::{Duration, Instant},
     },
+    tandem_bls::{Ballot, BallotSecret, Message},
     tandem_env::{exit::Failure, wall_clock},
     tandem_gossip::{Config, Effect, Event, Gossip},
-    tandem_types::{Hash, Keypair, Pubkey, Signature, Signer, Slot, Tick, UnixMillis, VersionedTransaction},
+    tandem_net::{DatagramSender, DatagramSenderCounters, TpuIdentity},
+    tandem_types::{BlockId, Hash, Keypair, Pubkey, Signature, Signer, Slot, Tick, UnixMillis, VersionedTransaction},
     tandem_wire::{
         NodeMessage,
         contact_info::{ContactInfo, SocketTag, Version},
         vote_tx,
     },
+    tokio::runtime::Runtime,
 };
 
 pub struct SmallVoter {
@@ -37,8 +42,30 @@ impl SmallVoter {
         ports.iter().try_for_each(|port| socket.send_to(&bytes, port).map(drop)).map_err(Failure::failed)
     }
 
-    /// Is a node of the cluster's gossip for a while, and shows the vote there, until both have answered it several times.
-    pub fn gossip(&self, slot: Slot, shred_version: u16, nodes: &[SocketAddr]) -> Result<(), Failure> {
+    /// Under Alpenglow: notarizes and finalizes a block that nobody has made, over a connection to this voter.
+    pub fn send_ballots(&self, slot: Slot, shred_version: u16, to: &ContactInfo) -> Result<(), Failure> {
+        let address = to.socket(SocketTag::Alpenglow).ok_or_else(|| Failure::failed("it takes no ballots"))?;
+        let secret = BallotSecret::derive(&self.node).ok_or_else(|| Failure::failed("no BLS key"))?;
+        let runtime = Runtime::new().map_err(Failure::failed)?;
+        let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
+        let counters = Arc::<DatagramSenderCounters>::default();
+        let sender = DatagramSender::spawn(runtime.handle(), socket, &TpuIdentity::new(&self.node), counters.clone())
+            .map_err(Failure::failed)?;
+        sender.connect([(to.pubkey, address)].into());
+        let block = BlockId(Hash::new_from_array([7; 32]));
+        until("the ballots were sent several times", Duration::from_secs(60), &mut [], || {
+            for ballot in [Ballot::Notarize { slot, block }, Ballot::Finalize { slot }] {
+                sender.send(
+                    Message::Ballot { ballot, signature: secret.sign(ballot, shred_version) }.write(shred_version),
+                );
+            }
+            let is_heard = counters.open.load(Relaxed) == 1 && counters.sent.load(Relaxed) >= BALLOTS;
+            is_heard.then_some(()).ok_or_else(|| format!("{counters:?}"))
+        })
+    }
+
+    /// Is a node of the cluster's gossip for a while, and shows the vote there, until both have answered it several times. Returns whom it has heard of.
+    pub fn gossip(&self, slot: Slot, shred_version: u16, nodes: &[SocketAddr]) -> Result<Vec<ContactInfo>, Failure> {
         let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
         socket.set_read_timeout(Some(Duration::from_millis(20))).map_err(Failure::failed)?;
         let wall = || UnixMillis(wall_clock().0);
@@ -77,7 +104,7 @@ impl SmallVoter {
                 return Err(Failure::failed(format!("the machines do not answer in gossip: {answers:?}")));
             }
         }
-        Ok(())
+        Ok(gossip.peers().cloned().collect())
     }
 }
 
@@ -103,4 +130,5 @@ impl tandem_gossip::Signer for SmallVoter {
 
 /// A ping is answered, a pull, and pushes come.
 const ANSWERS: u32 = 5;
+const BALLOTS: u64 = 10;
 const SHOWN_FOR: Duration = Duration::from_secs(5);

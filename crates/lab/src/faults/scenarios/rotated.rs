@@ -79,7 +79,7 @@ fn rotate(lab: &mut Lab) -> Result<Pubkey, Failure> {
 
 /// Until a few slots before the epoch in which the account's votes count as the new identity's. Meanwhile the old one votes on.
 fn wait_until_due(lab: &mut Lab) -> Result<(), Failure> {
-    if lab.genesis.under_alpenglow() != Some(lab.genesis) {
+    if !lab.genesis.is_alpenglow() {
         return Ok(());
     }
     let due = |status: &NodeStatus| {

@@ -18,7 +18,10 @@ use {
     },
     serde_json::{Value, json},
     solana_transaction::Transaction,
-    solana_vote_interface::{instruction::authorize, state::VoteAuthorize},
+    solana_vote_interface::{
+        instruction::authorize,
+        state::{VoteAuthorize, VoterWithBLSArgs},
+    },
     std::{
         net::SocketAddr,
         time::{Duration, Instant},
@@ -28,7 +31,7 @@ use {
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_types::{Keypair, Signer},
+    tandem_types::{Keypair, Pubkey, Signer},
 };
 
 /// Past anything that a node could take for the tip, and within the epochs whose voters are known.
@@ -44,7 +47,12 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
     small.send_to_vote_ports(far, &[address(&primary, "tpu_vote")?, address(&secondary, "tpu_vote")?])?;
     let version = primary["shred_version"].as_u64().and_then(|version| u16::try_from(version).ok());
     let version = version.ok_or_else(|| Failure::failed("contact-info shows no shred version"))?;
-    small.gossip(far + 1, version, &[address(&primary, "gossip")?, address(&secondary, "gossip")?])?;
+    let nodes = small.gossip(far + 1, version, &[address(&primary, "gossip")?, address(&secondary, "gossip")?])?;
+    if lab.genesis.is_alpenglow() {
+        // Ballots go to nodes with a stake only.
+        let owner = nodes.iter().find(|node| node.pubkey == lab.cluster.pair_identity);
+        small.send_ballots(far, version, owner.ok_or_else(|| Failure::failed("gossip does not show the owner"))?)?;
+    }
     // Looked at many times while it is the newest word of that voter.
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(3) {
@@ -66,10 +74,11 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
 pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     let new = lab.cluster.keys.join("new-voter.json");
     tandem_identity::write_keypair_file(&Keypair::new(), &new).map_err(Failure::failed)?;
-    let (voter, new_voter) = (lab.key("validator-keypair")?, lab.key("new-voter")?.pubkey());
+    let (voter, new_voter) = (lab.key("validator-keypair")?, lab.key("new-voter")?);
     let account = lab.cluster.vote_account;
+    let kind = if lab.genesis.is_alpenglow() { with_bls_key(&new_voter, &account)? } else { VoteAuthorize::Voter };
     send(&lab.cluster.rpc(VOTER_A), |hash| {
-        let change = authorize(&account, &voter.pubkey(), &new_voter, VoteAuthorize::Voter);
+        let change = authorize(&account, &voter.pubkey(), &new_voter.pubkey(), kind);
         Transaction::new_signed_with_payer(&[change], Some(&voter.pubkey()), &[&voter], hash)
     })?;
     // Due two epochs later. The owner has not got the key: it must not keep an identity that it cannot vote for.
@@ -97,6 +106,16 @@ pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     let ms = started.elapsed().as_secs_f64() * 1e3;
     lab.wait_vote(PRIMARY, CATCH_UP)?;
     lab.round(since, PRIMARY, ms)
+}
+
+/// As `solana vote-authorize-voter-checked` does it: the key that follows from the voter's, and the proof that he has it (SIMD-0387).
+fn with_bls_key(voter: &Keypair, account: &Pubkey) -> Result<VoteAuthorize, Failure> {
+    let key = solana_bls_signatures::Keypair::derive_from_signer(voter, b"alpenglow").map_err(Failure::failed)?;
+    let proof = key.proof_of_possession(Some(&[b"ALPENGLOW".as_slice(), account.as_ref()].concat()));
+    Ok(VoteAuthorize::VoterWithBLS(VoterWithBLSArgs {
+        bls_pubkey: key.public.to_bytes_compressed(),
+        bls_proof_of_possession: proof.to_bytes_compressed(),
+    }))
 }
 
 fn contact(lab: &Lab, index: usize) -> Result<Value, Failure> {
