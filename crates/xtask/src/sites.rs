@@ -57,6 +57,15 @@ pub fn signatures(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
+/// A node whose ballots are blank would be green and mute.
+pub fn blank_ballots(sources: &[Source]) -> Vec<String> {
+    let elsewhere = sources
+        .iter()
+        .filter(|source| !["crates/sim/", "crates/xtask/"].iter().any(|place| source.path.starts_with(place)));
+    let calls = elsewhere.filter(|source| source.shipped().any(|(_, line)| line.contains("::with_blank_ballots")));
+    calls.map(|source| format!("{} leaves ballots unsigned: only the simulator may", source.path)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use {super::*, crate::sources};
@@ -73,6 +82,13 @@ mod tests {
         let breaches = construction(&sources::made(&planted));
         assert!(breaches[0].contains("vote/src/lib.rs:1"), "{breaches:?}");
         assert_eq!(construction(&sources::made(&[])).len(), 5, "a renamed one is asked for");
+    }
+
+    #[test]
+    fn only_the_simulator_leaves_ballots_blank() {
+        let call = "    Vault::with_blank_ballots(key)";
+        let found = blank_ballots(&sources::made(&[("crates/sim/src/node.rs", call), ("crates/node/src/a.rs", call)]));
+        assert!(found.len() == 1 && found[0].starts_with("crates/node/"), "{found:?}");
     }
 
     #[test]
