@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "operator/alpenglow_pair.rs"]
+mod alpenglow_pair;
 #[path = "operator/influx.rs"]
 mod influx;
 #[path = "operator/logrotate.rs"]

@@ -1,11 +1,16 @@
 //! Who is left out of an epoch of Alpenglow is told before, while it can be mended.
 
-use {super::*, tandem_genesis::Genesis, tandem_identity::read_keypair_file, tandem_types::Signer};
+use {
+    super::*, tandem_genesis::Genesis, tandem_identity::read_keypair_file, tandem_lab::harness::status,
+    tandem_types::Signer,
+};
 
 /// As short as they may be.
 const SLOTS_PER_EPOCH: u64 = 32;
 /// One epoch's, with 400 ms slots, and a half.
 const TICKET_AND_A_HALF: u64 = 2_400_000_000;
+/// In a vote account of the fourth layout: behind its version, four addresses, two commissions and a sum.
+const BLS_KEY_AT: usize = 4 + 4 * 32 + 2 * 2 + 8;
 
 #[test]
 fn an_account_that_cannot_pay_its_next_ticket_is_told_epochs_ahead() {
@@ -30,6 +35,38 @@ fn an_account_that_cannot_pay_its_next_ticket_is_told_epochs_ahead() {
     assert!(bench.text("monitor -l @ledger --once").contains("VOTES DO NOT COUNT from epoch"));
     let told = bench.fails("doctor -l @ledger", 1, &[]);
     assert!(told.contains("FAIL  votes count") && told.contains("solana transfer"), "{told}");
+}
+
+#[test]
+fn an_account_without_a_bls_key_is_told_how_it_gets_one() {
+    let bench = bench();
+    bench.make_genesis(
+        "ledger",
+        "--alpenglow --bootstrap-validator @old.json @old-v.json @old-s.json \
+         --bootstrap-validator-stake-lamports 9000000000000 --bootstrap-validator-stake-lamports 1000000000000",
+    );
+    let vote_account = read_keypair_file(&bench.path("old-v.json")).unwrap().pubkey();
+    let mut config = Genesis::load(&bench.path("ledger")).unwrap().config;
+    let data = &mut config.accounts.get_mut(&vote_account).unwrap().data;
+    // As the old instruction makes it: what follows the key moves up.
+    assert_eq!(data[BLS_KEY_AT], 1);
+    data[BLS_KEY_AT..][..49].fill(0);
+    data[BLS_KEY_AT..].rotate_left(48);
+    let genesis = Genesis::new(config).unwrap();
+    fs::create_dir(bench.path("old")).unwrap();
+    ["ledger", "old"].into_iter().for_each(|ledger| genesis.write(&bench.path(ledger)).unwrap());
+
+    let _cluster = bench.start(&format!("--gossip-port {}", bench.port(31)));
+    let flags = format!(
+        "-l @old -i @old.json --vote-account @old-v.json --no-snapshot-fetch --entrypoint 127.0.0.1:{} --dynamic-port-range {}-{}",
+        bench.port(31),
+        bench.port(50),
+        bench.port(80)
+    );
+    let mut node = bench.spawn("old.log", bench.validator(&flags));
+    node.wait_until("it follows", || status(&bench.path("old")).is_ok_and(|status| status.root > 16));
+    let told = bench.fails("doctor -l @old", 1, &[]);
+    assert!(told.contains("has no BLS key") && told.contains("solana vote-authorize-voter-checked"), "{told}");
 }
 
 /// In the development genesis.
