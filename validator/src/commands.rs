@@ -60,7 +60,7 @@ pub use {
     restart_window::wait_for_restart_window,
     set_identity::set_identity,
     set_log_filter::set_log_filter,
-    tower::tower,
+    tower::{inherit_vote_history, tower},
     unsupported::{init, unsupported},
 };
 

@@ -44,6 +44,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         let config = config::read(&cli.ledger, args)?;
         logging::start(config.log.as_deref())?;
         config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        commands::inherit_vote_history(&config)?;
         return tandem_node::run(config);
     }
     signals::let_go();

@@ -11,7 +11,7 @@ use {
     tandem_etcd::EtcdKv,
     tandem_fence::kv::Kv,
     tandem_genesis::{GENESIS_FILE, Genesis},
-    tandem_node::config::TowerStorage,
+    tandem_node::config::{Config, TowerStorage},
     tandem_tower_storage::{FileKv, FileLook, Limits, Opening, PromiseStore, StoreError, SystemPace},
     tandem_types::{Hash, Pubkey, Signer},
 };
@@ -43,6 +43,12 @@ impl Place {
     pub fn of(ledger: &Path, args: &TowerPlaceArgs, identity: Pubkey) -> Result<Self, Failure> {
         let storage = tower_storage(ledger, &args.store)?;
         Ok(Self { genesis_hash: genesis_hash(ledger, args.genesis_hash.as_deref())?, identity, storage })
+    }
+
+    /// Those of the identity that a validator is started with.
+    pub fn of_start(config: &Config) -> Result<Self, Failure> {
+        let genesis_hash = config.expected_genesis_hash.map_or_else(|| genesis_hash(&config.ledger, None), Ok)?;
+        Ok(Self { genesis_hash, identity: config.keys.identity.pubkey(), storage: config.tower_storage.clone() })
     }
 
     pub fn open(&self, access: Access, vote_account: Pubkey) -> Result<PromiseStore, Failure> {

@@ -4,11 +4,12 @@ mod diff;
 mod export;
 mod history;
 mod import;
+mod inherit;
 mod interchange;
 mod show;
 mod verify;
 
-pub use verify::freshness;
+pub use {inherit::inherit_vote_history, verify::freshness};
 
 use {
     super::place::{Access, Place, store_failure},

@@ -68,6 +68,54 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     bench.fails("promises import -l @ledger + -i @i.json @backup", REFUSED, &["signature is not that of"]);
 }
 
+#[test]
+fn a_start_takes_up_the_vote_history_in_its_ledger_folder_once() {
+    let bench = bench();
+    bench.make_genesis("ledger", "--alpenglow");
+    let last_vote = || bench.status().and_then(|status| status.last_vote).unwrap_or(0);
+    let vote_past = |flags: &str, slot: u64| {
+        let mut node = bench.start(flags);
+        node.wait_until("it votes", || last_vote() > slot);
+        bench.text("exit -f -l @ledger");
+        node.log()
+    };
+    vote_past("--tower @first", 12);
+    bench.text("promises export -l @ledger --tower @first -i @i.json @ledger/");
+    let file = bench.path("ledger").join(history_file_name(&identity(&bench)));
+    let bytes = fs::read(&file).unwrap();
+    let newest = VoteHistory::read(&bytes, &identity(&bench)).unwrap().newest().unwrap();
+    // Agave leaves no memory of a store.
+    let forget_store = || fs::remove_file(bench.path(&format!("ledger/seen-{}.json", identity(&bench)))).unwrap();
+    forget_store();
+    let refused = |why: &str| {
+        let mut node = bench.start("--tower @second --require-tower");
+        assert_eq!(node.ends(Duration::from_secs(60)), Some(REFUSED));
+        assert!(node.log().contains(why) && file.exists(), "{}", node.log());
+    };
+
+    let agave = fs::File::create(bench.path("ledger/ledger.lock")).unwrap();
+    agave.lock().unwrap();
+    refused("agave runs in");
+    drop(agave);
+    fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
+    refused("cut off");
+
+    fs::write(&file, &bytes).unwrap();
+    let log = vote_past("--tower @second --require-tower", newest + 24);
+    assert!(log.contains(&format!("is on record: last vote {newest}")) && !file.exists(), "{log}");
+
+    // Out of date by now: beside a record it is passed over, and in place of one it is not believed.
+    fs::write(&file, &bytes).unwrap();
+    let log = vote_past("--tower @second", newest + 32);
+    assert!(!log.contains("is on record: last vote") && !file.exists(), "{log}");
+    fs::write(&file, &bytes).unwrap();
+    forget_store();
+    let mut node = bench.start("--tower @third --release-log @released");
+    node.wait_until("it doubts the file", || bench.status().is_some_and(|status| status.quarantine.is_some()));
+    assert!(node.log().contains("older than the chain"), "{}", node.log());
+    assert!(fs::read(bench.path("released")).unwrap_or_default().is_empty());
+}
+
 fn identity(bench: &Bench) -> Pubkey {
     tandem_types::Signer::pubkey(&tandem_identity::read_keypair_file(&bench.path("i.json")).unwrap())
 }

@@ -110,12 +110,18 @@ fn is_there(recorded: &Recorded, history: &VoteHistory, args: &TowerImportArgs) 
         ))
         .remedy("an older history would forget promises: keep the store's"));
     }
-    // A record without votes says nothing of what was said before.
-    let is_known = |ballot: &Ballot| ballot.slot() < recorded.closed || recorded.ballots.contains(ballot);
-    Ok(recorded.newest.is_some() && history.ballots.values().flatten().all(is_known))
+    Ok(has_all(recorded, history))
 }
 
-fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
+/// Whether each ballot of the file is on record, or in a slot that is closed there.
+pub(super) fn has_all(recorded: &Recorded, history: &VoteHistory) -> bool {
+    // A record without votes says nothing of what was said before.
+    let is_known = |ballot: &Ballot| ballot.slot() < recorded.closed || recorded.ballots.contains(ballot);
+    recorded.newest.is_some() && history.ballots.values().flatten().all(is_known)
+}
+
+/// Under a claim of its own, whose term it returns.
+pub(super) fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
     let reason = format!("import of a vote history whose last vote is {}", slot_or_none(history.newest()));
     let claim = super::import::claim(store, snapshot, history.newest().unwrap_or(0), reason)?;
     let said: Vec<Ballot> = history.ballots.values().flatten().copied().collect();
