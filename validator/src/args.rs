@@ -75,7 +75,7 @@ fn version() -> &'static str {
 )]
 pub struct Cli {
     /// Folder of the ledger; the admin socket is <LEDGER>/admin.rpc
-    #[arg(short = 'l', long, value_name = "DIR", default_value = "ledger", global = true)]
+    #[arg(short = 'l', long, value_name = "DIR", env = "TANDEM_LEDGER", default_value = "ledger", global = true)]
     pub ledger: PathBuf,
 
     #[command(flatten)]

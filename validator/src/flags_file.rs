@@ -1,4 +1,4 @@
-//! `--config FILE`: the validator's flags in a TOML file, each under its own name, in tables that are for people. A flag on the command line wins.
+//! `--config FILE`: the validator's flags in a TOML file, each under its own name, in tables that are for people; or in a start script. A flag on the command line wins.
 
 mod convert;
 mod provenance;
@@ -19,10 +19,17 @@ use {
         error::{ContextKind, ContextValue, ErrorKind},
         parser::ValueSource,
     },
-    std::{env, ffi::OsString, fs, path::Path},
+    std::{
+        env,
+        ffi::OsString,
+        fs,
+        path::{Path, PathBuf},
+    },
     tandem_env::exit::Failure,
     toml::de::{DeTable, DeValue},
 };
+
+const LEDGER: &str = "ledger";
 
 /// One flag of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,21 +44,34 @@ pub struct Setting {
 }
 
 /// The words of a command line, with those of its `--config FILE` behind them.
-pub fn expand(mut words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
-    let settings = settings(&words)?;
-    words.extend(settings.into_iter().filter(|setting| !setting.is_overruled).flat_map(|setting| setting.words));
+pub fn expand(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
+    expand_at(words, env::var("HOME").ok().as_deref())
+}
+
+/// The same for a user with that home folder.
+pub fn expand_at(mut words: Vec<OsString>, home: Option<&str>) -> Result<Vec<OsString>, Failure> {
+    for setting in settings(&words, home)?.into_iter().filter(|setting| !setting.is_overruled) {
+        // It may stand anywhere, and some commands take all that is behind them for their own.
+        let at = if setting.name == LEDGER { 1 } else { words.len() };
+        words.splice(at..at, setting.words);
+    }
     Ok(words)
 }
 
-/// What the file of `--config` says, if these words name one.
-pub fn settings(words: &[OsString]) -> Result<Vec<Setting>, Failure> {
+/// What the file of `--config` says, if these words name one. Named before a command, it says which validator is meant and no more.
+fn settings(words: &[OsString], home: Option<&str>) -> Result<Vec<Setting>, Failure> {
     // What is wrong with the words themselves says who reads them for good.
-    let Ok(matches) = Cli::command().try_get_matches_from(words) else { return Ok(Vec::new()) };
-    let (command, matches) = innermost(Cli::command(), &matches);
-    let Ok(Some(file)) = matches.try_get_one::<std::path::PathBuf>("config") else { return Ok(Vec::new()) };
-    let text =
-        fs::read_to_string(file).map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
-    read(file, &text, &command, matches)
+    let Ok(outer) = Cli::command().try_get_matches_from(words) else { return Ok(Vec::new()) };
+    let (command, matches) = innermost(Cli::command(), &outer);
+    if let Ok(Some(file)) = matches.try_get_one::<PathBuf>("config") {
+        return read(file, home, &command, matches);
+    }
+    let Some(file) = outer.get_one::<PathBuf>("config") else { return Ok(Vec::new()) };
+    let mut program = Cli::command();
+    program.build();
+    let mut settings = read(file, home, &program, &outer)?;
+    settings.retain(|setting| setting.name == LEDGER);
+    Ok(settings)
 }
 
 /// Flags may be given to the program, or to a command of it.
@@ -64,8 +84,27 @@ fn innermost(mut command: Command, mut matches: &ArgMatches) -> (Command, &ArgMa
     (command, matches)
 }
 
-fn read(file: &Path, text: &str, command: &Command, matches: &ArgMatches) -> Result<Vec<Setting>, Failure> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+fn read(file: &Path, home: Option<&str>, command: &Command, matches: &ArgMatches) -> Result<Vec<Setting>, Failure> {
+    let text =
+        fs::read_to_string(file).map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    if !text.starts_with("#!") {
+        return parse(file, text, home, command, matches);
+    }
+    let mut settings = parse(file, &convert::whole_script(file, text)?, home, command, matches)?;
+    for setting in &mut settings {
+        setting.line = convert::line_of(text, &setting.name);
+    }
+    Ok(settings)
+}
+
+fn parse(
+    file: &Path,
+    text: &str,
+    home: Option<&str>,
+    command: &Command,
+    matches: &ArgMatches,
+) -> Result<Vec<Setting>, Failure> {
     let line_at = |at: usize| text.get(..at).unwrap_or_default().matches('\n').count() + 1;
     let wrong = |at: usize, what: String| Failure::usage(format!("{}:{}: {what}", file.display(), line_at(at)));
     let parsed = DeTable::parse(text).map_err(|error| {
@@ -79,7 +118,7 @@ fn read(file: &Path, text: &str, command: &Command, matches: &ArgMatches) -> Res
         if let Some(before) = settings.iter().find(|setting| setting.name == long) {
             return Err(wrong(at, format!("`{name}` is in line {} already", before.line)));
         }
-        let words = words_of(arg, &long, value)
+        let words = words_of(arg, &long, value, home)
             .and_then(|words| accepted(command, words))
             .map_err(|why| wrong(at, format!("`{name}`: {why}")))?;
         let is_overruled = matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
@@ -121,7 +160,7 @@ fn unknown(name: &str) -> String {
 }
 
 /// `Err`: why this value cannot be the flag's.
-fn words_of(arg: &Arg, long: &str, value: &DeValue<'_>) -> Result<Vec<OsString>, String> {
+fn words_of(arg: &Arg, long: &str, value: &DeValue<'_>, home: Option<&str>) -> Result<Vec<OsString>, String> {
     let is_switch = matches!(arg.get_action(), ArgAction::SetTrue);
     let may_be_empty = arg.get_num_args().is_some_and(|range| range.min_values() == 0);
     match value {
@@ -129,10 +168,10 @@ fn words_of(arg: &Arg, long: &str, value: &DeValue<'_>) -> Result<Vec<OsString>,
         DeValue::Boolean(false) if is_switch || may_be_empty => Ok(Vec::new()),
         _ if is_switch => Err("it is a switch: true or false".to_owned()),
         DeValue::Array(values) if matches!(arg.get_action(), ArgAction::Append) => {
-            values.iter().map(|value| word(long, value.get_ref())).collect()
+            values.iter().map(|value| word(long, value.get_ref(), home)).collect()
         }
         DeValue::Array(_) => Err("it has one value, and no list".to_owned()),
-        single => Ok(vec![word(long, single)?]),
+        single => Ok(vec![word(long, single, home)?]),
     }
 }
 
@@ -149,11 +188,11 @@ fn accepted(command: &Command, words: Vec<OsString>) -> Result<Vec<OsString>, St
     }
 }
 
-fn word(long: &str, value: &DeValue<'_>) -> Result<OsString, String> {
+fn word(long: &str, value: &DeValue<'_>, home: Option<&str>) -> Result<OsString, String> {
     let text = match value {
         // As a shell has it on a command line; a folder named ~ would be made otherwise.
-        DeValue::String(text) => match (text.strip_prefix("~/"), env::var("HOME")) {
-            (Some(rest), Ok(home)) => format!("{home}/{rest}"),
+        DeValue::String(text) => match (text.strip_prefix("~/"), home) {
+            (Some(rest), Some(home)) => format!("{home}/{rest}"),
             _other => text.to_string(),
         },
         DeValue::Integer(number) if number.radix() == 10 => number.as_str().replace('_', ""),

@@ -26,7 +26,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     signals::hold();
-    let words = flags_file::expand(std::env::args_os().collect());
+    // First: what systemd has made of a slip may be no command line at all.
+    let words = flags_file::check_environment_file().and_then(|()| flags_file::expand(std::env::args_os().collect()));
     let ended = words.and_then(|words| dispatch(&Cli::parse_from(words)));
     logging::flush();
     match ended {
@@ -41,7 +42,6 @@ fn main() -> ExitCode {
 fn dispatch(cli: &Cli) -> Result<(), Failure> {
     if let Some(args) = cli.run_args().unwrap_or_else(|error| error.exit()) {
         signals::answer()?;
-        flags_file::check_environment_file()?;
         let config = config::read(&cli.ledger, args)?;
         logging::start(config.log.as_deref())?;
         config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -170,3 +170,18 @@ fn it_needs_no_openssl_of_the_machine() {
     let needed = String::from_utf8(needed.stdout).unwrap();
     assert!(needed.contains("libc.so") && !needed.contains("libssl") && !needed.contains("libcrypto"), "{needed}");
 }
+
+/// Data on /mnt, as agave's guide has them.
+#[test]
+fn the_units_ledger_folder_gives_way_to_the_operators() {
+    let unit = include_str!("../../packaging/tandem-validator.service");
+    let line = |start: &str| unit.lines().find_map(|line| line.strip_prefix(start)).unwrap();
+    let (variable, folder) = line("Environment=").split_once('=').unwrap();
+    let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
+    fs::write(bench.path("own.toml"), "ledger = \"/mnt/one\"").unwrap();
+    for (flags, wanted) in [("", "/var/lib/tandem"), ("--config @own.toml", "/mnt/one"), ("-l /mnt/two", "/mnt/two")] {
+        let flags = line("ExecStart=/usr/bin/validator").replace("$FLAGS", flags);
+        let shown = bench.command(&format!("config show {flags}")).env(variable, folder).output().unwrap();
+        assert!(String::from_utf8_lossy(&shown.stdout).contains(&format!("--ledger {wanted}\n")), "{shown:?}");
+    }
+}

@@ -9,7 +9,7 @@ use {
 #[derive(Args, Debug, Clone, PartialEq)]
 pub struct RunArgs {
     /// Take these flags from a TOML file too, each under its own name: `rpc-port = 8899`, `entrypoint = ["HOST:PORT"]`, `private-rpc = true`. Tables are for you. A flag
-    /// on the command line wins. `validator config` shows and makes such files
+    /// on the command line wins. `validator config` shows and makes such files. A start script of agave's will do, too. Before a command it names the ledger
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 

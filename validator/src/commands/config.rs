@@ -27,6 +27,7 @@ fn show(is_json: bool) -> Result<(), Failure> {
         let from = match given.from {
             Origin::CommandLine => "command line".to_owned(),
             Origin::File { file, line } => format!("{}:{line}", file.display()),
+            Origin::Environment => "environment".to_owned(),
             Origin::Default => "default".to_owned(),
         };
         println!("{from:<24}  --{} {}", given.flag, given.values.join(" "));

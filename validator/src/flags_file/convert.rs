@@ -4,7 +4,7 @@ use {
     super::innermost,
     crate::args::{AgaveArgs, Cli, Fate},
     clap::{ArgAction, CommandFactory, FromArgMatches, parser::ValueSource},
-    std::{env, fmt::Write, path::Path},
+    std::{fmt::Write, path::Path},
     tandem_env::exit::Failure,
     toml::Value,
 };
@@ -42,14 +42,39 @@ pub fn flags_in(file: &Path, text: &str) -> Result<Vec<String>, Failure> {
     flags.into_iter().take_while(is_flag).map(|word| without_variables(&word).map_err(|why| wrong(&why))).collect()
 }
 
-/// A shell would put the home folder in place of these; the file's texts are taken as they are.
+/// A script that is read in place of being run: it may do nothing but start the validator, for all else would be lost without a word.
+pub fn whole_script(file: &Path, text: &str) -> Result<String, Failure> {
+    let mut is_continued = false;
+    let mut has_started = false;
+    for (number, line) in (1..).zip(text.lines()) {
+        let first = line.split_whitespace().find(|word| *word != "exec").unwrap_or("#");
+        let is_comment = first.starts_with('#');
+        let starts = !has_started && !is_comment && first.ends_with("validator") && !first.contains('=');
+        if !(is_continued || is_comment || starts || first == "set") {
+            let what = format!(
+                "{}:{number}: the script is read, not run, and `{first}` is no part of the line that starts the validator",
+                file.display()
+            );
+            return Err(Failure::usage(what).remedy(
+                "end each line of flags but the last in a \\, with no comment between them; variables go into /etc/tandem/flags, other commands into the unit",
+            ));
+        }
+        has_started |= starts;
+        is_continued = !is_comment && line.ends_with('\\') && !line.contains(" #");
+    }
+    let named = |failure: Failure| Failure { what: format!("{}: {}", file.display(), failure.what), ..failure };
+    to_toml(flags_in(file, text)?).map_err(named)
+}
+
+/// In which line of a script a flag stands; the first, where it goes by another name.
+pub fn line_of(text: &str, long: &str) -> usize {
+    let has_it = |line: &str| line.split([' ', '\t', '=']).any(|word| word.strip_prefix("--") == Some(long));
+    text.lines().position(|line| !line.starts_with('#') && has_it(line)).map_or(1, |index| index + 1)
+}
+
+/// The home folder stays a `~`: it is that of whoever runs the validator, and that is seldom who converts.
 fn without_variables(word: &str) -> Result<String, String> {
-    let home = env::var("HOME").unwrap_or_default();
-    let word = word.replace("${HOME}", &home).replace("$HOME", &home);
-    let word = match word.strip_prefix("~/") {
-        Some(rest) => format!("{home}/{rest}"),
-        None => word,
-    };
+    let word = word.replace("${HOME}/", "~/").replace("$HOME/", "~/");
     match word.contains(['$', '`']) {
         true => Err(format!("`{word}` has a value that only the script knows")),
         false => Ok(word),

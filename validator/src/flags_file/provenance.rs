@@ -24,12 +24,13 @@ pub struct Given {
 pub enum Origin {
     CommandLine,
     File { file: PathBuf, line: usize },
+    Environment,
     Default,
 }
 
 /// All flags that a program started with `words` has, in the order of its help.
 pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
-    let in_file = settings(&words)?;
+    let in_file = settings(&words, None)?;
     let matches =
         Cli::command().try_get_matches_from(expand(words)?).map_err(|error| Failure::usage(error.to_string()))?;
     let (command, matches) = innermost(Cli::command(), &matches);
@@ -42,6 +43,7 @@ pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
         let from = match (matches.value_source(id)?, setting, file) {
             (ValueSource::DefaultValue, ..) if is_switch => return None,
             (ValueSource::DefaultValue, ..) => Origin::Default,
+            (ValueSource::EnvVariable, ..) => Origin::Environment,
             (_, Some(setting), Some(file)) => Origin::File { file: file.clone(), line: setting.line },
             _other => Origin::CommandLine,
         };

@@ -118,6 +118,10 @@ fn what_systemd_would_drop_is_named() {
         ("FLAGS=--identity a\n  --tower-storage etcd\n", "--identity a", 2),
         ("FLAGS=--identity a\n  --tower-storage=etcd\n", "--identity a", 2),
         ("FLAGS=--tower-storage etcd\nFLAGS=--identity a\n", "--identity a", 1),
+        ("FLAGS=--identity a \\ \n--tower-storage etcd\n", "--identity a  ", 2),
+        ("FLAGS=--identity a \\\r\n--tower-storage etcd\r\n", "--identity a", 2),
+        ("FLAGS=--identity a\nFLAGS+=--tower-storage etcd\n", "--identity a", 2),
+        ("FLAGS=--etcd-endpoint a\n--etcd-endpoint b\n", "--etcd-endpoint a", 2),
         ("export FLAGS=--identity a\n", "", 1),
         ("\u{feff}FLAGS=--identity a\n", "", 1),
         ("--identity a\n", "", 1),
@@ -125,6 +129,11 @@ fn what_systemd_would_drop_is_named() {
     ] {
         let failure = check(bad, taken).expect_err(bad);
         assert!(failure.what.contains(&format!(":{line}: ")), "{bad:?}: {failure}");
+    }
+    for taken in ["--accounts ~/accounts", "--accounts=$HOME/accounts", "--rpc-port 1 # mine"] {
+        let failure =
+            systemd::needs_no_shell(Path::new("flags"), taken.split(' ').map(str::to_owned)).expect_err(taken);
+        assert!(failure.what.contains("systemd is no shell"), "{failure}");
     }
 }
 
@@ -163,9 +172,8 @@ fn start_scripts_become_a_file() {
         let made = to_toml(flags_in(Path::new("start.sh"), text).unwrap()).unwrap();
         assert_eq!(flags_of(&parsed(&made, "").unwrap()), same, "{text}\n{made}");
     }
-    let home = std::env::var("HOME").unwrap_or_default();
     let made = flags_in(Path::new("start.sh"), "solana-validator -i ~/id.json --log $HOME/log").unwrap();
-    assert_eq!(made, ["-i".to_owned(), format!("{home}/id.json"), "--log".to_owned(), format!("{home}/log")]);
+    assert_eq!(made, ["-i", "~/id.json", "--log", "~/log"]);
     for (text, said) in [
         ("echo hello\n", "no line of it starts a validator"),
         ("agave-validator --identity $KEY\n", "`$KEY` has a value that only the script knows"),
@@ -174,6 +182,35 @@ fn start_scripts_become_a_file() {
         let failure = flags_in(Path::new("start.sh"), text).unwrap_err();
         assert!(failure.what.contains(said), "{failure}");
     }
+}
+
+#[test]
+fn a_start_script_is_taken_as_it_is_unless_something_of_it_would_be_lost() {
+    let script = "#!/bin/bash\nset -e\n\n# mainnet\nexec agave-validator \\\n  --ledger ~/ledger \\\n  --rpc-port 8899 --no-port-check\n";
+    let (_folder, file) = written(script);
+    let words = vec!["validator".into(), "--config".into(), file.into_os_string()];
+    let read = settings(&words, Some("/home/sol")).unwrap();
+    let read: Vec<_> = read.iter().map(|setting| (setting.line, setting.words[0].to_str().unwrap())).collect();
+    assert_eq!(read, [(6, "--ledger=/home/sol/ledger"), (7, "--rpc-port=8899")]);
+    for (before, after, said) in [
+        ("set -e", "export RUST_LOG=debug", ":2: "),
+        ("exec ", "RUST_LOG=debug ", ":5: "),
+        ("ledger \\", "ledger", ":7: "),
+        ("ledger \\", "ledger \\ ", ":7: "),
+        ("ledger \\", "ledger # fast \\", ":7: "),
+        ("  --ledger", "# --ledger", ":7: "),
+        ("--rpc-port", "--rpc-prot", "validator.toml: unexpected argument"),
+    ] {
+        let failure = parsed(&script.replace(before, after), "").expect_err(after);
+        assert!(failure.what.contains(said), "{after}: {failure}");
+    }
+}
+
+#[test]
+fn before_a_command_the_file_says_which_validator_is_meant() {
+    assert_eq!(parsed(PAIR, "monitor").unwrap().ledger, Path::new("/mnt/ledger"));
+    assert_eq!(parsed(PAIR, "pair check").unwrap().ledger, Path::new("/mnt/ledger"));
+    assert_eq!(parsed(PAIR, "monitor -l other").unwrap().ledger, Path::new("other"));
 }
 
 #[test]

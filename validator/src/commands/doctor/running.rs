@@ -131,7 +131,10 @@ pub fn of_process(pid: u32) -> Option<RunArgs> {
     let words = words.strip_suffix(b"\0").unwrap_or(&words).split(|byte| *byte == 0);
     let words = words.map(|word| OsString::from_vec(word.to_vec())).collect();
     std::env::set_current_dir(format!("/proc/{pid}/cwd")).ok()?;
-    let cli = Cli::try_parse_from(flags_file::expand(words).ok()?).ok()?;
+    // Whoever asks is often root, and the validator is not.
+    let variables = fs::read_to_string(format!("/proc/{pid}/environ")).unwrap_or_default();
+    let home = variables.split('\0').find_map(|variable| variable.strip_prefix("HOME="));
+    let cli = Cli::try_parse_from(flags_file::expand_at(words, home).ok()?).ok()?;
     Some(cli.run_args().ok()??.clone())
 }
 

@@ -204,8 +204,8 @@ fn tell(dir: &Path, answers: &Answers) {
 const CERTS: &str = "certs";
 const VALIDATORS: [&str; 2] = ["primary", "secondary"];
 const SECONDARY_KEYPAIR: &str = "secondary-validator-keypair.json";
-/// By the answers, or by the service.
-const DECIDED: [&str; 10] = [
+/// By the answers.
+const DECIDED: [&str; 8] = [
     "identity",
     "vote-account",
     "authorized-voter",
@@ -213,7 +213,5 @@ const DECIDED: [&str; 10] = [
     "entrypoint",
     "tower-storage",
     "tower",
-    "ledger",
     "config",
-    "log",
 ];

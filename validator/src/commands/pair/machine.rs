@@ -55,13 +55,14 @@ pub fn validator_toml(answers: &Answers, is_primary: bool, more: &str) -> String
         }
     };
     let entrypoints: Vec<String> = answers.entrypoints.iter().map(|entrypoint| format!("{entrypoint:?}")).collect();
+    let has = |flag: &str| more.lines().any(|line| line.split(' ').next() == Some(flag));
+    let ledger = if has("ledger") { "" } else { "ledger = \"/var/lib/tandem\"\n" };
     // `wait-for-restart-window` asks it.
-    let has_rpc = more.lines().any(|line| line.starts_with("rpc-port"));
-    let rpc = if has_rpc { "" } else { "rpc-port = 8899\nprivate-rpc = true\n" };
+    let rpc = if has("rpc-port") { "" } else { "rpc-port = 8899\nprivate-rpc = true\n" };
     let more = if more.is_empty() { String::new() } else { format!("\n[more]\n{more}") };
     format!(
         "# Written by `validator pair init`. Any flag of the validator can stand here under its own name: `validator --help` has them.\n\
-         {identity}vote-account = \"{}\"\n\
+         {ledger}{identity}vote-account = \"{}\"\n\
          # The machines promote themselves when the owner is dead: failover = \"auto\"\n\n\
          [store]\n\
          tower-storage = \"etcd\"\n\

@@ -42,7 +42,7 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     let desk = Desk::new();
     fs::write(
         desk.path("start.sh"),
-        "exec agave-validator --identity old.json --ledger /mnt/ledger --entrypoint x:1 --rpc-port 8899 --private-rpc\n",
+        "exec agave-validator --identity old.json --ledger /mnt/ledger --log ~/log --entrypoint x:1 --rpc-port 8899 --private-rpc\n",
     )
     .unwrap();
     init::init(&desk.args(&format!("{ALL} --flags @/start.sh"))).unwrap();
@@ -50,8 +50,11 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     let [primary, secondary] = ["primary", "secondary"].map(|name| read(&format!("{name}/tandem/validator.toml")));
     for toml in [&primary, &secondary] {
         assert!(toml.contains("https://10.0.0.1:2379,https://b.example:2379,https://10.0.0.3:2379"), "{toml}");
-        assert!(toml.contains("[more]\nprivate-rpc = true\nrpc-port = 8899\n"), "{toml}");
-        assert!(!toml.contains("old.json") && !toml.contains("ledger") && !toml.contains("x:1"), "{toml}");
+        assert!(
+            toml.contains("[more]\nledger = \"/mnt/ledger\"\nlog = \"~/log\"\nprivate-rpc = true\nrpc-port = 8899\n"),
+            "{toml}"
+        );
+        assert!(!toml.contains("old.json") && !toml.contains("/var/lib") && !toml.contains("x:1"), "{toml}");
     }
     assert!(secondary.contains("no-check-vote-account = true") && !primary.contains("no-check-vote-account"));
     assert!(read("third/etcd/default").contains("ETCD_NAME=third\n"));
