@@ -39,6 +39,10 @@ fn classify_status(status: &Status, tls: Option<&TlsFiles>) -> Failure {
         // etcd answers these before the request is proposed (api/v3rpc/rpctypes/error.go; interceptor.go; v3_server.go).
         Code::Unavailable if text == NO_LEADER || text == NOT_CAPABLE => Failure::NotDone(said()),
         Code::ResourceExhausted if text == TOO_MANY_REQUESTS => Failure::NotDone(said()),
+        // By the first code until etcd 3.5, by the second since.
+        Code::Unavailable | Code::FailedPrecondition if text == LEARNER => {
+            Failure::NotDone(format!("{text}: it helps once it has caught up, and `etcdctl member promote` was said"))
+        }
         Code::NotFound if text == LEASE_NOT_FOUND => Failure::LeaseGone,
         // The transaction that crosses the quota is applied, and then answered so (server/etcdserver/apply_quota.go, etcd 3.4
         // and 3.5: applierV3.Txn first, then ErrNoSpace); those after it are not.
@@ -140,6 +144,7 @@ fn chain(status: &Status) -> String {
 
 const NO_LEADER: &str = "etcdserver: no leader";
 const NOT_CAPABLE: &str = "etcdserver: not capable";
+const LEARNER: &str = "etcdserver: rpc not supported for learner";
 const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
@@ -182,6 +187,7 @@ mod tests {
     fn what_was_surely_not_proposed_may_go_to_another_member() {
         assert!(matches!(of(Code::Unavailable, "etcdserver: no leader"), Failure::NotDone(_)));
         assert!(matches!(of(Code::ResourceExhausted, "etcdserver: too many requests"), Failure::NotDone(_)));
+        assert!(matches!(of(Code::FailedPrecondition, LEARNER), Failure::NotDone(_)));
         let refused = Status::from_error(Box::new(tonic::ConnectError(Box::new(ConnectFailure::Tcp(
             std::io::Error::from(std::io::ErrorKind::ConnectionRefused),
         )))));

@@ -1,0 +1,43 @@
+//! A member that is being added, and is among the endpoints already. Where no etcd is installed the test prints a line and passes.
+#![allow(clippy::unwrap_used)]
+
+use {
+    std::{process::Command, time::Duration},
+    tandem_etcd::{EtcdKv, EtcdOptions},
+    tandem_fence::kv::{Kv, Op, Txn},
+    tandem_lab::harness::{
+        Ports, Process,
+        etcd::{self, Etcd, Plan},
+    },
+};
+
+const DEADLINE: Duration = Duration::from_secs(10);
+
+#[test]
+fn a_learner_is_passed_over() {
+    if !etcd::is_installed("a_learner_is_passed_over") {
+        return;
+    }
+    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::take(1).unwrap());
+    let plan = |members| Plan { members, ..Plan::new(folder.path(), ports.first(), None) };
+    let (cluster, both) = (Etcd::start(plan(1)).unwrap(), plan(2));
+    let (client, peer) = (both.client_url(1), both.peer_url(1));
+    cluster.ctl(None, &["member", "add", "m1", "--learner", "--peer-urls", &peer]).unwrap();
+    let mut command = Command::new(&both.program);
+    command
+        .args(["--name", "m1", "--initial-cluster", &both.initial_cluster(), "--initial-cluster-state", "existing"])
+        .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+        .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer, "--data-dir"])
+        .arg(both.data_dir(1));
+    let mut learner = Process::spawn("the learner", command, &folder.path().join("learner.log")).unwrap();
+    learner.wait_until("it has joined", || cluster.ctl(Some(1), &["get", "x", "--consistency=s"]).is_ok());
+
+    // Each client is new, and begins with the learner.
+    let open = || EtcdKv::open(EtcdOptions::new(vec![client.clone(), both.client_url(0)])).unwrap();
+    open().check(DEADLINE).unwrap();
+    let read = open().txn(&Txn::default(), DEADLINE).unwrap();
+    let write = Txn { then: vec![Op::Put { key: "/tandem/x".into(), value: b"1".to_vec() }], ..Txn::default() };
+    assert!(open().txn_in(read.store_id, &write, DEADLINE).unwrap().succeeded);
+    let told = open().examine(DEADLINE).remove(0).found.unwrap_err();
+    assert!(told.contains("etcdctl member promote"), "{told}");
+}
