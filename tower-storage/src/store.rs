@@ -112,6 +112,8 @@ pub struct PromiseStore {
     /// The newest look, which a claim takes over from.
     seen: Option<Seen>,
     tenure: Result<Tenure, String>,
+    /// When the last operation ran out of time, if it did.
+    gave_up_at: Option<Duration>,
 }
 
 /// The time in which we own the identity.
@@ -191,6 +193,7 @@ impl PromiseStore {
             quarantine: None,
             accepted: None,
             seen: None,
+            gave_up_at: None,
             tenure: Err("it was not claimed yet".into()),
         }
     }
@@ -475,7 +478,8 @@ impl PromiseStore {
     /// Sends an operation until its outcome is known or time is up.
     fn drive<O: Operation>(&mut self, operation: O) -> Result<O::Output, Ended> {
         let mut flight = InFlight::new(operation);
-        let mut patience = Patience::from(self.pace.now(), self.limits);
+        let gave_up_at = self.gave_up_at.take().filter(|_| self.tenure.is_ok());
+        let mut patience = Patience::from(self.pace.now(), self.limits, gave_up_at);
         let mut pause = RETRY_PAUSE_MIN;
         loop {
             let (answer, shown) = self.ask(flight.txn(), &mut patience);
@@ -494,6 +498,7 @@ impl PromiseStore {
             }
             let paused_at = self.pace.now();
             if !patience.outlasts(pause, paused_at) {
+                self.gave_up_at = Some(paused_at);
                 return Err(Ended::TimedOut { unresolved: flight.unresolved(), source });
             }
             if pause == RETRY_PAUSE_MIN {

@@ -11,9 +11,13 @@ pub(super) struct Patience {
 }
 
 impl Patience {
-    /// Of an operation that begins now, by the clock of `Pace`.
-    pub fn from(now: Duration, limits: Limits) -> Self {
-        Self { until: now + limits.write_timeout, call_deadline: limits.call_deadline, was_stopped: false }
+    /// Of an operation that begins now, by the clock of `Pace`. `gave_up_at`: when the one before it did. One that has waited behind that has had its time, and
+    /// gets one call: else an owner would outstay the write timeout by as much again for each read that is ahead of its vote.
+    pub fn from(now: Duration, limits: Limits, gave_up_at: Option<Duration>) -> Self {
+        let Limits { call_deadline, write_timeout } = limits;
+        let has_waited = gave_up_at.is_some_and(|at| now < at + call_deadline);
+        let span = if has_waited { call_deadline.min(write_timeout) } else { write_timeout };
+        Self { until: now + span, call_deadline, was_stopped: false }
     }
 
     /// What one transaction gets that is sent now.

@@ -132,3 +132,16 @@ fn a_store_that_is_slow_to_fail_is_given_up_all_the_same() {
     let lost = record(&mut store, 1);
     assert!(matches!(lost, Err(RecordError::StoreLost { .. })), "{lost:?}");
 }
+
+/// Each break of its watch makes it read.
+#[test]
+fn reads_ahead_of_a_vote_do_not_make_an_owner_outstay_the_write_timeout() {
+    let kv = SharedKv::new();
+    let mut store = owner(&kv, 1, &[1]);
+    kv.always(Some(Network::Unavailable));
+    let began = store.pace.now();
+    assert!((0..3).all(|_| store.read().is_err()));
+    assert!(matches!(record(&mut store, 2), Err(RecordError::StoreLost { .. })));
+    let took = store.pace.now() - began;
+    assert!((4..7).contains(&took.as_secs()), "{took:?}");
+}

@@ -245,6 +245,8 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         // Only a claim goes by it, and each deed that claims looks first.
         seen: None,
         tenure,
+        // Each deed has a clock of its own.
+        gave_up_at: None,
     }
 }
 
