@@ -23,10 +23,9 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     let claimed = claim(&mut active);
     active.open_ballots(7).unwrap();
     let _ = active.record_ballots(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
-    let sign = SignOfLife { beat: 1, tip: 8, may_vote: true, finalizes: true };
-    claimed.beater.beat(&mut kv.clone(), Duration::from_secs(1), sign, UnixMillis(9)).unwrap();
 
     let mut other = open(&kv, 2);
+    other.pace = beating(&kv, claimed.beater);
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     assert_eq!(other.forget_tower(20, None, &note), Ok(true));
     let _ = active.record_ballots(decision(&[Notarize { slot: 9, block: A }], 0)).expect("it goes on");
@@ -65,9 +64,7 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     claim(&mut other);
     assert_eq!(other.open_ballots(0).unwrap().closed, 25);
 
-    let beater = claim(&mut open(&kv, 3)).beater;
-    let sign = SignOfLife { beat: 1, tip: 8, may_vote: true, finalizes: true };
-    beater.beat(&mut kv.clone(), Duration::from_secs(1), sign, UnixMillis(9)).unwrap();
+    other.pace = beating(&kv, claim(&mut open(&kv, 3)).beater);
     assert_eq!(other.begin_after(40, &note), Err(NotForgotten::Owned));
 }
 
@@ -105,6 +102,31 @@ impl<F: FnMut() + Send> Pace for Meanwhile<F> {
     }
 }
 
+/// That owner gives a sign of life whenever a store waits.
+pub(super) fn beating(kv: &SharedKv, beater: Beater) -> Box<dyn Pace> {
+    let (mut kv, sign) = (kv.clone(), SignOfLife { beat: 1, tip: 8, may_vote: true, finalizes: true });
+    Box::new(Meanwhile(move || beater.beat(&mut kv, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()))
+}
+
+/// Taken for that of an owner at work, it would leave the record open to any machine that has not heard the person's word.
+#[test]
+fn a_sign_of_life_that_a_backup_has_brought_back_is_none() {
+    let kv = SharedKv::new();
+    let mut dead = open(&kv, 1);
+    beating(&kv, claim(&mut dead).beater).pause(Duration::ZERO);
+    dead.open_ballots(7).unwrap();
+    let backup = kv.memory();
+    let _ = dead.record_ballots(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
+    kv.restore(backup);
+
+    let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
+    assert_eq!(open(&kv, 2).forget_tower(20, None, &note), Ok(false));
+    let mut newcomer = open(&kv, 3);
+    claim(&mut newcomer);
+    assert_eq!(newcomer.open_ballots(0).unwrap().closed, 20);
+    refused(&mut newcomer, &[Skip { slot: 8 }]);
+}
+
 /// It has given no sign of life yet, and would take a changed record for a store that cannot be trusted.
 #[test]
 fn an_owner_that_has_just_claimed_is_at_work() {
@@ -113,10 +135,7 @@ fn an_owner_that_has_just_claimed_is_at_work() {
     let mut owner = open(&kv, 1);
     let beater = claim(&mut owner).beater;
     let mut other = open(&kv, 2);
-    let sign = SignOfLife { beat: 1, tip: 8, may_vote: true, finalizes: true };
-    let mut shared = kv.clone();
-    other.pace =
-        Box::new(Meanwhile(move || beater.beat(&mut shared, Duration::from_secs(1), sign, UnixMillis(9)).unwrap()));
+    other.pace = beating(&kv, beater);
     assert_eq!(other.begin_after(20, &note), Err(NotForgotten::Owned));
     assert_eq!(owner.open_ballots(0), Ok(Recorded { closed: 0, newest: None, ballots: vec![] }));
 }

@@ -17,8 +17,8 @@ use {
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
 };
 
-/// An owner's first sign of life follows its claim by one answer of the store.
-const FIRST_BEAT_WITHIN: Duration = Duration::from_secs(1);
+/// An owner's first sign of life follows its claim by one answer of the store, and there are six in a second from then on.
+const BEAT_WITHIN: Duration = Duration::from_secs(1);
 
 /// Beats for one term of ours, from any thread: the record of a vote must not wait for a beat.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -153,13 +153,13 @@ impl PromiseStore {
         self.answered(DropTower::new(keys, *revision, *tower_revision, note))
     }
 
-    /// The owners of the identity and of the one before it. Nothing: one is at work on another machine; a beat is gone a few seconds after whoever
-    /// gave it.
+    /// The owners of the identity and of the one before it. Nothing: one is at work on another machine. That takes a beat that is given while we watch: a backup
+    /// brings the last one of its time back, for as long as a lease lasts.
     pub(super) fn idle_owners(&mut self) -> Result<Option<Vec<IdleOwner>>, StoreError> {
         let before = self.keys.before().map(|(_, keys)| keys.clone());
         let mut found = vec![];
         for keys in iter::once(self.keys.clone()).chain(before) {
-            let mut silent = None;
+            let mut last_look = None;
             let (owner, tower_revision) = loop {
                 let Pulse { owner, beat, tower_revision, .. } = self.answered(ReadPulse::new(&keys))?;
                 let is_anothers = |owner: &OwnerRecord| {
@@ -168,14 +168,12 @@ impl PromiseStore {
                 let Some(other) = owner.as_ref().filter(|owner| is_anothers(&owner.value)) else {
                     break (owner, tower_revision);
                 };
-                if beat.is_some_and(|beat| beat.value.term == other.value.term) {
-                    return Ok(None);
+                let beat = beat.filter(|beat| beat.value.term == other.value.term).map(|beat| beat.mod_revision);
+                match last_look.replace((other.mod_revision, beat)) {
+                    Some((_, last_beat)) if beat > last_beat => return Ok(None),
+                    Some((last_owner, _)) if last_owner == other.mod_revision => break (owner, tower_revision),
+                    Some(_) | None => self.pace.pause(BEAT_WITHIN),
                 }
-                if silent.replace(other.mod_revision) == Some(other.mod_revision) {
-                    break (owner, tower_revision);
-                }
-                // It may have claimed just now.
-                self.pace.pause(FIRST_BEAT_WITHIN);
             };
             found.push(IdleOwner { keys, revision: owner.map_or(0, |owner| owner.mod_revision), tower_revision });
         }

@@ -2,6 +2,7 @@
 
 use {
     super::{
+        given_up_tests::beating,
         tests::{claim, owner, record},
         *,
     },
@@ -179,10 +180,9 @@ fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     let mut active = open(&kv, 1);
     let claimed = claim(&mut active);
     let _ = record(&mut active, 1).unwrap();
-    let sign = SignOfLife { beat: 1, tip: 7, may_vote: false, finalizes: true };
-    claimed.beater.beat(&mut kv.clone(), Duration::from_secs(1), sign, UnixMillis(9)).unwrap();
     // It has seen more than the store has now, in another one.
     let mut other = open(&kv, 2);
+    other.pace = beating(&kv, claimed.beater);
     other.remember(&Known { store_id: Some(1), term: Term(8), newest_vote: Some(90), ..Known::default() });
     is_quarantined(&mut other);
     assert!(other.trust().is_err());
