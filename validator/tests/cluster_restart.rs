@@ -38,6 +38,8 @@ fn a_cluster_begins_anew_after_a_hard_fork() {
     })
     .expect("a cluster");
     cluster.start_all().expect("it runs");
+    // Who claims when the first block has just become final is ACTIVE, and leaves out two windows: it would have nothing to say alone.
+    cluster.wait_for(PRIMARY, "voted", PATIENCE, |status| status.last_vote.is_some()).expect("a first vote");
     for round in 1..=2 {
         println!("restart {round}");
         restart(&mut cluster);
