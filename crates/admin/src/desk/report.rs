@@ -315,6 +315,8 @@ fn last_vote() -> impl Iterator<Item = String> {
          validators' logs), with no machine voting under it; then `validator failover recover --last-vote SLOT`",
         "a slot that is too early can make this identity contradict itself; one that is too late is safe, but it stays silent up to there, and the cluster may be \
          waiting in one of those",
+        "if nobody knows that slot, or the cluster still stands after it: the others cannot end a slot without this identity, so all of them have to restart with a hard fork, \
+         after which no lost vote binds (`validator ledger create-snapshot --hard-fork SLOT`; the book: When the whole cluster restarts)",
     ]
     .into_iter()
     .map(str::to_owned)
@@ -359,6 +361,7 @@ mod tests {
         let weighty = Recovery { quarantine: Some("restored".into()), is_indispensable: true, ..chain.clone() };
         let advice = judged(Some(52), weighty).advice.join("\n");
         assert!(advice.contains("--last-vote") && !advice.contains("--accept-slot"), "{advice}");
+        assert!(advice.contains("--hard-fork"), "{advice}");
         let lost = Recovery { seen_in_store: Some(52), ..chain };
         assert!(judged(None, lost).quarantined.is_some(), "it had a tower before");
     }
