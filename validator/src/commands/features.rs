@@ -37,7 +37,7 @@ fn judge(gates: &Gates) -> Result<(), Failure> {
     let remedy = if is_older {
         "run the version of the time when the cluster was made, or make a new cluster"
     } else {
-        "run a newer version"
+        gates.remedy_for_alpenglow().unwrap_or("run a newer version")
     };
     let failure = |what: String| Err(Failure::failed(what).remedy(remedy));
     if let Some(first) = gates.foreign().next() {

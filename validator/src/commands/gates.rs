@@ -44,6 +44,13 @@ impl Gates {
         (!gates.is_empty()).then(|| (self.schedule.get_first_slot_in_epoch(self.next_epoch()), gates))
     }
 
+    /// What helps, where nothing but the change to Alpenglow stands in the way: no upgrade does.
+    pub fn remedy_for_alpenglow(&self) -> Option<&'static str> {
+        let (_, ending) = self.end()?;
+        let is_alone = self.foreign().next().is_none() && ending.iter().all(|gate| gate.is_alpenglow());
+        is_alone.then_some("let agave vote through the change to Alpenglow, and start from a snapshot of after it")
+    }
+
     /// They wait, and may be no gates of the cluster.
     pub fn unheard_of(&self) -> impl Iterator<Item = &GateAccount> {
         self.accounts.iter().filter(|gate| gate.activated_at.is_none() && gate.gate.is_none())

@@ -28,7 +28,7 @@ fn judge(gates: &Gates) -> Finding {
         let fact = format!("{} waiting that this version does not have: {}", ending.len(), names(ending));
         let reason =
             format!("they begin with the next epoch: this node ends at slot {slot}, and gives its identity back");
-        return Finding::fail(SUBJECT, fact, reason, UPGRADE);
+        return Finding::fail(SUBJECT, fact, reason, gates.remedy_for_alpenglow().unwrap_or(UPGRADE));
     }
     let unheard_of = gates.unheard_of().count();
     if unheard_of > 0 {
@@ -62,6 +62,8 @@ mod tests {
         let waits = judge(&[(UNHEARD_OF, None), (REAL, None)]);
         assert_eq!(waits.verdict, Verdict::Fail);
         assert!(waits.fact.contains("SIMD-0607") && waits.reason.unwrap().contains("ends at slot 32"));
+        assert!(judge(&[(ALPENGLOW, None)]).remedy.unwrap().starts_with("let agave vote"));
+        assert_eq!(judge(&[(ALPENGLOW, None), (REAL, None)]).remedy.as_deref(), Some(UPGRADE));
         let active = judge(&[(REAL, Some(500)), (UNHEARD_OF, Some(700)), (ALPENGLOW, Some(1))]);
         assert_eq!(active.verdict, Verdict::Fail);
         assert!(active.fact.starts_with("2 active") && active.fact.contains("since slot 500:"), "{}", active.fact);

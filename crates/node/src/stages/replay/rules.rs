@@ -105,7 +105,7 @@ impl ReplayStage {
             let epoch = root.epoch() + 1;
             let slot = root.epoch_schedule().get_first_slot_in_epoch(epoch);
             if gate.is_alpenglow() {
-                tracing::error!(feature = %gate, epoch, "the cluster goes over to Alpenglow with the next epoch: this version will end there and give its identity back; upgrade both machines before");
+                tracing::error!(feature = %gate, epoch, "the cluster goes over to Alpenglow with the next epoch: this version will end there and give its identity back; let agave vote through the change, and start from a snapshot of after it");
             } else if gate.ends_us() {
                 tracing::error!(feature = %gate, epoch, slot, "a feature begins with the next epoch whose rules this version does not have: it will end there and give its identity back; upgrade both machines before");
             } else {
