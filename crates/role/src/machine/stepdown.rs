@@ -88,11 +88,13 @@ fn remedy_of(kind: RefusedKind) -> &'static str {
         RefusedKind::TooLong => "wait until `catchup` reports 0 and ask again; what was claimed was given back",
         RefusedKind::TakenMeanwhile => "look at `failover status` before you ask again",
         RefusedKind::WrongVoteAccount => "see `solana vote-account`; what was claimed was given back",
+        RefusedKind::NoRecord => {
+            "ask again once others make blocks final; if the cluster waits for this identity, see `failover recover`; what was claimed was given back"
+        }
         RefusedKind::Busy
         | RefusedKind::NotCaughtUp
         | RefusedKind::NoAuthorizedVoter
         | RefusedKind::TowerMissing
-        | RefusedKind::NoRecord
         | RefusedKind::Quarantined
         | RefusedKind::WrongStore
         | RefusedKind::StoreUnavailable

@@ -95,7 +95,7 @@ impl Machine {
             out.push(Effect::Release { term: claim.term, reason });
             return;
         };
-        self.claims_by_itself = false;
+        let claimed_by_itself = std::mem::take(&mut self.claims_by_itself);
         self.claim_unresolved = false;
         self.store_was_lost = false;
         self.blind = None;
@@ -119,7 +119,12 @@ impl Machine {
         self.enter(State::Acquired(Box::new(takeover)), &why, out);
         match (refused, blind) {
             (Some(reason), _) => self.back_out(now, RefusedKind::Quarantined, &reason, out),
-            (None, Some(reason)) => self.back_out(now, RefusedKind::NoRecord, reason, out),
+            (None, Some(reason)) => {
+                self.back_out(now, RefusedKind::NoRecord, reason, out);
+                // It passes by itself when others make blocks final.
+                self.claims_by_itself = claimed_by_itself;
+                self.claims_after = now + self.config.standby_poll;
+            }
             (None, None) => out.push(Effect::Adopt { term: claim.term, source, outlives }),
         }
     }

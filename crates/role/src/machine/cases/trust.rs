@@ -205,6 +205,36 @@ fn a_cluster_that_turns_out_to_have_begun_gets_no_ballots() {
     );
 }
 
+/// As if it had seen that a moment sooner, before its claim. A secondary is asked again.
+#[test]
+fn a_primary_that_gave_back_for_want_of_a_record_claims_once_blocks_become_final() {
+    check(
+        "node primary
+         chain tip=0 silent needs-us begins ballots => read
+         store owner=none                           => claim over term=0 rev=0
+         chain tip=9 needs-us ballots
+         claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
+         released                                   => LOCKED->STANDBY
+         chain tip=10 ballots
+         at 5000                                    => read
+         store owner=me:released term=1 rev=5
+         chain tip=11 ballots                       => read
+         store owner=me:released term=1 rev=5       => claim over term=1 rev=5",
+    );
+    check(
+        "node secondary
+         chain tip=0 silent needs-us begins ballots
+         set-identity                               => read
+         store owner=none                           => claim over term=0 rev=0
+         chain tip=9 needs-us ballots
+         claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
+         released                                   => LOCKED->STANDBY; refuse 1 NoRecord
+         at 5000                                    => read
+         store owner=me:released term=1 rev=5
+         chain tip=11 ballots",
+    );
+}
+
 /// All was lost before the cluster's first final block: others still show a vote of it.
 #[test]
 fn who_has_voted_does_not_take_the_cluster_for_a_new_one() {
