@@ -1,0 +1,65 @@
+# To be sourced by `booted`, in namespaces of its own and with $work set: machines that boot the system in $work/system, on a wire that leads nowhere else. The operator's desk, DNS and
+# the cluster's own node are at 10.0.0.4.
+
+say() { printf '[%4s s] %s\n' "$SECONDS" "$*"; }
+fail() {
+  echo "FAILED: $*" >&2
+  for number in 1 2 3; do
+    echo "--- machine $number"
+    on "$number" 'journalctl -u tandem-validator -n 15 --no-pager; tail -qn 15 /home/sol/*.log 2>/dev/null; true' || tail "$work/console-$number.log"
+  done >&2
+  exit 1
+}
+until_true() { # until_true SECONDS WHAT COMMAND…
+  local limit=$((SECONDS + $1)) what=$2
+  shift 2
+  until "$@" >"$work/last.out" 2>&1; do
+    ((SECONDS < limit)) || { cat "$work/last.out" >&2; fail "$what: not so after all"; }
+    sleep 1
+  done
+  say "$what"
+}
+
+ssh-keygen -q -t ed25519 -N '' -f "$work/key"
+install -D -m 600 "$work/key.pub" "$work/system/root/.ssh/authorized_keys"
+echo "* $(cat "$work/system/etc/ssh/ssh_host_ed25519_key.pub")" >"$work/known_hosts"
+export SSH="ssh -F none -i $work/key -o UserKnownHostsFile=$work/known_hosts -o BatchMode=yes -o ConnectTimeout=5 -o KexAlgorithms=curve25519-sha256"
+on() { $SSH "root@10.0.0.$1" "$2"; }
+
+ip link set lo up
+ip link add wire type bridge
+ip addr add 10.0.0.4/24 dev wire
+ip link set wire up
+mount -t tmpfs none /run
+mount -t cgroup2 none /sys/fs/cgroup
+
+start_dns() {
+  dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --listen-address=10.0.0.4 --bind-interfaces --local=/example/ \
+    --host-record=one.example,two.example,10.0.0.4 2>>"$work/dns.log" &
+  dns=$!
+}
+stop_dns() { kill "$dns" && wait "$dns" || true; }
+
+machine() { # machine NUMBER NAME
+  local root=$work/$2
+  cp -a --reflink=auto "$work/system" "$root"
+  echo "$2" >"$root/etc/hostname"
+  printf '127.0.0.1 localhost %s\n' "$2" >"$root/etc/hosts"
+  rm -f "$root/etc/resolv.conf"
+  echo 'nameserver 10.0.0.4' >"$root/etc/resolv.conf"
+  ip netns add "$2"
+  ip link add "machine$1" master wire type veth peer name eth0 netns "$2"
+  ip link set "machine$1" up
+  printf 'link set lo up\naddr add 10.0.0.%s/24 dev eth0\nlink set eth0 up\n' "$1" | ip -n "$2" -batch -
+  power "$2" >"$work/console-$1.log" 2>&1 </dev/null &
+}
+power() {
+  # That status asks for a reboot.
+  local status=133 boots=0
+  while ((status == 133)); do
+    status=0 boots=$((boots + 1))
+    mkdir "/sys/fs/cgroup/$1-$boots"
+    echo "$BASHPID" >"/sys/fs/cgroup/$1-$boots/cgroup.procs"
+    systemd-nspawn --directory="$work/$1" --boot --register=no --keep-unit --link-journal=no --resolv-conf=off --network-namespace-path="/run/netns/$1" || status=$?
+  done
+}
