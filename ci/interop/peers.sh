@@ -24,8 +24,8 @@ trap cleanup EXIT
 trap 'exit 130' INT TERM
 
 fail() { echo "$name: $*" >&2; exit 1; }
-# An answer of agave's first node: rpc METHOD [PARAMS]
-rpc() { curl -s -m 5 -H 'content-type: application/json' -d "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"$1\",\"params\":${2:-[]}}" http://127.0.0.1:8899; }
+# An answer of the first node, or of that at $rpc_port: rpc METHOD [PARAMS]
+rpc() { curl -s -m 5 -H 'content-type: application/json' -d "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"$1\",\"params\":${2:-[]}}" "http://127.0.0.1:${rpc_port:-8899}"; }
 # until_true SECONDS WHAT COMMAND...
 until_true() {
   local end=$((SECONDS + $1)) what=$2
