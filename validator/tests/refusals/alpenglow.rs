@@ -60,7 +60,8 @@ fn ended_with_the_epoch(consensus: &str, gate: Pubkey, told: &str, status: i32) 
     let mut node = bench.start(&format!("+ --release-log @released --private-rpc --rpc-port {}", bench.port(42)));
     node.wait_until("it tells what comes", || node_log(&bench).contains(told));
     let from = format!("from slot {SLOTS_PER_EPOCH} on");
-    bench.fails("-l @ledger features", 1, &["cannot follow", &gate.to_string(), &from, "newer version"]);
+    let remedy = if gate == ALPENGLOW { "let agave vote through the change" } else { "newer version" };
+    bench.fails("-l @ledger features", 1, &["cannot follow", &gate.to_string(), &from, remedy]);
     assert_eq!(node.ends(Duration::from_secs(90)), Some(status), "{}", node.log());
     let slots = read_log(&bench.path("released")).unwrap().into_iter().filter_map(|record| match record.kind {
         RecordKind::Vote => Vote::from_transaction(&record.bytes).map(|vote| vote.slot),
