@@ -276,7 +276,8 @@ impl PromiseStore {
             return Err(ClaimError::Quarantined { store: self.kv.describe(), reason: reason.clone() });
         }
         // Refused before anything is claimed: the old design took the lock first.
-        if request.require_tower && self.read().map_err(claim_error)?.record().is_none() {
+        let is_unused = |found: StoreSnapshot| found.record().is_none() && !found.has_earlier_chain;
+        if request.require_tower && is_unused(self.read().map_err(claim_error)?) {
             return Err(ClaimError::TowerMissing { identity: self.identity });
         }
         let Some(mut seen) = self.seen_by(&request)? else {
@@ -543,6 +544,7 @@ impl PromiseStore {
             window: view.window.map(|window| window.value),
             intent: view.intent.map(|intent| intent.value),
             ballots,
+            has_earlier_chain: view.account.is_some() && self.keys.fork().is_some(),
             beat: view.beat,
             revision: view.revision,
             store_id: view.store_id,

@@ -25,6 +25,8 @@ fn a_cluster_begins_anew_after_a_hard_fork() {
     }
     let (folder, ports) = (tempfile::tempdir().expect("a folder"), Ports::take(5).expect("free ports"));
     let (_etcd, mut cluster) = running(folder.path(), &ports, Genesis::Alpenglow);
+    // As in many a start script. The new chain has no record: that of the one before has to do.
+    cluster.nodes[PRIMARY].changes.insert("--require-tower", None);
     for round in 1..=2 {
         println!("restart {round}");
         restart(&mut cluster);

@@ -205,6 +205,8 @@ pub struct StoreFacts {
     pub owner_revision: Revision,
     /// A tower, or ballots under Alpenglow.
     pub has_record: bool,
+    /// The vote account was claimed here before the cluster's last restart, which gave it a new record: this is its store, though that one be empty.
+    pub has_earlier_chain: bool,
     /// The last vote on record; `None` also for a record without votes.
     pub last_vote: Option<Slot>,
     /// The last vote, where the next one has to build on its block. Ballots do not, and many of them are for slots without one.

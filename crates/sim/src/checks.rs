@@ -340,6 +340,7 @@ fn nothing_wrong() -> StoreFacts {
         owner: None,
         owner_revision: 0,
         has_record: true,
+        has_earlier_chain: false,
         last_vote: Some(Slot::MAX / 2),
         builds_on: None,
         watermark: None,

@@ -6,7 +6,7 @@ use {
         tests::claim,
         *,
     },
-    crate::testing::{SharedKv, open},
+    crate::testing::{SharedKv, open, request},
     tandem_bls::Ballot::{Notarize, Skip},
 };
 
@@ -47,6 +47,21 @@ fn after_a_restart_of_the_cluster_nothing_binds_that_was_said_before() {
     assert_eq!(next.open_ballots(0).unwrap().newest, Some(22));
     refused(&mut next, &[Notarize { slot: 22, block: A }]);
     assert_eq!(open(&kv, 4).read().unwrap().last_vote(), Some(22), "a tool looks at the newest chain");
+}
+
+#[test]
+fn who_requires_a_record_is_content_with_that_of_the_chain_before() {
+    let insist = |store: &mut PromiseStore| {
+        let found = store.read().unwrap();
+        store.claim(ClaimRequest { require_tower: true, ..request(&found) }).map(drop)
+    };
+    let wrong_store = insist(&mut voter(&SharedKv::new(), 2, RESTARTED));
+    assert!(matches!(wrong_store, Err(ClaimError::TowerMissing { .. })), "{wrong_store:?}");
+
+    let kv = SharedKv::new();
+    drop(owner_before(&kv));
+    insist(&mut voter(&kv, 2, RESTARTED)).expect("the first start in the new chain");
+    insist(&mut voter(&kv, 3, RESTARTED)).expect("a handover while the cluster still waits");
 }
 
 #[test]

@@ -36,6 +36,8 @@ pub struct StoreSnapshot {
     pub window: Option<WindowRecord>,
     /// Where the vote account's ballots stand, if it ever voted under Alpenglow.
     pub ballots: Option<BallotHead>,
+    /// As [`StoreFacts::has_earlier_chain`].
+    pub has_earlier_chain: bool,
     pub intent: Option<IntentRecord>,
     /// When the owner last beat.
     pub beat: Revision,
@@ -63,6 +65,7 @@ impl StoreSnapshot {
             owner: self.owner.clone(),
             owner_revision: self.owner_revision,
             has_record: self.record().is_some(),
+            has_earlier_chain: self.has_earlier_chain,
             last_vote: self.last_vote(),
             builds_on: self.tower.as_ref().and_then(StoredTower::last_slot).filter(|_| self.ballots.is_none()),
             watermark: self.window.as_ref().map(|window| window.watermark),

@@ -384,7 +384,7 @@ impl Machine {
         require_tower: bool,
         floor: Option<Slot>,
     ) -> Option<Objection> {
-        if require_tower && !facts.has_record {
+        if require_tower && !facts.has_record && !facts.has_earlier_chain {
             return Some(Objection {
                 kind: RefusedKind::TowerMissing,
                 reason: "the store has no votes of this identity on record".into(),

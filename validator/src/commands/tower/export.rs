@@ -65,6 +65,7 @@ mod tests {
             speaker: None,
             window: None,
             ballots: None,
+            has_earlier_chain: false,
             intent: None,
             beat: 0,
             revision: 1,

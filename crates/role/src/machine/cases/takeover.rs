@@ -238,6 +238,13 @@ fn a_primary_with_require_tower_and_no_tower_ends_without_claiming() {
     check("node primary require-tower\n chain tip=100 => read\n store owner=none tower=99 => claim over term=0 rev=0");
 }
 
+#[test]
+fn require_tower_is_content_with_the_chain_before_a_restart_of_the_cluster() {
+    check(
+        "node primary require-tower\n chain tip=100 => read\n store owner=none tower=none earlier-chain => claim over term=0 rev=0",
+    );
+}
+
 // I6: nothing older than what we know.
 
 #[test]

@@ -85,6 +85,7 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
         owner: Some(owner),
         owner_revision: 70,
         has_record: false,
+        has_earlier_chain: false,
         last_vote: None,
         builds_on: None,
         watermark: None,

@@ -115,6 +115,7 @@ impl Bench {
             owner: None,
             owner_revision: 0,
             has_record: false,
+            has_earlier_chain: false,
             last_vote: None,
             builds_on: None,
             watermark: None,

@@ -71,6 +71,7 @@ impl<'a> Words<'a> {
             owner: self.owner(),
             owner_revision: self.number("rev").unwrap_or(0),
             has_record: tower != "none",
+            has_earlier_chain: self.has("earlier-chain"),
             last_vote: tower.parse().ok(),
             builds_on: tower.parse().ok().filter(|_| !self.has("ballots")),
             watermark: self.number("w"),
