@@ -250,6 +250,8 @@ pub struct Candidate {
     pub node_at_tip: Option<Pubkey>,
     /// The vault holds the key that may vote for the vote account now.
     pub authorized_voter_held: bool,
+    /// The last slot of the tip's epoch, if the vault holds the key for that epoch and not for the next.
+    pub voter_held_until: Option<Slot>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -72,6 +72,7 @@ impl Sight {
             node_at_tip: Some(chain.account.identity(tip)),
             vote_account_node: Some(chain.account.identity(self.root)),
             authorized_voter_held: with == Some(&voter) || self.vault.holds_voter(&voter),
+            voter_held_until: None,
         }
     }
 

@@ -108,7 +108,7 @@ impl Machine {
 
     /// `identity`: the one to become.
     pub fn plan(&self, identity: &Pubkey, candidate: &Candidate, facts: &StoreFacts) -> Plan {
-        let in_store = self.objection_in_store(facts, self.config.require_tower, self.newest_known_vote());
+        let in_store = self.objection_in_store(facts, candidate, self.config.require_tower, self.newest_known_vote());
         let is_told = in_store.as_ref().is_some_and(|objection| objection.kind == RefusedKind::Quarantined);
         let refused = self
             .not_now()

@@ -30,6 +30,16 @@ pub(super) struct Objection {
     pub remedy: &'static str,
 }
 
+impl Objection {
+    fn no_voter() -> Self {
+        Self {
+            kind: RefusedKind::NoAuthorizedVoter,
+            reason: "no key given to this node may vote for its vote account now".into(),
+            remedy: "add it with `authorized-voter add` (`validator doctor` says which); nothing was claimed",
+        }
+    }
+}
+
 enum Approach {
     Claim,
     Ask,
@@ -104,11 +114,7 @@ impl Machine {
             return object(RefusedKind::WrongVoteAccount, reason, remedy);
         }
         if !candidate.authorized_voter_held {
-            return object(
-                RefusedKind::NoAuthorizedVoter,
-                "no key given to this node may vote for its vote account now".into(),
-                "add it with `authorized-voter add` (`validator doctor` says which); nothing was claimed",
-            );
+            return Err(Objection::no_voter());
         }
         if !self.caught_up() {
             let behind = match self.chain.slots_behind {
@@ -374,13 +380,14 @@ impl Machine {
     /// What in the store forbids a claim. Looked at before anything is written.
     fn objection(&self, facts: &StoreFacts) -> Option<Objection> {
         let State::Standby(Some(pursuit)) = &self.state else { return None };
-        self.objection_in_store(facts, pursuit.require_tower, pursuit.floor)
+        self.objection_in_store(facts, &self.chain.candidate, pursuit.require_tower, pursuit.floor)
     }
 
     /// `floor`: the newest vote that was known when the store was asked.
     pub(super) fn objection_in_store(
         &self,
         facts: &StoreFacts,
+        candidate: &Candidate,
         require_tower: bool,
         floor: Option<Slot>,
     ) -> Option<Objection> {
@@ -399,6 +406,10 @@ impl Machine {
         }
         if let Some(reason) = self.blindness().filter(|_| !facts.has_record) {
             return Some(Objection { kind: RefusedKind::NoRecord, reason: reason.into(), remedy: LISTEN });
+        }
+        // Where an epoch's first slots are skipped, the votes are in it before the tip is.
+        if candidate.voter_held_until.is_some_and(|last| facts.last_vote >= Some(last)) {
+            return Some(Objection::no_voter());
         }
         let newest_usable = self.chain.tip.saturating_add(self.config.caught_up_slots_max);
         match facts.builds_on {

@@ -131,24 +131,28 @@ pub fn candidate(shared: &Shared, vault: &Vault, with: Option<Brought<'_>>) -> C
     let chain = views.chain.load();
     let (root, tip) = (&chain.finalized, &chain.processed);
     let account = views.vote_account;
+    let may_vote_in = |slot| account.is_some_and(|account| may_vote(tip, slot, &account, vault, with));
+    let authorized_voter_held = may_vote_in(tip.slot());
+    let epoch_end = tip.epoch_schedule().get_last_slot_in_epoch(tip.epoch());
     Candidate {
         vote_account: account,
         root: root.slot(),
         vote_account_node: account.and_then(|account| root.identity_of(&account)),
         node_at_tip: account.and_then(|account| tip.vote_accounts().get(&account).map(|account| *account.node())),
-        authorized_voter_held: account.is_some_and(|account| may_vote(tip, &account, vault, with)),
+        authorized_voter_held,
+        voter_held_until: (authorized_voter_held && !may_vote_in(epoch_end.saturating_add(1))).then_some(epoch_end),
     }
 }
 
-/// By the epoch of the tip.
-fn may_vote(tip: &Bank, account: &Pubkey, vault: &Vault, with: Option<Brought<'_>>) -> bool {
-    let accounts = tip.vote_accounts();
-    let voter = accounts.get(account).and_then(|account| account.state().authorized_voter(tip.epoch()));
+/// In the epoch of `slot`, by what the tip knows of it.
+fn may_vote(tip: &Bank, slot: Slot, account: &Pubkey, vault: &Vault, with: Option<Brought<'_>>) -> bool {
+    let (accounts, epoch) = (tip.vote_accounts(), tip.epoch_schedule().get_epoch(slot));
+    let voter = accounts.get(account).and_then(|account| account.state().authorized_voter(epoch));
     let is_voter = |brought: Brought<'_>| match brought {
         Brought::Key(key) => voter == Some(&key.pubkey()),
         Brought::Name(name) => voter == Some(name),
     };
-    let Some(counted) = tip.ballot_key(account, tip.slot()) else {
+    let Some(counted) = tip.ballot_key(account, slot) else {
         return with.is_some_and(is_voter) || voter.is_some_and(|voter| vault.holds_voter(voter));
     };
     let fits = |brought| match brought {

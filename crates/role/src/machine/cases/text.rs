@@ -342,6 +342,7 @@ fn candidate(words: &Words) -> Candidate {
             Some(_) | None => Some(identity()),
         },
         authorized_voter_held: !words.has("no-voter"),
+        voter_held_until: words.number("voter-until"),
     }
 }
 
