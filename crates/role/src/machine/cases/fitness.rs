@@ -233,3 +233,11 @@ fn a_node_that_cannot_follow_the_cluster_gives_the_identity_back_and_ends() {
          cannot-follow                           => exit 5",
     );
 }
+
+/// Where the first slots of an epoch are skipped, the tip stays in the one before while the owner votes on.
+#[test]
+fn nobody_claims_without_the_key_of_the_epoch_that_the_record_has_reached() {
+    let asks = "node secondary\n chain tip=100 voter-until=103\n set-identity voter-until=103 => read\n";
+    check(&format!("{asks} store owner=none tower=103 ballots => refuse 1 NoAuthorizedVoter"));
+    check(&format!("{asks} store owner=none tower=102 ballots => claim over term=0 rev=0"));
+}

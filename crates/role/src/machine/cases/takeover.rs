@@ -245,14 +245,6 @@ fn require_tower_is_content_with_the_chain_before_a_restart_of_the_cluster() {
     );
 }
 
-/// Where the first slots of an epoch are skipped, the tip stays in the one before while the owner votes on.
-#[test]
-fn nobody_claims_without_the_key_of_the_epoch_that_the_record_has_reached() {
-    let asks = "node secondary\n chain tip=100 voter-until=103\n set-identity voter-until=103 => read\n";
-    check(&format!("{asks} store owner=none tower=103 ballots => refuse 1 NoAuthorizedVoter"));
-    check(&format!("{asks} store owner=none tower=102 ballots => claim over term=0 rev=0"));
-}
-
 // I6: nothing older than what we know.
 
 #[test]
