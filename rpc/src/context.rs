@@ -11,7 +11,7 @@ use {
     solana_commitment_config::CommitmentConfig,
     solana_rpc_client_types::response::RpcContactInfo,
     solana_transaction_status::{TransactionConfirmationStatus, TransactionStatus},
-    std::{ops::RangeInclusive, sync::Arc},
+    std::{net::SocketAddr, ops::RangeInclusive, sync::Arc},
     tandem_bank::Bank,
     tandem_chain::{Arrived, ChainEvent, ChainView, Found, History, VoteSeen},
     tandem_types::{Hash, Keypair, Pubkey, Signature, Slot},
@@ -51,9 +51,19 @@ pub struct PubsubConfig {
     pub votes: bool,
 }
 
+/// One line of `getClusterNodes`.
+#[derive(Clone, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterNode {
+    #[serde(flatten)]
+    pub info: RpcContactInfo,
+    /// Agave 4.5 tells it no more.
+    pub tpu_vote: Option<SocketAddr>,
+}
+
 pub struct Context {
     pub chain: Arc<ArcSwap<ChainView>>,
-    pub nodes: Arc<ArcSwap<Vec<RpcContactInfo>>>,
+    pub nodes: Arc<ArcSwap<Vec<ClusterNode>>>,
     pub identity: Arc<ArcSwap<Pubkey>>,
     pub genesis_hash: Hash,
     pub shred_version: u16,

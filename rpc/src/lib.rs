@@ -25,7 +25,7 @@ mod whole;
 
 pub use {
     account_index::{AccountIndex, IndexedBy},
-    context::{Context, Health, PubsubConfig, Submission, SubmitError},
+    context::{ClusterNode, Context, Health, PubsubConfig, Submission, SubmitError},
     files::Files,
     scans::Scans,
     server::{RpcServer, ServeError},

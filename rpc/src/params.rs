@@ -14,12 +14,18 @@ use {
     solana_message::{VersionedMessage, v1::MAX_TRANSACTION_SIZE},
     solana_rpc_client_types::{
         config::RpcContextConfig,
-        response::{Response, RpcResponseContext},
+        response::{Response, RpcApiVersion, RpcResponseContext},
     },
     solana_transaction_status::{TransactionBinaryEncoding, UiTransactionEncoding},
-    std::{any::type_name, fmt::Display, ops::RangeInclusive, str::FromStr, sync::Arc},
+    std::{
+        any::type_name,
+        fmt::Display,
+        ops::RangeInclusive,
+        str::FromStr,
+        sync::{Arc, LazyLock},
+    },
     tandem_bank::Bank,
-    tandem_types::{PACKET_BYTES_MAX, Slot, VersionedTransaction},
+    tandem_types::{AGAVE_RELEASE, PACKET_BYTES_MAX, Slot, VersionedTransaction},
 };
 
 impl Params {
@@ -87,9 +93,13 @@ pub fn bank_of(context: &Context, config: Option<RpcContextConfig>) -> Reply<Arc
     bank(context, config.commitment, config.min_context_slot)
 }
 
+/// Left to itself it would be the version of the crate that has the type.
+static API_VERSION: LazyLock<RpcApiVersion> =
+    LazyLock::new(|| serde_json::from_value(AGAVE_RELEASE.into()).expect("invariant: a release has three numbers"));
+
 /// A value with the slot it is from.
 pub fn with_context<T>(bank: &Bank, value: T) -> Response<T> {
-    Response { context: RpcResponseContext::new(bank.slot()), value }
+    Response { context: RpcResponseContext { slot: bank.slot(), api_version: Some(API_VERSION.clone()) }, value }
 }
 
 /// What is asked of blocks that were agreed on cannot be asked of the tip (rpc.rs: check_is_at_least_confirmed).

@@ -184,6 +184,8 @@ pub enum Command {
     #[command(hide = true, disable_help_flag = true)]
     ManageBlockProduction(LabArgs),
     #[command(hide = true, disable_help_flag = true)]
+    SetEventFilter(LabArgs),
+    #[command(hide = true, disable_help_flag = true)]
     SetPublicAddress(LabArgs),
     #[command(hide = true, disable_help_flag = true)]
     StakedNodesOverrides(LabArgs),

@@ -74,6 +74,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Some(Command::RepairWhitelist(_)) => commands::unsupported("repair-whitelist"),
         Some(Command::RepairShredFromPeer(_)) => commands::unsupported("repair-shred-from-peer"),
         Some(Command::ManageBlockProduction(_)) => commands::unsupported("manage-block-production"),
+        Some(Command::SetEventFilter(_)) => commands::unsupported("set-event-filter"),
         Some(Command::SetPublicAddress(_)) => commands::unsupported("set-public-address"),
         Some(Command::StakedNodesOverrides(_)) => commands::unsupported("staked-nodes-overrides"),
         Some(Command::Monitor(args)) => commands::monitor(ledger, args),

@@ -18,6 +18,8 @@ mod hostile;
 mod late_account;
 #[path = "refusals/log_reader.rs"]
 mod log_reader;
+#[path = "refusals/new_gates.rs"]
+mod new_gates;
 #[path = "refusals/signals.rs"]
 mod signals;
 #[path = "refusals/snapshots.rs"]

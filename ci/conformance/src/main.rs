@@ -27,7 +27,7 @@ use {
 };
 
 #[derive(Parser)]
-#[command(about = "Random blocks, executed by our bank and by agave 4.4.0's, compared field by field")]
+#[command(about = "Random blocks, executed by our bank and by agave's, compared field by field")]
 struct Options {
     /// Seeds and ranges of them: 7 or 0..100 or 0..28,166
     #[arg(long, default_value = "0..20")]

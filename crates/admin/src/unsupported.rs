@@ -59,6 +59,12 @@ pub const UNSUPPORTED: &[Unsupported] = &[
         remedy: "start it with another --bind-address",
     },
     Unsupported {
+        methods: &["setEventFilter"],
+        command: "set-event-filter",
+        reason: "there are no streams of events",
+        remedy: "read the metrics, or choose what is logged with `validator set-log-filter`",
+    },
+    Unsupported {
         methods: &["blockstorePurge"],
         command: "blockstore",
         reason: "a running node purges its ledger by itself",

@@ -3,7 +3,6 @@
 use {
     crate::{Bank, BlockhashQueue, PreparedTx, Statuses},
     solana_account::ReadableAccount,
-    solana_message::AccountKeys,
     solana_nonce::{
         NONCED_TX_MARKER_IX_INDEX,
         state::{Data as NonceData, DurableNonce, State as NonceState},
@@ -24,7 +23,7 @@ use {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CheckRules {
     pub(crate) age_max: u64,
-    /// A leader refuses nonce accounts of an unusual size, and transactions that their authority did not sign; replay must not.
+    /// A leader refuses nonce accounts of an unusual size or that are called as a program (SIMD-0602), and transactions that their authority did not sign; replay must not.
     pub(crate) strict_nonce: bool,
 }
 
@@ -51,7 +50,7 @@ impl Bank {
         blockhashes: &BlockhashQueue,
         statuses: &Statuses,
     ) -> TransactionCheckResult {
-        self.check_locks(tx.account_keys())?;
+        self.check_locks(tx.account_keys().len())?;
         let limits = self.limits(tx)?;
         let nonce = if blockhashes.is_valid(tx.recent_blockhash(), rules.age_max) {
             None
@@ -78,20 +77,11 @@ impl Bank {
         })
     }
 
-    /// solana-accounts-db-4.4.0/src/account_locks.rs:validate_account_locks.
-    fn check_locks(&self, keys: AccountKeys<'_>) -> Result<(), TransactionError> {
+    /// solana-accounts-db: account_locks.rs. One that names an account twice cannot be prepared.
+    fn check_locks(&self, accounts: usize) -> Result<(), TransactionError> {
         let locks_max =
             if self.features.snapshot().increase_tx_account_lock_limit { LOCKS_MAX } else { LOCKS_MAX_BEFORE };
-        if keys.len() > locks_max {
-            return Err(TransactionError::TooManyAccountLocks);
-        }
-        let has_duplicates = if keys.len() <= FEW_KEYS {
-            keys.iter().enumerate().any(|(index, key)| keys.iter().skip(index + 1).any(|other| other == key))
-        } else {
-            let mut seen = HashSet::with_capacity(keys.len());
-            !keys.iter().all(|key| seen.insert(key))
-        };
-        if has_duplicates { Err(TransactionError::AccountLoadedTwice) } else { Ok(()) }
+        if accounts > locks_max { Err(TransactionError::TooManyAccountLocks) } else { Ok(()) }
     }
 
     /// The nonce account, if the transaction names one that holds its blockhash and may be advanced in this block.
@@ -104,7 +94,7 @@ impl Bank {
     }
 
     pub(crate) fn nonce_of(&self, message: &impl SVMMessage, strict: bool) -> Option<(Pubkey, NonceData)> {
-        let address = message.get_durable_nonce()?;
+        let address = message.get_durable_nonce(strict)?;
         let (account, _) = self.load(address)?;
         let nonce = verify_nonce_account(&account, message.recent_blockhash())?;
         let mut signers = message.get_ix_signers(usize::from(NONCED_TX_MARKER_IX_INDEX));
@@ -118,5 +108,3 @@ pub(crate) const AGE_MAX: u64 = solana_clock::MAX_PROCESSING_AGE as u64;
 /// solana_transaction::sanitized::MAX_TX_ACCOUNT_LOCKS, and what it was before the feature.
 const LOCKS_MAX: usize = 128;
 const LOCKS_MAX_BEFORE: usize = 64;
-/// Up to here comparing all pairs is cheaper than a set.
-const FEW_KEYS: usize = 32;

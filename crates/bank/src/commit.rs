@@ -79,7 +79,6 @@ impl Bank {
         }
         self.count(batch.txs, &results);
         self.store_results(batch.txs, &results);
-        self.keep_deployed_programs(&results);
         self.keep_statuses(batch.txs, &results);
         batch
             .txs
@@ -153,21 +152,6 @@ impl Bank {
                 stakes
                     .get_or_insert_with(|| self.stakes.write().expect("invariant: no panic while the stakes are held"))
                     .update(pubkey, account, &rules);
-            }
-        }
-    }
-
-    fn keep_deployed_programs(&self, results: &[TransactionProcessingResult]) {
-        for result in results {
-            if let Ok(ProcessedTransaction::Executed(executed)) = result
-                && executed.was_successful()
-                && !executed.programs_modified_by_tx.is_empty()
-            {
-                self.processor
-                    .global_program_cache
-                    .write()
-                    .expect("invariant: no panic while the program cache is held")
-                    .merge(&self.processor.program_runtime_environment, self.slot, &executed.programs_modified_by_tx);
             }
         }
     }

@@ -42,7 +42,9 @@ enum Kind {
     MoveOntoLamports,
 }
 
-/// In agave's order.
+pub(crate) const STAKE_V5_BUFFER: Pubkey = Pubkey::from_str_const("4EBQBjw1kqF1dqUBb6fc5Ji4tCEQgNf9ESGGX3smwXwh");
+
+/// In agave's order. The first two are over on the public clusters, and agave 4.5 has them no more; older ledgers of other clusters do.
 const MIGRATIONS: [Migration; 3] = [
     Migration {
         gate: replace_spl_token_with_p_token::ID,
@@ -55,7 +57,7 @@ const MIGRATIONS: [Migration; 3] = [
         gate: upgrade_bpf_stake_program_to_v5::ID,
         program: stake::ID,
         kind: Kind::Upgrade,
-        buffer: upgrade_bpf_stake_program_to_v5::buffer::ID,
+        buffer: STAKE_V5_BUFFER,
         hash: None,
     },
     Migration {
@@ -213,7 +215,7 @@ impl Bank {
         Ok(account)
     }
 
-    /// Verifies the program and puts it into the cache, visible from the next slot on.
+    /// Verifies the program. Whoever calls it, from the next slot on, loads it from its account.
     fn deploy(&self, program_id: &Pubkey, program_data: &[u8]) -> Result<(), MigrationError> {
         // Of the features that begin with this block; the processor still has the last epoch's.
         let environment = runtime::environment(&self.features)
@@ -230,13 +232,7 @@ impl Bank {
             &program_data[UpgradeableLoaderState::size_of_programdata_metadata()..],
             self.slot,
         )
-        .map_err(MigrationError::Deploy)?;
-        self.processor
-            .global_program_cache
-            .write()
-            .expect("invariant: no panic while the program cache is held")
-            .merge(&self.processor.program_runtime_environment, self.slot, &batch.drain_modified_entries());
-        Ok(())
+        .map_err(MigrationError::Deploy)
     }
 }
 

@@ -29,7 +29,7 @@ pub enum DeadBlock {
     /// The cluster may see that in another way. Agave 4.5 takes 96, once the lock limit is raised; the linked engine does not, whatever the gate says.
     #[error(
         "transaction {signature} names {accounts} accounts, and this version takes {} of one of version 1; agave 4.5 takes more",
-        solana_message::v1::MAX_ADDRESSES
+        crate::execute::V1_ACCOUNTS_MAX
     )]
     TooWide { signature: Signature, accounts: usize },
 }

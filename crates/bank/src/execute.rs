@@ -7,7 +7,7 @@ use {
         gates::PROGRAM_DATA_FLOOR,
         program_data::Floored,
     },
-    solana_message::{VersionedMessage, v1::MAX_ADDRESSES},
+    solana_message::VersionedMessage,
     solana_program_runtime::loaded_programs::ProgramRuntimeEnvironments,
     solana_svm::{
         account_loader::TransactionCheckResult,
@@ -244,5 +244,7 @@ impl Bank {
     }
 }
 
-/// As many accounts as a transaction of version 1 may name in agave 4.5, and not in the linked engine.
-const WIDE: RangeInclusive<usize> = MAX_ADDRESSES as usize + 1..=96;
+/// As many accounts as a transaction of version 1 may name in the linked engine (solana-runtime-transaction: transaction_limits.rs).
+pub(crate) const V1_ACCOUNTS_MAX: usize = 64;
+/// And in agave 4.5 from its first beta on.
+const WIDE: RangeInclusive<usize> = V1_ACCOUNTS_MAX + 1..=96;

@@ -3,9 +3,9 @@
 use {
     crate::{Bank, runtime},
     agave_feature_set::{
-        FeatureSet, deprecate_rent_exemption_threshold, double_disinflation_rate, pico_inflation,
-        set_lamports_per_byte_to_696, set_lamports_per_byte_to_1322, set_lamports_per_byte_to_2575,
-        set_lamports_per_byte_to_5080, set_lamports_per_byte_to_6333, set_lamports_per_byte_to_6960,
+        FeatureSet, deprecate_rent_exemption_threshold, pico_inflation, set_lamports_per_byte_to_696,
+        set_lamports_per_byte_to_1322, set_lamports_per_byte_to_2575, set_lamports_per_byte_to_5080,
+        set_lamports_per_byte_to_6333, set_lamports_per_byte_to_6960,
     },
     agave_precompiles::get_precompiles,
     agave_reserved_account_keys::ReservedAccountKeys,
@@ -15,7 +15,10 @@ use {
     solana_inflation::Inflation,
     solana_rent::Rent,
     std::{collections::BTreeSet, sync::Arc},
-    tandem_epoch::{EpochFeatures, SlotParamsTable, inflation_start_slot, inflation_years, with_double_disinflation},
+    tandem_epoch::{
+        DOUBLE_DISINFLATION, EpochFeatures, SlotParamsTable, inflation_start_slot, inflation_years,
+        with_double_disinflation,
+    },
     tandem_types::Pubkey,
 };
 
@@ -89,7 +92,7 @@ impl Bank {
             self.inflation = Inflation::full();
             self.fees.burn_percent = solana_fee_calculator::DEFAULT_BURN_PERCENT;
         }
-        if new.contains(&double_disinflation_rate::id()) {
+        if new.contains(&DOUBLE_DISINFLATION) {
             self.double_disinflation();
         }
         if !self.features.snapshot().alpenglow {

@@ -7,6 +7,7 @@
 use {
     agave_feature_set::{FEATURE_NAMES, FeatureSet, increase_tx_account_lock_limit},
     std::{collections::BTreeMap, fmt, sync::LazyLock},
+    tandem_epoch::GIVEN_UP_GATE,
     tandem_types::{AGAVE_RELEASE, Pubkey},
 };
 
@@ -42,8 +43,8 @@ impl Gate {
             .iter()
             .find(|gate| gate.id == *id)
             .copied()
-            .or_else(|| Self::of_engine(id))
             .or_else(|| RETIRED.get(id).copied())
+            .or_else(|| Self::of_engine(id))
     }
 
     /// What of its rules the engine lacks all the same. The node goes on until the cluster agrees on a block that needs it.
@@ -73,9 +74,9 @@ impl fmt::Display for Gate {
 
 /// All gates that there are rules for, none of them active: where a bank begins to look. A gate that is missing here is never activated.
 pub(crate) fn inactive() -> FeatureSet {
-    let mut features = FeatureSet::default();
-    LATER.iter().filter(|gate| gate.rules == Rules::Ours).for_each(|gate| features.deactivate(&gate.id));
-    features
+    let listed = FEATURE_NAMES.keys().copied().filter(|id| *id != GIVEN_UP_GATE);
+    let later = LATER.iter().filter(|gate| gate.rules != Rules::Announced).map(|gate| gate.id);
+    FeatureSet::new(Default::default(), listed.chain(later).collect())
 }
 
 /// The engine writes the proposal's number before the name: "SIMD-0268: Raise …", "SIMD-0437-1: Set …".
@@ -97,8 +98,8 @@ pub(crate) const PROGRAM_DATA_FLOOR: Pubkey = LATER[0].id;
 pub(crate) const P_ATA: Pubkey = LATER[4].id;
 pub(crate) const MIGRATION_HASHES: Pubkey = LATER[5].id;
 
-/// Gates that the engine's list does not have. `cargo xtask follow gates` writes such rows.
-const LATER: [Gate; 8] = [
+/// Gates that came after the release that is followed, or that the engine's list has under another id. `cargo xtask follow gates` writes such rows.
+static LATER: [Gate; 9] = [
     later(
         "8whkDenELnfwYLirBc4Wb4H2Z1z5K7tiykpdxJS7cWg1",
         "loaderv3_programdata_size_floor",
@@ -111,21 +112,21 @@ const LATER: [Gate; 8] = [
         "early_instruction_trace_overflow_detection",
         Some(582),
         "4.5",
-        Rules::Announced,
+        Rules::Engine,
     ),
     later(
         "UPbPFtaUVoKZuMEJsDxLfvCNuKavoVapghnzepr1e26",
         "unbound_loader_v3_instruction_data",
         Some(648),
         "4.5",
-        Rules::Announced,
+        Rules::Engine,
     ),
     later(
         "r3r5hXFhEZLB2VCDXmUysuDZj4oMbtW8JRVUqvQSgqE",
         "pass_input_metadata_in_vm_r3_r5",
         Some(683),
         "4.5",
-        Rules::Announced,
+        Rules::Engine,
     ),
     later("pata6uFabFDejC1U7rpmFj9s1FhmiPyWk6D51U1ksx3", "replace_ata_with_p_ata", Some(567), "4.5", Rules::Ours),
     later("FCsQnd4V52NESBhVURWYSWBbmLFzgxEZVC2WngzHzp1u", "core_bpf_hash_validation", Some(690), "4.5", Rules::Ours),
@@ -137,6 +138,7 @@ const LATER: [Gate; 8] = [
         Rules::Announced,
     ),
     later("5Ach9H8V5NCNDQg7Md6HnJmVttF3tzHwiWWucnnFd4jz", "remove_extend_program", Some(685), "4.5", Rules::Announced),
+    later("ddibiks7RHZR69QXYMCmk4EZNt6WckspTqEEWv6cS38", "double_disinflation_rate", Some(550), "4.4", Rules::Engine),
 ];
 
 /// By id. The old clusters have most of them, active for ever.
@@ -153,12 +155,18 @@ fn retired(line: &'static str) -> Option<(Pubkey, Gate)> {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, agave_feature_set as engine};
+    use {
+        super::*,
+        agave_feature_set as engine,
+        tandem_epoch::{DOUBLE_DISINFLATION, GATES_AHEAD},
+    };
 
     #[test]
     fn each_gate_has_one_row() {
         for (index, gate) in LATER.iter().enumerate() {
-            assert!(!FEATURE_NAMES.contains_key(&gate.id), "the engine has {} by now: its row here goes", gate.name);
+            let is_ahead = GATES_AHEAD.contains(&gate.id);
+            assert_eq!(FEATURE_NAMES.contains_key(&gate.id), is_ahead, "the engine has {} by now", gate.name);
+            assert_eq!(gate.rules == Rules::Engine, is_ahead || gate.id == DOUBLE_DISINFLATION, "{}", gate.name);
             assert!(LATER[..index].iter().all(|other| other.id != gate.id), "{} twice", gate.name);
         }
         for (id, gate) in &*RETIRED {
@@ -168,6 +176,15 @@ mod tests {
         assert_eq!(name(PROGRAM_DATA_FLOOR), Some("loaderv3_programdata_size_floor"));
         assert_eq!(name(P_ATA), Some("replace_ata_with_p_ata"));
         assert_eq!(name(MIGRATION_HASHES), Some("core_bpf_hash_validation"));
+        assert_eq!(name(DOUBLE_DISINFLATION), Some("double_disinflation_rate"));
+    }
+
+    #[test]
+    fn only_the_id_that_clusters_have_doubles_the_disinflation() {
+        let features = inactive();
+        assert!(features.inactive().contains(&DOUBLE_DISINFLATION) && !features.inactive().contains(&GIVEN_UP_GATE));
+        assert_eq!(Gate::find(&GIVEN_UP_GATE).map(|gate| gate.rules), Some(Rules::Retired));
+        assert_eq!(engine::double_disinflation_rate::ID, GIVEN_UP_GATE, "the engine has caught up: release.rs goes");
     }
 
     #[test]

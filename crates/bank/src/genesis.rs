@@ -8,7 +8,7 @@ use {
         gates,
         runtime::{self, RuntimeCaches},
     },
-    agave_feature_set::double_disinflation_rate,
+    agave_feature_set::deprecate_rent_exemption_threshold,
     agave_reserved_account_keys::ReservedAccountKeys,
     solana_account::{AccountSharedData, ReadableAccount},
     solana_cost_model::cost_tracker::CostTracker,
@@ -24,7 +24,7 @@ use {
         },
     },
     tandem_accounts::{Accounts, Ancestors},
-    tandem_epoch::{EpochFeatures, SlotParams, SlotParamsTable, StakeMath, StakesCache},
+    tandem_epoch::{DOUBLE_DISINFLATION, EpochFeatures, SlotParams, SlotParamsTable, StakeMath, StakesCache},
     tandem_types::{Hash, Pubkey},
 };
 
@@ -159,11 +159,11 @@ impl Bank {
 
     fn start_features(&mut self) -> Result<(), BankError> {
         let (features, _) = self.active_features(false);
-        if features.snapshot().deprecate_rent_exemption_threshold {
+        if features.is_active(&deprecate_rent_exemption_threshold::id()) {
             self.rent = without_exemption_threshold(&self.rent);
         }
         self.features = Arc::new(features.clone());
-        if features.is_active(&double_disinflation_rate::id()) {
+        if features.is_active(&DOUBLE_DISINFLATION) {
             self.double_disinflation();
         }
         self.write_builtin_accounts();

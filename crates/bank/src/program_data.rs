@@ -17,7 +17,7 @@ use {
     solana_precompile_error::PrecompileError,
     solana_sdk_ids::{bpf_loader_upgradeable, system_program},
     solana_svm::transaction_processing_result::{ProcessedTransaction, TransactionProcessingResult},
-    solana_svm_callback::{AccountState, InvokeContextCallback, TransactionProcessingCallback},
+    solana_svm_callback::{AccountLoadCallback, InvokeContextCallback, TransactionProcessingCallback},
     solana_svm_transaction::svm_message::SVMMessage,
     std::{cell::RefCell, collections::HashSet},
     tandem_types::Pubkey,
@@ -42,9 +42,10 @@ impl<'a> Floored<'a> {
     /// Which transactions were counted too little, by their index: they name a program, and another one of the batch names its program data, which is
     /// short, or was at some time in the batch.
     pub(crate) fn miscounted(&self, results: &[TransactionProcessingResult]) -> Vec<usize> {
-        let programs = self.programs.borrow();
-        let short = programs.iter().filter(|(_, data)| self.is_short(data, results));
-        let short: HashSet<&(Pubkey, Pubkey)> = short.collect();
+        // What the batch deploys the engine has without asking.
+        let deployed = accounts_after(results).filter_map(|(key, account)| self.program(key, account));
+        let mut short: HashSet<(Pubkey, Pubkey)> = self.programs.borrow().iter().copied().chain(deployed).collect();
+        short.retain(|(_, data)| self.is_short(data, results));
         let names = |tx: &PreparedTx, key: &Pubkey| tx.account_keys().iter().any(|named| named == key);
         let is_miscounted = |tx| short.iter().any(|(program, data)| names(tx, program) && !names(tx, data));
         (0..self.txs.len()).filter(|index| is_miscounted(&self.txs[*index])).collect()
@@ -52,18 +53,37 @@ impl<'a> Floored<'a> {
 
     fn is_short(&self, data: &Pubkey, results: &[TransactionProcessingResult]) -> bool {
         let before = self.bank.get_account_shared_data(data);
-        let executed = results.iter().filter_map(|result| match result {
-            Ok(ProcessedTransaction::Executed(executed)) => Some(&executed.loaded_transaction.accounts),
-            Ok(ProcessedTransaction::FeesOnly(_) | ProcessedTransaction::NoOp(_)) | Err(_) => None,
-        });
-        let mut after = executed.flatten().filter(|(key, _)| key == data);
+        let mut after = accounts_after(results).filter(|(key, _)| key == data);
         !before.as_ref().is_some_and(is_whole) || after.any(|(_, account)| !is_whole(account))
+    }
+
+    /// With its program data, if it is a program and a transaction of the batch names that.
+    fn program(&self, key: &Pubkey, account: &AccountSharedData) -> Option<(Pubkey, Pubkey)> {
+        if !bpf_loader_upgradeable::check_id(account.owner()) {
+            return None;
+        }
+        let Ok(UpgradeableLoaderState::Program { programdata_address }) = bincode::deserialize(account.data()) else {
+            return None;
+        };
+        self.named.contains(&programdata_address).then_some((*key, programdata_address))
     }
 }
 
-impl TransactionProcessingCallback for Floored<'_> {
+/// As each transaction that was executed left them.
+fn accounts_after(results: &[TransactionProcessingResult]) -> impl Iterator<Item = &(Pubkey, AccountSharedData)> {
+    let executed = results.iter().filter_map(|result| match result {
+        Ok(ProcessedTransaction::Executed(executed)) => Some(&executed.loaded_transaction.accounts),
+        Ok(ProcessedTransaction::FeesOnly(_) | ProcessedTransaction::NoOp(_)) | Err(_) => None,
+    });
+    executed.flatten()
+}
+
+impl TransactionProcessingCallback for Floored<'_> {}
+
+impl AccountLoadCallback for Floored<'_> {
     fn get_account_shared_data(&self, pubkey: &Pubkey) -> Option<AccountSharedData> {
         let account = self.bank.get_account_shared_data(pubkey);
+        self.programs.borrow_mut().extend(account.as_ref().and_then(|account| self.program(pubkey, account)));
         if account.as_ref().is_some_and(is_whole) || self.named.contains(pubkey) {
             return account;
         }
@@ -71,16 +91,6 @@ impl TransactionProcessingCallback for Floored<'_> {
         let mut padded = account.unwrap_or_else(|| AccountSharedData::new(1, 0, &system_program::id()));
         padded.resize(FLOOR, 0);
         Some(padded)
-    }
-
-    fn inspect_account(&self, address: &Pubkey, state: AccountState<'_>, _is_writable: bool) {
-        if let AccountState::Alive(account) = state
-            && bpf_loader_upgradeable::check_id(account.owner())
-            && let Ok(UpgradeableLoaderState::Program { programdata_address }) = bincode::deserialize(account.data())
-            && self.named.contains(&programdata_address)
-        {
-            self.programs.borrow_mut().push((*address, programdata_address));
-        }
     }
 }
 

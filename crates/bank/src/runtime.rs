@@ -14,7 +14,7 @@ use {
         program_cache_entry::{DELAY_VISIBILITY_SLOT_OFFSET, ProgramCacheEntry},
     },
     solana_sdk_ids::{bpf_loader_upgradeable, native_loader},
-    solana_svm_callback::{InvokeContextCallback, TransactionProcessingCallback},
+    solana_svm_callback::{AccountLoadCallback, InvokeContextCallback, TransactionProcessingCallback},
     solana_svm_feature_set::SVMFeatureSet,
     solana_syscalls::create_program_runtime_environment,
     tandem_types::{Epoch, Pubkey},
@@ -185,7 +185,9 @@ impl Bank {
     }
 }
 
-impl TransactionProcessingCallback for Bank {
+impl TransactionProcessingCallback for Bank {}
+
+impl AccountLoadCallback for Bank {
     fn get_account_shared_data(&self, pubkey: &Pubkey) -> Option<AccountSharedData> {
         self.load(pubkey).map(|(a, _)| a)
     }

@@ -14,7 +14,7 @@ use {
         transaction_processing_result::ProcessedTransaction,
         transaction_processor::{ExecutionRecordingConfig, TransactionProcessingConfig},
     },
-    solana_svm_transaction::svm_message::SVMMessage,
+    solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     solana_transaction_context::transaction::TransactionReturnData,
     solana_transaction_error::TransactionError,
     tandem_types::Pubkey,
@@ -64,6 +64,10 @@ impl Bank {
         let mut simulation = SimulationResult { balances, ..SimulationResult::default() };
         match result {
             None => simulation.err = Some(TransactionError::InvalidProgramForExecution),
+            // The engine calls it invalid. Wallets and scripts know an empty payer by this error.
+            Some(Err(TransactionError::InvalidAccountForFee)) if self.account(tx.fee_payer()).is_none() => {
+                simulation.err = Some(TransactionError::AccountNotFound);
+            }
             Some(Err(error)) => simulation.err = Some(error),
             Some(Ok(processed)) => simulation.take(processed, tx.account_keys().len()),
         }

@@ -2,7 +2,6 @@
 
 use {
     crate::{Bank, DeadBlock, Fate, Mode, PreparedTx, Verify},
-    agave_feature_set::FEATURE_NAMES,
     solana_account::{Account, AccountSharedData, ReadableAccount},
     solana_cost_model::cost_tracker::CostTrackerLimits,
     solana_feature_gate_interface::{self as feature, Feature},
@@ -62,6 +61,7 @@ pub(crate) fn genesis_with(accounts: Vec<(Pubkey, AccountSharedData)>) -> Genesi
         epoch_schedule: EpochSchedule::custom(SLOTS_PER_EPOCH, SLOTS_PER_EPOCH, false),
         ..GenesisConfig::default()
     };
+    genesis.poh_config.target_tick_duration = std::time::Duration::from_millis(400) / 64;
     let mut put = |pubkey: Pubkey, account: AccountSharedData| {
         genesis.accounts.insert(pubkey, Account::from(account));
     };
@@ -71,7 +71,7 @@ pub(crate) fn genesis_with(accounts: Vec<(Pubkey, AccountSharedData)>) -> Genesi
     }
     put(Pubkey::new_from_array([101; 32]), vote_account(identity));
     put(Pubkey::new_from_array([102; 32]), stake_account(Pubkey::new_from_array([101; 32])));
-    for id in FEATURE_NAMES.keys().filter(|id| **id != agave_feature_set::alpenglow::id()) {
+    for id in tandem_epoch::release_gates().iter().filter(|id| **id != agave_feature_set::alpenglow::id()) {
         put(*id, feature::create_account(&Feature { activated_at: Some(0) }, 1_000_000));
     }
     accounts.into_iter().for_each(|(pubkey, account)| put(pubkey, account));
@@ -402,7 +402,7 @@ fn pending_features_take_effect_at_the_boundary() {
         (p_token::SPL_TOKEN_PROGRAM_ID, old_token.into()),
         (token_data, AccountSharedData::new(77, 0, &system_program::id())),
         (p_token::PTOKEN_PROGRAM_BUFFER, buffer(token_elf, None)),
-        (v5::buffer::id(), buffer(stake_elf, Some(Pubkey::default()))),
+        (crate::core_programs::STAKE_V5_BUFFER, buffer(stake_elf, Some(Pubkey::default()))),
     ];
     accounts.extend(stake_program);
     let World { start, payers, .. } = world_with(accounts);
@@ -416,7 +416,7 @@ fn pending_features_take_effect_at_the_boundary() {
     assert_eq!(first.account(&p_token::SPL_TOKEN_PROGRAM_ID).unwrap().owner(), &loader);
     assert_eq!(first.account(&token_data).unwrap().owner(), &loader);
     assert_eq!(first.account(&p_token::PTOKEN_PROGRAM_BUFFER), None);
-    assert_eq!(first.account(&v5::buffer::id()), None);
+    assert_eq!(first.account(&crate::core_programs::STAKE_V5_BUFFER), None);
     let stake_data = first.account_with_slot(&get_program_data_address(&stake::id())).unwrap();
     assert_eq!(stake_data.1, SLOTS_PER_EPOCH);
     finish(&first);

@@ -8,6 +8,7 @@ use {
 
 mod gates;
 mod junk;
+mod limits;
 mod loader;
 mod nonces;
 mod stakes;
@@ -16,7 +17,7 @@ mod tables;
 mod tokens;
 pub(crate) mod votes;
 
-pub(crate) use {junk::budget, nonces::use_nonce, tables::usable_table};
+pub(crate) use {junk::budget, limits::need_v1, nonces::use_nonce, tables::usable_table};
 
 type Act = fn(&mut World, &mut Dice, &Bank) -> Option<Vec<Instruction>>;
 
@@ -64,5 +65,8 @@ const ACTS: &[(u64, Act)] = &[
     (7, tokens::change),
     (4, junk::random_instruction),
     (3, junk::ed25519),
+    (1, limits::long_write),
+    (1, limits::full_trace),
+    (1, limits::many_accounts),
     (2, gates::activate),
 ];

@@ -17,7 +17,7 @@ use {
     tandem_bank::{Bank, BankError, CommitInfo, DeadBlock, Verify},
     tandem_entry::Entry,
     tandem_genesis::Genesis,
-    tandem_types::{Epoch, Hash, Pubkey, Slot, VersionedTransaction},
+    tandem_types::{Epoch, Hash, Pubkey, Slot, TransactionError, VersionedTransaction},
 };
 
 /// A chain that grows by one block at a time.
@@ -168,7 +168,7 @@ impl Chain {
             90..=97 => dice.pick(self.blockhashes.make_contiguous())?,
             _ => dice.hash(),
         };
-        let is_v1 = dice.percent(8);
+        let is_v1 = dice.percent(8) || acts::need_v1(&instructions);
         if !is_v1 && dice.percent(30) {
             instructions = [acts::budget(dice), instructions].concat();
         }
@@ -260,6 +260,9 @@ impl Maker<'_> {
             Ok(infos) => self.push(txs, infos.iter().map(outcome).collect()),
             Err(DeadBlock::Transaction { error, .. }) if txs.len() == 1 => {
                 self.steps.extend(txs.into_iter().map(|tx| Step::Refused(tx, error.clone())));
+            }
+            Err(DeadBlock::TooWide { .. }) if txs.len() == 1 => {
+                self.steps.extend(txs.into_iter().map(|tx| Step::Refused(tx, TransactionError::SanitizeFailure)));
             }
             Err(DeadBlock::Transaction { .. } | DeadBlock::TooWide { .. }) => {
                 txs.into_iter().for_each(|tx| self.add(vec![tx]))

@@ -5,10 +5,7 @@ use {
         dice::Dice,
         world::{SOL, World},
     },
-    agave_feature_set::{
-        FEATURE_NAMES, alpenglow, disable_sbpf_v0_v1_v2_deployment, replace_spl_token_with_p_token,
-        upgrade_bpf_stake_program_to_v5,
-    },
+    agave_feature_set::{self as gate, alpenglow, disable_sbpf_v0_v1_v2_deployment},
     solana_account::{Account, ReadableAccount},
     solana_feature_gate_interface::{self as feature, Feature},
     solana_loader_v3_interface::state::UpgradeableLoaderState,
@@ -20,6 +17,7 @@ use {
         state::{Authorized, Delegation, Meta, Stake, StakeStateV2},
     },
     solana_vote_interface::state::{VoteStateV4, VoteStateVersions},
+    tandem_epoch::{GATES_AHEAD, release_gates},
     tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec, standard_programs},
     tandem_types::{Epoch, EpochSchedule, Pubkey},
 };
@@ -30,7 +28,7 @@ pub(crate) fn random(world: &mut World, dice: &mut Dice) -> Genesis {
     let faucet = world.new_key();
     let mut description = DevelopmentGenesis::new(1_700_000_000, faucet, 1_000_000 * SOL, validators);
     description.programs = standard_programs(&rent);
-    description.deactivated_features = gates();
+    description.deactivated_features = release_gates().into_iter().collect();
     let mut config = description.build().expect("invariant: the description is sound").config;
 
     let mut put = |key: Pubkey, account: Account| config.accounts.insert(key, account);
@@ -75,9 +73,7 @@ fn validator(world: &mut World, dice: &mut Dice) -> ValidatorSpec {
 
 /// All that this version has a rule for, in an order that is the same everywhere.
 fn gates() -> Vec<Pubkey> {
-    let mut gates: Vec<Pubkey> = FEATURE_NAMES.keys().copied().filter(|id| *id != alpenglow::id()).collect();
-    gates.sort_unstable();
-    gates
+    release_gates().into_iter().chain(GATES_AHEAD).filter(|id| *id != alpenglow::id()).collect()
 }
 
 /// Gates that are off can be activated by a transaction (`acts/gates.rs`).
@@ -97,7 +93,7 @@ fn features(dice: &mut Dice) -> Vec<(Pubkey, Account)> {
         }
         let roll = dice.below(100);
         let activated_at = match roll {
-            _ if roll < active => Some(0),
+            _ if roll < active || SETTLED.contains(&id) => Some(0),
             _ if roll < active + pending => None,
             _ => continue,
         };
@@ -158,7 +154,7 @@ fn vary_vote_account(key: &Pubkey, account: &mut Account, dice: &mut Dice) {
     account.data = bytes(&VoteStateVersions::new_v4(state), VoteStateV4::size_of());
 }
 
-/// Programs ready to be deployed, and those that two gates replace programs by.
+/// Programs ready to be deployed.
 fn buffers(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Account)> {
     let elfs = elfs(rent);
     let mut accounts = Vec::new();
@@ -168,19 +164,6 @@ fn buffers(world: &mut World, dice: &mut Dice, rent: &Rent) -> Vec<(Pubkey, Acco
         let (_, elf) = dice.pick(&elfs[..SMALL_PROGRAMS]).expect("invariant: there are programs");
         world.buffers.push(key);
         accounts.push((key, buffer(&elf, Some(authority), rent)));
-    }
-    for (program, key, authority) in [
-        (
-            replace_spl_token_with_p_token::SPL_TOKEN_PROGRAM_ID,
-            replace_spl_token_with_p_token::PTOKEN_PROGRAM_BUFFER,
-            None,
-        ),
-        (stake::id(), upgrade_bpf_stake_program_to_v5::buffer::id(), Some(Pubkey::default())),
-    ] {
-        let elf = elfs.iter().find(|(id, _)| *id == program).map(|(_, elf)| elf);
-        if let Some(elf) = elf.filter(|_| dice.percent(75)) {
-            accounts.push((key, buffer(elf, authority, rent)));
-        }
     }
     accounts
 }
@@ -227,6 +210,12 @@ fn bytes(value: &impl serde::Serialize, length: usize) -> Vec<u8> {
     data
 }
 
+/// Our bank still goes by these for the sake of older ledgers. Agave's does no more, so with one of them off there is nothing to compare.
+const SETTLED: [Pubkey; 3] = [
+    gate::deprecate_rent_exemption_threshold::ID,
+    gate::replace_spl_token_with_p_token::ID,
+    gate::upgrade_bpf_stake_program_to_v5::ID,
+];
 const BUFFERS: usize = 30;
 /// Of the ten, those below 110 kB.
 const SMALL_PROGRAMS: usize = 6;

@@ -10,7 +10,7 @@ use {
 
 #[test]
 fn chains_that_agave_agreed_with_are_still_the_same() {
-    let file = include_str!("../golden/agave-4.4.0.txt");
+    let file = include_str!("../golden/agave.txt");
     let lines: Vec<&str> = file.lines().filter(|line| !line.starts_with('#')).collect();
     assert!(!lines.is_empty());
     let (first, second) = lines.split_at(lines.len() / 2);

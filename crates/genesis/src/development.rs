@@ -5,7 +5,7 @@ mod alpenglow;
 use {
     crate::{error::GenesisError, genesis::Genesis, programs::Program},
     agave_feature_set::{
-        FEATURE_NAMES, alpenglow as alpenglow_feature, disable_sbpf_v0_v1_v2_deployment, reduce_slot_time_to_200ms,
+        alpenglow as alpenglow_feature, disable_sbpf_v0_v1_v2_deployment, reduce_slot_time_to_200ms,
         reduce_slot_time_to_250ms, reduce_slot_time_to_300ms, reduce_slot_time_to_350ms,
     },
     solana_account::Account,
@@ -32,6 +32,7 @@ use {
         collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
+    tandem_epoch::release_gates,
     tandem_types::{Epoch, Keypair, Pubkey, UnixTimestamp},
 };
 
@@ -187,7 +188,8 @@ impl DevelopmentGenesis {
         if let Some(spec) = self.validators.iter().find(|spec| self.alpenglow && spec.bls.is_none()) {
             return Err(DevelopmentError::NoBlsKey(spec.identity));
         }
-        match self.deactivated_features.iter().find(|id| !FEATURE_NAMES.contains_key(*id)) {
+        let known = release_gates();
+        match self.deactivated_features.iter().find(|id| !known.contains(*id)) {
             Some(unknown) => Err(DevelopmentError::UnknownFeature(*unknown)),
             None => Ok(()),
         }
@@ -233,7 +235,7 @@ impl DevelopmentGenesis {
             true => self.alpenglow,
             false => !self.deactivated_features.contains(id),
         };
-        FEATURE_NAMES.keys().copied().filter(is_active)
+        release_gates().into_iter().filter(is_active)
     }
 
     fn feature_account(&self) -> Account {

@@ -22,7 +22,8 @@ pub use solana_transaction_error::{TransactionError, TransactionResult};
 pub use term::{InstanceId, Term};
 pub use time::{Tick, UnixMillis};
 
-/// The release of agave that this version follows. Its execution engine is linked; clients and peers, who choose by it, are told it.
+/// The release of agave that this version follows. Clients and peers, who choose by it, are told it. The execution engine that is linked is
+/// this release's, or of a pre-release after it (`crates/epoch/src/release.rs`).
 pub const AGAVE_RELEASE: &str = "4.4.0";
 
 /// A leader gets this many slots in a row (solana-leader-schedule 4.4.0: NUM_CONSECUTIVE_LEADER_SLOTS).

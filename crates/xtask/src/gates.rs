@@ -41,7 +41,8 @@ pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let listed = gate_list::read(&fetch_feature_set(&engine)?)?;
     let mut breaches = breaches(&looked_at, &listed, sources);
     let types = fs::read_to_string(root.join(TYPES)).with_context(|| format!("reading {TYPES}"))?;
-    if !types.contains(&format!("AGAVE_RELEASE: &str = \"{engine}\"")) {
+    // A pre-release is told to nobody: then it is the release before it, which `release.rs` of crates/epoch holds against its gates.
+    if !engine.contains('-') && !types.contains(&format!("AGAVE_RELEASE: &str = \"{engine}\"")) {
         breaches.push(format!("{TYPES}: AGAVE_RELEASE is not {engine}, the release of the engine that is linked"));
     }
     Ok(breaches)

@@ -11,7 +11,9 @@ use {
     },
     solana_account_decoder::{UiAccount, UiAccountEncoding},
     solana_commitment_config::CommitmentConfig,
-    solana_message::{SanitizedVersionedMessage, VersionedMessage},
+    solana_message::{
+        AccountKeys, SanitizedVersionedMessage, VersionedMessage, inner_instruction::InnerInstructionsList,
+    },
     solana_rpc_client_types::{
         config::{
             RpcContextConfig, RpcRequestAirdropConfig, RpcSendTransactionConfig, RpcSimulateTransactionAccountsConfig,
@@ -20,7 +22,9 @@ use {
         response::{Response, RpcBlockhash, RpcSimulateTransactionResult, UiLoadedAddresses},
     },
     solana_transaction_error::AddressLoaderError,
-    solana_transaction_status::{map_inner_instructions, parse_ui_inner_instructions},
+    solana_transaction_status::{
+        UiInnerInstructions, UiTransactionEncoding, map_inner_instructions, parse_ui_inner_instructions,
+    },
     tandem_bank::{Bank, PreparedTx, SimulationResult, Verify},
     tandem_entry::verify_signatures,
     tandem_types::{Hash, Pubkey, Signature, TransactionError, VersionedTransaction},
@@ -123,7 +127,7 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
                 post_balances: None,
                 pre_token_balances: None,
                 post_token_balances: None,
-                ..simulated(simulation, &prepared)
+                ..simulated(simulation, &prepared, UiTransactionEncoding::JsonParsed)
             };
             return Err(preflight(error, result));
         }
@@ -151,6 +155,12 @@ fn simulate(
     text: &str,
     config: RpcSimulateTransactionConfig,
 ) -> Reply<Response<RpcSimulateTransactionResult>> {
+    let inner_encoding = config.inner_instructions_encoding.unwrap_or(UiTransactionEncoding::JsonParsed);
+    if ![UiTransactionEncoding::Json, UiTransactionEncoding::JsonParsed].contains(&inner_encoding) {
+        return Err(invalid(format!(
+            "unsupported inner instructions encoding: {inner_encoding}. Supported encodings: json, jsonParsed"
+        )));
+    }
     let (_, mut transaction) = transaction(text, config.encoding)?;
     let bank = bank(context, config.commitment, config.min_context_slot)?;
     let mut replacement = None;
@@ -172,7 +182,7 @@ fn simulate(
     let result = RpcSimulateTransactionResult {
         accounts,
         replacement_blockhash: replacement,
-        ..simulated(simulation, &prepared)
+        ..simulated(simulation, &prepared, inner_encoding)
     };
     Ok(with_context(&bank, result))
 }
@@ -204,11 +214,13 @@ fn post_accounts(
     wanted.addresses.iter().map(account).collect()
 }
 
-fn simulated(simulation: SimulationResult, prepared: &PreparedTx) -> RpcSimulateTransactionResult {
+fn simulated(
+    simulation: SimulationResult,
+    prepared: &PreparedTx,
+    inner_encoding: UiTransactionEncoding,
+) -> RpcSimulateTransactionResult {
     let keys = prepared.message().account_keys();
-    let inner_instructions = simulation
-        .inner_instructions
-        .map(|lists| map_inner_instructions(lists).map(|inner| parse_ui_inner_instructions(inner, &keys)).collect());
+    let inner_instructions = simulation.inner_instructions.map(|lists| shown(lists, &keys, inner_encoding));
     let mut result = RpcSimulateTransactionResult {
         err: simulation.err.map(Into::into),
         logs: Some(simulation.logs),
@@ -233,6 +245,18 @@ fn simulated(simulation: SimulationResult, prepared: &PreparedTx) -> RpcSimulate
         result.post_balances = Some(balances.post);
     }
     result
+}
+
+fn shown(
+    lists: InnerInstructionsList,
+    keys: &AccountKeys<'_>,
+    encoding: UiTransactionEncoding,
+) -> Vec<UiInnerInstructions> {
+    let one = |inner| match encoding == UiTransactionEncoding::Json {
+        true => UiInnerInstructions::from(inner),
+        false => parse_ui_inner_instructions(inner, keys),
+    };
+    map_inner_instructions(lists).map(one).collect()
 }
 
 /// Of a transaction that was not executed.
@@ -280,3 +304,21 @@ fn airdrop(context: &Context, to: &str, lamports: u64, config: RpcRequestAirdrop
 
 /// solana-clock: MAX_PROCESSING_AGE.
 const BLOCKHASH_AGE_MAX: u64 = 150;
+
+#[cfg(test)]
+mod tests {
+    use {super::*, solana_message::inner_instruction::InnerInstruction, tandem_types::Keypair};
+
+    #[test]
+    fn inner_instructions_are_shown_parsed_or_as_they_are() {
+        let to = Pubkey::new_from_array([7; 32]);
+        let message = solana_system_transaction::transfer(&Keypair::new(), &to, 5, Hash::default()).message;
+        let first = |encoding| {
+            let inner = InnerInstruction { instruction: message.instructions[0].clone(), stack_height: 2 };
+            let shown = shown(vec![vec![inner]], &AccountKeys::new(&message.account_keys, None), encoding);
+            serde_json::json!(shown[0].instructions[0])
+        };
+        assert_eq!(first(UiTransactionEncoding::JsonParsed)["parsed"]["info"]["lamports"], 5);
+        assert_eq!(first(UiTransactionEncoding::Json)["programIdIndex"], 2);
+    }
+}

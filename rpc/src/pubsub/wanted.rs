@@ -148,6 +148,8 @@ fn logs(params: Params) -> Reply<Wanted> {
     let (filter, config): (RpcTransactionLogsFilter, Option<RpcTransactionLogsConfig>) = params.read(1..=2)?;
     let of = match filter {
         RpcTransactionLogsFilter::All => Mentioned::Anybody { with_votes: false },
+        // Under Tower BFT votes are transactions still.
+        #[allow(deprecated)]
         RpcTransactionLogsFilter::AllWithVotes => Mentioned::Anybody { with_votes: true },
         RpcTransactionLogsFilter::Mentions(keys) => match keys.as_slice() {
             [key] => Mentioned::Account(parse(key, "mentions")?),

@@ -11,7 +11,7 @@ use {
     solana_transaction_status::{EncodedConfirmedTransactionWithStatusMeta, TransactionStatus},
     tandem_accounts::OwnerFilter,
     tandem_rpc::{AccountIndex, Health, IndexedBy, PubsubConfig},
-    tandem_types::{AGAVE_RELEASE, Signer, VersionedTransaction},
+    tandem_types::{AGAVE_RELEASE, Keypair, Signer, VersionedTransaction},
 };
 
 pub fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {
@@ -128,6 +128,12 @@ fn simulation_shows_what_would_happen() {
     let result = node.result("simulateTransaction", json!([base64(&forged), replaced]));
     assert_eq!(result["value"]["err"], Value::Null);
     assert_eq!(result["value"]["replacementBlockhash"]["lastValidBlockHeight"], 151);
+
+    let empty = solana_system_transaction::transfer(&Keypair::new(), &key(50), 1, Default::default());
+    let result = node.result("simulateTransaction", json!([base64(&empty.into()), replaced]));
+    assert_eq!(result["value"]["err"], "AccountNotFound");
+    let unfit = json!({ "encoding": "base64", "innerInstructionsEncoding": "base58" });
+    assert_eq!(node.error("simulateTransaction", json!([base64(&transfer), unfit]))["code"], -32602);
 
     let fee = BASE64_STANDARD.encode(transfer.message.serialize());
     assert_eq!(node.result("getFeeForMessage", json!([fee, { "commitment": "processed" }]))["value"], 5000);
@@ -263,6 +269,8 @@ fn the_node_names_itself_and_its_health() {
     let node = Node::start();
     let version: RpcVersionInfo = read(node.result("getVersion", json!([])));
     assert_eq!((version.solana_core.as_str(), version.feature_set), (AGAVE_RELEASE, Some(7)));
+    let told = &node.result("getClusterNodes", json!([]))[0];
+    assert_eq!((&told["pubkey"], &told["tpuVote"]), (&json!(node.identity.to_string()), &json!("127.0.0.1:8005")));
     assert_eq!(node.result("getIdentity", json!([])), json!({ "identity": node.identity.to_string() }));
     assert_eq!(node.result("getHealth", json!([])), "ok");
     let health = || {

@@ -76,7 +76,10 @@ impl Node {
         let folder = TempDir::new().unwrap();
         let context = Context {
             chain: chain.clone(),
-            nodes: Arc::new(ArcSwap::from_pointee(Vec::new())),
+            nodes: Arc::new(ArcSwap::from_pointee(vec![tandem_rpc::ClusterNode {
+                info: serde_json::from_value(json!({ "pubkey": identity.to_string() })).unwrap(),
+                tpu_vote: Some(([127, 0, 0, 1], 8005).into()),
+            }])),
             identity: Arc::new(ArcSwap::from_pointee(identity)),
             genesis_hash: genesis.hash,
             shred_version: genesis.shred_version,

@@ -141,7 +141,7 @@ pub struct RunArgs {
     #[arg(long, value_enum, default_value = "exit")]
     pub on_store_loss: OnLoss,
 
-    /// Refuse to vote unless the store already holds a tower of this identity
+    /// Refuse to vote unless the store already holds votes of this identity (ballots, or a tower)
     #[arg(long)]
     pub require_tower: bool,
 

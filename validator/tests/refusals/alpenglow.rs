@@ -13,9 +13,9 @@ use {
 };
 
 /// One of agave 4.5.
-const NO_FLOATS: Pubkey = Pubkey::from_str_const("7AzqUCKQjoCKhWDDHgEYkTY8iRwWtuuxHogcmx1UJzR8");
+pub const NO_FLOATS: Pubkey = Pubkey::from_str_const("7AzqUCKQjoCKhWDDHgEYkTY8iRwWtuuxHogcmx1UJzR8");
 /// As a message says it.
-const NOTARIZE: u8 = 1;
+pub const NOTARIZE: u8 = 1;
 /// As short as they may be.
 const SLOTS_PER_EPOCH: u64 = 32;
 
@@ -80,7 +80,7 @@ fn ended_with_the_epoch(consensus: &str, gate: Pubkey, told: &str, status: i32) 
     node.log().lines().last().unwrap_or_default().to_owned()
 }
 
-fn slot_at(bytes: &[u8], offset: usize) -> Option<u64> {
+pub fn slot_at(bytes: &[u8], offset: usize) -> Option<u64> {
     bytes[offset..].first_chunk().map(|slot| u64::from_le_bytes(*slot))
 }
 

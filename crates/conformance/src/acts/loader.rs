@@ -52,11 +52,11 @@ pub(crate) fn call(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Ve
 }
 
 /// Most of what was to be deployed is not there, and buffers are used up.
-fn existing(keys: &[Pubkey], dice: &mut Dice, bank: &Bank) -> Option<Pubkey> {
+pub(super) fn existing(keys: &[Pubkey], dice: &mut Dice, bank: &Bank) -> Option<Pubkey> {
     (0..20).filter_map(|_| dice.pick(keys)).find(|key| bank.account(key).is_some())
 }
 
-fn authority(bank: &Bank, key: &Pubkey) -> Option<Pubkey> {
+pub(super) fn authority(bank: &Bank, key: &Pubkey) -> Option<Pubkey> {
     match bincode::deserialize(bank.account(key)?.data()).ok()? {
         UpgradeableLoaderState::Buffer { authority_address } => authority_address,
         UpgradeableLoaderState::ProgramData { upgrade_authority_address, .. } => upgrade_authority_address,

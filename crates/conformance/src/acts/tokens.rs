@@ -55,7 +55,7 @@ fn token(data: &[u8], accounts: &[AccountMeta]) -> Instruction {
     Instruction { program_id: TOKEN, accounts: accounts.to_vec(), data: data.to_vec() }
 }
 
-const TOKEN: Pubkey = Pubkey::from_str_const("TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA");
+pub(super) const TOKEN: Pubkey = Pubkey::from_str_const("TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA");
 const TRANSFER: u8 = 3;
 const MINT_TO: u8 = 7;
 const BURN: u8 = 8;

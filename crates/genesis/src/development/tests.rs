@@ -37,7 +37,7 @@ fn features_and_programs_are_accounts() {
     };
     let accounts = genesis.build().unwrap().config.accounts;
     let features = accounts.values().filter(|account| account.owner == feature::id()).count();
-    assert_eq!(features, FEATURE_NAMES.len() - off.len() - 1);
+    assert_eq!(features, release_gates().len() - off.len() - 1);
     assert!(!accounts.contains_key(&alpenglow_feature::id()) && !off.iter().any(|id| accounts.contains_key(id)));
     assert!(accounts[&stake::id()].executable);
     assert!(accounts.values().all(|account| account.lamports > 0));

@@ -17,7 +17,7 @@ use {
 pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -> Result<ContactInfo, Failure> {
     // Clients and peers choose by agave's version; the client id says who we are.
     let agave = Version::of_release(AGAVE_RELEASE).expect("invariant: its own test reads this one");
-    let version = Version { feature_set: super::rpc::feature_set(), client: CLIENT_TANDEM, ..agave };
+    let version = Version { feature_set: tandem_epoch::release_feature_set(), client: CLIENT_TANDEM, ..agave };
     let mut contact = ContactInfo::new(pubkey, unix_nanos() / 1_000, shred_version, version);
     let mut sockets = vec![
         (SocketTag::Gossip, ports.gossip.local_addr()),

@@ -10,7 +10,7 @@ use {
         time::Duration,
     },
     tandem_env::exit::{Failure, Status},
-    tandem_rpc::{Context, Files, Health, RpcServer, Scans, SubmitError},
+    tandem_rpc::{ClusterNode, Context, Files, Health, RpcServer, Scans, SubmitError},
     tandem_types::Keypair,
     tandem_views::{Views, metrics},
     tandem_wire::contact_info::{ContactInfo, SocketTag},
@@ -60,7 +60,7 @@ pub fn start(
         identity: views.identity.clone(),
         genesis_hash: views.genesis_hash,
         shred_version: views.shred_version,
-        feature_set: feature_set(),
+        feature_set: tandem_epoch::release_feature_set(),
         history: views.history.clone(),
         transaction_history: config.transaction_history,
         highest_shred: {
@@ -88,13 +88,7 @@ pub fn start(
         .map_err(|error| Failure::caused(Status::Failed, &error))
 }
 
-/// First four bytes of the identifier of agave's feature set.
-pub fn feature_set() -> u32 {
-    let id = agave_feature_set::ID.to_bytes();
-    u32::from_le_bytes([id[0], id[1], id[2], id[3]])
-}
-
-async fn refresh(views: Weak<Views>, nodes: Arc<ArcSwap<Vec<RpcContactInfo>>>) {
+async fn refresh(views: Weak<Views>, nodes: Arc<ArcSwap<Vec<ClusterNode>>>) {
     loop {
         tokio::time::sleep(NODES_EVERY).await;
         let Some(views) = views.upgrade() else { return };
@@ -102,14 +96,14 @@ async fn refresh(views: Weak<Views>, nodes: Arc<ArcSwap<Vec<RpcContactInfo>>>) {
     }
 }
 
-fn nodes_of(views: &Views) -> Vec<RpcContactInfo> {
+fn nodes_of(views: &Views) -> Vec<ClusterNode> {
     let own = views.contact.load();
     views.peers.load().iter().chain([&**own]).map(node_of).collect()
 }
 
-fn node_of(contact: &ContactInfo) -> RpcContactInfo {
+fn node_of(contact: &ContactInfo) -> ClusterNode {
     let version = &contact.version;
-    RpcContactInfo {
+    let info = RpcContactInfo {
         pubkey: contact.pubkey.to_string(),
         gossip: contact.gossip(),
         tvu: contact.socket(SocketTag::Tvu),
@@ -117,7 +111,6 @@ fn node_of(contact: &ContactInfo) -> RpcContactInfo {
         tpu_quic: contact.socket(SocketTag::TpuQuic),
         tpu_forwards: None,
         tpu_forwards_quic: contact.socket(SocketTag::TpuForwardsQuic),
-        tpu_vote: contact.socket(SocketTag::TpuVote),
         serve_repair: contact.socket(SocketTag::ServeRepair),
         rpc: contact.socket(SocketTag::Rpc),
         pubsub: contact.socket(SocketTag::RpcPubsub),
@@ -129,7 +122,8 @@ fn node_of(contact: &ContactInfo) -> RpcContactInfo {
         }),
         feature_set: Some(version.feature_set),
         shred_version: Some(contact.shred_version),
-    }
+    };
+    ClusterNode { info, tpu_vote: contact.socket(SocketTag::TpuVote) }
 }
 
 #[cfg(test)]

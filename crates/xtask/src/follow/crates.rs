@@ -67,10 +67,10 @@ pub fn fetch(name: &str, release: &str) -> Result<Option<PathBuf>> {
     if let Some(source) = unpacked(name, release)? {
         return Ok(Some(source));
     }
-    // Asked about a crate, cargo fetches it, and none of those that it needs.
+    // Asked about a crate, cargo fetches it, and none of those that it needs. Unless the registry is named, a stand-in of ours answers for it.
     let cargo = env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let spec = format!("{name}@{release}");
-    let asked = Command::new(cargo).args(["info", "--quiet", "--color=never", &spec]).output();
+    let asked = Command::new(cargo).args(["info", "--quiet", "--color=never", "--registry=crates-io", &spec]).output();
     let asked = asked.context("starting cargo")?;
     if asked.status.success() {
         let source = unpacked(name, release)?;

@@ -79,23 +79,27 @@ impl<'a> Changes<'a> {
         );
         // What leads up to a release can be older than the last one, and have ids that were given up since.
         let is_release = !release.contains('-');
-        let rekeyed = self.rekeyed.iter().map(|(_, gate)| gate).filter(|_| is_release);
-        let with_rows: Vec<&Listed> = self.new.iter().chain(rekeyed).copied().collect();
-        let row = |gate: &&Listed| {
+        let rekeyed = self.rekeyed.iter().map(|(old, new)| if is_release { (*new, release) } else { (*old, last) });
+        let with_rows = self.new.iter().map(|gate| (*gate, release)).chain(rekeyed);
+        let row = |(gate, release): (&Listed, &str)| {
             let row = Row::new(gate, release);
             match table.iter().find(|there| there.id == gate.id) {
-                Some(there) if row.is_of(there) => format!("{row} // already there"),
+                Some(there) if row.is_of(there) => format!("{there} // already there"),
                 Some(there) => format!("{row} // differs from the table: {there}"),
                 None => row.to_string(),
             }
         };
         part(
-            &format!("Rows for {}, while the engine is the older one", table::FILE),
-            with_rows.iter().map(row).collect(),
+            &format!("Rows for {}, until that release is the one followed", table::FILE),
+            with_rows.map(row).collect(),
         );
-        let line = |gate: &&Listed| format!("[{}] {} = {:?}", now.part(&gate.name), key(&gate.name), gate.id);
-        let listed: Vec<&Listed> = self.new.iter().copied().chain(self.rekeyed.iter().map(|(_, gate)| *gate)).collect();
-        part(&format!("Lines for {}, with the newer engine", crate::gates::FILE), listed.iter().map(line).collect());
+        let read = |gate: &Listed| now.part(&gate.name);
+        let rekeyed = self.rekeyed.iter().map(|(_, gate)| (if is_release { read(gate) } else { "without" }, *gate));
+        // A rule of ours may go on asking for its gate: older ledgers need that.
+        let settled = self.always.iter().filter(|gate| then.part(&gate.name) == "engine").map(|gate| ("always", *gate));
+        let lines = self.new.iter().map(|gate| (read(gate), *gate)).chain(rekeyed).chain(settled);
+        let lines = lines.map(|(part, gate)| format!("[{part}] {} = {:?}", key(&gate.name), gate.id));
+        part(&format!("Lines for {}, with the newer engine", crate::gates::FILE), lines.collect());
         let gone = self.gone.iter().copied().chain(self.rekeyed.iter().map(|(gate, _)| *gate)).filter(|_| is_release);
         let minor = last.rsplit_once('.').map_or(last, |(minor, _)| minor);
         let line = |gate: &Listed| format!("{minor} {} {}", gate.name, gate.id);
@@ -150,6 +154,7 @@ mod tests {
         let there = Row::new(&lists[1][4], "4.5.0");
         let told = changes.told(&readers, std::slice::from_ref(&there), ["4.4.0", "4.5.0-alpha.4"]);
         assert!(told.contains(&format!("{there} // already there")) && !told.contains("later(\"M2\""), "{told}");
+        assert!(told.contains("later(\"M1\", \"moved\"") && told.contains("[without] moved = \"M2\""), "{told}");
         let other = Row { simd: None, ..there.clone() };
         let told = changes.told(&readers, &[other], ["4.4.0", "4.5.0"]);
         assert!(told.contains(&format!("{there} // differs from the table: later(\"F1\"")), "{told}");

@@ -49,7 +49,7 @@ pub fn load(root: &Path) -> Result<Vec<Row>> {
 }
 
 fn parse(text: &str) -> Option<Vec<Row>> {
-    let (_, table) = text.split_once("const LATER: ")?;
+    let (_, table) = text.split_once(" LATER: ")?;
     let (table, _) = table.split_once("];")?;
     table.split("later(").skip(1).map(row).collect()
 }

@@ -67,6 +67,7 @@ fn every_command_of_agave_validator_is_known() {
         "repair-shred-from-peer --slot 5 --shred 1",
         "repair-whitelist set --whitelist K",
         "run --no-voting",
+        "set-event-filter off",
         "set-identity --require-tower k.json",
         "set-log-filter info",
         "set-public-address --tpu localhost:5",
