@@ -82,7 +82,7 @@ function judge(name, question, theirs, ours) {
     const [one, other] = [theirs, ours].map((value) => structuredClone(value));
     (entry.without ?? []).forEach((path) => { without(one, path.split('.')); without(other, path.split('.')); });
     if (entry.once) for (const side of [one, other]) { side.told = [...new Set(side.told.map((told) => JSON.stringify(told)))]; side.count = side.told.length; }
-    if (isEqual(one, other)) { entry.count += 1; return; }
+    if (entry.ourError ? ours.answer?.error?.code === entry.ourError : isEqual(one, other)) { entry.count += 1; return; }
   }
   different.push({ name, question, difference: difference(theirs, ours), theirs, ours });
 }
@@ -132,7 +132,9 @@ function questions(names) {
     ...pages.map(([method, path, type]) => ({ name: 'a page', method, path, type, body: type && method === 'POST' ? body('getGenesisHash') : '' }))];
 }
 async function compareAnswers(names) {
-  const all = questions(names);
+  // These first: in a chain that stands still our node is healthy for some seconds only.
+  const needsHealth = ({ name }) => Number(['getHealth', 'sendTransaction'].includes(name));
+  const all = questions(names).sort((a, b) => needsHealth(b) - needsHealth(a));
   const next = all.values();
   await Promise.all(Array.from({ length: 8 }, async () => {
     for (const question of next) {
