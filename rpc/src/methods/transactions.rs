@@ -110,8 +110,13 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
     let blockhash = *transaction.message.recent_blockhash();
     // Without preflight nothing but the form is checked, as in agave: a leader checks the rest.
     let is_signed = config.skip_preflight || verify_signatures(&transaction).is_ok();
-    let prepared =
-        bank.prepare(transaction, Verify::Done).map_err(|error| invalid(format!("invalid transaction: {error}")))?;
+    let first = transaction.signatures.first().copied().unwrap_or_default();
+    let prepared = match prepare(&bank, transaction)? {
+        Ok(prepared) => prepared,
+        // No leader would take it.
+        Err(_) if config.skip_preflight => return Ok(first.to_string()),
+        Err(error) => return Err(preflight(error.clone(), failed(error))),
+    };
     if !is_signed {
         return Err(preflight(TransactionError::SignatureFailure, failed(TransactionError::SignatureFailure)));
     }
@@ -144,6 +149,16 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
     )
 }
 
+/// The inner error is told as that of a simulation: clients know an account named twice as one, though the engine refuses it sooner.
+fn prepare(bank: &Bank, transaction: VersionedTransaction) -> Reply<Result<PreparedTx, TransactionError>> {
+    match bank.prepare(transaction, Verify::Done) {
+        Err(error) if error != TransactionError::AccountLoadedTwice => {
+            Err(invalid(format!("invalid transaction: {error}")))
+        }
+        prepared => Ok(prepared),
+    }
+}
+
 fn submit(context: &Context, submission: Submission) -> Reply<String> {
     let signature = submission.signature.to_string();
     (context.submit)(submission).map_err(internal)?;
@@ -172,8 +187,13 @@ fn simulate(
         replacement = Some(latest_blockhash(&bank));
     }
     let is_signed = !config.sig_verify || verify_signatures(&transaction).is_ok();
-    let prepared =
-        bank.prepare(transaction, Verify::Done).map_err(|error| invalid(format!("invalid transaction: {error}")))?;
+    let prepared = match prepare(&bank, transaction)? {
+        Ok(prepared) => prepared,
+        Err(error) => {
+            let result = RpcSimulateTransactionResult { replacement_blockhash: replacement, ..failed(error) };
+            return Ok(with_context(&bank, result));
+        }
+    };
     let simulation = match is_signed {
         true => bank.simulate(&prepared, config.inner_instructions),
         false => SimulationResult { err: Some(TransactionError::SignatureFailure), ..SimulationResult::default() },

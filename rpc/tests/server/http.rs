@@ -140,6 +140,21 @@ fn simulation_shows_what_would_happen() {
 }
 
 #[test]
+fn an_account_named_twice_is_a_failed_simulation() {
+    let node = Node::start();
+    let mut message = solana_system_transaction::transfer(&node.faucet, &key(50), 1, Default::default()).message;
+    message.account_keys[1] = message.account_keys[0];
+    let message = solana_message::VersionedMessage::Legacy(message);
+    let twice = VersionedTransaction::try_new(message, &[&node.faucet]).unwrap();
+    let ask = json!([base64(&twice), { "encoding": "base64" }]);
+    assert_eq!(node.result("simulateTransaction", ask.clone())["value"]["err"], "AccountLoadedTwice");
+    let error = node.error("sendTransaction", ask);
+    assert_eq!((&error["code"], &error["data"]["err"]), (&json!(-32002), &json!("AccountLoadedTwice")));
+    let unchecked = json!([base64(&twice), { "encoding": "base64", "skipPreflight": true }]);
+    assert_eq!(node.result("sendTransaction", unchecked), twice.signatures[0].to_string());
+}
+
+#[test]
 fn what_preflight_refuses_is_not_sent() {
     let node = Node::start();
     node.block(&[]);
