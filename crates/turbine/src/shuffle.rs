@@ -4,11 +4,16 @@ use {crate::rng::uniform, rand::RngCore, std::num::NonZero};
 
 /// Items are drawn by weight without replacement; those without weight come last, drawn evenly.
 ///
-/// The sums are kept in a Fenwick tree: `sums[i]` covers the `i & -i` weights that end with number i, counted from one.
+/// The sums are kept in a tree with eight branches, a cache line for each node: the way down takes few steps, and none that a processor has to guess.
 #[derive(Clone, Debug, Default)]
 pub struct WeightedShuffle {
+    /// Up to the last item that has one.
     weights: Vec<u64>,
-    sums: Vec<u64>,
+    /// For each branch of a node the weight of the branches before it. The children of node `n` are `8n + 1` and on; those past the last level are items.
+    nodes: Vec<[u64; BRANCHES]>,
+    levels: u32,
+    /// The number that the first item would have as a node.
+    first_item: usize,
     total: u64,
     /// Items without weight, in an order the protocol fixes: each draw moves the last into the gap.
     zeros: Vec<usize>,
@@ -28,36 +33,35 @@ impl WeightedShuffle {
             total = sum.unwrap_or(total);
             counted.push(if sum.is_some() { weight } else { 0 });
         }
-        let mut sums = vec![0; counted.len() + 1];
-        for i in 1..sums.len() {
-            sums[i] += counted[i - 1];
-            let above = i + (i & i.wrapping_neg());
-            if above < sums.len() {
-                sums[above] += sums[i];
+        counted.truncate(counted.iter().rposition(|weight| *weight > 0).map_or(0, |last| last + 1));
+        let levels = counted.len().saturating_sub(1).checked_ilog(BRANCHES).map_or(1, |below| below + 1);
+        let first_item = (BRANCHES.pow(levels) - 1) / (BRANCHES - 1);
+        let mut nodes = vec![[0; BRANCHES]; (first_item + counted.len()).div_ceil(BRANCHES)];
+        for (index, weight) in counted.iter().enumerate() {
+            for (node, branch) in way_up(first_item + index, levels) {
+                nodes[node][branch + 1..].iter_mut().for_each(|before| *before += weight);
             }
         }
-        Self { weights: counted, sums, total, zeros }
+        Self { weights: counted, nodes, levels, first_item, total, zeros }
     }
 
     /// Becomes the same as `other`, in the memory that it has.
     pub fn copy(&mut self, other: &Self) {
         self.weights.clone_from(&other.weights);
-        self.sums.clone_from(&other.sums);
+        self.nodes.clone_from(&other.nodes);
         self.zeros.clone_from(&other.zeros);
-        self.total = other.total;
+        (self.levels, self.first_item, self.total) = (other.levels, other.first_item, other.total);
     }
 
     /// Takes an item out of the shuffle.
     pub fn remove(&mut self, index: usize) {
         match self.weights.get_mut(index).map(std::mem::take) {
-            None => {}
-            Some(0) => self.zeros.retain(|zero| *zero != index),
+            None | Some(0) => self.zeros.retain(|zero| *zero != index),
             Some(weight) => {
                 self.total -= weight;
-                let mut i = index + 1;
-                while i < self.sums.len() {
-                    self.sums[i] -= weight;
-                    i += i & i.wrapping_neg();
+                for (node, branch) in way_up(self.first_item + index, self.levels) {
+                    let behind = &BEHIND[branch];
+                    self.nodes[node].iter_mut().zip(behind).for_each(|(before, mask)| *before -= weight & mask);
                 }
             }
         }
@@ -87,21 +91,38 @@ impl WeightedShuffle {
 
     /// The first item up to which, itself included, the weights exceed `value`.
     fn find(&self, value: u64) -> usize {
-        let mut rest = value;
-        let mut before = 0;
-        let mut step = self.weights.len().checked_ilog2().map_or(0, |bits| 1 << bits);
-        while step > 0 {
-            if let Some(sum) = self.sums.get(before + step)
-                && *sum <= rest
-            {
-                rest -= sum;
-                before += step;
-            }
-            step /= 2;
+        let (mut rest, mut at) = (value, 0);
+        for _ in 0..self.levels {
+            let before = &self.nodes[at];
+            let branch = before[1..].iter().map(|weight| usize::from(*weight <= rest)).sum::<usize>();
+            rest -= before[branch];
+            at = at * BRANCHES + 1 + branch;
         }
-        before
+        at - self.first_item
     }
 }
+
+/// The nodes above an item, each with the branch that leads to it.
+fn way_up(mut at: usize, levels: u32) -> impl Iterator<Item = (usize, usize)> {
+    (0..levels).map(move |_| {
+        let branch = (at - 1) % BRANCHES;
+        at = (at - 1) / BRANCHES;
+        (at, branch)
+    })
+}
+
+const BRANCHES: usize = 8;
+/// For each branch all bits of those behind it.
+const BEHIND: [[u64; BRANCHES]; BRANCHES] = {
+    let (mut masks, mut at) = ([[0; BRANCHES]; BRANCHES], 0);
+    while at < BRANCHES * BRANCHES {
+        if at % BRANCHES > at / BRANCHES {
+            masks[at / BRANCHES][at % BRANCHES] = u64::MAX;
+        }
+        at += 1;
+    }
+    masks
+};
 
 #[cfg(test)]
 mod tests {
