@@ -1,20 +1,22 @@
 //! Ballots of many voters for the same: checked together, which takes two pairings instead of two for each.
 //!
-//! A signature must also lie in the group that the pairing is made for. To ask each costs more than all the rest, so sums are asked, in which each signature
-//! counts by chance. What does not belong there has an order that divides the group's cofactor, whose least factor is 13: it hides from one sum in 13, and
-//! from all of them never. Who is false among many is found by halves, so that one liar does not cost a pairing for each honest voter.
-//!
-//! blst sums many points on threads of its own. Few are summed here: on a busy machine it takes longer to wake a thread than to do that.
+//! Each signature counts by a weight that nobody can foretell. It must also lie in the group that the pairing is made for, and to ask each costs more than all
+//! the rest. But the weighted sum is made digit by digit, and these partial sums are asked: what does not belong to the group has an order that divides the
+//! group's cofactor, whose least factor is 13, so it hides from one such sum in eight at best. Who is false among many is found by halves, so that one liar
+//! does not cost a pairing for each honest voter.
+
+mod sums;
 
 use {
     crate::{Ballot, BallotKey},
     blst::{
         BLST_ERROR::BLST_SUCCESS,
-        MultiPoint, Pairing, blst_p1_affine, blst_p2_affine,
-        min_pk::{AggregatePublicKey, AggregateSignature, PublicKey, Signature},
+        Pairing, blst_p1_affine, blst_p2_affine,
+        min_pk::{AggregateSignature, Signature},
     },
     solana_bls_signatures::hash::HASH_TO_POINT_DST,
     std::iter,
+    sums::{sum_of_keys, sum_of_signatures},
 };
 
 /// Which of these are signatures of their keys under `ballot`. `random`: bytes that nobody can foretell. Each signature counts as often as they say, so that
@@ -31,8 +33,8 @@ pub fn verify_each(
         // That it lies on the curve is known now.
         if let Ok(signature) = Signature::deserialize(signature) {
             places.push(place);
-            batch.keys.push(key.point);
-            batch.signatures.push(signature);
+            batch.keys.push(key.point.into());
+            batch.signatures.push(signature.into());
         }
     }
     let mut are_true = vec![false; signed.len()];
@@ -48,13 +50,13 @@ pub fn verify_each(
 
 #[derive(Default)]
 struct Batch {
-    keys: Vec<PublicKey>,
-    signatures: Vec<Signature>,
+    keys: Vec<blst_p1_affine>,
+    signatures: Vec<blst_p2_affine>,
 }
 
 fn tell(
-    keys: &[PublicKey],
-    signatures: &[Signature],
+    keys: &[blst_p1_affine],
+    signatures: &[blst_p2_affine],
     message: &[u8],
     random: &mut impl FnMut() -> [u8; 32],
     told: &mut Vec<bool>,
@@ -74,87 +76,59 @@ fn tell(
 }
 
 fn all_hold(
-    keys: &[PublicKey],
-    signatures: &[Signature],
+    keys: &[blst_p1_affine],
+    signatures: &[blst_p2_affine],
     message: &[u8],
     random: &mut impl FnMut() -> [u8; 32],
 ) -> bool {
+    let mut weight = || {
+        let [a, b, c, d, e, f, g, h, ..] = random();
+        u64::from_le_bytes([a, b, c, d, e, f, g, h]) >> (u64::BITS - WEIGHT_BITS)
+    };
+    let weights: Vec<u64> = keys.iter().map(|_| weight()).collect();
+    let Some(sum) = sum_in_group(signatures, &weights) else { return false };
+    holds(&sum_of_keys(keys, &weights, WEIGHT_BITS), &sum.to_signature().into(), message)
+}
+
+/// `None`: one of them is not of the group.
+fn sum_in_group(signatures: &[blst_p2_affine], weights: &[u64]) -> Option<AggregateSignature> {
     if signatures.len() < FEW {
-        let weights: Vec<u64> = keys.iter().map(|_| weight(random())).collect();
-        let (key, sum) = (sum_of_keys(keys, &weights), sum_of_signatures(signatures, &weights));
-        return signatures.iter().all(|signature| signature.validate(false).is_ok()) && holds(&key, &sum, message);
+        let are_in_group = signatures.iter().all(|signature| Signature::from(*signature).validate(true).is_ok());
+        return are_in_group.then(|| sum_of_signatures(signatures, weights, WEIGHT_BITS));
     }
-    let mut weights = Vec::with_capacity(keys.len() * WEIGHT);
-    let mut shares: [Vec<u8>; SUMS] = Default::default();
-    for _ in keys {
-        let bytes = random();
-        weights.extend_from_slice(&weight(bytes).to_le_bytes());
-        shares.iter_mut().zip(&bytes[WEIGHT..]).for_each(|(shares, byte)| shares.push(*byte));
-    }
-    let are_in_group = shares.iter().all(|shares| signatures.mult(shares, 8).validate().is_ok());
-    let sum = || signatures.mult(&weights, 8 * WEIGHT).to_signature();
-    are_in_group && holds(&keys.mult(&weights, 8 * WEIGHT).to_public_key(), &sum(), message)
-}
-
-/// Never zero: that would leave the signature out.
-fn weight(random: [u8; 32]) -> u64 {
-    let [a, b, c, d, e, f, g, h, ..] = random;
-    u64::from_le_bytes([a, b, c, d, e, f, g, h]) | 1
-}
-
-fn sum_of_keys(keys: &[PublicKey], weights: &[u64]) -> PublicKey {
-    let mut sum: Option<AggregatePublicKey> = None;
-    for bit in (0..u64::BITS).rev() {
-        if let Some(sum) = &mut sum {
-            let same = *sum;
-            sum.add_aggregate(&same);
-        }
-        for key in counted(keys, weights, bit) {
-            let one = AggregatePublicKey::from_public_key(key);
-            match &mut sum {
-                Some(sum) => sum.add_aggregate(&one),
-                None => sum = Some(one),
-            }
-        }
-    }
-    sum.map(|sum| sum.to_public_key()).unwrap_or_default()
-}
-
-fn sum_of_signatures(signatures: &[Signature], weights: &[u64]) -> Signature {
+    // As wide as blst takes them in one pass over so many points.
+    let bits = (signatures.len().ilog2() - 2).min(DIGIT_BITS_MAX);
     let mut sum: Option<AggregateSignature> = None;
-    for bit in (0..u64::BITS).rev() {
-        if let Some(sum) = &mut sum {
-            let same = *sum;
-            sum.add_aggregate(&same);
+    for place in (0..WEIGHT_BITS.div_ceil(bits)).rev() {
+        let digits: Vec<u64> = weights.iter().map(|weight| (weight >> (place * bits)) % (1 << bits)).collect();
+        let mut part = sum_of_signatures(signatures, &digits, bits);
+        if place < PARTS_ASKED && part.validate().is_err() {
+            return None;
         }
-        for signature in counted(signatures, weights, bit) {
-            let one = AggregateSignature::from_signature(signature);
-            match &mut sum {
-                Some(sum) => sum.add_aggregate(&one),
-                None => sum = Some(one),
+        if let Some(mut above) = sum {
+            for _ in 0..bits {
+                let same = above;
+                above.add_aggregate(&same);
             }
+            part.add_aggregate(&above);
         }
+        sum = Some(part);
     }
-    sum.expect("invariant: weights are not zero").to_signature()
+    sum
 }
 
-/// Those whose weight has this bit.
-fn counted<'a, T>(points: &'a [T], weights: &'a [u64], bit: u32) -> impl Iterator<Item = &'a T> {
-    points.iter().zip(weights).filter(move |(_, weight)| **weight >> bit & 1 == 1).map(|(point, _)| point)
-}
-
-fn holds(key: &PublicKey, signature: &Signature, message: &[u8]) -> bool {
-    let (key, signature) = (blst_p1_affine::from(*key), blst_p2_affine::from(*signature));
+fn holds(key: &blst_p1_affine, signature: &blst_p2_affine, message: &[u8]) -> bool {
     let mut pairing = Pairing::new(true, HASH_TO_POINT_DST);
-    let is_taken = pairing.aggregate(&key, false, &signature, true, message, &[]) == BLST_SUCCESS;
+    let is_taken = pairing.aggregate(key, false, signature, true, message, &[]) == BLST_SUCCESS;
     pairing.commit();
     is_taken && pairing.finalverify(None)
 }
 
-/// Bytes by which a signature counts: false ones make up for each other once in 2^63 times.
-const WEIGHT: usize = 8;
-/// Sums that are asked besides the one that is verified: what is not of the group hides from all once in 2^22 times, and its sender is banned the first time it does not.
-const SUMS: usize = 5;
+/// False signatures make up for each other once in 2^48 times. Nobody can try that at home, and who fails here is banned.
+const WEIGHT_BITS: u32 = 48;
+const DIGIT_BITS_MAX: u32 = 7;
+/// What is not of the group hides from all of them, or from the seven that the widest digits give, less than once in 2^24 times.
+const PARTS_ASKED: u32 = 8;
 /// So few are asked one by one.
 const FEW: usize = 32;
 
@@ -162,7 +136,6 @@ const FEW: usize = 32;
 mod tests {
     use {
         super::*,
-        blst::min_pk::AggregateSignature,
         solana_bls_signatures::{Keypair, PubkeyCompressed, SignatureProjective},
         tandem_types::{BlockId, Hash},
     };
@@ -217,6 +190,20 @@ mod tests {
         assert_eq!(told, [3, 4, 41]);
     }
 
+    /// Were it not, they would be checked one by one and still be told true.
+    #[test]
+    fn the_sum_by_digits_is_the_sum() {
+        let bytes = |n| solana_bls_signatures::Signature::from(signature(n, BALLOT)).0;
+        let some: Vec<blst_p2_affine> = (0..7).map(|n| Signature::deserialize(&bytes(n)).unwrap().into()).collect();
+        for count in [FEW, 64, 128, 256, 2_000] {
+            let signatures: Vec<_> = some.iter().copied().cycle().take(count).collect();
+            let weight = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - WEIGHT_BITS);
+            let weights: Vec<u64> = (0..count as u64).map(weight).collect();
+            let whole = sum_of_signatures(&signatures, &weights, WEIGHT_BITS).to_signature();
+            assert_eq!(sum_in_group(&signatures, &weights).unwrap().to_signature(), whole, "{count}");
+        }
+    }
+
     /// Two voters of one mind swap their signatures: the sum stays the same.
     #[test]
     fn false_ones_do_not_make_up_for_each_other() {
@@ -232,7 +219,7 @@ mod tests {
     #[test]
     fn a_signature_with_something_from_outside_the_group_is_none() {
         let stray = stray();
-        for count in [1, 2, 30, 100] {
+        for count in [1, 2, 30, 40, 100, 255] {
             let mut signed: Vec<_> =
                 (0..count).map(|n| (n, solana_bls_signatures::Signature::from(signature(n, BALLOT)).0)).collect();
             let place = usize::from(count / 2);

@@ -32,7 +32,7 @@ use {
 };
 
 /// What a validator says of a slot. (`vote` is Tower BFT's.)
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Ballot {
     Notarize {
         slot: Slot,
