@@ -7,6 +7,7 @@ use {
         rewards::{RewardInfo, StakeReward},
         stakes::{StakeAccount, StakesCache},
     },
+    rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
     solana_epoch_rewards::EpochRewards,
     solana_epoch_rewards_hasher::EpochRewardsHasher,
@@ -91,8 +92,9 @@ impl RewardDistribution {
         let count = usize::try_from(sysvar.num_partitions).expect("invariant: a partition is a block of one epoch");
         let hasher = EpochRewardsHasher::new(count, &sysvar.parent_blockhash);
         let mut partitions = vec![Vec::new(); count];
-        for (index, reward) in rewards.iter().enumerate() {
-            partitions[hasher.clone().hash_address_to_partition(&reward.stake_account)].push(index);
+        let partition_of = |reward: &StakeReward| hasher.clone().hash_address_to_partition(&reward.stake_account);
+        for (index, partition) in rewards.par_iter().map(partition_of).collect::<Vec<_>>().into_iter().enumerate() {
+            partitions[partition].push(index);
         }
         Self {
             first_block_height: sysvar.distribution_starting_block_height,

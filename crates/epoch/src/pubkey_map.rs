@@ -1,6 +1,7 @@
 //! A map from keys that is cheap to clone for every bank: copy-on-write in shards, in the order of the keys.
 
 use {
+    rayon::prelude::*,
     std::{collections::BTreeMap, sync::Arc},
     tandem_types::Pubkey,
 };
@@ -44,6 +45,21 @@ impl<V> PubkeyMap<V> {
 
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
+    }
+}
+
+impl<V: Send + Sync> PubkeyMap<V> {
+    /// As `iter`, on all cores.
+    pub fn par_iter(&self) -> impl ParallelIterator<Item = (&Pubkey, &V)> {
+        self.shards.par_iter().flat_map_iter(|shard| shard.iter())
+    }
+
+    /// Another map of the keys for which `change` gives a value, made on all cores.
+    pub fn par_filter_map(&self, change: impl Fn(&V) -> Option<V> + Sync) -> Self {
+        let entry = |(key, value): (&Pubkey, &V)| Some((*key, change(value)?));
+        let shards: Vec<Arc<BTreeMap<_, _>>> =
+            self.shards.par_iter().map(|shard| Arc::new(shard.iter().filter_map(entry).collect())).collect();
+        Self { len: shards.iter().map(|shard| shard.len()).sum(), shards: Arc::new(shards) }
     }
 }
 

@@ -250,7 +250,7 @@ impl<'a> RewardInputs<'a> {
 /// Those that may have earned something. How many are paid decides over how many blocks that is spread (SIMD-0599).
 fn delegations<'a>(inputs: &RewardInputs<'a>) -> Vec<(&'a Pubkey, &'a StakeAccount)> {
     let math = inputs.features.stake_math;
-    let all = inputs.stakes.delegations();
+    let all = inputs.stakes.par_delegations();
     if !inputs.features.remove_inactive_stakes {
         return all.collect();
     }

@@ -10,6 +10,7 @@ use {
         vote_account::VoteAccount,
         vote_accounts::{MAX_ADMITTED_VOTE_ACCOUNTS, VoteAccounts, admission_balance_min},
     },
+    rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount},
     solana_rent::Rent,
     solana_sdk_ids::{stake, vote},
@@ -152,6 +153,11 @@ impl StakesCache {
         self.delegations.iter().map(|(key, cached)| (key, &cached.account))
     }
 
+    /// The same on all cores.
+    pub(crate) fn par_delegations(&self) -> impl ParallelIterator<Item = (&Pubkey, &StakeAccount)> {
+        self.delegations.par_iter().map(|(key, cached)| (key, &cached.account))
+    }
+
     pub fn delegation(&self, key: &Pubkey) -> Option<&StakeAccount> {
         self.delegations.get(key).map(|cached| &cached.account)
     }
@@ -177,14 +183,11 @@ impl StakesCache {
     /// Closes this epoch in the stake history and computes the stakes of `next_epoch`; changes nothing yet.
     pub fn plan_epoch(&self, next_epoch: Epoch, rules: &CacheRules) -> EpochActivation {
         let math = &rules.math;
-        let mut closing = StakeActivationStatus::default();
-        let mut closing_stakes = HashMap::<Pubkey, u64>::new();
-        for (_, stake) in self.delegations() {
-            let status = math.status(stake.delegation(), self.epoch, &self.history);
-            let of_vote = closing_stakes.entry(stake.delegation().voter_pubkey).or_default();
-            *of_vote = of_vote.saturating_add(status.effective);
-            closing = add_status(closing, status);
-        }
+        let closed = by_vote(&self.delegations, add_status, |cached| {
+            math.status(cached.account.delegation(), self.epoch, &self.history)
+        });
+        let closing_stakes = closed.iter().map(|(vote, status)| (*vote, status.effective)).collect();
+        let closing = closed.into_values().fold(StakeActivationStatus::default(), add_status);
         let mut history = StakeHistory::clone(&self.history);
         history.add(
             self.epoch,
@@ -194,20 +197,16 @@ impl StakesCache {
                 deactivating: closing.deactivating,
             },
         );
-        let mut delegated = PubkeyMap::default();
         // Whoever is inert in the epoch that ends is owed nothing for it.
         let stays = |delegation: &Delegation| {
             rules.inert == InertStakes::Kept || !math.is_inert(delegation, self.epoch, &self.history)
         };
-        let delegations = self
-            .delegations()
-            .filter(|(_, account)| stays(account.delegation()))
-            .map(|(key, account)| {
-                let effective = math.effective(account.delegation(), next_epoch, &history);
-                add_stake(&mut delegated, &account.delegation().voter_pubkey, effective);
-                (*key, CachedStake { account: account.clone(), effective })
-            })
-            .collect();
+        let delegations = self.delegations.par_filter_map(|CachedStake { account, .. }| {
+            let effective = || math.effective(account.delegation(), next_epoch, &history);
+            stays(account.delegation()).then(|| CachedStake { account: account.clone(), effective: effective() })
+        });
+        let delegated = by_vote(&delegations, u64::saturating_add, |cached| cached.effective);
+        let delegated: PubkeyMap<u64> = delegated.into_iter().filter(|(_, stake)| *stake > 0).collect();
         let vote_accounts = self
             .vote_accounts
             .iter()
@@ -282,6 +281,21 @@ impl StakesCache {
     fn refresh_vote_stake(&mut self, vote: &Pubkey) {
         self.vote_accounts.set_stake(vote, self.delegated.get(vote).copied().unwrap_or_default());
     }
+}
+
+/// Sums over the delegations to each vote account, on all cores.
+fn by_vote<T: Default + Send>(
+    delegations: &PubkeyMap<CachedStake>,
+    add: fn(T, T) -> T,
+    part: impl Fn(&CachedStake) -> T + Sync + Send,
+) -> HashMap<Pubkey, T> {
+    let with = |mut sums: HashMap<Pubkey, T>, (vote, more): (Pubkey, T)| {
+        let sum = sums.entry(vote).or_default();
+        *sum = add(std::mem::take(sum), more);
+        sums
+    };
+    let parts = delegations.par_iter().map(|(_, cached)| (cached.account.delegation().voter_pubkey, part(cached)));
+    parts.fold(HashMap::new, with).reduce(HashMap::new, |sums, more| more.into_iter().fold(sums, with))
 }
 
 fn add_status(sum: StakeActivationStatus, more: StakeActivationStatus) -> StakeActivationStatus {

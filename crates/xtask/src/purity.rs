@@ -27,12 +27,15 @@ const FORBIDDEN: [(&str, &str); 21] = [
 ];
 
 /// Where pure work is spread over threads, or its tables are kept: the result is the same without.
-const ALLOWED: [(&str, &str); 7] = [
+const ALLOWED: [(&str, &str); 10] = [
     ("crates/ed25519/src/equations.rs", "LazyLock"),
     ("crates/entry/src/chain.rs", "rayon"),
     ("crates/entry/src/transactions.rs", "rayon"),
+    ("crates/epoch/src/distribution.rs", "rayon"),
+    ("crates/epoch/src/pubkey_map.rs", "rayon"),
     ("crates/epoch/src/ranks.rs", "rayon"),
     ("crates/epoch/src/rewards.rs", "rayon"),
+    ("crates/epoch/src/stakes.rs", "rayon"),
     ("crates/shred/src/erasure.rs", "OnceLock"),
     ("crates/shred/src/shredder.rs", "rayon"),
 ];
