@@ -3,13 +3,12 @@
 use {
     crate::{
         Config, Hold, LastVote, TowerState,
-        forks::{Forks, Node},
-        info::{is_supermajority, on_path, path_to_root},
+        info::{BlockInfo, Forks},
         propagation::Propagation,
         switch::{self, Switch},
-        voters::Voters,
     },
     std::collections::BTreeSet,
+    tandem_follow::landed::{Node, Voters, is_supermajority, on_path},
     tandem_types::{BlockKey, Slot},
 };
 
@@ -110,7 +109,7 @@ impl Situation<'_> {
 
     /// Agave fork_choice.rs:can_vote_on_candidate_bank, consensus.rs:is_locked_out.
     fn forbidden(&self, block: &BlockKey, propagation: &mut Propagation) -> Option<Hold> {
-        let path = path_to_root(self.forks, block);
+        let path = self.forks.path_to_root(block);
         let is_ancestor = |slot: Slot| on_path(&path, slot).is_some() || self.rooted.contains(slot, self.forks);
         let slot = block.slot;
         let live = self.tower.votes.iter().take(self.tower.live_at(slot));
@@ -139,13 +138,13 @@ impl Situation<'_> {
         if is_unchanged || deep.slot() <= self.forks.root().slot {
             return None;
         }
-        let info = &self.forks.get(block)?.info;
-        let stake = info.stake_voted(deep.slot());
-        (!is_supermajority(stake, info.total_stake)).then_some(Hold::Threshold {
+        let tally = &self.forks.get(block)?.tally;
+        let stake = tally.stake_voted(deep.slot());
+        (!is_supermajority(stake, tally.total_stake)).then_some(Hold::Threshold {
             slot: block.slot,
             deep: deep.slot(),
             stake,
-            total: info.total_stake,
+            total: tally.total_stake,
         })
     }
 }
@@ -180,7 +179,7 @@ impl RootedSlots {
 
 /// The newest of our landed votes on any fork.
 pub(crate) fn newest_landed(forks: &Forks) -> Option<(Slot, BlockKey)> {
-    let landed = |(key, node): (&BlockKey, &Node)| node.info.our_last_landed.map(|slot| (slot, *key));
+    let landed = |(key, node): (&BlockKey, &Node<BlockInfo>)| node.info.our_last_landed.map(|slot| (slot, *key));
     forks.iter().filter_map(landed).max()
 }
 

@@ -1,4 +1,4 @@
-//! What the machine does after every event: follow the cluster's root (`finality.rs`), move the reset block, decide at most one thing.
+//! What the machine does after every event: follow the cluster's root, move the reset block, decide at most one thing.
 //! (A second `impl Voter`, apart from the handlers of events, because each event ends here.)
 
 use {
@@ -51,15 +51,25 @@ impl Voter {
         }
     }
 
+    /// While active, our root is our tower's: nothing newer is final for *us*. In standby there is no tower, yet the
+    /// tree and the ledger must not grow for ever, and a promoted standby must be at the cluster's tip: what is final
+    /// for everybody is our root.
+    fn follow_finality(&mut self, out: &mut Vec<Effect>) {
+        let block = self.follow(out, |follower, told| follower.final_block(told));
+        if let (Role::Standby | Role::Quarantined, Some(root)) = (&self.role, block) {
+            self.set_root(root, out);
+        }
+    }
+
     fn choose(&mut self) -> Choice {
-        let heaviest = self.forks.heaviest();
+        let heaviest = self.forks().heaviest();
         let Role::Active(active) = &self.role else {
             return Choice { vote: None, reset: Some(heaviest), same_fork: None, hold: None };
         };
         let situation = Situation {
             config: &self.config,
-            forks: &self.forks,
-            voters: &self.voters,
+            forks: self.follower.forks(),
+            voters: self.follower.voters(),
             rooted: &self.rooted,
             tower: &active.tower,
             last: active.last.as_ref(),
@@ -69,7 +79,7 @@ impl Voter {
     }
 
     fn vote(&self, active: &Active, vote: &Vote, wall: UnixMillis) -> Option<Pending> {
-        let info = &self.forks.get(&vote.block)?.info;
+        let info = &self.forks().get(&vote.block)?.info;
         let decision = Decision {
             id: self.next_id,
             kind: DecisionKind::Vote,
@@ -88,7 +98,7 @@ impl Voter {
     /// become old (agave replay_stage.rs:maybe_refresh_last_vote). `tip`: the tip of the last vote's fork.
     fn refresh(&self, active: &Active, tip: &BlockKey) -> Option<Pending> {
         let last = active.last?;
-        let info = &self.forks.get(tip)?.info;
+        let info = &self.forks().get(tip)?.info;
         let is_landed = info.our_last_landed? >= last.block.slot;
         let is_fresh = active.sent_height.is_some_and(|sent| info.block_height.saturating_sub(sent) <= REFRESH_BLOCKS);
         if is_landed || is_fresh || tip.slot <= last.block.slot {

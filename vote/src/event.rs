@@ -3,6 +3,7 @@
 use {
     crate::{TowerFault, TowerState},
     std::sync::Arc,
+    tandem_follow::landed,
     tandem_types::{BlockKey, Epoch, Hash, Pubkey, Slot, Tick, UnixMillis, UnixTimestamp},
 };
 
@@ -33,8 +34,6 @@ pub enum Event {
     DuplicateSlot(Slot),
     /// The cluster agreed on this version of a slot, learned from somewhere else than votes (ancestor hashes).
     DuplicateConfirmed(BlockKey),
-    /// A certificate makes this block final, whether we have it yet or not. There are none under Tower BFT.
-    Certified { slot: Slot, block_id: Hash },
     /// The decision is durable under our term: the tower now contains it.
     Recorded { id: DecisionId },
     /// The decision was not recorded and never will be: it is forgotten.
@@ -91,8 +90,6 @@ pub struct FrozenBlock {
     pub votes: Vec<LandedVote>,
     /// All stake of `epoch`.
     pub total_stake: u64,
-    /// The roots in `votes` were not told by their owners, but proven by certificates, as under Alpenglow: the newest is final, whoever has it.
-    pub roots_are_certified: bool,
     /// Our own vote account, staked or not; `None` if it does not exist in this block.
     pub our_landed: Option<OurVote>,
 }
@@ -167,6 +164,17 @@ pub enum Effect {
     Ignored(Ignored),
 }
 
+impl From<landed::Effect> for Effect {
+    fn from(told: landed::Effect) -> Self {
+        match told {
+            landed::Effect::OptimisticallyConfirmed(block) => Self::OptimisticallyConfirmed(block),
+            landed::Effect::DuplicateConfirmed(block) => Self::DuplicateConfirmed(block),
+            landed::Effect::SupermajorityRoot(slot) => Self::SupermajorityRoot(slot),
+            landed::Effect::Ignored(what) => Self::Ignored(Ignored::Followed(what)),
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hold {
     /// An earlier vote on another fork forbids slots up to and including `until`.
@@ -195,16 +203,8 @@ pub enum Quarantine {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ignored {
-    AlreadyFrozen(BlockKey),
-    /// Its parent was never frozen, or was dropped since.
-    UnknownParent(BlockKey),
-    NotAfterParent(BlockKey),
-    /// A vote account without stake in any epoch we know.
-    UnknownVoter,
-    /// A vote for a slot at or below the root, or absurdly far ahead of it.
-    VoteOutOfRange,
-    /// The same voter voted for another version of this slot, or too many versions of it are about.
-    RivalVersion,
+    /// A block, or somebody's vote.
+    Followed(landed::Ignored),
     /// An answer to a decision that is not outstanding.
     StaleAnswer(DecisionId),
 }

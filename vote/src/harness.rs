@@ -12,7 +12,7 @@
 //!   lead 5 6                   we are the leader of these slots
 //!   store hold | auto          whether decisions wait for `recorded` / `refused`
 //!   time 5000                  milliseconds pass, and the timer rings
-//!   duplicate 5 | agree 5' | certify 5' | purge 5 | stand-down
+//!   duplicate 5 | agree 5' | purge 5 | stand-down
 //!   line => vote 5 (1 2 5), reset 5
 //! ```
 //! After `=>`: votes, holds, roots, quarantines and ignored events must be exactly these, in any order
@@ -119,10 +119,6 @@ impl World {
             }
             "duplicate" => self.send(Event::DuplicateSlot(block(rest).slot), &mut out),
             "agree" => self.send(Event::DuplicateConfirmed(block(rest)), &mut out),
-            "certify" => {
-                let key = block(rest);
-                self.send(Event::Certified { slot: key.slot, block_id: id_of(&key) }, &mut out);
-            }
             "purge" => self.send(Event::Purged(block(rest).slot), &mut out),
             "stand-down" => self.send(Event::StandDown, &mut out),
             "recorded" => self.answer(true, &mut out),
@@ -261,7 +257,6 @@ pub(crate) fn empty_block(key: BlockKey) -> FrozenBlock {
         leader: Pubkey::default(),
         votes: Vec::new(),
         total_stake: 0,
-        roots_are_certified: false,
         our_landed: None,
     }
 }
@@ -324,7 +319,7 @@ fn render(effect: &Effect) -> String {
             Quarantine::Malformed(_) => "quarantine malformed".into(),
         },
         Effect::Ignored(ignored) => {
-            let text = format!("{ignored:?}");
+            let text = format!("{ignored:?}").replace("Followed(", "").replace(')', "");
             format!("ignored {}", text.split(['(', '{']).next().unwrap_or_default())
         }
     }

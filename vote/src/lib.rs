@@ -1,5 +1,5 @@
-//! Tower BFT: which block to vote for, what that vote forbids us later, and what the cluster has confirmed.
-//! Owns: lockouts, fork weights, the switch rule, confirmation.   Never knows: disks, keys, sockets, clocks, banks.
+//! Tower BFT: which block to vote for, and what that vote forbids us later.
+//! Owns: lockouts, thresholds, the switch rule; what forks weigh it asks `crates/follow`.   Never knows: disks, keys, sockets, clocks, banks.
 //! In: `Event`.  Out: `Effect`.  Invariant: a `Decision` never violates a lockout of the adopted tower or of a recorded decision.
 //! Read first: `voter.rs`, then `choice.rs` and `tower.rs`; cases in `cases.rs`.
 //! Must match: agave core/src/consensus.rs, consensus/fork_choice.rs, replay_stage.rs (v4.4.0), in effect and not in form.
@@ -7,18 +7,14 @@
 #[cfg(test)]
 mod alone;
 mod choice;
-mod confirm;
 mod decide;
 mod event;
-mod finality;
-mod forks;
 mod info;
 mod propagation;
 mod stray;
 mod switch;
 mod tower;
 mod voter;
-mod voters;
 
 #[cfg(test)]
 mod cases;

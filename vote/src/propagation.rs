@@ -2,8 +2,9 @@
 //! would leave us alone on a fork that nobody else has.
 
 use {
-    crate::{Config, forks::Forks, info::is_superminority, voters::Voters},
+    crate::{Config, info::Forks},
     std::collections::BTreeSet,
+    tandem_follow::landed::Voters,
     tandem_types::{BlockKey, Pubkey},
 };
 
@@ -37,7 +38,7 @@ impl Propagation {
 /// Who has the block: ourselves, who voted for it or behind it (landed or in gossip), who built on it
 /// (agave replay_stage.rs:update_fork_propagated_threshold_from_votes; agave asks EpochSlots as well).
 fn has_spread(config: &Config, forks: &Forks, voters: &Voters, own: &BlockKey) -> bool {
-    let Some(info) = forks.get(own).map(|node| &node.info) else { return true };
+    let Some(tally) = forks.get(own).map(|node| &node.tally) else { return true };
     let mut builders: BTreeSet<Pubkey> = BTreeSet::from([config.identity]);
     for (key, node) in forks.iter() {
         if key.slot > own.slot && forks.descends(key, own) {
@@ -53,6 +54,11 @@ fn has_spread(config: &Config, forks: &Forks, voters: &Voters, own: &BlockKey) -
                 || builders.contains(&voter.node)
                 || voted.into_iter().flatten().any(|key| forks.descends(&key, own))
         })
-        .fold(0u64, |sum, (number, _)| sum.saturating_add(voters.stake(info.epoch, number)));
-    info.total_stake == 0 || is_superminority(stake, info.total_stake)
+        .fold(0u64, |sum, (number, _)| sum.saturating_add(voters.stake(tally.epoch, number)));
+    tally.total_stake == 0 || is_superminority(stake, tally.total_stake)
+}
+
+/// More than 1/3 (agave replay_stage.rs:SUPERMINORITY_THRESHOLD).
+fn is_superminority(stake: u64, total: u64) -> bool {
+    u128::from(stake) * 3 > u128::from(total)
 }

@@ -2,10 +2,8 @@
 //! (A third `impl Voter`: it is asked before the tower is adopted, and changes nothing.)
 
 use {
-    crate::{
-        Adopted, Voter,
-        info::{on_path, path_to_root},
-    },
+    crate::{Adopted, Voter},
+    tandem_follow::landed::on_path,
     tandem_types::Slot,
 };
 
@@ -16,15 +14,15 @@ impl Voter {
     /// Such votes bind us until they expire, a few slots later. Those below them on our own fork bind us to where we
     /// are already, and theirs may last for years: to wait for them would be to wait for ever.
     pub fn free_from(&self, adopted: &Adopted) -> Slot {
-        let path = path_to_root(&self.forks, &self.forks.heaviest());
-        let root = self.forks.root().slot;
+        let path = self.forks().path_to_root(&self.forks().heaviest());
+        let root = self.forks().root().slot;
         let on_our_fork = |slot: Slot| match adopted.last_vote {
             // Of the newest vote the hash is known as well: another version of its slot is another block.
             Some(last) if last.block.slot == slot && slot > root => on_path(&path, slot) == Some(last.block),
             Some(_) | None => {
                 on_path(&path, slot).is_some()
                     || adopted.rooted.contains(&slot) && slot <= root
-                    || self.rooted.contains(slot, &self.forks)
+                    || self.rooted.contains(slot, self.forks())
             }
         };
         let stray = adopted.tower.votes.iter().filter(|vote| !on_our_fork(vote.slot()));

@@ -2,13 +2,9 @@
 //! what we voted for cannot have been confirmed by 2/3 of it.
 
 use {
-    crate::{
-        LastVote,
-        forks::Forks,
-        info::{is_switch_proof, on_path, path_to_root},
-        voters::{VoterIx, Voters},
-    },
+    crate::{LastVote, info::Forks},
     std::collections::BTreeSet,
+    tandem_follow::landed::{VoterIx, Voters, on_path},
     tandem_types::{BlockKey, Slot},
 };
 
@@ -54,7 +50,7 @@ pub(crate) fn check(
     //   W - X     \-- b                    locked out on `b`: does not, with respect to the candidate
     //    \   \-- a -- candidate            it is on our side
     //     \-- c                            locked out on `c`: counts
-    let our_path = path_to_root(forks, &last.block);
+    let our_path = forks.path_to_root(&last.block);
     let ours: BTreeSet<BlockKey> = our_path.iter().copied().collect();
     let is_evidence = |tip: &BlockKey| {
         !forks.descends(tip, &last.block)
@@ -82,13 +78,15 @@ fn count(
     last: &BlockKey,
     is_evidence: impl Fn(&BlockKey) -> bool,
 ) -> Switch {
-    let Some(info) = forks.get(candidate).map(|node| &node.info) else { return Switch::Failed { stake: 0, total: 0 } };
-    let total = info.total_stake;
+    let Some(tally) = forks.get(candidate).map(|node| &node.tally) else {
+        return Switch::Failed { stake: 0, total: 0 };
+    };
+    let total = tally.total_stake;
     let mut counted: BTreeSet<VoterIx> = BTreeSet::new();
     let mut stake = 0u64;
     let mut add = |voter: VoterIx| {
         if counted.insert(voter) {
-            stake = stake.saturating_add(voters.stake(info.epoch, voter));
+            stake = stake.saturating_add(voters.stake(tally.epoch, voter));
         }
         stake
     };
@@ -118,4 +116,9 @@ fn count(
         }
     }
     if is_switch_proof(sum, total) { Switch::Proven } else { Switch::Failed { stake: sum, total } }
+}
+
+/// More than 38 % (agave consensus.rs:SWITCH_FORK_THRESHOLD).
+fn is_switch_proof(stake: u64, total: u64) -> bool {
+    u128::from(stake) * 100 > u128::from(total) * 38
 }

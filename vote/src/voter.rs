@@ -13,31 +13,20 @@ use {
         Adopted, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock, Hold, Ignored, LastVote, Now,
         Quarantine, TowerFault, TowerState, VoteTime,
         choice::{RootedSlots, newest_landed},
-        confirm::Confirmations,
-        finality::Finality,
-        forks::Forks,
-        info::{BlockInfo, is_duplicate_confirming, path_to_root},
+        info::{BlockInfo, Forks},
         propagation::Propagation,
-        voters::{VoterIx, Voters},
     },
-    std::{
-        collections::{BTreeMap, BTreeSet},
-        time::Duration,
-    },
-    tandem_types::{BlockKey, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+    std::time::Duration,
+    tandem_follow::landed::{self, Follower},
+    tandem_types::{BlockKey, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
 
 #[derive(Debug)]
 pub struct Voter {
     pub(crate) config: Config,
-    pub(crate) forks: Forks,
-    pub(crate) voters: Voters,
-    confirmations: Confirmations,
+    pub(crate) follower: Follower<BlockInfo>,
     pub(crate) propagation: Propagation,
     pub(crate) rooted: RootedSlots,
-    /// Slots with several versions, and versions the cluster agreed on; of slots above the root, frozen or not.
-    duplicates: BTreeSet<Slot>,
-    agreed: BTreeMap<Slot, Hash>,
     pub(crate) role: Role,
     pub(crate) next_id: DecisionId,
     /// The newest vote of ours seen in gossip.
@@ -46,8 +35,6 @@ pub struct Voter {
     /// `may_lead` of the slot after `reset`, as of the last look.
     pub(crate) reset_may_lead: bool,
     pub(crate) hold: Option<Hold>,
-    confirmed: Option<BlockKey>,
-    pub(crate) finality: Finality,
     /// When the last vote is to be sent again, should nothing change before.
     pub(crate) refresh_at: Option<Tick>,
     /// When to look again, because votes came that may end a hold.
@@ -111,28 +98,19 @@ impl Voter {
     /// Starts in standby with the block that replay starts from: genesis, a snapshot's, or the ledger's root.
     /// `rooted`: slots of its ancestors as far as they are known; may be empty (see `Adopted::rooted`).
     pub fn new(config: Config, root: FrozenBlock, rooted: impl IntoIterator<Item = Slot>) -> Self {
-        let mut voters = Voters::default();
-        let numbers = voters.learn(&root);
-        let info = BlockInfo::new(&root, &[], &numbers);
         let mut slots = RootedSlots::default();
         slots.extend(rooted);
         Self {
             config,
-            finality: Finality::new(info.majority_root),
-            forks: Forks::new(root.key, info),
-            voters,
-            confirmations: Confirmations::default(),
+            follower: Follower::new(&root.followed(), |voters| BlockInfo::new(&root, voters)),
             propagation: Propagation::default(),
             rooted: slots,
-            duplicates: BTreeSet::new(),
-            agreed: BTreeMap::new(),
             role: Role::Standby,
             next_id: DecisionId::default(),
             own_gossip: None,
             reset: None,
             reset_may_lead: true,
             hold: None,
-            confirmed: None,
             refresh_at: None,
             recheck_at: None,
         }
@@ -149,11 +127,10 @@ impl Voter {
         let is_gossip = matches!(event, Event::GossipVote { .. });
         match event {
             Event::Frozen(block) => self.handle_frozen(&block, out),
-            Event::Purged(slot) => self.voters.forget(&self.forks.purge(slot)),
+            Event::Purged(slot) => self.follower.handle_purged(slot),
             Event::GossipVote { vote_account, block } => self.handle_gossip_vote(&vote_account, block, out),
-            Event::DuplicateSlot(slot) => self.handle_duplicate(slot),
-            Event::DuplicateConfirmed(key) => self.agree(key, out),
-            Event::Certified { slot, block_id } => self.finality.certify(slot, block_id),
+            Event::DuplicateSlot(slot) => self.follower.handle_duplicate(slot),
+            Event::DuplicateConfirmed(key) => self.follow(out, |follower, told| follower.agree(key, told)),
             Event::Recorded { id } => self.handle_recorded(now, id, out),
             Event::Refused { id } => self.handle_refused(now, id, out),
             Event::Adopt(adopted) => self.handle_adopt(now, adopted, out),
@@ -185,25 +162,25 @@ impl Voter {
         };
         View {
             role,
-            root: self.forks.root(),
-            heaviest: self.forks.heaviest(),
+            root: self.forks().root(),
+            heaviest: self.forks().heaviest(),
             reset: self.reset,
-            confirmed: self.confirmed,
-            supermajority_root: self.finality.slot,
+            confirmed: self.follower.confirmed(),
+            supermajority_root: self.follower.majority_root(),
             hold: self.hold,
-            blocks: self.forks.len(),
+            blocks: self.forks().count(),
         }
     }
 
     /// Whether our last leader block behind `parent` has spread far enough to lead `slot` on top of it. Within one
     /// leader window we do not wait (agave replay_stage.rs:check_propagation_for_start_leader).
     pub fn may_lead(&mut self, slot: Slot, parent: &BlockKey) -> bool {
-        let path = path_to_root(&self.forks, parent);
+        let path = self.forks().path_to_root(parent);
         let window = NUM_CONSECUTIVE_LEADER_SLOTS;
-        self.forks.contains(parent)
+        self.forks().contains(parent)
             && self
                 .propagation
-                .missing(&self.config, &self.forks, &self.voters, &path)
+                .missing(&self.config, self.follower.forks(), self.follower.voters(), &path)
                 .is_none_or(|own| slot.saturating_sub(own.slot) < window)
     }
 
@@ -222,53 +199,29 @@ impl Voter {
         now.tick >= at
     }
 
+    pub(crate) fn forks(&self) -> &Forks {
+        self.follower.forks()
+    }
+
+    /// Passes on what the follower has to tell.
+    pub(crate) fn follow<T>(
+        &mut self,
+        out: &mut Vec<Effect>,
+        act: impl FnOnce(&mut Follower<BlockInfo>, &mut Vec<landed::Effect>) -> T,
+    ) -> T {
+        let mut told = Vec::new();
+        let done = act(&mut self.follower, &mut told);
+        out.extend(told.into_iter().map(Effect::from));
+        done
+    }
+
     fn handle_frozen(&mut self, block: &FrozenBlock, out: &mut Vec<Effect>) {
-        let ignored = if self.forks.contains(&block.key) {
-            Some(Ignored::AlreadyFrozen(block.key))
-        } else if !self.forks.contains(&block.parent) {
-            Some(Ignored::UnknownParent(block.key))
-        } else if block.parent.slot >= block.key.slot {
-            Some(Ignored::NotAfterParent(block.key))
-        } else {
-            None
-        };
-        if let Some(ignored) = ignored {
-            out.push(Effect::Ignored(ignored));
+        let info = |voters: &[_]| BlockInfo::new(block, voters);
+        if !self.follow(out, |follower, told| follower.handle_frozen(&block.followed(), info, told)) {
             return;
         }
-        let path = path_to_root(&self.forks, &block.parent);
-        let numbers = self.voters.learn(block);
-        self.forks.insert(block.key, block.parent, BlockInfo::new(block, &path, &numbers));
-        let (differences, votes) = self.voters.land(block, &numbers, &path, &self.forks);
-        self.forks.shift(&differences);
-
-        // What was known of this slot before we had it.
-        if let Some(hash) = self.agreed.get(&block.key.slot) {
-            if *hash == block.key.hash {
-                self.forks.mark_confirmed(&block.key);
-            } else {
-                self.forks.mark_duplicate(&block.key);
-            }
-        } else if self.duplicates.contains(&block.key.slot) {
-            self.forks.mark_duplicate(&block.key);
-        }
-        for voter in self.confirmations.voters(block.key) {
-            self.voters.saw(voter, block.key);
-        }
-        self.announce(block.key, out);
-
-        for (voter, key) in votes {
-            self.voters.saw(voter, key);
-            self.confirm(voter, key, out);
-        }
-        // Votes for descendants speak for a block as well, when they landed. Once a block is confirmed, so are its
-        // ancestors, so this ends after a step or two.
-        for key in path.iter().take_while(|key| self.forks.get(key).is_some_and(|node| !node.confirmed)) {
-            let info = &self.forks.get(&block.key).expect("invariant: it was just added").info;
-            if is_duplicate_confirming(info.stake_voted(key.slot), info.total_stake) {
-                self.agree(*key, out);
-                break;
-            }
+        if let Some(parent) = self.follower.info_mut(&block.parent) {
+            parent.towers = Vec::new();
         }
         if let Role::Active(active) = &mut self.role
             && active.last.is_some_and(|last| last.block == block.key)
@@ -279,74 +232,10 @@ impl Voter {
     }
 
     fn handle_gossip_vote(&mut self, account: &tandem_types::Pubkey, key: BlockKey, out: &mut Vec<Effect>) {
-        let root = self.forks.root().slot;
         if *account == self.config.vote_account {
             self.check_own_gossip(key, out);
         }
-        let Some(voter) = self.voters.get(account) else {
-            out.push(Effect::Ignored(Ignored::UnknownVoter));
-            return;
-        };
-        if key.slot <= root || key.slot > root.saturating_add(VOTE_DISTANCE_MAX) {
-            out.push(Effect::Ignored(Ignored::VoteOutOfRange));
-            return;
-        }
-        if self.forks.contains(&key) {
-            self.voters.saw(voter, key);
-        }
-        self.confirm(voter, key, out);
-    }
-
-    fn handle_duplicate(&mut self, slot: Slot) {
-        let root = self.forks.root().slot;
-        if slot <= root || slot > root.saturating_add(VOTE_DISTANCE_MAX) || !self.duplicates.insert(slot) {
-            return;
-        }
-        for key in self.forks.blocks_of(slot).collect::<Vec<_>>() {
-            self.forks.mark_duplicate(&key);
-        }
-    }
-
-    /// Counts a vote for exactly this block.
-    fn confirm(&mut self, voter: VoterIx, key: BlockKey, out: &mut Vec<Effect>) {
-        let node = self.forks.get(&key);
-        // Of a block that we do not have we cannot tell the epoch; that of our heaviest one is right but at a boundary.
-        let heaviest = self.forks.heaviest();
-        let epoch = node.or_else(|| self.forks.get(&heaviest)).map_or(0, |node| node.info.epoch);
-        let (stake, total) = (self.voters.stake(epoch, voter), self.voters.total(epoch));
-        match self.confirmations.add(voter, key, node.is_some(), stake, total) {
-            Ok(reached) => {
-                if reached.duplicate {
-                    self.agree(key, out);
-                }
-                if reached.optimistic {
-                    self.announce(key, out);
-                }
-            }
-            Err(_) => out.push(Effect::Ignored(Ignored::RivalVersion)),
-        }
-    }
-
-    fn announce(&mut self, key: BlockKey, out: &mut Vec<Effect>) {
-        if self.forks.contains(&key) && self.confirmations.announce(key) {
-            self.confirmed = self.confirmed.max(Some(key));
-            out.push(Effect::OptimisticallyConfirmed(key));
-        }
-    }
-
-    /// The cluster agreed on this version of a slot.
-    fn agree(&mut self, key: BlockKey, out: &mut Vec<Effect>) {
-        let root = self.forks.root().slot;
-        if key.slot <= root || key.slot > root.saturating_add(VOTE_DISTANCE_MAX) || self.agreed.contains_key(&key.slot)
-        {
-            return;
-        }
-        self.agreed.insert(key.slot, key.hash);
-        for rival in self.forks.blocks_of(key.slot).filter(|rival| *rival != key).collect::<Vec<_>>() {
-            self.forks.mark_duplicate(&rival);
-        }
-        self.forks.mark_confirmed(&key);
-        out.push(Effect::DuplicateConfirmed(key));
+        self.follow(out, |follower, told| follower.handle_vote(account, key, told));
     }
 
     fn handle_adopt(&mut self, now: Now, adopted: Adopted, out: &mut Vec<Effect>) {
@@ -358,15 +247,16 @@ impl Voter {
             self.quarantine(Quarantine::Malformed(fault), out);
             return;
         }
-        self.rooted.extend(adopted.rooted.into_iter().filter(|slot| *slot <= self.forks.root().slot));
+        let root = self.forks().root().slot;
+        self.rooted.extend(adopted.rooted.into_iter().filter(|slot| *slot <= root));
         // The vote program refuses a vote whose timestamp is older than the last landed one's.
-        let landed = self.forks.get(&self.forks.heaviest()).and_then(|node| node.info.our_timestamp);
+        let landed = self.forks().get(&self.forks().heaviest()).and_then(|node| node.info.our_timestamp);
         let later = |time: &VoteTime| (time.unix, time.slot);
         self.role = Role::Active(Box::new(Active {
             tower: adopted.tower,
             last_height: adopted
                 .last_vote
-                .and_then(|last| self.forks.get(&last.block))
+                .and_then(|last| self.forks().get(&last.block))
                 .map(|node| node.info.block_height),
             last: adopted.last_vote,
             last_timestamp: adopted.last_timestamp.into_iter().chain(landed).max_by_key(later),
@@ -377,7 +267,7 @@ impl Voter {
             refused: None,
         }));
         let known = last.max(adopted.outlived);
-        if let Some((slot, block)) = newest_landed(&self.forks)
+        if let Some((slot, block)) = newest_landed(self.forks())
             && known < Some(slot)
         {
             self.quarantine(Quarantine::ChainAhead { ours: last, on_chain: slot, block }, out);
@@ -434,7 +324,7 @@ impl Voter {
         }
         active.tower = decision.tower;
         active.refused = None;
-        if let Some(root) = active.tower.root.and_then(|root| self.forks.ancestor_at(&block, root)) {
+        if let Some(root) = active.tower.root.and_then(|root| self.follower.forks().ancestor_at(&block, root)) {
             self.set_root(root, out);
         }
     }
@@ -453,18 +343,14 @@ impl Voter {
     }
 
     pub(crate) fn set_root(&mut self, root: BlockKey, out: &mut Vec<Effect>) {
-        if root == self.forks.root() {
+        if root == self.forks().root() {
             return;
         }
-        let path = self.forks.set_root(root);
+        let path = self.follower.set_root(root);
         self.rooted.extend(path.iter().map(|key| key.slot));
         let tower = if let Role::Active(active) = &self.role { Some(&active.tower) } else { None };
         self.rooted.trim(root.slot, tower);
-        self.confirmations.forget_before(root.slot);
         self.propagation.forget_before(root);
-        self.duplicates = self.duplicates.split_off(&root.slot);
-        self.agreed = self.agreed.split_off(&root.slot);
-        self.voters.forget_epochs_before(self.forks.get(&root).map_or(0, |node| node.info.epoch));
         out.push(Effect::Root(root));
     }
 }
@@ -479,5 +365,3 @@ impl Active {
 /// Agave replay_stage.rs:MAX_VOTE_REFRESH_INTERVAL_MILLIS.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Agave cluster_info_vote_listener.rs:MAX_VOTE_SLOT_DISTANCE_FROM_ROOT.
-const VOTE_DISTANCE_MAX: Slot = 50_000;

@@ -108,7 +108,6 @@ impl Cluster {
             leader: Pubkey::default(),
             votes: votes.collect(),
             total_stake: self.stakes.iter().sum(),
-            roots_are_certified: false,
             our_landed: Some(OurVote { tower: block.towers[node].clone(), timestamp: None }),
         }
     }
@@ -378,7 +377,6 @@ fn two_thousand_voters_are_no_burden() {
             leader: accounts[7],
             votes: votes.collect(),
             total_stake: stakes.iter().sum(),
-            roots_are_certified: false,
             our_landed: Some(OurVote { tower: towers[0].clone(), timestamp: None }),
         };
         let Some(machine) = &mut machine else {

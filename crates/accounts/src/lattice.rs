@@ -8,8 +8,11 @@ use {
     tandem_types::{Hash, Pubkey},
 };
 
+mod running;
 #[cfg(target_arch = "x86_64")]
 mod wide;
+
+pub use running::RunningSum;
 
 /// 1024 wrapping 16-bit counters (solana-lattice-hash-4.4.0/src/lt_hash.rs). The empty set of accounts is all zero.
 #[derive(Clone, PartialEq, Eq)]

@@ -17,7 +17,7 @@ mod totals;
 
 pub use ancestors::Ancestors;
 pub use disk::{Damage, DiskStore, Progress, StoreError, StoreOptions};
-pub use lattice::{Change, Delta, LtHash, account_element};
+pub use lattice::{Change, Delta, LtHash, RunningSum, account_element};
 pub use load::{Filled, Loader};
 pub use owners::OwnerFilter;
 pub use rooted::{Batch, FrozenAccounts, MemoryStore, Note, RootedStore, Version, Visit};

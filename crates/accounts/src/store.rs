@@ -43,20 +43,24 @@ impl Accounts {
         Self { unrooted: DashMap::default(), written: Mutex::new(HashMap::new()), rooted, broken: OnceLock::new() }
     }
 
-    /// Writes accounts in an unrooted slot; a later write of the same slot replaces an earlier one.
-    pub fn store(&self, slot: Slot, accounts: &[(Pubkey, AccountSharedData)]) {
+    /// Writes accounts in an unrooted slot; a later write of the same slot replaces an earlier one. Returns what each has replaced so.
+    pub fn store(&self, slot: Slot, accounts: &[(Pubkey, AccountSharedData)]) -> Vec<Option<AccountSharedData>> {
         // The key is listed before its version exists, so that `root` and `purge` can never miss a version.
         {
             let mut written = self.written.lock().expect("invariant: no panic while the list of keys is held");
             written.entry(slot).or_default().extend(accounts.iter().map(|(pubkey, _)| *pubkey));
         }
-        for (pubkey, account) in accounts {
+        let store = |(pubkey, account): &(Pubkey, AccountSharedData)| {
             let mut versions = self.unrooted.entry(*pubkey).or_insert_with(|| Vec::with_capacity(1));
             match versions.binary_search_by_key(&slot, |version| version.slot) {
-                Ok(index) => versions[index].account = account.clone(),
-                Err(index) => versions.insert(index, Version { slot, account: account.clone() }),
+                Ok(index) => Some(std::mem::replace(&mut versions[index].account, account.clone())),
+                Err(index) => {
+                    versions.insert(index, Version { slot, account: account.clone() });
+                    None
+                }
             }
-        }
+        };
+        accounts.iter().map(store).collect()
     }
 
     /// The account as a block on `ancestors` sees it, with the slot that wrote it. An account without lamports does not exist.

@@ -4,6 +4,7 @@ use {
     crate::{
         BlockhashQueue, Forks, SlotTree,
         alpenglow::{FooterVotes, Proven},
+        epoch::NextEpoch,
         runtime::RuntimeCaches,
     },
     agave_feature_set::FeatureSet,
@@ -20,7 +21,7 @@ use {
         fmt,
         sync::{Arc, Mutex, OnceLock, RwLock, atomic::AtomicU64},
     },
-    tandem_accounts::{Ancestors, LtHash},
+    tandem_accounts::{Ancestors, LtHash, RunningSum},
     tandem_epoch::{
         EpochFeatures, EpochStakes, LeaderSchedule, Ranks, RewardDistribution, RewardInfo, SlotLeader, SlotParamsTable,
         StakesCache,
@@ -71,6 +72,7 @@ pub struct Bank {
     pub(crate) collected_fees: Mutex<FeeDetails>,
     pub(crate) costs: Mutex<CostTracker>,
     pub(crate) rewards: Mutex<Vec<(Pubkey, RewardInfo)>>,
+    pub(crate) running_sum: RunningSum,
 
     // The end.
     /// Whoever changes the bank holds this for reading; freezing holds it for writing, and so waits for them.
@@ -81,6 +83,8 @@ pub struct Bank {
     pub(crate) footer_votes: OnceLock<FooterVotes>,
     pub(crate) lattice: OnceLock<Lattice>,
     pub(crate) block_id: RwLock<Option<BlockId>>,
+    /// What a child has computed that began an epoch, for those of other forks.
+    pub(crate) next_epoch: NextEpoch,
 }
 
 /// What never changes on a chain.

@@ -84,6 +84,8 @@ impl Bank {
                 parent.costs.lock().expect("invariant: no panic while the costs are held").new_from_parent_limits(),
             ),
             rewards: Mutex::new(Vec::new()),
+            running_sum: Default::default(),
+            next_epoch: Default::default(),
             gate: RwLock::new(()),
             footer_votes: OnceLock::new(),
             frozen: OnceLock::new(),
@@ -94,7 +96,7 @@ impl Bank {
 
     fn begin(&mut self, parent: &Bank) {
         if parent.epoch < self.epoch {
-            self.begin_epoch(parent.epoch);
+            self.begin_epoch(parent);
         } else {
             self.add_epoch_stakes(self.chain.epoch_schedule.get_leader_schedule_epoch(self.slot));
         }

@@ -1,7 +1,7 @@
 //! Taking results over into the bank (protocol.md 11.4; bank.rs:commit_transactions, account_saver.rs).
 
 use {
-    crate::{Bank, ExecutedBatch, OpenGuard, PreparedTx, statuses::Processed},
+    crate::{Bank, ExecutedBatch, PreparedTx, statuses::Processed},
     solana_account::AccountSharedData,
     solana_fee_structure::FeeDetails,
     solana_message::inner_instruction::InnerInstructionsList,
@@ -57,24 +57,13 @@ pub struct TokenBalance {
 
 impl Bank {
     /// Writes the batch. One result per transaction: `Err` for those that were not processed and left no trace.
-    pub fn commit(&self, batch: ExecutedBatch<'_>) -> Vec<Result<CommitInfo, TransactionError>> {
-        let open = self.hold_open().expect("invariant: what is committed was executed before the bank froze");
-        self.commit_held(&open, batch)
-    }
-
-    /// As `commit`, for a caller that holds the bank open already (a producer does, from before it records).
-    pub fn commit_held(
-        &self,
-        _open: &OpenGuard<'_>,
-        batch: ExecutedBatch<'_>,
-    ) -> Vec<Result<CommitInfo, TransactionError>> {
-        let mut batch = batch;
+    pub fn commit(&self, mut batch: ExecutedBatch<'_>) -> Vec<Result<CommitInfo, TransactionError>> {
+        let _open = self.hold_open().expect("invariant: what is committed was executed before the bank froze");
         let results = std::mem::take(&mut batch.results);
         let balances = std::mem::take(&mut batch.balances);
-        for ((tx, result), reserved) in batch.txs.iter().zip(&results).zip(&mut batch.reserved) {
-            if let (Ok(processed), true) = (result, *reserved) {
-                self.settle(tx, processed.executed_units(), processed.loaded_accounts_data_size());
-                *reserved = false;
+        for ((tx, used), reserved) in batch.txs.iter().zip(&batch.used).zip(&mut batch.reserved) {
+            if let Some((used, reserved)) = used.and_then(|used| Some((used, reserved.take()?))) {
+                self.settle(tx, reserved, used);
             }
         }
         self.count(batch.txs, &results);
@@ -85,11 +74,10 @@ impl Bank {
             .iter()
             .zip(results)
             .zip(balances)
-            .map(|((tx, result), balances)| {
-                let processed = result?;
-                let (units, bytes) = (processed.executed_units(), processed.loaded_accounts_data_size());
-                let cost_units = balances.is_some().then(|| self.executed_cost(tx, units, bytes));
-                Ok(CommitInfo { cost_units, ..CommitInfo::new(tx, processed, balances) })
+            .zip(&batch.used)
+            .map(|(((tx, result), balances), used)| {
+                let cost_units = used.filter(|_| balances.is_some());
+                Ok(CommitInfo { cost_units, ..CommitInfo::new(tx, result?, balances) })
             })
             .collect()
     }
@@ -132,7 +120,7 @@ impl Bank {
             };
             accounts.extend(rollback.into_iter().cloned());
         }
-        self.forks.accounts.store(self.slot, &accounts);
+        self.write(&accounts);
         self.update_stakes(txs, results);
     }
 

@@ -60,19 +60,17 @@ impl Bank {
         CostModel::calculate_cost_for_executed_transaction(tx, units, loaded_bytes, &self.features).sum()
     }
 
-    /// Takes up the most a transaction may cost, before it is executed.
-    pub(crate) fn reserve(&self, tx: &PreparedTx) -> Result<(), TransactionError> {
+    /// Takes up the most a transaction may cost, before it is executed, and says how much that is.
+    pub(crate) fn reserve(&self, tx: &PreparedTx) -> Result<u64, TransactionError> {
         let cost = self.requested_cost(tx);
         let mut costs = self.costs.lock().expect("invariant: no panic while the costs are held");
-        costs.try_add(&cost, writable_accounts(tx)).map(|_| ()).map_err(TransactionError::from)
+        costs.try_add(&cost, writable_accounts(tx)).map(|_| cost.sum()).map_err(TransactionError::from)
     }
 
     /// Replaces a reservation by the actual cost.
-    pub(crate) fn settle(&self, tx: &PreparedTx, units: u64, loaded_bytes: u32) {
-        let cost = self.requested_cost(tx);
-        let actual = CostModel::calculate_cost_for_executed_transaction(tx, units, loaded_bytes, &self.features);
+    pub(crate) fn settle(&self, tx: &PreparedTx, reserved: u64, used: u64) {
         let mut costs = self.costs.lock().expect("invariant: no panic while the costs are held");
-        costs.update_cost(cost.sum(), actual.sum(), writable_accounts(tx));
+        costs.update_cost(reserved, used, writable_accounts(tx));
     }
 
     /// Gives a reservation back.

@@ -6,7 +6,7 @@ use {
     solana_sdk_ids::sysvar,
     std::{
         collections::HashMap,
-        sync::{Arc, atomic::Ordering::Relaxed},
+        sync::{Arc, Mutex, atomic::Ordering::Relaxed},
     },
     tandem_epoch::{
         CommissionAccounts, EpochActivation, EpochRewards, EpochStakes, InflationInputs, MAX_EPOCH_STAKES_KEPT,
@@ -16,16 +16,47 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
+/// The two walks over all delegations, kept by the last block of an epoch: where the first leader of the next one is skipped, another block does the
+/// same. Each with all it depends on that two children of one parent need not have in common.
+#[derive(Default)]
+pub(crate) struct NextEpoch {
+    activation: Kept<Epoch, EpochActivation>,
+    rewards: Kept<(Epoch, u64, VoteAccounts), RewardsCalculation>,
+}
+
+/// The last answer, and the question.
+struct Kept<Q, A>(Mutex<Option<(Q, A)>>);
+
+impl<Q, A> Default for Kept<Q, A> {
+    fn default() -> Self {
+        Self(Mutex::new(None))
+    }
+}
+
+impl<Q: PartialEq, A: Clone> Kept<Q, A> {
+    /// Nothing is held while `compute` runs: the pool's threads, which it waits for, may ask too.
+    fn answer(&self, question: Q, compute: impl FnOnce() -> A) -> A {
+        let kept = || self.0.lock().expect("invariant: no panic while it is held");
+        if let Some((_, answer)) = kept().as_ref().filter(|(asked, _)| *asked == question) {
+            return answer.clone();
+        }
+        let answer = compute();
+        *kept() = Some((question, answer.clone()));
+        answer
+    }
+}
+
 impl Bank {
-    pub(crate) fn begin_epoch(&mut self, parent_epoch: Epoch) {
+    pub(crate) fn begin_epoch(&mut self, parent: &Bank) {
+        let parent_epoch = parent.epoch;
         let capitalization = self.capitalization.load(Relaxed);
         self.activate_pending_features();
-        let (mut activation, admitted) = self.plan_epoch();
+        let (mut activation, admitted) = self.plan_epoch(parent);
         let mut closing_stakes = std::mem::take(&mut activation.closing_stakes);
         if self.ended_under_alpenglow(parent_epoch) {
             closing_stakes = self.keep_closing_stakes(&closing_stakes, &admitted, parent_epoch);
         }
-        let calculation = self.rewards_of(parent_epoch, &activation, &admitted, &closing_stakes);
+        let calculation = self.rewards_of(parent, &activation, &admitted, &closing_stakes);
         self.stakes
             .get_mut()
             .expect("invariant: no panic while the stakes are held")
@@ -83,9 +114,10 @@ impl Bank {
     }
 
     /// The stakes of the new epoch, and whose votes count in it.
-    fn plan_epoch(&self) -> (EpochActivation, VoteAccounts) {
+    fn plan_epoch(&self, parent: &Bank) -> (EpochActivation, VoteAccounts) {
         let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
-        let activation = stakes.plan_epoch(self.epoch, &self.cache_rules());
+        let plan = || stakes.plan_epoch(self.epoch, &self.cache_rules());
+        let activation = parent.next_epoch.activation.answer(self.epoch, plan);
         let admitted = StakesCache::admitted_vote_accounts(
             &activation.vote_accounts,
             &self.epoch_features,
@@ -98,11 +130,12 @@ impl Bank {
     /// From the state at the end of the old epoch, before stakes are of the new one.
     fn rewards_of(
         &self,
-        rewarded_epoch: Epoch,
+        parent: &Bank,
         activation: &EpochActivation,
         admitted: &VoteAccounts,
         closing_stakes: &HashMap<Pubkey, u64>,
     ) -> RewardsCalculation {
+        let rewarded_epoch = parent.epoch;
         let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
         let votes_of = |epoch: Epoch| self.epoch_stakes.get(&epoch).map(|entry| entry.stakes.vote_accounts());
         let epoch_lamports = match self.ended_under_alpenglow(rewarded_epoch) {
@@ -117,7 +150,7 @@ impl Bank {
                 slot_params: &self.slot_params,
             }),
         };
-        calculate_rewards(&RewardInputs {
+        let inputs = RewardInputs {
             rewarded_epoch,
             epoch_lamports,
             stakes: &stakes,
@@ -128,7 +161,8 @@ impl Bank {
             features: self.epoch_features,
             rent: &self.rent,
             earned_under: self.earned_under(rewarded_epoch, closing_stakes),
-        })
+        };
+        parent.next_epoch.rewards.answer((self.epoch, epoch_lamports, admitted.clone()), || calculate_rewards(&inputs))
     }
 
     fn insert_epoch_stakes(&mut self, stakes: EpochStakes) {
@@ -249,3 +283,32 @@ fn epoch_rewards_data(sysvar: &EpochRewards) -> Vec<u8> {
 
 /// protocol.md 6.4.
 const EPOCH_REWARDS_BYTES: usize = 81;
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::tests::{finish, world},
+    };
+
+    #[test]
+    fn what_was_asked_before_is_not_computed_again() {
+        let kept = Kept::default();
+        assert_eq!(
+            [(1, 10), (1, 11), (2, 12)].map(|(question, answer)| kept.answer(question, || answer)),
+            [10, 10, 12]
+        );
+    }
+
+    #[test]
+    fn the_first_block_of_an_epoch_is_the_same_whatever_its_siblings_have_computed() {
+        let parent = world().start;
+        let first = parent.epoch_schedule().get_first_slot_in_epoch(1);
+        for slot in [first, first + 4, 2 * first, first + 8] {
+            let [one, alone] = [&parent, &world().start].map(|parent| Bank::child(parent, slot));
+            [&one, &alone].into_iter().for_each(|bank| _ = finish(bank));
+            assert_eq!((one.lt_hash(), one.stakes()), (alone.lt_hash(), alone.stakes()), "slot {slot}");
+            assert!(parent.next_epoch.rewards.0.lock().unwrap().is_some());
+        }
+    }
+}

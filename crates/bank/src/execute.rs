@@ -48,8 +48,10 @@ pub struct ExecutedBatch<'a> {
     pub(crate) txs: &'a [PreparedTx],
     pub(crate) results: Vec<TransactionProcessingResult>,
     pub(crate) balances: Vec<Option<TransactionBalances>>,
-    /// Which transactions hold a reservation of block cost (leader only).
-    pub(crate) reserved: Vec<bool>,
+    /// What each holds of the block's cost limit (leader only).
+    pub(crate) reserved: Vec<Option<u64>>,
+    /// What each takes of it, if it was processed; only for a leader, and for the records.
+    pub(crate) used: Vec<Option<u64>>,
 }
 
 impl ExecutedBatch<'_> {
@@ -61,11 +63,8 @@ impl ExecutedBatch<'_> {
 
     /// The same for whoever chooses what goes into a block: what did not fit is worth another try.
     pub fn fates(&self) -> impl Iterator<Item = Fate> {
-        self.txs.iter().zip(&self.results).map(|(tx, result)| match result {
-            Ok(processed) => {
-                let (units, bytes) = (processed.executed_units(), processed.loaded_accounts_data_size());
-                Fate::Processed { cost: self.bank.executed_cost(tx, units, bytes) }
-            }
+        self.results.iter().zip(&self.used).map(|(result, used)| match result {
+            Ok(_) => Fate::Processed { cost: used.expect("invariant: fates are a leader's") },
             Err(
                 TransactionError::AccountInUse
                 | TransactionError::WouldExceedMaxBlockCostLimit
@@ -88,7 +87,7 @@ impl ExecutedBatch<'_> {
 
 impl Drop for ExecutedBatch<'_> {
     fn drop(&mut self) {
-        for (tx, _) in self.txs.iter().zip(&self.reserved).filter(|(_, reserved)| **reserved) {
+        for (tx, _) in self.txs.iter().zip(&self.reserved).filter(|(_, reserved)| reserved.is_some()) {
             self.bank.release(tx);
         }
     }
@@ -101,7 +100,7 @@ impl Bank {
         let rules = CheckRules { age_max: AGE_MAX, strict_nonce: mode == Mode::Leader };
         let mut checks = self.check(txs, rules);
         let reserved = match mode {
-            Mode::Replay => vec![false; txs.len()],
+            Mode::Replay => vec![None; txs.len()],
             Mode::Leader => self.reserve_all(txs, &mut checks),
         };
         let records = self.forks.records_transactions();
@@ -118,7 +117,12 @@ impl Bank {
             Some(collector) => TransactionBalances::split(collector),
             None => txs.iter().map(|_| None).collect(),
         };
-        ExecutedBatch { bank: self, txs, results: output.processing_results, balances, reserved }
+        let results = output.processing_results;
+        let used = txs.iter().zip(&results).map(|(tx, result)| {
+            let processed = result.as_ref().ok().filter(|_| records || mode == Mode::Leader)?;
+            Some(self.executed_cost(tx, processed.executed_units(), processed.loaded_accounts_data_size()))
+        });
+        ExecutedBatch { bank: self, txs, used: used.collect(), results, balances, reserved }
     }
 
     /// One entry of another's block: every transaction must be processed and fit, or the block is dead.
@@ -225,22 +229,12 @@ impl Bank {
         }
     }
 
-    fn reserve_all(&self, txs: &[PreparedTx], checks: &mut [TransactionCheckResult]) -> Vec<bool> {
-        txs.iter()
-            .zip(checks)
-            .map(|(tx, check)| {
-                if check.is_err() {
-                    return false;
-                }
-                match self.reserve(tx) {
-                    Ok(()) => true,
-                    Err(error) => {
-                        *check = Err(error);
-                        false
-                    }
-                }
-            })
-            .collect()
+    fn reserve_all(&self, txs: &[PreparedTx], checks: &mut [TransactionCheckResult]) -> Vec<Option<u64>> {
+        let reserve = |(tx, check): (_, &mut TransactionCheckResult)| {
+            check.as_ref().ok()?;
+            self.reserve(tx).map_err(|error| *check = Err(error)).ok()
+        };
+        txs.iter().zip(checks).map(reserve).collect()
     }
 }
 

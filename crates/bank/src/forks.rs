@@ -69,15 +69,34 @@ impl Forks {
     /// Makes `bank` the root: its line becomes final, every other fork is dropped. Banks of dropped forks must not be
     /// used afterwards. On an error (the disk is full) nothing has changed.
     pub fn set_root(&self, bank: &Arc<Bank>) -> Result<RootReport, StoreError> {
+        self.write_root(bank)?;
+        Ok(self.finish_root(bank))
+    }
+
+    /// For who has `set_root`'s writing done by another thread, this comes first: drops every fork that `bank` is not on, and returns its slots. While
+    /// the root is written they would see its accounts.
+    pub fn keep_line_of(&self, bank: &Bank) -> Vec<Slot> {
+        let dropped = self.tree.read().expect("invariant: no panic while the tree is held").dropped_by(bank.slot());
+        dropped.iter().rev().for_each(|slot| self.purge(*slot));
+        dropped
+    }
+
+    /// The part of `set_root` that waits for the disk; what descends from `bank` may be executed meanwhile. Before the next one, `finish_root`.
+    pub fn write_root(&self, bank: &Bank) -> Result<(), StoreError> {
         bank.freeze();
+        let rooted = self.line_to(bank);
+        if rooted.is_empty() { Ok(()) } else { self.commit_root(bank, &rooted) }
+    }
+
+    /// The rest of `set_root`, after `write_root`.
+    pub fn finish_root(&self, bank: &Arc<Bank>) -> RootReport {
+        let rooted = self.line_to(bank);
+        if rooted.is_empty() {
+            return RootReport::default();
+        }
         // A copy, because the program cache looks into the tree while it is locked: holding both the other way round
         // could stop two threads for ever.
         let tree = self.tree.read().expect("invariant: no panic while the tree is held").clone();
-        if bank.slot() <= tree.root {
-            return Ok(RootReport::default());
-        }
-        let rooted: Vec<Slot> = bank.ancestors.iter().filter(|slot| *slot > tree.root).collect();
-        self.commit_root(bank, &rooted)?;
         bank.prune_programs(&tree);
         let dropped = self.tree.write().expect("invariant: no panic while the tree is held").set_root(bank.slot());
         dropped.iter().for_each(|slot| self.accounts.purge(*slot));
@@ -87,7 +106,13 @@ impl Forks {
             statuses.add_roots(rooted.iter().copied());
         }
         bank.forget_parent();
-        Ok(RootReport { rooted, dropped })
+        RootReport { rooted, dropped }
+    }
+
+    /// The slots after the root up to `bank`, ascending.
+    fn line_to(&self, bank: &Bank) -> Vec<Slot> {
+        let root = self.root();
+        bank.ancestors.iter().filter(|slot| *slot > root).collect()
     }
 
     /// Forgets a slot that will be replaced by another version or that is dead. It must have no children.

@@ -2,7 +2,6 @@
 
 use {
     crate::{Bank, bank::Lattice},
-    rayon::prelude::*,
     sha2::{Digest, Sha256},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_sdk_ids::incinerator,
@@ -11,20 +10,14 @@ use {
         sync::{Arc, RwLockReadGuard, atomic::Ordering::Relaxed},
     },
     tandem_accounts::{Change, Delta, LtHash},
-    tandem_types::Hash,
+    tandem_types::{Hash, Pubkey},
 };
 
-/// Keeps a bank from freezing while something is being committed to it.
-pub struct OpenGuard<'a> {
-    _gate: RwLockReadGuard<'a, ()>,
-}
-
 impl Bank {
-    /// Holds the bank open; `None` if it is frozen already. A producer takes this before it records transactions, so that
-    /// what is recorded is also committed.
-    pub fn hold_open(&self) -> Option<OpenGuard<'_>> {
+    /// Keeps the bank from freezing while something is written to it; `None` if it is frozen already.
+    pub(crate) fn hold_open(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let gate = self.gate.read().expect("invariant: freezing does not panic");
-        (!self.is_frozen()).then_some(OpenGuard { _gate: gate })
+        (!self.is_frozen()).then_some(gate)
     }
 
     /// Counts a tick; the last tick of the block gives it its blockhash. Not to be called by two threads at once.
@@ -87,23 +80,12 @@ impl Bank {
 
     /// The parent's sum and what this slot changed.
     fn lattice_hash(&self) -> Lattice {
-        let accounts = &self.forks.accounts;
-        let parent_view = self.ancestors.without_tip();
-        let changes: Vec<Change> = accounts
-            .keys_written_in(self.slot)
-            .into_par_iter()
-            .with_min_len(LOOKS_A_THREAD_MIN)
-            .filter_map(|key| {
-                let after = accounts.written_in(&key, self.slot)?;
-                let before = accounts.load(&key, &parent_view).map(|(account, _)| account);
-                Some(Change { key, before, after })
-            })
-            .collect();
         let parent = self.parent();
         let parent_lattice = parent.as_ref().and_then(|parent| parent.lattice.get());
         let no_elements = HashMap::new();
-        let Delta { sum: change, elements } =
-            Delta::new(&changes, parent_lattice.map_or(&no_elements, |lattice| &lattice.elements));
+        let known = parent_lattice.map_or(&no_elements, |lattice| &lattice.elements);
+        let last = |key: &Pubkey| self.forks.accounts.written_in(key, self.slot);
+        let Delta { sum: change, elements } = self.running_sum.end(last, known);
         let mut sum = parent_lattice.map_or(LtHash::identity(), |lattice| lattice.sum.clone());
         sum.mix_in(&change);
         Lattice { sum, elements }
@@ -122,9 +104,6 @@ impl Bank {
         }
     }
 }
-
-/// Fewer accounts are looked up before another thread is awake.
-const LOOKS_A_THREAD_MIN: usize = 128;
 
 fn hash_of(parts: &[&[u8]]) -> Hash {
     let mut hasher = Sha256::new();

@@ -125,6 +125,8 @@ impl Bank {
             collected_fees: Mutex::new(FeeDetails::default()),
             costs: Mutex::new(CostTracker::default()),
             rewards: Mutex::new(Vec::new()),
+            running_sum: Default::default(),
+            next_epoch: Default::default(),
             gate: RwLock::new(()),
             footer_votes: OnceLock::new(),
             frozen: OnceLock::new(),
@@ -151,7 +153,7 @@ impl Bank {
             .chain(&genesis.rewards_pools)
             .map(|(pubkey, account)| (*pubkey, account.clone().into()))
             .collect();
-        self.forks.accounts.store(0, &accounts);
+        self.write(&accounts);
         let lamports: u64 = genesis.accounts.values().map(ReadableAccount::lamports).sum();
         self.capitalization.store(lamports, Relaxed);
         Ok(())

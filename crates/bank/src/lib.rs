@@ -49,7 +49,6 @@ pub use costs::{BlockCost, PackingFigures};
 pub use error::{BankError, DeadBlock};
 pub use execute::{ExecutedBatch, Fate, Mode};
 pub use forks::{Forks, RootReport, SlotTree};
-pub use freeze::OpenGuard;
 pub use gates::{Gate, Rules};
 pub use prepare::{PreparedBy, PreparedTx, Verify};
 pub use replay::ReplayedTx;

@@ -325,6 +325,8 @@ impl RestoredState {
             collected_fees: Mutex::new(FeeDetails::default()),
             costs: Mutex::new(CostTracker::default()),
             rewards: Mutex::new(Vec::new()),
+            running_sum: Default::default(),
+            next_epoch: Default::default(),
             gate: RwLock::new(()),
             footer_votes: OnceLock::new(),
             frozen: OnceLock::new(),

@@ -25,7 +25,14 @@ impl Bank {
                 stakes.update(pubkey, account, &rules);
             }
         }
-        self.forks.accounts.store(self.slot, accounts);
+        self.write(accounts);
+    }
+
+    /// The one way of an account into this block: the lattice hash has to hear of it.
+    pub(crate) fn write(&self, accounts: &[(Pubkey, AccountSharedData)]) {
+        let (all, parent_view) = (&self.forks.accounts, self.ancestors.without_tip());
+        let replaced = all.store(self.slot, accounts);
+        self.running_sum.wrote(accounts, replaced, |key| all.load(key, &parent_view).map(|(account, _)| account));
     }
 
     /// How the stakes cache takes in what this bank writes (bank.rs: in_epoch_rewards_period). The first block of an epoch

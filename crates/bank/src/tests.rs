@@ -294,20 +294,18 @@ fn a_full_block_refuses_ours_and_kills_theirs() {
 
 #[test]
 fn freezing_waits_for_whoever_holds_the_bank_open() {
-    let World { start, payers, .. } = world();
-    let bank = Bank::child(&start, 1);
-    let txs = prepared(&bank, &[transfer(&bank, &payers[0], new_key(50), SOL)]);
+    let bank = Bank::child(&world().start, 1);
     std::thread::scope(|scope| {
         let open = bank.hold_open().unwrap();
         let freezer = scope.spawn(|| bank.freeze());
-        let executed = bank.execute(&txs, Mode::Leader);
+        bank.store_and_count(&new_key(50), AccountSharedData::new(SOL, 0, &new_key(51)));
         assert!(!bank.is_frozen());
-        bank.commit_held(&open, executed);
         drop(open);
         freezer.join().unwrap();
     });
     assert!(bank.is_frozen() && bank.hold_open().is_none());
-    assert_eq!(lamports(&bank, &new_key(50)), SOL, "what was executed before the end is in the block");
+    assert_eq!(lamports(&bank, &new_key(50)), SOL, "what was written before the end is in the block");
+    assert_sum(&bank);
 }
 
 #[test]

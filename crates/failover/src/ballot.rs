@@ -160,7 +160,7 @@ impl BallotShell {
                 Effect::Fetch(block) => port.fetch(block)?,
                 Effect::Finalized(block) => port.finalized(block)?,
                 Effect::ParentReady { slot, parent } => port.parent_ready(slot, parent)?,
-                // The vote shell says what is rooted here.
+                // The follower says what is rooted here: it has the word of footers too.
                 Effect::Root(_) => {}
                 Effect::Fault(fault @ Fault::Record(_)) => {
                     port.tell_role(RoleEvent::TowerQuarantined { reason: fault.to_string(), safe_from: None })?;

@@ -1,59 +1,70 @@
-//! The lead shell, for clusters of Tower BFT: claims the identity's leader slots, one by one, and lets a block be made only with a signer that such a
-//! claim has given. (Under Alpenglow: `window.rs`.)
+//! The lead shell: claims the identity's leader slots, one by one, and lets a block be made only with a signer that such a claim has given.
 
 use {
     crate::rights::Rights,
     tandem_env::exit::Failure,
     tandem_identity::{BlockKeys, BlockSigner, Permit},
     tandem_producer::{
-        BlockParams,
-        window::{Effect, Event, Halt, Run, Why, Window, WindowConfig},
+        BlockParams, Effect, Event, Halt, Leader, Why,
+        alpenglow::Ready,
+        tower::{Reset, Run},
     },
     tandem_tower_storage::LeaderSlotClaim,
-    tandem_types::{Hash, Pubkey, Slot, Tick},
+    tandem_types::{Block, Hash, Pubkey, Slot, Tick},
 };
 
 /// What the lead shell needs of the node, or of the world, around it: who makes the blocks. An error ends the node.
 pub trait LeadPort {
     /// To the promise shell; answered by `LeadShell::claimed` or `Event::SlotRefused`.
     fn claim(&mut self, slot: Slot) -> Result<(), Failure>;
-    /// The next leader slots of `identity` from `from` on, on the fork of `parent`.
-    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> Run;
-    /// Proof of history starts again at this block.
-    fn anchor(&mut self, at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams);
-    /// Whether this slot can be made on this parent: the parent is here, and nothing of the slot is.
-    fn is_free(&self, slot: Slot, parent: Slot) -> bool;
-    /// Make the block; its last tick has height `max_tick_height`. Its end is told by `Event::Finished` or `Event::Broken`.
-    fn begin(&mut self, now: Tick, parent: Slot, max_tick_height: u64, signer: BlockSigner) -> Result<(), Failure>;
+    /// Whether nothing of this slot is here.
+    fn is_free(&self, slot: Slot) -> bool;
+    /// Begin the block, and take transactions. Its end is told by `Event::Frozen` or `Event::Broken`.
+    fn begin(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure>;
     /// Make it no further.
-    fn give_up(&mut self, now: Tick, slot: Slot, why: Why) -> Result<(), Failure>;
-    fn missed(&mut self, slot: Slot, why: Why);
+    fn give_up(&mut self, now: Tick, why: Why) -> Result<(), Failure>;
+    fn missed(&mut self, why: Why);
     /// No slot is in production, and none will be until the role machine lets us lead again.
     fn halted(&mut self) -> Result<(), Failure>;
+
+    /// Alpenglow: what is known here of the window that begins with `first`, for who leads as `identity`.
+    fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> Ready;
+    /// Alpenglow: blocks of this window that are frozen here.
+    fn frozen(&self, first: Slot) -> Vec<Block>;
+    /// Alpenglow: send the end of the block.
+    fn end(&mut self, now: Tick, slot: Slot) -> Result<(), Failure>;
+
+    /// Tower BFT: the block that the voter has named last to be built on, if it has, for who leads as `identity`.
+    fn reset(&self, identity: Option<&Pubkey>, propagated: bool) -> Option<Reset>;
+    /// Tower BFT: the next leader slots of `identity` from `from` on, on the fork of `parent`.
+    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> Run;
+    /// Tower BFT: proof of history starts again at this block.
+    fn anchor(&mut self, at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams);
 }
 
+/// The same under both consensuses, but for how it hears what to build on: `parent_ready`, or `reset`.
 pub struct LeadShell {
     rights: Rights,
-    window: Window,
+    leader: Leader,
+    /// What the newest window may be built on, for who becomes its leader while it runs.
+    parents: Vec<(Slot, Block)>,
     effects: Vec<Effect>,
 }
 
 impl LeadShell {
-    pub fn new(keys: BlockKeys, config: WindowConfig) -> Self {
-        Self { rights: Rights::new(keys), window: Window::new(config), effects: Vec::new() }
+    /// Makes nothing before `allow`.
+    pub fn new(keys: BlockKeys, leader: Leader) -> Self {
+        Self { rights: Rights::new(keys), leader, parents: Vec::new(), effects: Vec::new() }
     }
 
-    /// Whose leader slots are made.
-    pub fn identity(&self) -> Option<&Pubkey> {
-        self.rights.identity()
-    }
-
+    /// When `Event::Timer` is wanted, if nothing else happens before.
     pub fn next_deadline(&self) -> Option<Tick> {
-        self.window.next_deadline()
+        self.leader.next_deadline()
     }
 
+    /// Blocks, refusals, the time.
     pub fn event(&mut self, now: Tick, event: Event, port: &mut impl LeadPort) -> Result<(), Failure> {
-        self.window.handle(now, event, &mut self.effects);
+        self.leader.handle(now, event, &mut self.effects);
         while !self.effects.is_empty() {
             for effect in std::mem::take(&mut self.effects) {
                 self.perform(now, effect, port)?;
@@ -62,12 +73,37 @@ impl LeadShell {
         Ok(())
     }
 
+    /// The votes allow the window that begins with `first` to be built on `parent`.
+    pub fn parent_ready(
+        &mut self,
+        now: Tick,
+        first: Slot,
+        parent: Block,
+        port: &mut impl LeadPort,
+    ) -> Result<(), Failure> {
+        if self.parents.first().is_some_and(|(known, _)| *known > first) {
+            return Ok(());
+        }
+        self.parents.retain(|(known, block)| *known == first && *block != parent);
+        self.parents.push((first, parent));
+        self.tell_ready(now, first, parent, port)?;
+        // Others may have had its blocks before we had what allows them.
+        port.frozen(first).into_iter().try_for_each(|block| self.event(now, Event::Frozen(block), port))
+    }
+
+    /// The voter has named a block to build on, and the port has it. `propagated`: enough of the cluster has seen the last block of ours below it.
+    pub fn reset(&mut self, now: Tick, propagated: bool, port: &mut impl LeadPort) -> Result<(), Failure> {
+        let Some(reset) = port.reset(self.rights.identity(), propagated) else { return Ok(()) };
+        self.event(now, Event::Reset(reset), port)
+    }
+
+    /// The promise shell's answer: the watermark stands at this slot, in our term.
     pub fn claimed(&mut self, now: Tick, claim: LeaderSlotClaim, port: &mut impl LeadPort) -> Result<(), Failure> {
         let slot = self.rights.keep(claim);
         self.event(now, Event::SlotClaimed { slot }, port)
     }
 
-    /// The role machine lets this node lead for `identity`. Its leader slots are others than those the last reset named: another is due.
+    /// The role machine lets this node lead for `identity`, from the middle of a window if that runs. Which slots are ours is looked at anew.
     pub fn allow(
         &mut self,
         now: Tick,
@@ -76,7 +112,11 @@ impl LeadShell {
         port: &mut impl LeadPort,
     ) -> Result<(), Failure> {
         self.rights.give(identity, permit);
-        self.event(now, Event::Allow, port)
+        for (first, parent) in self.parents.clone() {
+            self.tell_ready(now, first, parent, port)?;
+        }
+        self.event(now, Event::Allow, port)?;
+        self.reset(now, true, port)
     }
 
     /// Answered by `LeadPort::halted`.
@@ -91,30 +131,34 @@ impl LeadShell {
         self.event(now, Event::Slept, port)
     }
 
+    fn tell_ready(&mut self, now: Tick, first: Slot, parent: Block, port: &mut impl LeadPort) -> Result<(), Failure> {
+        let ready = port.ready(self.rights.identity(), first, parent);
+        self.event(now, Event::ParentReady(ready), port)
+    }
+
     fn perform(&mut self, now: Tick, effect: Effect, port: &mut impl LeadPort) -> Result<(), Failure> {
         match effect {
             Effect::Anchor { at, blockhash, tick_height, params } => port.anchor(at, blockhash, tick_height, params),
             Effect::ClaimSlot { slot } => port.claim(slot)?,
             Effect::WantRun { parent, from } => {
-                let run = port.run(self.identity(), parent, from);
-                self.window.handle(now, Event::Run(run), &mut self.effects);
+                let run = port.run(self.rights.identity(), parent, from);
+                self.leader.handle(now, Event::Run(run), &mut self.effects);
             }
-            Effect::Start { slot, parent, max_tick_height } => {
-                match self.rights.signer(slot, port.is_free(slot, parent)) {
-                    Ok(signer) => port.begin(now, parent, max_tick_height, signer)?,
-                    Err(why) => {
-                        port.missed(slot, why);
-                        self.window.handle(now, Event::Broken { slot }, &mut self.effects);
-                    }
+            Effect::Start { slot, parent } => match self.rights.signer(slot, port.is_free(slot)) {
+                Ok(signer) => port.begin(now, parent, signer)?,
+                Err(why) => {
+                    port.missed(why);
+                    self.leader.handle(now, Event::Broken { slot }, &mut self.effects);
                 }
-            }
+            },
+            Effect::End { slot } => port.end(now, slot)?,
             Effect::Abandon { slot, why } => {
                 tracing::info!(slot, ?why, "own block abandoned");
-                port.give_up(now, slot, why)?;
+                port.give_up(now, why)?;
             }
             Effect::Missed { slot, why } => {
                 tracing::debug!(slot, ?why, "own leader slot missed");
-                port.missed(slot, why);
+                port.missed(why);
             }
             Effect::Halted => {
                 self.rights.end();

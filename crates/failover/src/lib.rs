@@ -2,7 +2,7 @@
 //! Owns: record, then sign, then send; which answer follows which question.   Never knows: banks, sockets, etcd's wire, JSON-RPC.
 //! In: orders (`orders.rs`).  Out: calls of a port, which a running node implements over its links and the simulator over its world.
 //! Invariant: a vote is released only with the store's word for it, under the permit of the present term.
-//! Read first: `orders.rs`, then `role.rs`, `vote.rs` (Tower BFT) or `ballot.rs` (Alpenglow), `promise.rs`, `lead.rs` or `window.rs`.
+//! Read first: `orders.rs`, then `role.rs`, `vote.rs` (Tower BFT) or `ballot.rs` (Alpenglow), `promise.rs`, `lead.rs`.
 //! Must match: docs/failover.md, sections 1-5.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -16,7 +16,6 @@ mod rights;
 mod role;
 mod vote;
 mod watch;
-mod window;
 
 pub use {
     ballot::{BallotPort, BallotShell},
@@ -26,5 +25,4 @@ pub use {
     role::{AutoSetup, Outlook, RolePort, RoleShell},
     vote::{VotePort, VoteShell},
     watch::{Hint, Watched},
-    window::{WindowPort, WindowShell},
 };

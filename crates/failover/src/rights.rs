@@ -3,7 +3,7 @@
 use {
     std::collections::BTreeMap,
     tandem_identity::{BlockKeys, BlockSigner, Permit},
-    tandem_producer::window::Why,
+    tandem_producer::Why,
     tandem_tower_storage::LeaderSlotClaim,
     tandem_types::{Pubkey, Slot},
 };

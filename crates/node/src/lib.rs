@@ -2,6 +2,7 @@
 //! Owns: wiring, threads, the shells around the machines.   Never knows: the command line, protocol decisions.
 //! In: a `Config`.  Out: why it ended.
 //! Read first: `topology.rs` (every link), then `wiring.rs` (start and stop), then a stage.
+//! Stages and links are public for `examples/crowd`, which measures them by themselves.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -9,11 +10,12 @@ pub mod config;
 mod parting;
 mod priority;
 mod reasons;
-mod release;
+pub mod release;
 pub mod signals;
-mod stage;
-mod stages;
-mod topology;
+pub mod stage;
+pub mod stages;
+pub mod topology;
 mod wiring;
+mod workers;
 
 pub use wiring::run;

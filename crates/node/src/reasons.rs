@@ -1,6 +1,6 @@
 //! Why there was no vote, and why no block: what the machines give as a reason, as the label `reason` of the figures.
 
-use {tandem_producer::window::Why, tandem_tower_storage::RecordError, tandem_types::Slot, tandem_vote::Hold};
+use {tandem_producer::Why, tandem_tower_storage::RecordError, tandem_types::Slot, tandem_vote::Hold};
 
 /// As the label `reason` of a leader slot without a block.
 pub fn of_slot(why: Why) -> &'static str {

@@ -3,6 +3,7 @@
 pub mod accounts;
 pub mod ballots;
 pub mod courier;
+pub mod follow;
 pub mod gossip;
 pub mod history;
 pub mod observe;
@@ -11,6 +12,7 @@ pub mod promise;
 pub mod repair;
 pub mod replay;
 pub mod role;
+pub mod roots;
 pub mod shreds;
 pub mod signer;
 pub mod snapshots;

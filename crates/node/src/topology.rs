@@ -16,6 +16,7 @@ pub use inputs::{
 use {
     crate::release::ReleaseRecorder,
     std::sync::Arc,
+    tandem_bank::Bank,
     tandem_env::{Doorbell, Drops, Owes, Rx, Tx, Waits, link},
     tandem_failover::orders::PromiseInput,
     tandem_net::{Packet, PeerDatagram},
@@ -30,6 +31,8 @@ pub struct Bells {
     pub shreds: Doorbell,
     pub repair: Doorbell,
     pub replay: Doorbell,
+    pub roots: Doorbell,
+    /// Under Alpenglow the follow stage's.
     pub vote: Doorbell,
     pub promise: Doorbell,
     pub role: Doorbell,
@@ -104,6 +107,8 @@ links! {
     serve_repair_packets: Packet, 4_096 => repair;
     repair: RepairInput, 1_024 => repair;
     replay: ReplayInput, 16_384 => replay;
+    /// To be written; one at a time.
+    roots: Arc<Bank>, 1 => roots;
     vote: VoteInput, 8_192 => vote;
     promise: PromiseInput, 256 => promise;
     producer: ProducerInput, 1_024 => producer;
@@ -158,6 +163,11 @@ outs! {
         producer: Owes<ProducerInput> => producer,
         /// There will be others.
         snapshots: Drops<SnapshotOrder> => snapshots,
+        /// The next one when this is answered.
+        roots: Owes<Arc<Bank>> => roots,
+    }
+    roots writes RootsOut {
+        replay: Owes<ReplayInput> => replay,
     }
     snapshots writes SnapshotsOut {
         gossip: Waits<GossipCommand> => gossip,
@@ -199,7 +209,7 @@ outs! {
     }
     ballots writes BallotsOut {
         /// The next one will say more.
-        finals: Drops<VoteInput> => vote,
+        follower: Drops<VoteInput> => vote,
         /// A few for each slot.
         promise: Owes<PromiseInput> => promise,
         role: Owes<RoleInput> => role,

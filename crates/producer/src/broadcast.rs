@@ -82,11 +82,14 @@ impl Coalescer {
     }
 
     pub fn poll(&mut self, now: Tick, out: &mut Vec<Batch>) {
-        if self.next_deadline().is_some_and(|due| due <= now)
-            && let Some(block) = &mut self.block
-        {
-            out.push(block.cut());
+        if self.next_deadline().is_some_and(|due| due <= now) {
+            self.flush(out);
         }
+    }
+
+    /// Cuts what waits, however little.
+    pub fn flush(&mut self, out: &mut Vec<Batch>) {
+        out.extend(self.block.as_mut().filter(|block| !block.entries.is_empty()).map(Block::cut));
     }
 
     pub fn next_deadline(&self) -> Option<Tick> {
@@ -117,11 +120,11 @@ impl Block {
 }
 
 /// How long an entry waits for others at most.
-pub const COALESCE: Duration = Duration::from_millis(50);
+const COALESCE: Duration = Duration::from_millis(50);
 /// Data of one FEC set: 32 shreds of 963 bytes (protocol.md 1.1).
 const SET_BYTES: u64 = 32 * 963;
 /// With so much, nothing is won by waiting.
-pub const BATCH_BYTES_TARGET: u64 = 2 * SET_BYTES;
+const BATCH_BYTES_TARGET: u64 = 2 * SET_BYTES;
 /// Less than this much padding is not worth waiting for: 5 % of a set.
 const PADDING_BYTES_OK: u64 = SET_BYTES / 20;
 const COUNT_BYTES: u64 = 8;

@@ -1,7 +1,7 @@
 //! Making our own blocks: when a leader slot starts, how fast it ticks, which transactions go in, when bytes are cut.
-//! Owns: the leader window, PoH pacing, packing order, entry batching.   Never knows: networking, banks, keys, disks, clocks.
-//! In: `window::Event`, `Pacer::poll/record`, `Pack::insert/complete`, `Coalescer::push`.  Out: effects, ticks, batches.
-//! Read first: `window.rs`, then `pacer.rs`, `pack.rs`, `broadcast.rs`; under Alpenglow `alpenglow.rs` takes the place of the first two.
+//! Owns: the leader's seat and window, PoH pacing, packing order, entry batching.   Never knows: networking, banks, keys, disks, clocks.
+//! In: `Event`, `Pacer::poll/record`, `Pack::insert/complete`, `Coalescer::push`.  Out: effects, ticks, batches.
+//! Read first: `seat.rs`; when a slot begins: `alpenglow.rs`, or `tower.rs` with `pacer.rs`; then `pack.rs`, `broadcast.rs`.
 //! Must match: agave poh/src/{poh_recorder,poh_service}.rs, turbine/src/broadcast_stage/broadcast_utils.rs (v4.4.0).
 //!
 //! Invariants: a slot is started only on its own claim and at most once; a block ends exactly at its last tick; no two
@@ -11,9 +11,16 @@
 
 pub mod alpenglow;
 pub mod broadcast;
+mod event;
+mod leader;
 pub mod pacer;
 pub mod pack;
 mod params;
-pub mod window;
+mod seat;
+pub mod tower;
 
-pub use params::BlockParams;
+pub use {
+    event::{Effect, Event, Halt, Why},
+    leader::Leader,
+    params::BlockParams,
+};

@@ -133,16 +133,6 @@ impl Shredder {
         self.make(sign, cursor, &encode_entries(entries)?, last_in_slot)
     }
 
-    /// A last set that holds no entries: tells everyone that an interrupted slot ends here and is dead
-    /// (turbine/src/broadcast_stage/standard_broadcast_run.rs:finish_prev_slot).
-    pub fn make_abort<E>(
-        &self,
-        sign: impl FnMut(&Hash) -> Result<Signature, E>,
-        cursor: Cursor,
-    ) -> Result<Shredded, MakeError<E>> {
-        self.make_entries(sign, cursor, &[], true)
-    }
-
     /// A set with everything but what depends on the set before it.
     fn prepare(&self, cursor: Cursor, number: u32, plan: &Plan) -> Prepared {
         let fec_set_index = cursor.next_index + number * SET;

@@ -9,7 +9,6 @@ mod ballots;
 mod leaders;
 mod losses;
 mod record;
-mod windows;
 
 pub use record::Ballots;
 
@@ -42,7 +41,7 @@ pub struct Cluster {
     /// A person has told the last vote of a lost record: what was said up to there is not said again.
     pub is_stated: bool,
     /// Slots of which the others have at least a part of a block of ours.
-    parts: BTreeSet<Slot>,
+    pub parts: BTreeSet<Slot>,
 }
 
 struct Other {
@@ -115,11 +114,13 @@ pub fn start(chain: &Chain, root: usize) -> Start {
     Start { root: block_of(chain.blocks[root].key), epochs: vec![epoch] }
 }
 
-fn block_of(BlockKey { slot, hash }: BlockKey) -> Block {
+/// Blocks here have their hash for an id.
+pub fn block_of(BlockKey { slot, hash }: BlockKey) -> Block {
     Block { slot, id: BlockId(hash) }
 }
 
-fn key_of(Block { slot, id }: Block) -> BlockKey {
+/// The other way round.
+pub fn key_of(Block { slot, id }: Block) -> BlockKey {
     BlockKey::new(slot, id.0)
 }
 

@@ -380,7 +380,6 @@ impl Chain {
             leader: if made.own_leader { identity } else { Pubkey::new_from_array([200; 32]) },
             votes: votes.collect(),
             total_stake: self.total_stake(),
-            roots_are_certified: false,
             our_landed: Some(OurVote { tower: made.towers[0].clone(), timestamp: None }),
         }
     }

@@ -11,7 +11,9 @@ use {
         world::{Event, MS, SECOND, SLOT, Time, What, World},
     },
     std::collections::BTreeSet,
-    tandem_failover::{BallotShell, WindowShell},
+    tandem_failover::{BallotShell, LeadShell},
+    tandem_follow::certified::Follower,
+    tandem_producer::Leader,
     tandem_role::event::RoleState,
     tandem_types::{Slot, Tick},
 };
@@ -56,8 +58,10 @@ impl World {
         let (number, root) = (host.lives, host.ledger_root);
         let mut life = Life::boot(node, host, &self.chain, self.now, salt, &identity);
         if self.alpenglow.is_some() {
-            life.ballots = Some(BallotShell::new(Tick::ZERO, alpenglow::start(&self.chain, host.ledger_root)));
-            life.window = Some(WindowShell::new(life.vault.block_keys()));
+            let start = alpenglow::start(&self.chain, host.ledger_root);
+            life.follower = Some(Follower::new(start.root));
+            life.ballots = Some(BallotShell::new(Tick::ZERO, start));
+            life.lead = LeadShell::new(life.vault.block_keys(), Leader::alpenglow());
         }
         host.life = Some(life);
         let instance = host.life.as_ref().map(|life| life.instance);

@@ -2,6 +2,7 @@
 
 use {
     crate::{
+        alpenglow::{block_of, key_of},
         chain::Chain,
         node::Producing,
         profile::Profile,
@@ -10,14 +11,16 @@ use {
         wire::{ProducerInput, RoleInput},
         world::{MS, SLOT, What, World},
     },
+    std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{LeadPort, LeadShell, orders::PromiseInput},
     tandem_identity::{BlockSigner, Refusal},
     tandem_producer::{
-        BlockParams,
-        window::{Event, Reset, Run, Why},
+        BlockParams, Event, Why,
+        alpenglow::Ready,
+        tower::{Reset, Run},
     },
-    tandem_types::{Hash, Pubkey, Slot, Tick},
+    tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
 };
 
 /// What the shell says is carried out when it has returned.
@@ -25,7 +28,7 @@ pub struct Wires<'a> {
     chain: &'a Chain,
     profile: &'a Profile,
     sight: &'a Sight,
-    /// The block to build on.
+    /// The block to build on, under Tower BFT.
     parent: Option<usize>,
     producing: &'a mut Option<Producing>,
     said: Vec<Said>,
@@ -34,6 +37,7 @@ pub struct Wires<'a> {
 enum Said {
     Post(Box<What>),
     Begun(Slot),
+    End(Slot),
     Missed,
 }
 
@@ -60,25 +64,60 @@ impl LeadPort for Wires<'_> {
 
     fn anchor(&mut self, _at: Tick, _blockhash: Hash, _tick_height: u64, _params: BlockParams) {}
 
-    fn is_free(&self, slot: Slot, parent: Slot) -> bool {
-        let here = self.parent.is_some_and(|block| self.chain.blocks[block].key.slot == parent);
-        here && !self.sight.replayed.contains_key(&slot)
+    fn reset(&self, identity: Option<&Pubkey>, propagated: bool) -> Option<Reset> {
+        let made = &self.chain.blocks[self.parent?];
+        let Run { parent, mine, others_slot_before, .. } = self.run(identity, made.key.slot, made.key.slot + 1);
+        Some(Reset {
+            parent,
+            parent_id: block_of(made.key).id,
+            parent_blockhash: made.key.hash,
+            parent_was_mine: made.own_leader && identity.is_some(),
+            others_slot_before,
+            propagated,
+            mine,
+            params: BlockParams { ticks_per_slot: 64, hashes_per_tick: None, ns_per_slot: SLOT },
+        })
     }
 
-    fn begin(&mut self, _now: Tick, _parent: Slot, _height: u64, signer: BlockSigner) -> Result<(), Failure> {
-        let Some(parent) = self.parent else { return Ok(()) };
+    fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> Ready {
+        Ready {
+            first,
+            parent,
+            is_frozen: self.sight.replayed.get(&parent.slot) == Some(&key_of(parent)),
+            is_mine: self.profile.leads(first) && identity == Some(&self.chain.account.identity(first)),
+            slot_time: Duration::from_nanos(SLOT),
+        }
+    }
+
+    fn frozen(&self, first: Slot) -> Vec<Block> {
+        let window = first..=first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
+        self.sight.replayed.range(window).map(|(_, key)| block_of(*key)).collect()
+    }
+
+    fn is_free(&self, slot: Slot) -> bool {
+        !self.sight.replayed.contains_key(&slot) && !self.sight.parts.contains(&slot)
+    }
+
+    fn begin(&mut self, _now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
         let slot = signer.slot();
-        *self.producing = Some(Producing { slot, parent, signer });
-        self.said.push(Said::Begun(slot));
+        if let Some(parent) = self.chain.find(&key_of(parent)) {
+            *self.producing = Some(Producing { slot, parent, signer });
+            self.said.push(Said::Begun(slot));
+        }
         Ok(())
     }
 
-    fn give_up(&mut self, _now: Tick, _slot: Slot, _why: Why) -> Result<(), Failure> {
+    fn end(&mut self, _now: Tick, slot: Slot) -> Result<(), Failure> {
+        self.said.push(Said::End(slot));
+        Ok(())
+    }
+
+    fn give_up(&mut self, _now: Tick, _why: Why) -> Result<(), Failure> {
         *self.producing = None;
         Ok(())
     }
 
-    fn missed(&mut self, _slot: Slot, _why: Why) {
+    fn missed(&mut self, _why: Why) {
         self.said.push(Said::Missed);
     }
 
@@ -108,10 +147,12 @@ impl World {
                 Said::Post(what) => self.post(node, *what),
                 Said::Begun(slot) => {
                     self.note(node, "leads", slot);
-                    for set in 0..SETS {
+                    // Under Alpenglow the last one is signed when the shell ends the block.
+                    for set in 0..SETS - u32::from(self.alpenglow.is_some()) {
                         self.node_after(10 * MS + u64::from(set) * 180 * MS, node, What::LeadSet { slot, set });
                     }
                 }
+                Said::End(slot) => self.lead_set(node, slot, SETS - 1),
                 Said::Missed => self.count("leader slots missed"),
             }
         }
@@ -137,64 +178,44 @@ impl World {
         if !self.life(node).is_some_and(|life| life.takes_timer(2, now)) {
             return;
         }
-        if self.alpenglow.is_some() {
-            return self.window_timer(node);
-        }
-        self.lead(node, |shell, now, port| shell.event(now, Event::Timer, port));
+        self.lead_event(node, Event::Timer);
     }
 
+    /// As the node's (`stages/producer.rs` in `crates/node`).
     pub fn producer_take(&mut self, node: usize, input: ProducerInput) {
-        if self.alpenglow.is_some() {
-            return self.window_take(node, input);
+        if let (ProducerInput::Reset { block, .. }, Some(life)) = (&input, self.life(node)) {
+            life.lead_parent = Some(*block);
         }
-        match input {
-            ProducerInput::Reset { block, propagated } => self.reset(node, block, propagated),
-            ProducerInput::Claimed(claim) => self.lead(node, |shell, now, port| shell.claimed(now, claim, port)),
-            ProducerInput::Refused(slot) => {
-                self.lead(node, |shell, now, port| shell.event(now, Event::SlotRefused { slot }, port));
-            }
-            ProducerInput::Allow { identity, permit } => {
-                self.lead(node, |shell, now, port| shell.allow(now, identity, permit, port));
-                if let Some(parent) = self.life(node).and_then(|life| life.lead_parent) {
-                    self.reset(node, parent, true);
-                }
-            }
-            // Of Alpenglow.
-            ProducerInput::ParentReady { .. } => {}
-            ProducerInput::Halt { abandon } => self.lead(node, |shell, now, port| shell.halt(now, abandon, port)),
-        }
-    }
-
-    fn reset(&mut self, node: usize, block: usize, propagated: bool) {
-        let Some(life) = self.life(node) else { return };
-        life.lead_parent = Some(block);
-        let made = &self.chain.blocks[block];
-        let (key, parent_was_mine) = (made.key, made.own_leader);
-        self.lead(node, |shell, now, port| {
-            let Run { mine, others_slot_before, .. } = port.run(shell.identity(), key.slot, key.slot + 1);
-            let reset = Reset {
-                parent: key.slot,
-                parent_blockhash: key.hash,
-                parent_was_mine: parent_was_mine && shell.identity().is_some(),
-                others_slot_before,
-                propagated,
-                mine,
-                params: BlockParams { ticks_per_slot: 64, hashes_per_tick: None, ns_per_slot: SLOT },
-            };
-            shell.event(now, Event::Reset(reset), port)
+        self.lead(node, |shell, now, port| match input {
+            ProducerInput::Reset { propagated, .. } => shell.reset(now, propagated, port),
+            ProducerInput::ParentReady { first, parent } => shell.parent_ready(now, first, parent, port),
+            ProducerInput::Claimed(claim) => shell.claimed(now, claim, port),
+            ProducerInput::Refused(slot) => shell.event(now, Event::SlotRefused { slot }, port),
+            ProducerInput::Allow { identity, permit } => shell.allow(now, identity, permit, port),
+            ProducerInput::Halt { abandon } => shell.halt(now, abandon, port),
         });
     }
 
     /// The process did not run for a while, and is told so before anything else.
     pub fn slept(&mut self, node: usize) {
-        if self.alpenglow.is_some() {
-            return self.window_slept(node);
-        }
         self.lead(node, |shell, now, port| shell.slept(now, port));
     }
 
+    /// Under Alpenglow: a block is executed here. If it is of a slot that this node is at work on, somebody else had the identity.
+    pub fn lead_block(&mut self, node: usize, block: Block) {
+        let is_at_work = |producing: &Producing| producing.slot == block.slot;
+        if self.life(node).is_some_and(|life| life.producing.as_ref().is_some_and(is_at_work)) {
+            self.lead_event(node, Event::BlockExists { slot: block.slot });
+        }
+        self.lead_event(node, Event::Frozen(block));
+    }
+
+    fn lead_event(&mut self, node: usize, event: Event) {
+        self.lead(node, |shell, now, port| shell.event(now, event, port));
+    }
+
     /// The next set of a block is signed and released. Nothing: that block is not in production any more. `Ok`: what it is built on.
-    pub fn sign_set(&mut self, node: usize, slot: Slot, set: u32) -> Option<Result<usize, Refusal>> {
+    fn sign_set(&mut self, node: usize, slot: Slot, set: u32) -> Option<Result<usize, Refusal>> {
         let salt = self.rng.next();
         let now = self.now;
         let life = self.hosts[node].life.as_mut()?;
@@ -223,27 +244,30 @@ impl World {
         Some(Ok(parent))
     }
 
+    /// A set of the block in production is signed and sent. With the last one the block is whole.
     pub fn lead_set(&mut self, node: usize, slot: Slot, set: u32) {
-        if self.alpenglow.is_some() {
-            return self.window_set(node, slot, set);
-        }
         let Some(signed) = self.sign_set(node, slot, set) else { return };
-        let Ok(parent) = signed else {
-            return self.lead(node, |shell, now, port| shell.event(now, Event::Broken { slot }, port));
-        };
+        let Ok(parent) = signed else { return self.lead_event(node, Event::Broken { slot }) };
+        let is_cut = self.hosts[node].cluster_cut;
+        if let Some(cluster) = self.alpenglow.as_mut().filter(|_| !is_cut) {
+            cluster.parts.insert(slot);
+        }
         if set + 1 < SETS {
             return;
         }
         if let Some(life) = self.life(node) {
             life.producing = None;
         }
-        let mut rng = self.rng.clone();
-        let block = self.chain.add_own(slot, parent, &mut rng);
-        self.rng = rng;
-        if !self.hosts[node].cluster_cut {
-            self.spread(block, Some(node));
+        let block = match self.alpenglow {
+            Some(_) => self.chain.add_version(slot, parent, OWN_VERSIONS + node as u8),
+            None => self.chain.add_own(slot, parent, &mut self.rng),
+        };
+        match self.alpenglow {
+            _ if is_cut => {}
+            Some(_) => self.publish(&[block]),
+            None => self.spread(block, Some(node)),
         }
-        self.lead(node, |shell, now, port| shell.event(now, Event::Finished { slot }, port));
+        self.lead_event(node, Event::Frozen(block_of(self.chain.blocks[block].key)));
         self.block_arrives(node, block);
     }
 }
@@ -264,7 +288,9 @@ fn shred(signature: &[u8], slot: Slot, set: u32, content: &[u8; 32]) -> Vec<u8> 
 }
 
 /// FEC sets of a block.
-pub const SETS: u32 = 3;
+const SETS: u32 = 3;
+/// Blocks of two machines for one slot are two.
+const OWN_VERSIONS: u8 = 100;
 /// As far as the leader schedule is known.
 const RUNS_SEEN_SLOTS: u64 = 256;
 /// A slot is over before the next one of ours can begin.

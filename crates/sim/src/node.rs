@@ -14,10 +14,11 @@ use {
         time::Duration,
     },
     tandem_bls::Ballot,
-    tandem_failover::{AutoSetup, BallotShell, LeadShell, RoleShell, VoteShell, WindowShell},
+    tandem_failover::{AutoSetup, BallotShell, LeadShell, RoleShell, VoteShell},
     tandem_fence::records::Preference,
+    tandem_follow::certified::Follower,
     tandem_identity::{BlockSigner, Vault},
-    tandem_producer::window::WindowConfig,
+    tandem_producer::{Leader, tower::WindowConfig},
     tandem_role::{Config, Machine, auto::AutoConfig, event::RequestId},
     tandem_types::{InstanceId, Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
     tandem_vote::Now,
@@ -116,8 +117,8 @@ pub struct Life {
     pub vote: VoteShell,
     /// Under Alpenglow, in place of the one before.
     pub ballots: Option<BallotShell>,
-    /// The newest final block that is not here yet, with its slot.
-    pub finalized: Option<(Slot, usize)>,
+    /// Under Alpenglow; the vote shell has its own.
+    pub follower: Option<Follower>,
     /// When a block has come last.
     pub heard_at: Time,
     /// Since when others could be asked for more without a break, and nothing came.
@@ -130,8 +131,6 @@ pub struct Life {
     /// Requests of operators that were not answered yet.
     pub requests: BTreeSet<RequestId>,
     pub lead: LeadShell,
-    /// Under Alpenglow, in place of the one before.
-    pub window: Option<WindowShell>,
     /// The block that the next one of ours is built on.
     pub lead_parent: Option<usize>,
     pub producing: Option<Producing>,
@@ -254,11 +253,10 @@ impl Life {
             clock_ppm: spec.clock_ppm,
             sight: Sight::new(vault.clone(), root, key),
             role: RoleShell::new(vault.clone(), machine, known.map(|_| host.auto_setup())),
-            lead: LeadShell::new(vault.block_keys(), WINDOW),
+            lead: LeadShell::new(vault.block_keys(), Leader::tower(WINDOW)),
             vote: VoteShell::new(config, block, Some(chain::vote_account())),
             ballots: None,
-            window: None,
-            finalized: None,
+            follower: None,
             heard_at: now,
             asks_since: None,
             own_ballots: HashSet::new(),

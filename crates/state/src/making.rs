@@ -1,15 +1,20 @@
-//! A block of Alpenglow as its leader makes it: what `marked.rs` checks is written here.
+//! A block as its leader makes it: what `block.rs` and `marked.rs` check is written here.
 //!
-//! There is no proof of history, so nothing here takes its time: whoever calls says when the block ends. The footer names the hash of the whole
-//! block, so the bank is frozen before the last shreds exist (poh/src/poh_recorder.rs: tick_alpenglow; core/src/block_creation_loop.rs).
+//! Under Tower BFT a pacer mixes its entries into the proof of history, and its last tick ends it. Under Alpenglow nothing takes its time: whoever calls
+//! says when it ends. The footer names the hash of the whole block, so there the bank is frozen before the last shreds exist (poh/src/poh_recorder.rs:
+//! tick_alpenglow; core/src/block_creation_loop.rs).
 
 use {
     std::sync::Arc,
     tandem_bank::{Bank, Fate, FooterError, Mode, PreparedTx},
     tandem_chain::TransactionRecord,
-    tandem_entry::{Entry, Footer, Header, encode_entries, encoded_size},
+    tandem_entry::{EncodeError, Entry, Footer, Header, Poh, PohEntry, encode_entries, hash_transactions},
+    tandem_producer::{
+        broadcast::{Batch, Coalescer},
+        pacer::{PacedTick, Pacer},
+    },
     tandem_shred::{Cursor, DATA_SHREDS_PER_SET, MakeError, Shredded, Shredder, marked_block_id, shred_version},
-    tandem_types::{BlockId, Hash, Signature, Slot, VersionedTransaction},
+    tandem_types::{BlockId, Hash, Signature, Slot, Tick, VersionedTransaction},
 };
 
 /// What signs the root of the set that begins at a data shred's index. It is asked once for each set, in their order.
@@ -25,11 +30,13 @@ pub struct Making {
     cursor: Cursor,
     /// Of what has been cut into shreds.
     set_roots: Vec<Hash>,
-    header: Header,
+    /// Only under Alpenglow.
+    header: Option<Header>,
+    /// What the next entry is chained to.
     last_hash: Hash,
-    /// Executed, and not in a shred yet.
-    entries: Vec<Entry>,
-    waiting_bytes: u64,
+    coalescer: Coalescer,
+    /// What the coalescer has let go, and is not in a shred yet.
+    batches: Vec<Batch>,
     records: Vec<TransactionRecord>,
 }
 
@@ -37,6 +44,8 @@ pub struct Making {
 pub struct Executed {
     fates: Vec<Fate>,
     transactions: Vec<VersionedTransaction>,
+    /// What the entry's hash takes in of them.
+    mixin: Hash,
     records: Vec<TransactionRecord>,
 }
 
@@ -50,7 +59,7 @@ impl Executed {
         let committed = if transactions.is_empty() { Vec::new() } else { bank.commit(executed) };
         let infos = txs.iter().zip(committed).filter_map(|(tx, info)| Some((tx, info.ok()?)));
         let records = infos.map(|(tx, info)| TransactionRecord::new(tx, info)).collect();
-        Self { fates, transactions, records }
+        Self { fates, mixin: hash_transactions(&transactions), transactions, records }
     }
 }
 
@@ -65,21 +74,23 @@ pub enum EndError<E> {
 
 impl Making {
     /// `parent_root`: of the parent's last set. Who has the parent from an archive, and no shreds of it, takes its id (standard_broadcast_run.rs:
-    /// reinitialize_state). `None`: the parent's id is not known, it is too far back, or it is a block of Tower BFT.
+    /// reinitialize_state). `None`: the parent's id is not known, or it is too far back.
     pub fn begin(parent: &Arc<Bank>, slot: Slot, parent_root: Hash) -> Option<Self> {
-        let header = Header { parent: parent.slot(), parent_id: parent.block_id().filter(|_| parent.is_alpenglow())? };
+        let header = Header { parent: parent.slot(), parent_id: parent.block_id()? };
         let shred_version = shred_version(&parent.genesis_hash(), &parent.hard_forks());
         let shredder = Shredder::new(slot, parent.slot(), shred_version, 0).ok()?;
+        let (bank, mut coalescer) = (Bank::child(parent, slot), Coalescer::default());
+        coalescer.begin(slot, bank.max_tick_height(), bank.ticks_per_slot(), &mut Vec::new());
         Some(Self {
-            bank: Bank::child(parent, slot),
+            header: bank.is_alpenglow().then_some(header),
+            bank,
             shredder,
             shred_version,
             cursor: Cursor::start(BlockId(parent_root)),
             set_roots: Vec::new(),
-            header,
             last_hash: parent.last_blockhash(),
-            entries: Vec::new(),
-            waiting_bytes: 0,
+            coalescer,
+            batches: Vec::new(),
             records: Vec::new(),
         })
     }
@@ -89,41 +100,49 @@ impl Making {
         &self.bank
     }
 
-    /// Takes a batch in as an entry, and says what became of each transaction.
-    pub fn add(&mut self, Executed { fates, transactions, records }: Executed) -> Vec<Fate> {
+    /// Takes a batch in as an entry, and says what became of each transaction. `pacer`: under Tower BFT; it has room for one more.
+    pub fn add(&mut self, now: Tick, executed: Executed, pacer: Option<&mut Pacer>) -> Result<Vec<Fate>, EncodeError> {
+        let Executed { fates, transactions, mixin, records } = executed;
         // An entry without transactions would be a tick.
-        if !transactions.is_empty() {
-            self.records.extend(records);
-            let entry = Entry::after(&self.last_hash, 1, transactions);
-            self.last_hash = entry.hash;
-            self.waiting_bytes += encoded_size(&entry).unwrap_or(0);
-            self.entries.push(entry);
+        if transactions.is_empty() {
+            return Ok(fates);
         }
-        fates
+        let mut ticks = Vec::new();
+        let (mixed, height) = match pacer {
+            Some(pacer) => (pacer.record(mixin, &mut ticks).ok(), pacer.height()),
+            None => (Poh::new(self.last_hash, None).record(mixin), 0),
+        };
+        let mixed = mixed.expect("invariant: room is kept for what is committed");
+        self.add_ticks(now, &ticks)?;
+        self.records.extend(records);
+        self.push(now, (mixed, height), transactions)?;
+        Ok(fates)
     }
 
-    /// Size of what is executed and not in a shred yet.
-    pub fn waiting_bytes(&self) -> u64 {
-        self.waiting_bytes
+    /// What a pacer has made. With the last one the block is whole: nothing may be executed while that is added.
+    pub fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) -> Result<(), EncodeError> {
+        ticks.iter().try_for_each(|tick| {
+            self.bank.register_tick(&tick.entry.hash);
+            self.push(now, (tick.entry, tick.height), Vec::new())
+        })
     }
 
-    /// Shreds of all that has come since the last time; the header is there from the beginning.
-    pub fn cut<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
-        let mut shreds = Vec::new();
-        if self.set_roots.is_empty() {
-            shreds.push(self.shred(&self.header.to_component(), 0, false, sign)?);
-        }
-        if !self.entries.is_empty() {
-            let entries = std::mem::take(&mut self.entries);
-            self.waiting_bytes = 0;
-            shreds.push(self.shred(&encode_entries(&entries)?, 0, false, sign)?);
-        }
-        Ok(shreds)
+    /// When `cut` has something more, if nothing is added before.
+    pub fn next_cut(&self) -> Option<Tick> {
+        self.coalescer.next_deadline()
     }
 
-    /// Freezes the bank, and gives the last shreds. Of `footer` the bank hash is filled in, and the time is the leader's own: where followers would
-    /// not take it the nearest one is said. Its certificates are checked as those of others are. Not to be called again once it has succeeded.
+    /// Shreds of what has waited long enough, or fills its sets; a header is there from the beginning.
+    pub fn cut<E>(&mut self, now: Tick, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
+        self.coalescer.poll(now, &mut self.batches);
+        self.shred_batches(sign)
+    }
+
+    /// Under Alpenglow: freezes the bank, and gives the last shreds. Of `footer` the bank hash is filled in, and the time is the leader's own: where
+    /// followers would not take it the nearest one is said. Its certificates are checked as those of others are. Not to be called again once it has
+    /// succeeded.
     pub fn end<E>(&mut self, footer: Footer, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, EndError<E>> {
+        assert!(self.header.is_some(), "a block of Tower BFT ends with its last tick");
         let time_ns = self.bank.nearest_time(footer.time_ns);
         let footer = Footer { time_ns, ..footer };
         self.bank.apply_footer(&footer, self.shred_version)?;
@@ -132,24 +151,61 @@ impl Making {
         self.bank.freeze();
         let footer = Footer { bank_hash: self.bank.hash(), ..footer };
 
-        let mut shreds = self.cut(sign)?;
+        self.coalescer.flush(&mut self.batches);
+        let mut shreds = self.shred_batches(sign)?;
         let ticks = u8::try_from(self.bank.ticks_per_slot()).unwrap_or(u8::MAX);
         shreds.push(self.shred(&footer.to_component(), ticks.saturating_sub(1), false, sign)?);
         let tick = encode_entries(&[tick]).map_err(MakeError::Encode)?;
         shreds.push(self.shred(&tick, ticks, true, sign)?);
-        self.bank.set_block_id(marked_block_id(&self.set_roots, self.header.parent, self.header.parent_id));
         Ok(shreds)
     }
 
     /// Tells followers that the block ends here and is dead, so that they ask for no more of it.
-    pub fn abort<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Shredded, MakeError<E>> {
-        self.shred(&encode_entries(&[])?, 0, true, sign)
+    pub fn abort<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
+        self.batches.clear();
+        self.coalescer.abandon(&mut self.batches);
+        self.shred_batches(sign)
+    }
+
+    /// What the first set of a child is chained to, once this block has ended.
+    pub fn last_root(&self) -> Hash {
+        self.cursor.chained_root
     }
 
     /// For replay, as if it had come from another leader. Only a block that has ended whole may be handed on.
     pub fn finish(self) -> (Arc<Bank>, Vec<TransactionRecord>) {
-        assert!(self.bank.block_id().is_some(), "a block is finished when its last shred is signed");
+        let is_whole = self.bank.is_complete() && self.bank.block_id().is_some();
+        assert!(is_whole, "a block is finished when its last shred is signed");
+        self.bank.freeze();
         (self.bank, self.records)
+    }
+
+    /// With the height of the last tick before it, or its own.
+    fn push(
+        &mut self,
+        now: Tick,
+        (mixed, height): (PohEntry, u64),
+        transactions: Vec<VersionedTransaction>,
+    ) -> Result<(), EncodeError> {
+        self.last_hash = mixed.hash;
+        let entry = Entry { num_hashes: mixed.num_hashes, hash: mixed.hash, transactions };
+        self.coalescer.push(now, entry, height, &mut self.batches)
+    }
+
+    fn shred_batches<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
+        let mut shreds = Vec::new();
+        if let Some(header) = self.header.as_ref().filter(|_| self.set_roots.is_empty()) {
+            shreds.push(self.shred(&header.to_component(), 0, false, sign)?);
+        }
+        for batch in std::mem::take(&mut self.batches) {
+            shreds.push(self.shred(
+                &encode_entries(&batch.entries)?,
+                batch.reference_tick,
+                batch.last_in_slot,
+                sign,
+            )?);
+        }
+        Ok(shreds)
     }
 
     /// `tick`: how far the slot is, by which followers judge what of it is late.
@@ -169,6 +225,12 @@ impl Making {
         let shredded = self.shredder.at_tick(tick).make(sign, self.cursor, component, is_last)?;
         self.cursor = shredded.next;
         self.set_roots.extend(shredded.data.chunks(DATA_SHREDS_PER_SET).map(|set| set[0].merkle_root()));
+        if is_last && self.bank.is_complete() {
+            self.bank.set_block_id(match &self.header {
+                Some(header) => marked_block_id(&self.set_roots, header.parent, header.parent_id),
+                None => BlockId(self.last_root()),
+            });
+        }
         Ok(shredded)
     }
 }

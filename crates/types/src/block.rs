@@ -30,6 +30,13 @@ impl fmt::Display for BlockKey {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct BlockId(pub Hash);
 
+/// One version of a slot, as ballots and the blocks that are built on it name it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Block {
+    pub slot: Slot,
+    pub id: BlockId,
+}
+
 impl fmt::Display for BlockId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

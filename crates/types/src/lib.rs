@@ -8,7 +8,7 @@ mod signature;
 mod term;
 mod time;
 
-pub use block::{BlockId, BlockKey};
+pub use block::{Block, BlockId, BlockKey};
 pub use signature::verify_signature;
 pub use solana_clock::{DEFAULT_TICKS_PER_SLOT, Epoch, Slot, UnixTimestamp};
 pub use solana_epoch_schedule::EpochSchedule;

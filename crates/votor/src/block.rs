@@ -2,15 +2,10 @@
 
 use {
     std::ops::RangeInclusive,
-    tandem_types::{BlockId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// One version of a slot.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Block {
-    pub slot: Slot,
-    pub id: BlockId,
-}
+pub use tandem_types::Block;
 
 /// The slots that the leader of `slot` has in a row.
 pub(crate) fn window(slot: Slot) -> RangeInclusive<Slot> {

@@ -51,7 +51,7 @@ impl Order {
     }
 
     fn put_behind(&mut self, earlier: usize, tx: usize) {
-        // A transaction that names an account twice is refused when it runs, so it must not wait for itself.
+        // None that names an account twice gets here; if one did, it would not wait for itself.
         if earlier != tx && self.followers[earlier].last() != Some(&tx) {
             self.followers[earlier].push(tx);
             self.waits[tx] += 1;

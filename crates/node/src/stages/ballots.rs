@@ -1,7 +1,8 @@
 //! The ballot stage: a thread for the ballot shell (`crates/failover`), which votes under Alpenglow, and follows where it may not.
 //!
-//! What comes from other voters is read and checked in `intake.rs`; the shell's port is `wires.rs`; who the voters are: `voters.rs`.
+//! What comes from other voters is read in `intake.rs`, and ballots are checked in `checks.rs`; the shell's port is `wires.rs`; who the voters are: `voters.rs`.
 
+mod checks;
 mod footer;
 mod intake;
 #[cfg(test)]
@@ -16,12 +17,13 @@ use {
         stage::{Progress, Stage},
         topology::{BallotInput, BallotsOut, ProducerInput, Shared},
     },
+    checks::Checks,
     footer::footer,
     intake::Intake,
-    std::{collections::BTreeSet, sync::Arc, time::Duration},
+    std::{collections::BTreeSet, io, sync::Arc, time::Duration},
     tandem_bank::Bank,
     tandem_bls::SignatureSum,
-    tandem_env::{Rx, exit::Failure},
+    tandem_env::{Doorbell, Rx, exit::Failure},
     tandem_failover::BallotShell,
     tandem_identity::SignedBallots,
     tandem_net::{DatagramPeers, DatagramSender, PeerDatagram},
@@ -52,26 +54,28 @@ pub struct BallotPorts {
 }
 
 impl BallotStage {
-    /// `root` is frozen, and final.
+    /// `root` is frozen, and final. `bell` is this stage's own, for its workers.
     pub fn new(
         shared: Shared,
         out: BallotsOut,
         (packets, inbox): (Rx<PeerDatagram>, Rx<BallotInput>),
         ports: BallotPorts,
+        bell: &Doorbell,
         root: &Bank,
-    ) -> Self {
+    ) -> io::Result<Self> {
+        let checks = Checks::start(shared.views.shred_version, bell)?;
         let start = Start { root: block_of(root), epochs: Vec::new() };
-        Self {
+        Ok(Self {
             packets,
             inbox,
-            intake: Intake::new(shared.clone(), ports.peers.clone()),
+            intake: Intake::new(shared.clone(), ports.peers.clone(), checks),
             shell: BallotShell::new(shared.clock.now(), start),
             pay: Pay::default(),
             wires: Wires::new(shared, out, ports.sender),
             peers: ports.peers,
             epochs: BTreeSet::new(),
             next_look: Tick::ZERO,
-        }
+        })
     }
 
     /// Who votes changes with the epochs, where they are at any time.
@@ -81,6 +85,7 @@ impl BallotStage {
         self.peers.admit(&senders);
         self.wires.connect(voters(&self.wires.shared.views, &senders));
         self.intake.forget(root.slot());
+        self.intake.checks.forget(now);
         self.pay.forget(root.slot().saturating_sub(PAID_AFTER));
         let root_epoch = root.epoch();
         for epoch in [root_epoch, root_epoch + 1] {
@@ -165,8 +170,7 @@ impl Stage for BallotStage {
             self.shell.event(now, Event::Timer, &mut self.wires)?;
         }
         let next = self.shell.next_deadline().min(self.next_look);
-        let gathers_until = Some(self.intake.next_at()).filter(|at| *at > now);
-        Ok(Progress::Idle(Some(gathers_until.map_or(next, |at| at.min(next)))))
+        Ok(Progress::Idle(Some(self.intake.checks.next_deadline().map_or(next, |due| due.min(next)))))
     }
 }
 

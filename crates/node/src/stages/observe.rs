@@ -50,7 +50,6 @@ impl Observer {
             leader: bank.leader().identity,
             votes,
             total_stake: stakes.map_or(0, |stakes| stakes.total_stake()),
-            roots_are_certified: bank.is_alpenglow(),
             our_landed: self.ours(bank),
         }
     }

@@ -1,17 +1,13 @@
 //! The producer stage: makes the blocks of this identity. The lead shell (`crates/failover`) says which slots, and has them claimed; the builder
-//! makes them. In a cluster of Alpenglow, `alpenglow.rs` takes the place of both.
+//! makes them, of what the intake has, with workers that execute.
 
-mod alpenglow;
-mod block;
 mod builder;
+mod execute;
 mod intake;
-mod prepare;
-#[cfg(test)]
-mod testing;
+mod port;
+mod schedule;
 #[cfg(test)]
 mod tests;
-
-pub use alpenglow::AlpenglowStage;
 
 use {
     crate::{
@@ -19,11 +15,12 @@ use {
         topology::{ProducerInput, ProducerOut, Shared, VerifiedTransaction},
     },
     builder::Builder,
-    std::time::Duration,
-    tandem_env::{Rx, Seen, exit::Failure},
+    std::{io, sync::Arc, time::Duration},
+    tandem_bank::Bank,
+    tandem_env::{Doorbell, Rx, Seen, exit::Failure},
     tandem_failover::LeadShell,
     tandem_identity::BlockKeys,
-    tandem_producer::window::{Event, WindowConfig},
+    tandem_producer::{Event, Leader, tower::WindowConfig},
     tandem_types::Tick,
 };
 
@@ -36,48 +33,54 @@ pub struct ProducerStage {
     slept: Seen,
 }
 
-/// How long before its start a slot is claimed: an etcd transaction with room for a retry.
+/// Under Tower BFT a slot is claimed so long before its start: an etcd transaction with room for a retry.
 const CLAIM_LEAD: Duration = Duration::from_millis(150);
 /// Transactions taken in between looks at the clock.
 const INTAKE_A_STEP: usize = 64;
 
 impl ProducerStage {
+    /// `root` is frozen: the next block may stand on it. `bell` is this stage's own, for its workers.
     pub fn new(
         shared: Shared,
         out: ProducerOut,
         keys: BlockKeys,
-        inbox: Rx<ProducerInput>,
-        transactions: Rx<VerifiedTransaction>,
-    ) -> Self {
-        let config = WindowConfig { delay_for_pending_fork: true, claim_lead: CLAIM_LEAD };
-        let lead = LeadShell::new(keys, config);
-        Self { inbox, transactions, lead, builder: Builder::new(shared, out), slept: Seen::default() }
+        (inbox, transactions): (Rx<ProducerInput>, Rx<VerifiedTransaction>),
+        bell: &Doorbell,
+        root: Arc<Bank>,
+    ) -> io::Result<Self> {
+        let leader = match root.is_alpenglow() {
+            true => Leader::alpenglow(),
+            false => Leader::tower(WindowConfig { delay_for_pending_fork: true, claim_lead: CLAIM_LEAD }),
+        };
+        let (lead, builder) = (LeadShell::new(keys, leader), Builder::new(shared, out, bell, root)?);
+        Ok(Self { inbox, transactions, lead, builder, slept: Seen::default() })
     }
 
     fn take(&mut self, now: Tick, input: ProducerInput) -> Result<(), Failure> {
         let (lead, builder) = (&mut self.lead, &mut self.builder);
         match input {
             ProducerInput::Reset { bank, propagated } => {
-                let reset = builder.reset(lead.identity(), &bank, propagated);
-                builder.parent = Some(bank);
-                lead.event(now, Event::Reset(reset), builder)
+                builder.build_on(bank);
+                lead.reset(now, propagated, builder)
+            }
+            ProducerInput::ParentReady { first, parent } => lead.parent_ready(now, first, parent, builder),
+            ProducerInput::Frozen(bank) => {
+                builder.learn(bank);
+                Ok(())
+            }
+            ProducerInput::Votes { slot, footer } => {
+                builder.hear(slot, footer);
+                Ok(())
             }
             ProducerInput::SlotClaimed(claim) => lead.claimed(now, claim, builder),
             ProducerInput::SlotRefused(slot) => lead.event(now, Event::SlotRefused { slot }, builder),
-            ProducerInput::OwnRefused(slot) => builder.refused(slot),
-            ProducerInput::Allow { identity, permit } => {
-                lead.allow(now, identity, permit, builder)?;
-                let Some(parent) = builder.parent.clone() else { return Ok(()) };
-                let reset = builder.reset(lead.identity(), &parent, true);
-                lead.event(now, Event::Reset(reset), builder)
-            }
+            ProducerInput::OwnRefused(slot) => lead.event(now, Event::BlockExists { slot }, builder),
+            ProducerInput::Allow { identity, permit } => lead.allow(now, identity, permit, builder),
             ProducerInput::Halt { abandon } => lead.halt(now, abandon, builder),
-            // Of Alpenglow.
-            ProducerInput::ParentReady { .. } | ProducerInput::Frozen(_) | ProducerInput::Votes { .. } => Ok(()),
         }
     }
 
-    /// What became of the block in production.
+    /// What became of blocks, ours and others'.
     fn tell(&mut self, now: Tick) -> Result<(), Failure> {
         while !self.builder.news.is_empty() {
             for event in std::mem::take(&mut self.builder.news) {
@@ -106,9 +109,7 @@ impl Stage for ProducerStage {
         }
         for _ in 0..INTAKE_A_STEP {
             let Some(transaction) = self.transactions.pop() else { break };
-            if let Some(bank) = self.builder.bank().cloned() {
-                self.builder.intake.insert(transaction, &bank);
-            }
+            self.builder.insert(transaction);
             busy = true;
         }
         if self.lead.next_deadline().is_some_and(|deadline| deadline <= now) {
@@ -116,7 +117,7 @@ impl Stage for ProducerStage {
         }
         self.tell(now)?;
         let progress = self.builder.produce(now)?;
-        self.builder.end_refused()?;
+        busy |= !self.builder.news.is_empty();
         self.tell(now)?;
         Ok(match progress {
             Progress::Busy => Progress::Busy,

@@ -13,12 +13,13 @@ mod tests;
 use {
     super::{
         ballots::block_of,
-        observe::{Observer, note_own_vote, seen_vote},
+        observe::{note_own_vote, seen_vote},
     },
     crate::{
         stage::{Progress, Stage},
         topology::{BallotInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VoteInput},
     },
+    root::Roots,
     rules::{LastDead, Rules},
     snapshots::Intervals,
     std::{
@@ -35,7 +36,7 @@ use {
     tandem_replay::{Config, Effect, Event, Replay},
     tandem_shred::Shred,
     tandem_state::{Building, Dead, Finished, signatures_of},
-    tandem_types::{BlockKey, Pubkey, Signature, Slot, Tick, VersionedTransaction},
+    tandem_types::{BlockKey, Signature, Slot, Tick, VersionedTransaction},
     tandem_votor::Block,
     tokio::sync::broadcast,
 };
@@ -52,13 +53,11 @@ pub struct ReplayStage {
     building: BTreeMap<Slot, Building>,
     /// Of blocks of Alpenglow, until ours has made room, or the root has passed one that never did.
     versions: BTreeMap<Slot, Vec<Shred>>,
-    observer: Observer,
     /// `None`: no snapshots are written.
     snapshots: Option<Intervals>,
     /// Up to here an earlier life of this node had rooted its ledger.
     rooted_before: Slot,
-    /// A root whose accounts the disk had no room for: it stays in memory, with everything since, and is tried again.
-    unwritten: Option<BlockKey>,
+    roots: Roots,
     pace: Pace,
     rules: Rules,
 }
@@ -77,7 +76,6 @@ impl ReplayStage {
         out: ReplayOut,
         inbox: Rx<ReplayInput>,
         root: Arc<Bank>,
-        vote_account: Option<Pubkey>,
         snapshots: Option<Intervals>,
     ) -> Self {
         let config = Config { executing_max: EXECUTING_MAX, unrooted_max: UNROOTED_MAX, ahead_max: AHEAD_MAX };
@@ -87,10 +85,9 @@ impl ReplayStage {
             forks: root.forks().clone(),
             building: BTreeMap::new(),
             versions: BTreeMap::new(),
-            observer: Observer::new(vote_account),
             snapshots,
             rooted_before: shared.views.ledger.root(),
-            unwritten: None,
+            roots: Roots::default(),
             pace: Pace::default(),
             rules: Rules::default(),
             frozen: BTreeMap::from([(root.slot(), root)]),
@@ -138,6 +135,7 @@ impl ReplayStage {
             ReplayInput::OwnFrozen { bank, records } => return self.take_own(bank, records),
             ReplayInput::OwnAbandoned { slot } => self.drop_own(slot),
             ReplayInput::Root(key) => return self.take_root(key),
+            ReplayInput::RootWritten(written) => return self.take_written(written),
             ReplayInput::DuplicateConfirmed(BlockKey { slot, hash }) => {
                 self.handle(Event::DuplicateConfirmed { slot, hash });
             }
@@ -309,8 +307,7 @@ impl ReplayStage {
             self.out.ballots.send(BallotInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
         }
         views.history.add(BlockRecord::new(&bank, records));
-        let block = Box::new(self.observer.block(&bank));
-        self.tell_voter(VoteInput::Frozen { bank: bank.clone(), block, at })?;
+        self.tell_voter(VoteInput::Frozen { bank: bank.clone(), at })?;
         self.tell_shreds(ShredInput::Frozen { key: BlockKey::new(slot, bank.hash()), at })?;
         self.tell_frozen_ballots(&bank)?;
         let _nobody_listens = views.events.send(ChainEvent::Frozen(bank));
@@ -341,8 +338,7 @@ impl ReplayStage {
             return Ok(());
         }
         self.pace.next_look = now + LOOK_EVERY;
-        // Without new blocks no other root would come.
-        self.unwritten.map_or(Ok(()), |root| self.take_root(root))?;
+        self.order_root()?;
         let slots = std::mem::take(&mut self.pace.slots);
         let views = self.shared.views.clone();
         self.handle(Event::Prefer(views.chain.load().processed.slot()));
@@ -370,7 +366,7 @@ impl Stage for ReplayStage {
             taken += 1;
         }
         // One piece of work, then a look at the links: roots must not wait until a long catch-up is over.
-        let effect = self.todo.pop_front();
+        let effect = self.todo.pop_front_if(|_| !self.roots.is_far_behind());
         let is_busy = taken > 0 || effect.is_some();
         if let Some(effect) = effect {
             self.perform(effect)?;

@@ -3,6 +3,7 @@
 use {
     crate::stages::replay::snapshots::Due,
     std::sync::Arc,
+    tandem_accounts::StoreError,
     tandem_admin::RoleRequest,
     tandem_bank::{Bank, RootView},
     tandem_bls::SignatureSum,
@@ -12,7 +13,7 @@ use {
     tandem_identity::{Permit, SignedBallots},
     tandem_shred::Shred,
     tandem_tower_storage::{LeaderSlotClaim, PromisedAt, Recorded},
-    tandem_types::{BlockId, BlockKey, Pubkey, Slot, Term, Tick, VersionedTransaction},
+    tandem_types::{BlockKey, Pubkey, Slot, Term, Tick, VersionedTransaction},
     tandem_vote as vote,
     tandem_votor::{Block, Certificate, RecordId},
     tandem_wire::contact_info::ContactInfo,
@@ -83,6 +84,8 @@ pub enum ReplayInput {
         slot: Slot,
     },
     Root(BlockKey),
+    /// The root stage's answer.
+    RootWritten(Result<(), StoreError>),
     DuplicateConfirmed(BlockKey),
     /// Under Alpenglow: the version of this slot that the cluster agreed on, in place of ours.
     Version {
@@ -100,11 +103,10 @@ pub struct Disagreed {
     pub is_last: bool,
 }
 
-/// To the vote stage.
+/// To the follow stage; under Tower BFT to the vote stage.
 pub enum VoteInput {
     Frozen {
         bank: Arc<Bank>,
-        block: Box<vote::FrozenBlock>,
         at: Tick,
     },
     /// Votes seen in gossip or on the vote port; signatures checked.
@@ -112,9 +114,11 @@ pub enum VoteInput {
     Purged(Slot),
     DuplicateSlot(Slot),
     /// By a certificate of Alpenglow.
-    Final {
-        slot: Slot,
-        block: BlockId,
+    Final(Block),
+    /// Under Alpenglow: the window that begins with `first` may be built on this block.
+    ParentReady {
+        first: Slot,
+        parent: Block,
     },
     Recorded {
         id: vote::DecisionId,

@@ -14,14 +14,15 @@ use {
             accounts::AccountsStage,
             ballots::{BallotPorts, BallotStage},
             courier::CourierStage,
+            follow::FollowStage,
             gossip::GossipStage,
             history::HistoryStage,
-            observe,
-            producer::{AlpenglowStage, ProducerStage},
+            producer::ProducerStage,
             promise::PromiseStage,
             repair::{RepairLinks, RepairPorts, RepairStage},
             replay::ReplayStage,
             role::{RoleChainWatch, RoleSetup, RoleStage},
+            roots::RootStage,
             shreds::ShredStage,
             snapshots::{SnapshotStage, Vouched},
             tpu::TpuStage,
@@ -29,11 +30,10 @@ use {
         },
         topology::{
             BallotsOut, Bells, CourierOut, GossipOut, ProducerOut, PromiseOut, Readers, RepairOut, ReplayOut, RoleOut,
-            Shared, ShredsOut, SnapshotsOut, TpuOut, VoteOut, Writers,
+            RootsOut, Shared, ShredsOut, SnapshotsOut, TpuOut, VoteOut, Writers,
         },
     },
-    rayon::ThreadPoolBuildError,
-    std::sync::Arc,
+    std::{fmt::Display, sync::Arc},
     tandem_admin::desk::Whose,
     tandem_bank::Bank,
     tandem_chain::DiskWriter,
@@ -143,17 +143,13 @@ impl Parts<'_> {
         )?;
         spawn("promise", Box::new(promise), &bells.promise)?;
 
-        let block = observe::Observer::new(vote_account).block(&root);
-        let vote = VoteStage::new(
-            shared.clone(),
-            VoteOut::of(writers),
-            readers.vote,
-            voter_config,
-            block,
-            root.clone(),
-            vote_account,
-        );
-        spawn("vote", Box::new(vote), &bells.vote)?;
+        let out = VoteOut::of(writers);
+        if root.is_alpenglow() {
+            spawn("follow", Box::new(FollowStage::new(shared.clone(), out, readers.vote, root.clone())), &bells.vote)?;
+        } else {
+            let vote = VoteStage::new(shared.clone(), out, readers.vote, voter_config, root.clone());
+            spawn("vote", Box::new(vote), &bells.vote)?;
+        }
 
         let replay_until = reader.highest_slot().filter(|slot| reader.is_complete(*slot)).unwrap_or_default();
         let machine = Machine::new(role_config_of(config, role), instance, role.identity, vault.standby())
@@ -175,13 +171,11 @@ impl Parts<'_> {
         spawn("role", Box::new(role_stage), &bells.role)?;
 
         let (out, keys) = (ProducerOut::of(writers), vault.block_keys());
-        let producer: Box<dyn Stage> = if root.is_alpenglow() {
-            let links = (readers.producer, readers.transactions);
-            Box::new(AlpenglowStage::new(shared.clone(), out, keys, links, root.clone()))
-        } else {
-            Box::new(ProducerStage::new(shared.clone(), out, keys, readers.producer, readers.transactions))
-        };
-        spawn("producer", producer, &bells.producer)?;
+        let links = (readers.producer, readers.transactions);
+        let producer = ProducerStage::new(shared.clone(), out, keys, links, &bells.producer, root.clone())
+            .map_err(|error| no_threads("producer", &error))?;
+        spawn("producer", Box::new(producer), &bells.producer)?;
+        spawn("roots", Box::new(RootStage { orders: readers.roots, out: RootsOut::of(writers) }), &bells.roots)?;
         spawn("accounts", Box::new(AccountsStage::new(root.forks().clone())), &bells.accounts)?;
         if let Some(writer) = history {
             spawn("history", Box::new(HistoryStage::new(shared.clone(), writer)), &bells.history)?;
@@ -195,10 +189,12 @@ impl Parts<'_> {
         if let Some((ports, sender)) = ports.ballots.as_ref().zip(voters) {
             let (out, links) = (BallotsOut::of(writers), (readers.ballot_packets, readers.ballots));
             let ports = BallotPorts { peers: ports.peers.clone(), sender };
-            spawn("ballots", Box::new(BallotStage::new(shared.clone(), out, links, ports, &root)), &bells.ballots)?;
+            let stage = BallotStage::new(shared.clone(), out, links, ports, &bells.ballots, &root)
+                .map_err(|error| no_threads("ballots", &error))?;
+            spawn("ballots", Box::new(stage), &bells.ballots)?;
         }
         let due = config.write_snapshots.map(|how| how.intervals);
-        let replay = ReplayStage::new(shared.clone(), ReplayOut::of(writers), readers.replay, root, vote_account, due);
+        let replay = ReplayStage::new(shared.clone(), ReplayOut::of(writers), readers.replay, root, due);
         spawn("replay", Box::new(replay), &bells.replay)?;
         let shreds = ShredStage::new(
             shared.clone(),
@@ -244,6 +240,6 @@ impl Parts<'_> {
     }
 }
 
-fn no_threads(stage: &str, error: &ThreadPoolBuildError) -> Failure {
+fn no_threads(stage: &str, error: &impl Display) -> Failure {
     Failure::failed(format!("starting the threads of the {stage} stage: {error}"))
 }

@@ -1,13 +1,17 @@
-use {super::*, tandem_types::Hash};
+use {
+    super::*,
+    crate::{Halt, Leader},
+    tandem_types::Hash,
+};
 
 /// One line a step: milliseconds, what happens, what comes of it. Slots take 400 ms.
 struct Run {
-    window: Window,
+    window: Leader,
 }
 
 impl Run {
     fn new() -> Self {
-        let mut run = Self { window: Window::default() };
+        let mut run = Self { window: Leader::alpenglow() };
         run.at(0, Event::Allow, "");
         run
     }
@@ -38,11 +42,12 @@ impl Run {
 fn tell(effect: &Effect) -> String {
     match effect {
         Effect::ClaimSlot { slot } => format!("claim {slot}"),
-        Effect::Start { slot, parent } => format!("start {slot} on {}", parent.0),
+        Effect::Start { slot, parent } => format!("start {slot} on {}", parent.slot),
         Effect::End { slot } => format!("end {slot}"),
         Effect::Abandon { slot, why } => format!("abandon {slot} {why:?}"),
         Effect::Missed { slot, why } => format!("missed {slot} {why:?}"),
         Effect::Halted => "halted".to_owned(),
+        Effect::Anchor { .. } | Effect::WantRun { .. } => panic!("{effect:?} is of Tower BFT"),
     }
 }
 
@@ -52,7 +57,7 @@ fn id(slot: Slot) -> BlockId {
 
 fn plain(first: Slot, parent: Slot) -> Ready {
     let slot_time = Duration::from_millis(400);
-    Ready { first, parent: (parent, id(parent)), is_frozen: true, is_mine: true, slot_time }
+    Ready { first, parent: Block { slot: parent, id: id(parent) }, is_frozen: true, is_mine: true, slot_time }
 }
 
 fn ready(first: Slot, parent: Slot) -> Event {
@@ -64,7 +69,7 @@ fn claimed(slot: Slot) -> Event {
 }
 
 fn frozen(slot: Slot) -> Event {
-    Event::Frozen { slot, id: id(slot) }
+    Event::Frozen(Block { slot, id: id(slot) })
 }
 
 #[test]
@@ -115,7 +120,7 @@ fn the_lowest_parent_that_is_here() {
     let mut run = Run::new();
     run.at(0, Event::ParentReady(Ready { is_frozen: false, ..plain(8, 7) }), "claim 8");
     run.at(1, claimed(8), "");
-    run.at(100, Event::Frozen { slot: 7, id: id(77) }, "");
+    run.at(100, Event::Frozen(Block { slot: 7, id: id(77) }), "");
     run.at(200, frozen(7), "start 8 on 7, claim 9");
 
     let mut run = Run::new();
@@ -156,7 +161,7 @@ fn the_first_window_of_a_cluster_has_three_slots() {
 
 #[test]
 fn a_successor_goes_on_where_its_predecessor_stopped() {
-    let mut run = Run { window: Window::default() };
+    let mut run = Run { window: Leader::alpenglow() };
     run.at(0, ready(8, 7), "");
     run.at(400, frozen(8), "");
     // The predecessor had claimed slot 9 as well, so its block may be on its way.
@@ -165,7 +170,7 @@ fn a_successor_goes_on_where_its_predecessor_stopped() {
     run.at(700, frozen(9), "claim 10");
     run.at(703, claimed(10), "start 10 on 9, claim 11");
 
-    let mut run = Run { window: Window::default() };
+    let mut run = Run { window: Leader::alpenglow() };
     run.at(0, Event::ParentReady(Ready { is_mine: false, ..plain(8, 7) }), "");
     run.at(100, Event::Allow, "");
     // Now we are its leader. Its time runs since it had a parent.

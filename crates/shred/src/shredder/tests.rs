@@ -81,7 +81,7 @@ fn batches_of_a_slot_chain() {
     let shredder = Shredder::new(10, 7, VERSION, REFERENCE_TICK).unwrap();
     let one = shredder.make(sign, Cursor::start(parent), &[1; 50_000], false).unwrap();
     let two = shredder.make(sign, one.next, &[2; 100], false).unwrap();
-    let end = shredder.make_abort(sign, two.next).unwrap();
+    let end = shredder.make_entries(sign, two.next, &[], true).unwrap();
     check(&one, Cursor::start(parent), &[1; 50_000], false);
     check(&two, one.next, &[2; 100], false);
     check(&end, two.next, &[0; 8], true);

@@ -16,6 +16,7 @@ use {
         BallotPort, BallotShell,
         orders::{BallotOrder, Prepared, PromiseInput},
     },
+    tandem_follow::certified,
     tandem_identity::SignedBallots,
     tandem_role::event::Event as RoleEvent,
     tandem_types::{Slot, Term, Tick},
@@ -202,13 +203,9 @@ impl World {
                     self.send_others(None, &Heard::Certificate { proves, signers });
                 }
             }
-            Said::Finalized(block) => {
-                let found = self.chain.find(&key_of(block));
-                let Some(life) = self.life(node) else { return };
-                life.finalized = life.finalized.max(found.map(|found| (block.slot, found)));
-                self.take_root(node);
-            }
+            Said::Finalized(block) => self.follow(node, certified::Event::Final(block)),
             Said::ParentReady(first, parent) => {
+                self.follow(node, certified::Event::ParentReady { first, parent });
                 self.post(node, What::Producer(ProducerInput::ParentReady { first, parent }));
             }
             Said::Fetch(block) => {
@@ -238,30 +235,32 @@ impl World {
         let (key, parent) = self.chain.with_parent(block);
         let footer =
             self.alpenglow.as_ref().and_then(|cluster| cluster.footers.get(&block).cloned()).unwrap_or_default();
-        let tip = self.life(node).map_or(0, |life| life.sight.processed);
-        let is_tip = key.slot > self.chain.blocks[tip].key.slot;
         let Some(life) = self.life(node) else { return };
         life.sight.replayed.insert(key.slot, key);
-        if is_tip {
-            life.sight.processed = block;
-        }
         let (block, parent) = (block_of(key), block_of(parent));
+        // Its footer's certificates are heard below.
+        self.follow(node, certified::Event::Frozen { block, parent, finalizes: None });
         self.ballots(node, |shell, now, port| shell.frozen(now, (block, parent), now, port));
         for proof in footer {
             self.ballots_take(node, BallotInput::Heard(proof));
         }
-        self.window_block(node, block);
-        self.take_root(node);
+        self.lead_block(node, block);
     }
 
-    /// The newest final block is the root as soon as it is executed.
-    fn take_root(&mut self, node: usize) {
+    /// As the node's (`stages/follow.rs` in `crates/node`).
+    fn follow(&mut self, node: usize, event: certified::Event) {
         let host = &mut self.hosts[node];
         let Some(life) = &mut host.life else { return };
-        if let Some((slot, block)) = life.finalized.take_if(|(_, block)| host.blocks.contains(block))
-            && slot > life.sight.root
-        {
-            (life.sight.root, life.sight.confirmed, host.ledger_root) = (slot, slot, block);
+        let mut effects = Vec::new();
+        life.follower.iter_mut().for_each(|follower| follower.handle(event, &mut effects));
+        let number = |block| self.chain.find(&key_of(block)).expect("invariant: the follower names what was executed");
+        for effect in effects {
+            match effect {
+                certified::Effect::Tip(tip) => life.sight.processed = number(tip),
+                certified::Effect::Root(root) => {
+                    (life.sight.root, life.sight.confirmed, host.ledger_root) = (root.slot, root.slot, number(root));
+                }
+            }
         }
     }
 

@@ -54,7 +54,7 @@ impl World {
     }
 
     /// Of two versions each takes the one that comes first. The other one it asks for, if others hold on to it.
-    pub(super) fn publish(&mut self, versions: &[usize]) {
+    pub fn publish(&mut self, versions: &[usize]) {
         let others = self.alpenglow.as_ref().map_or(0, |cluster| cluster.others.len());
         for other in 0..others {
             let (block, delay) = (self.rng.pick(versions), self.rng.between(10 * MS, 150 * MS));

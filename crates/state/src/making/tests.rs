@@ -48,7 +48,7 @@ fn execute(making: &mut Making, batches: &[Vec<PreparedTx>]) {
         let running: Vec<_> = batches.iter().map(|txs| scope.spawn(|| Executed::of(&bank, txs))).collect();
         running.into_iter().map(|batch| batch.join().unwrap()).collect()
     });
-    let fates = executed.into_iter().flat_map(|executed| making.add(executed));
+    let fates = executed.into_iter().flat_map(|executed| making.add(Tick::ZERO, executed, None).unwrap());
     assert!(fates.into_iter().all(|fate| matches!(fate, Fate::Processed { .. })));
 }
 
@@ -74,7 +74,7 @@ fn conflict(one: &[VersionedTransaction], other: &[VersionedTransaction]) -> boo
 /// With the transactions of `block`, and its leader's time and certificates.
 fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (Making, Vec<Shredded>) {
     let mut making = Making::begin(parent, block.slot, parent_root).unwrap();
-    let mut shreds = making.cut(&mut sign).unwrap();
+    let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
     let mut reader = MarkedReader::default();
     for component in &block.components {
         match reader.read(&component.bytes).unwrap() {
@@ -94,7 +94,7 @@ fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (Making, Vec
                     together.push(entry.transactions);
                 }
                 run(&mut together);
-                shreds.extend(making.cut(&mut sign).unwrap());
+                shreds.extend(making.cut(Tick::from_millis(1_000), &mut sign).unwrap());
             }
             MarkedPart::Footer(footer) => {
                 let known = Footer { bank_hash: Hash::default(), ..*footer };
@@ -155,7 +155,7 @@ fn a_false_certificate_is_left_out_or_the_block_given_up() {
     let parent = start();
     let begin = || Making::begin(&parent, 1, parent.block_id().unwrap().0).unwrap();
     let mut making = begin();
-    let mut shreds = making.cut(&mut sign).unwrap();
+    let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
     // It pays a slot that is to come.
     assert!(matches!(making.end(said.unwrap(), &mut sign), Err(EndError::Footer(FooterError::NotPaidHere(_)))));
     shreds.extend(making.end(footer(0), &mut sign).unwrap());
@@ -163,8 +163,8 @@ fn a_false_certificate_is_left_out_or_the_block_given_up() {
 
     parent.forks().purge(1);
     let mut making = begin();
-    let mut shreds = making.cut(&mut sign).unwrap();
-    shreds.push(making.abort(&mut sign).unwrap());
+    let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
+    shreds.extend(making.abort(&mut sign).unwrap());
     let dead = Follower::new().hear(1, &shreds).err().unwrap();
     assert!(matches!(dead, Dead::Marked(MarkedError::Component(DecodeError::Aborted))), "{dead}");
 }

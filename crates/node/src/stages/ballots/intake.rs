@@ -1,19 +1,18 @@
 //! What other voters say: ballots and certificates, as they came over QUIC. What is not true ends here, and so does who sent it for a while.
 
 use {
-    super::voters::SLOTS_AHEAD_MAX,
-    crate::topology::Shared,
-    std::{
-        collections::{HashMap, HashSet},
-        sync::atomic::Ordering::Relaxed,
-        time::Duration,
+    super::{
+        checks::{Cast, Checked, Checks, Stakes},
+        voters::SLOTS_AHEAD_MAX,
     },
+    crate::topology::Shared,
+    std::{collections::HashSet, sync::atomic::Ordering::Relaxed},
     tandem_bank::Bank,
-    tandem_bls::{AggregateError, Ballot, Certificate, Certified, Message, MessageError, SignatureSum, verify_each},
-    tandem_env::{Rx, random_seed},
-    tandem_epoch::CertificateError,
+    tandem_bls::{AggregateError, Ballot, Certificate, Certified, Message, MessageError, SignatureSum},
+    tandem_env::Rx,
+    tandem_epoch::{CertificateError, Ranks},
     tandem_net::{DatagramPeers, PeerDatagram},
-    tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick},
+    tandem_types::{BlockKey, Epoch, Hash, Pubkey, Slot, Tick},
     tandem_votor::{Certificate as Proof, Event, PAID_AFTER, earns},
 };
 
@@ -24,8 +23,9 @@ pub struct Intake {
     proven: HashSet<Certified>,
     /// The newest vote of our own account that came from another machine.
     own: Option<Slot>,
-    /// Where much comes in, more is gathered: many ballots are checked together for little more than one.
-    next_at: Tick,
+    pub checks: Checks,
+    /// Our own account's, in the epoch of the last ballot.
+    our_stake: Option<(Epoch, u64)>,
 }
 
 /// Why a message is of no use. None but the last is its sender's fault: it may be in another place than we are.
@@ -40,19 +40,10 @@ enum Refused {
     Untrue(CertificateError),
 }
 
-/// By what it is for: those of one kind are checked together.
-type Ballots = HashMap<Ballot, Vec<Cast>>;
-
-struct Cast {
-    rank: usize,
-    sender: Pubkey,
-    signature: [u8; 192],
-}
-
 impl Intake {
     /// `peers`: who may send to this node.
-    pub fn new(shared: Shared, peers: DatagramPeers) -> Self {
-        Self { shared, peers, proven: HashSet::new(), own: None, next_at: Tick::ZERO }
+    pub fn new(shared: Shared, peers: DatagramPeers, checks: Checks) -> Self {
+        Self { shared, peers, proven: HashSet::new(), own: None, checks, our_stake: None }
     }
 
     /// Drops what was proven of slots below the root.
@@ -65,11 +56,6 @@ impl Intake {
         self.own.take()
     }
 
-    /// Before that time nothing is read.
-    pub fn next_at(&self) -> Tick {
-        self.next_at
-    }
-
     /// What has come since the last call, or a part of it. `None`: nothing. `finalized`: the last final slot.
     pub fn read(
         &mut self,
@@ -78,26 +64,24 @@ impl Intake {
         finalized: Slot,
         packets: &Rx<PeerDatagram>,
     ) -> Option<Vec<Event<SignatureSum>>> {
-        if now < self.next_at {
-            return None;
-        }
-        let (mut events, mut ballots) = (Vec::new(), Ballots::new());
-        let first = packets.pop()?;
-        let datagrams = std::iter::once(first).chain(std::iter::from_fn(|| packets.pop())).take(DATAGRAMS_AT_ONCE);
-        let datagrams: Vec<PeerDatagram> = datagrams.collect();
-        if (MANY..DATAGRAMS_AT_ONCE).contains(&datagrams.len()) {
-            self.next_at = now + GATHER_FOR;
-        }
-        for datagram in datagrams {
-            match self.take(now, (root, finalized), &datagram, &mut ballots) {
+        let (mut events, mut has_read) = (Vec::new(), false);
+        for _ in 0..DATAGRAMS_AT_ONCE {
+            let Some(datagram) = self.checks.has_room().then(|| packets.pop()).flatten() else { break };
+            has_read = true;
+            match self.take(now, (root, finalized), &datagram) {
                 Ok(event) => events.extend(event),
                 Err(refused) => self.refuse(&datagram.peer, &refused),
             }
         }
-        for (ballot, cast) in ballots {
-            self.check(root, ballot, cast, &mut events);
+        // A certificate is counted first: it may save us the ballots.
+        if events.is_empty() {
+            if let Some(checked) = self.checks.take() {
+                has_read = true;
+                self.take_checked(checked, &mut events);
+            }
+            self.checks.hand_out(now, finalized);
         }
-        Some(events)
+        has_read.then_some(events)
     }
 
     fn take(
@@ -105,7 +89,6 @@ impl Intake {
         now: Tick,
         (root, finalized): (&Bank, Slot),
         datagram: &PeerDatagram,
-        ballots: &mut Ballots,
     ) -> Result<Option<Event<SignatureSum>>, Refused> {
         let message = Message::read(&datagram.bytes, self.shared.views.shred_version).map_err(Refused::Message)?;
         self.shared.views.figures.alpenglow_received.add(kind(&message));
@@ -118,15 +101,23 @@ impl Intake {
                 }
                 let ranks = root.ranks(ballot.slot()).map_err(|_| Refused::Epoch)?;
                 let rank = ranks.rank_of(&datagram.peer).ok_or(Refused::NoVoter)?;
-                // Half of all ballots come when their slot is decided. Whoever speaks for our own account is heard all the same.
-                let is_own = Some(ranks.voters()[rank].vote) == self.shared.views.vote_account;
-                if ballot.slot() <= finalized && !is_paid && !is_own {
-                    return Ok(None);
+                let voter = &ranks.voters()[rank];
+                let is_own = Some(voter.vote) == self.shared.views.vote_account;
+                let cast = Cast { rank, sender: datagram.peer, key: voter.key, signature, is_own, is_paid };
+                if cast.matters(ballot, finalized) {
+                    let ours = self.our_stake(root.epoch_schedule().get_epoch(ballot.slot()), ranks);
+                    self.checks.add(now, ballot, cast, Stakes { voter: voter.stake, ours, total: ranks.total_stake() });
                 }
-                ballots.entry(ballot).or_default().push(Cast { rank, sender: datagram.peer, signature });
                 Ok(None)
             }
         }
+    }
+
+    fn our_stake(&mut self, epoch: Epoch, ranks: &Ranks) -> u64 {
+        let account = self.shared.views.vote_account;
+        let find = || ranks.voters().iter().find(|voter| Some(voter.vote) == account).map_or(0, |voter| voter.stake);
+        self.our_stake.take_if(|(known, _)| *known != epoch);
+        self.our_stake.get_or_insert_with(|| (epoch, find())).1
     }
 
     /// Whether a block of ours is to pay it.
@@ -166,16 +157,12 @@ impl Intake {
             .map(|signature| Event::Certificate(Proof { proves, signature, signers: certificate.signers.into() })))
     }
 
-    fn check(&mut self, root: &Bank, ballot: Ballot, cast: Vec<Cast>, events: &mut Vec<Event<SignatureSum>>) {
-        let views = self.shared.views.clone();
-        let Ok(ranks) = root.ranks(ballot.slot()) else { return };
-        let signed: Vec<_> = cast.iter().map(|cast| (ranks.voters()[cast.rank].key, cast.signature)).collect();
-        let are_true = verify_each(ballot, views.shred_version, &signed, random_seed);
-        for (Cast { rank, sender, signature }, is_true) in cast.into_iter().zip(are_true) {
-            match SignatureSum::of_verified(signature).filter(|_| is_true) {
+    fn take_checked(&mut self, (ballot, cast): Checked, events: &mut Vec<Event<SignatureSum>>) {
+        for (Cast { rank, sender, is_own, .. }, signature) in cast {
+            match signature {
                 Some(signature) => {
-                    if Some(ranks.voters()[rank].vote) == views.vote_account {
-                        views.own_vote_seen.fetch_max(ballot.slot(), Relaxed);
+                    if is_own {
+                        self.shared.views.own_vote_seen.fetch_max(ballot.slot(), Relaxed);
                         self.own = self.own.max(Some(ballot.slot()));
                     }
                     events.push(Event::Ballot { rank, ballot, signature });
@@ -251,6 +238,3 @@ fn reason(refused: &Refused) -> &'static str {
 }
 
 const DATAGRAMS_AT_ONCE: usize = 1_024;
-/// As many as come in that time in a cluster of some hundred voters. Smaller ones are told of each ballot at once.
-const MANY: usize = 32;
-const GATHER_FOR: Duration = Duration::from_millis(5);

@@ -1,7 +1,7 @@
 use {
     super::{voters::SLOTS_AHEAD_MAX, *},
     crate::{
-        stages::testing::{World, leader, port, settle, world_of},
+        stages::testing::{World, leader, port, world_of},
         topology::{Readers, RoleInput, VoteInput},
     },
     solana_bls_signatures::{Keypair, Signature},
@@ -47,7 +47,8 @@ impl Case {
             DatagramSender::spawn(runtime.handle(), socket, &TpuIdentity::new(&leader()), Arc::default()).unwrap();
         let (links, ports) =
             ((readers.ballot_packets, readers.ballots), BallotPorts { peers: DatagramPeers::default(), sender });
-        let stage = BallotStage::new(world.shared.clone(), out, links, ports, &world.root);
+        let stage =
+            BallotStage::new(world.shared.clone(), out, links, ports, &world.bells.ballots, &world.root).unwrap();
         let Readers { vote: voter, promise, role, producer, .. } = readers;
         Self { world, stage, voter, promise, role, producer, _runtime: runtime }
     }
@@ -89,7 +90,7 @@ impl Case {
     fn finals(&self) -> Vec<Slot> {
         let told = std::iter::from_fn(|| self.voter.pop());
         told.filter_map(|input| match input {
-            VoteInput::Final { slot, block } if block == BLOCK => Some(slot),
+            VoteInput::Final(block) if block.id == BLOCK => Some(block.slot),
             _other => None,
         })
         .collect()
@@ -97,6 +98,15 @@ impl Case {
 
     fn tip(&self) -> Slot {
         self.world.shared.views.cluster_tip.load(Relaxed)
+    }
+}
+
+/// Steps until there is nothing to do, for its workers either.
+fn settle(stage: &mut BallotStage) {
+    crate::stages::testing::settle(stage);
+    while stage.intake.checks.is_busy() {
+        std::thread::yield_now();
+        crate::stages::testing::settle(stage);
     }
 }
 

@@ -71,13 +71,15 @@ impl BallotPort for Wires {
     }
 
     fn finalized(&mut self, block: Block) -> Result<(), Failure> {
-        self.out.finals.offer(VoteInput::Final { slot: block.slot, block: block.id });
+        self.out.follower.offer(VoteInput::Final(block));
         self.out.repair.offer(RepairInput::Certified { block, is_final: true });
         Ok(())
     }
 
     fn parent_ready(&mut self, first: Slot, parent: Block) -> Result<(), Failure> {
-        self.out.producer.answer(ProducerInput::ParentReady { first, parent })
+        self.out.producer.answer(ProducerInput::ParentReady { first, parent })?;
+        self.out.follower.offer(VoteInput::ParentReady { first, parent });
+        Ok(())
     }
 
     fn fetch(&mut self, block: Block) -> Result<(), Failure> {

@@ -1,322 +1,312 @@
-//! Who makes the blocks: the PoH pacer, the packer and the batch cutter. It ticks, executes, records, cuts and signs, and hands shreds to the
-//! shred stage. When, and with which signer, says the lead shell, whose port this is.
+//! Who makes the blocks: hands what the packer has to the workers, takes back what they have committed as entries, cuts and signs, and hands shreds to
+//! the shred stage. When, and with which signer, says the lead shell (`port.rs`).
+//!
+//! What a worker commits is in the bank, so it has to get into the block: no block ends, or is given up, before all of them are back.
 
 use {
-    super::{block::Block, intake::Intake, prepare::prepare},
-    crate::{
-        parting, reasons,
-        stage::Progress,
-        topology::{ProducerOut, ReplayInput, RoleInput, Shared, ShredInput},
+    super::{
+        execute::{self, Done, Job, Target},
+        intake::Intake,
+        schedule::params_of,
     },
-    std::sync::Arc,
+    crate::{
+        parting,
+        stage::Progress,
+        stages::ballots::block_of,
+        topology::{BallotInput, ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedTransaction},
+        workers::Workers,
+    },
+    std::{
+        collections::BTreeMap,
+        fmt::Display,
+        io,
+        sync::{Arc, atomic::Ordering::Relaxed},
+    },
     tandem_bank::Bank,
-    tandem_env::{Waits, exit::Failure},
-    tandem_failover::{LeadPort, orders::PromiseInput},
+    tandem_entry::Footer,
+    tandem_env::{Doorbell, exit::Failure, unix_nanos},
     tandem_identity::BlockSigner,
     tandem_producer::{
-        BlockParams,
-        broadcast::{Batch, Coalescer},
+        Event,
         pacer::{Pace, PacedTick, Pacer},
-        window::{Event, Reset, Run, Why},
     },
-    tandem_types::{Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
+    tandem_role::event::Event as RoleEvent,
+    tandem_shred::Shredded,
+    tandem_state::{EndError, Making},
+    tandem_types::{Block, Hash, Slot, Tick},
 };
-
-/// Hashes made between looks at the links: about a fifth of a millisecond.
-const HASHES_A_SLICE: u64 = 2_000;
 
 pub struct Builder {
     pub shared: Shared,
-    out: ProducerOut,
-    pub intake: Intake,
-    /// The block to build on.
-    pub parent: Option<Arc<Bank>>,
-    /// What became of the block in production, for the lead shell.
+    pub(super) out: ProducerOut,
+    intake: Intake,
+    pub(super) workers: Workers<Job, Done>,
+    /// What became of blocks, for the lead shell.
     pub news: Vec<Event>,
-    pacer: Option<Pacer>,
-    coalescer: Coalescer,
-    block: Option<Block>,
+    /// What may be built on. Under Alpenglow the root's bank and those above it.
+    pub(super) banks: BTreeMap<Slot, Arc<Bank>>,
+    /// Under Tower BFT: which of them the voter has named, and the proof of history since.
+    pub(super) tip: Option<Slot>,
+    pub(super) pacer: Option<Pacer>,
+    /// Our last block, and the root of its last set: the next one's shreds are chained to it before the ledger has it.
+    last: Option<(Block, Hash)>,
+    open: Option<Open>,
+}
+
+/// The block in production.
+struct Open {
+    making: Making,
+    target: Arc<Target>,
+    signer: BlockSigner,
     begun_at: Tick,
+    /// Under Alpenglow: what is said of votes at its end.
+    votes: Option<Box<Footer>>,
 }
 
 impl Builder {
-    pub fn new(shared: Shared, out: ProducerOut) -> Self {
-        let (intake, coalescer) = (Intake::new(), Coalescer::default());
-        let begun_at = Tick::ZERO;
-        Self { shared, out, intake, parent: None, news: Vec::new(), pacer: None, coalescer, block: None, begun_at }
-    }
-
-    /// The bank that new transactions are judged by.
-    pub fn bank(&self) -> Option<&Arc<Bank>> {
-        self.block.as_ref().map(Block::bank).or(self.parent.as_ref())
-    }
-
-    /// The block to build on, as the leader window wants to know it.
-    pub fn reset(&self, identity: Option<&Pubkey>, bank: &Arc<Bank>, propagated: bool) -> Reset {
-        let (mine, others_slot_before) = leader_run(bank, identity, bank.slot() + 1);
-        Reset {
-            parent: bank.slot(),
-            parent_blockhash: bank.last_blockhash(),
-            parent_was_mine: identity == Some(&bank.leader().identity),
-            others_slot_before,
-            propagated,
-            mine,
-            params: params_of(bank),
-        }
-    }
-
-    /// The ledger refused our shreds of this slot: another version of it is known.
-    pub fn refused(&mut self, slot: Slot) -> Result<(), Failure> {
-        if self.block.as_ref().is_some_and(|block| block.slot() == slot) {
-            self.lost("exists");
-            self.drop_block(false)?;
-        }
-        self.news.push(Event::Broken { slot });
-        Ok(())
-    }
-
-    /// One look at the block in production: what the clock owes it, then what the packer has for it.
-    pub fn produce(&mut self, now: Tick) -> Result<Progress, Failure> {
-        let Some(pacer) = &mut self.pacer else { return Ok(Progress::Idle(None)) };
-        let mut ticks = Vec::new();
-        let pace = pacer.poll(now, HASHES_A_SLICE, &mut ticks);
-        self.push_ticks(now, &ticks)?;
-        if self.block.is_none() {
-            return Ok(match pace {
-                Pace::Behind => Progress::Busy,
-                Pace::Wait(deadline) => Progress::Idle(deadline),
-                Pace::Ended => Progress::Idle(None),
-            });
-        }
-        if pace == Pace::Ended {
-            self.end_refused()?;
-            self.finish()?;
-            return Ok(Progress::Busy);
-        }
-        let packed = self.pack(now)?;
-        let mut batches = Vec::new();
-        self.coalescer.poll(now, &mut batches);
-        self.send_batches(&batches)?;
-        Ok(match pace {
-            Pace::Behind => Progress::Busy,
-            _ if packed => Progress::Busy,
-            Pace::Wait(deadline) => {
-                let cut = self.coalescer.next_deadline();
-                Progress::Idle([deadline, cut].into_iter().flatten().min())
-            }
-            Pace::Ended => Progress::Busy,
+    /// Holds `root`, to build on. `bell` rings when a worker is done.
+    pub fn new(shared: Shared, out: ProducerOut, bell: &Doorbell, root: Arc<Bank>) -> io::Result<Self> {
+        let crew = execute::crew();
+        Ok(Self {
+            shared,
+            out,
+            intake: Intake::new(crew.room),
+            workers: Workers::start(crew, bell, Job::run)?,
+            news: Vec::new(),
+            banks: BTreeMap::from([(root.slot(), root)]),
+            tip: None,
+            pacer: None,
+            last: None,
+            open: None,
         })
     }
 
-    fn push_ticks(&mut self, now: Tick, ticks: &[PacedTick]) -> Result<(), Failure> {
-        for tick in ticks {
-            let Some(block) = &mut self.block else { return Ok(()) };
-            let entry = block.tick(tick);
-            let mut batches = Vec::new();
-            self.coalescer.push(now, entry, tick.height, &mut batches).map_err(Failure::failed)?;
-            self.send_batches(&batches)?;
-        }
-        Ok(())
+    /// Something to build on.
+    pub fn learn(&mut self, bank: Arc<Bank>) {
+        self.banks = self.banks.split_off(&self.shared.views.root.load(Relaxed));
+        self.news.push(Event::Frozen(block_of(&bank)));
+        self.banks.insert(bank.slot(), bank);
     }
 
-    /// Executes what can go into the block now, in parallel where nothing conflicts; records and commits in order.
-    fn pack(&mut self, now: Tick) -> Result<bool, Failure> {
-        let (Some(block), Some(pacer)) = (&mut self.block, &mut self.pacer) else { return Ok(false) };
-        let batches = self.intake.next_batches();
-        if batches.is_empty() {
-            return Ok(false);
+    /// The only one to build on.
+    pub fn build_on(&mut self, bank: Arc<Bank>) {
+        self.tip = Some(bank.slot());
+        self.banks = BTreeMap::from([(bank.slot(), bank)]);
+    }
+
+    /// What the votes give for the footer of the block in production.
+    pub fn hear(&mut self, slot: Slot, footer: Box<Footer>) {
+        if let Some(open) = self.open.as_mut().filter(|open| open.signer.slot() == slot) {
+            open.votes = Some(footer);
         }
-        let prepared = prepare(block.bank(), batches);
-        for batch in prepared {
-            let mut ticks = Vec::new();
-            let entry = block.record(batch, pacer, &mut ticks, &mut self.intake);
-            let mut cut = Vec::new();
-            for tick in &ticks {
-                let tick_entry = block.tick(tick);
-                self.coalescer.push(now, tick_entry, tick.height, &mut cut).map_err(Failure::failed)?;
+    }
+
+    /// Keeps a transaction for this block or the next ones.
+    pub fn insert(&mut self, transaction: VerifiedTransaction) {
+        let newest = self.banks.last_key_value().map(|(_, bank)| bank);
+        if let Some(bank) = self.open.as_ref().map(|open| open.making.bank()).or(newest) {
+            self.intake.insert(transaction, bank);
+        }
+    }
+
+    /// One look at the block in production: what the workers have done, what the clock owes it, what the packer has for it, what is to be cut.
+    pub fn produce(&mut self, now: Tick) -> Result<Progress, Failure> {
+        while let Some(done) = self.workers.take() {
+            self.take_back(now, done)?;
+        }
+        let pace = self.pace(now)?;
+        // First: they work while we cut.
+        self.hand_out();
+        self.cut(now)?;
+        Ok(match pace {
+            Pace::Behind => Progress::Busy,
+            Pace::Ended => {
+                self.finish()?;
+                Progress::Idle(None)
             }
-            if let Some((entry, height)) = entry {
-                self.coalescer.push(now, entry, height, &mut cut).map_err(Failure::failed)?;
+            Pace::Wait(tick) => {
+                let cut = self.open.as_ref().and_then(|open| open.making.next_cut());
+                Progress::Idle(tick.into_iter().chain(cut).min())
             }
-            for batch in &cut {
-                send_batch(&self.out.shreds, block, batch)?;
-            }
-        }
-        Ok(true)
+        })
     }
 
-    fn send_batches(&mut self, batches: &[Batch]) -> Result<(), Failure> {
-        let Some(block) = &mut self.block else { return Ok(()) };
-        for batch in batches {
-            send_batch(&self.out.shreds, block, batch)?;
-        }
-        Ok(())
-    }
-
-    /// The last tick is in: freeze, and hand the block to replay as if it had come over the network.
-    fn finish(&mut self) -> Result<(), Failure> {
-        let Some(block) = self.block.take() else { return Ok(()) };
-        if let Some(pacer) = &mut self.pacer {
-            pacer.end_block();
-        }
-        self.intake.end_block();
-        let slot = block.slot();
-        let (bank, records) = block.finish();
-        self.shared.views.counters.add("blocks_produced", 1);
-        self.shared.views.figures.build.took(self.shared.clock.now().since(self.begun_at));
-        self.out.replay.send(ReplayInput::OwnFrozen { bank, records })?;
-        self.news.push(Event::Finished { slot });
-        Ok(())
-    }
-
-    /// A block of which a signature was refused cannot be had by anybody: it must not be frozen here either.
-    pub fn end_refused(&mut self) -> Result<(), Failure> {
-        let Some(slot) = self.block.as_ref().filter(|block| block.is_refused()).map(Block::slot) else { return Ok(()) };
-        self.lost("not_signed");
-        self.drop_block(false)?;
-        self.news.push(Event::Broken { slot });
-        Ok(())
-    }
-
-    /// Gives the block up. With `close`, what was sent is closed with a last batch, so that receivers stop asking for more.
-    fn drop_block(&mut self, close: bool) -> Result<(), Failure> {
-        let mut batches = Vec::new();
-        self.coalescer.abandon(&mut batches);
-        if close {
-            self.send_batches(&batches)?;
-        }
-        if let Some(pacer) = &mut self.pacer {
-            pacer.give_up_block();
-        }
-        self.intake.end_block();
-        if let Some(block) = self.block.take() {
-            let slot = block.slot();
-            drop(block);
-            self.out.replay.send(ReplayInput::OwnAbandoned { slot })?;
-        }
-        Ok(())
-    }
-
-    /// A leader slot stays without a block of ours.
-    fn lost(&self, why: &str) {
-        self.shared.views.figures.leader_slots_lost.add(why);
-    }
-
+    /// Drops the block in production: nothing more of it is sent.
     pub fn stop(&mut self) {
-        self.block = None;
-    }
-}
-
-impl LeadPort for Builder {
-    fn claim(&mut self, slot: Slot) -> Result<(), Failure> {
-        self.out.promise.send(PromiseInput::ClaimSlot(slot))
+        self.open.take().iter().for_each(|open| open.target.close());
+        while self.workers.wait().is_some() {}
     }
 
-    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> Run {
-        let bank = self.parent.as_ref().filter(|bank| bank.slot() == parent);
-        let (mine, others_slot_before) = bank.map_or((None, None), |bank| leader_run(bank, identity, from));
-        Run { parent, from, mine, others_slot_before }
-    }
-
-    fn anchor(&mut self, at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams) {
-        match &mut self.pacer {
-            Some(pacer) => pacer.reset(at, blockhash, tick_height, params),
-            None => self.pacer = Some(Pacer::new(at, blockhash, tick_height, params)),
-        }
-    }
-
-    fn is_free(&self, slot: Slot, parent: Slot) -> bool {
-        let has_parent = self.parent.as_ref().is_some_and(|bank| bank.slot() == parent);
-        has_parent && !self.shared.views.ledger.has_shreds(slot)
-    }
-
-    fn begin(&mut self, now: Tick, parent: Slot, max_tick_height: u64, signer: BlockSigner) -> Result<(), Failure> {
-        let slot = signer.slot();
-        self.begun_at = self.shared.clock.now();
-        let Some(parent_bank) = self.parent.clone().filter(|bank| bank.slot() == parent) else {
-            self.news.push(Event::Broken { slot });
-            return Ok(());
+    pub(super) fn open_block(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+        let (slot, begun_at) = (signer.slot(), self.shared.clock.now());
+        let Some(bank) = self.banks.get(&parent.slot).filter(|bank| block_of(bank) == parent).cloned() else {
+            return self.lose(now, slot, "other_fork");
         };
+        let last_root = self.last_root(&bank).ok_or_else(|| {
+            Failure::failed(format!("slot {} is to be built on, but its block id is not known", parent.slot))
+        })?;
         // Nobody else may have made a block by the rules that begin here: then replay has not met them yet.
-        if let Some(beyond) = parent_bank.beyond_us_at(slot) {
+        if let Some(beyond) = bank.beyond_us_at(slot) {
             let reason = parting::because(&self.shared.views, format!("slot {slot} cannot be made"), &beyond);
-            self.out.role.answer(RoleInput::Event(tandem_role::event::Event::CannotFollow { reason }))?;
-            self.news.push(Event::Broken { slot });
-            return Ok(());
+            self.out.role.answer(RoleInput::Event(RoleEvent::CannotFollow { reason }))?;
+            return self.lose(now, slot, "refused");
         }
-        self.out.replay.send(ReplayInput::OwnBegun { slot, parent })?;
-        let block = Block::begin(&parent_bank, slot, signer, self.shared.views.shred_version)?;
-        let bank = block.bank().clone();
-        self.block = Some(block);
+        self.out.replay.send(ReplayInput::OwnBegun { slot, parent: parent.slot })?;
+        let Some(making) = Making::begin(&bank, slot, last_root) else {
+            self.out.replay.send(ReplayInput::OwnAbandoned { slot })?;
+            return self.lose(now, slot, "other_fork");
+        };
+        let (bank, mut ticks) = (making.bank().clone(), Vec::new());
         self.intake.begin_block(&bank);
-        let mut batches = Vec::new();
-        self.coalescer.begin(slot, max_tick_height, bank.ticks_per_slot(), &mut batches);
-        self.send_batches(&batches)?;
-        let mut ticks = Vec::new();
-        if let Some(pacer) = &mut self.pacer {
-            pacer.begin_block(now, params_of(&bank), max_tick_height, &mut ticks);
+        match &mut self.pacer {
+            Some(pacer) => pacer.begin_block(now, params_of(&bank), bank.max_tick_height(), &mut ticks),
+            None => self.out.ballots.send(BallotInput::OwnBegun(slot))?,
         }
-        self.push_ticks(now, &ticks)
+        self.open = Some(Open { making, target: Target::new(bank), signer, begun_at, votes: None });
+        self.add_ticks(now, &ticks)?;
+        // Its header, or the ticks of the slots before it.
+        self.cut(now)
     }
 
-    fn give_up(&mut self, _now: Tick, _slot: Slot, why: Why) -> Result<(), Failure> {
-        self.lost(reasons::of_slot(why));
-        self.drop_block(!matches!(why, Why::Exists | Why::Slept))
-    }
-
-    fn missed(&mut self, _slot: Slot, why: Why) {
-        self.shared.views.counters.add("leader_slots_missed", 1);
-        self.lost(reasons::of_slot(why));
-    }
-
-    fn halted(&mut self) -> Result<(), Failure> {
-        self.out.role.answer(RoleInput::ProducerHalted)
-    }
-}
-
-fn send_batch(shreds: &Waits<ShredInput>, block: &mut Block, batch: &Batch) -> Result<(), Failure> {
-    let Some(shredded) = block.shred(batch) else { return Ok(()) };
-    let own = ShredInput::Own { slot: batch.slot, at: block.claimed_at(), data: shredded.0, code: shredded.1 };
-    shreds.send(own)
-}
-
-fn params_of(bank: &Bank) -> BlockParams {
-    BlockParams {
-        ticks_per_slot: bank.ticks_per_slot(),
-        hashes_per_tick: bank.hashes_per_tick(),
-        ns_per_slot: u64::try_from(bank.ns_per_slot()).unwrap_or(u64::MAX),
-    }
-}
-
-/// The next run of `identity`, and the last slot before it that another identity leads.
-fn leader_run(bank: &Bank, identity: Option<&Pubkey>, from: Slot) -> (Option<(Slot, Slot)>, Option<Slot>) {
-    let mine = identity.and_then(|identity| next_leader_slots(bank, identity, from));
-    let others_slot_before = mine.and_then(|(first, _)| {
-        // Only the parent counts, and only when it is within a leader window before.
-        (bank.slot().max(first.saturating_sub(NUM_CONSECUTIVE_LEADER_SLOTS + 1))..first)
-            .rev()
-            .find(|slot| bank.leader_at(*slot).is_some_and(|leader| Some(&leader.identity) != identity))
-    });
-    (mine, others_slot_before)
-}
-
-/// The first run of slots from `from` on that `identity` leads, as far as `bank` knows the schedule: its own epoch and the next.
-pub(super) fn next_leader_slots(bank: &Bank, identity: &Pubkey, from: Slot) -> Option<(Slot, Slot)> {
-    let schedule = bank.epoch_schedule();
-    let first_epoch = schedule.get_epoch(from);
-    for epoch in [first_epoch, first_epoch + 1] {
-        let Some(leaders) = bank.leader_schedule(epoch) else { continue };
-        let start = schedule.get_first_slot_in_epoch(epoch);
-        let mut slots = leaders.slots_of(identity, from.saturating_sub(start)).map(|index| start + index);
-        let Some(first) = slots.next() else { continue };
-        let mut last = first;
-        for slot in slots {
-            if slot != last + 1 {
-                break;
+    /// Under Alpenglow: with a footer.
+    pub(super) fn end_block(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {
+        self.call_back(now)?;
+        let Some(Open { making, signer, votes, .. }) = &mut self.open else { return Ok(()) };
+        let plain = Footer { time_ns: unix_nanos(), agent: AGENT.into(), ..Footer::default() };
+        let footer = votes.take().map_or(plain.clone(), |votes| Footer {
+            time_ns: plain.time_ns,
+            agent: AGENT.into(),
+            ..*votes
+        });
+        let mut sign = |set, root: &Hash| signer.sign_shred_root(set, root);
+        let made = match making.end(footer, &mut sign) {
+            Err(EndError::Footer(error)) => {
+                tracing::warn!(slot, "own block says nothing of votes: {error}");
+                self.shared.views.counters.add("footers_refused", 1);
+                making.end(plain, &mut sign)
             }
-            last = slot;
-        }
-        return Some((first, last));
+            made => made,
+        };
+        self.send_or_lose(now, made)?;
+        self.finish()
     }
-    None
+
+    /// Closes what was sent with a last set, so that receivers stop asking for more.
+    pub(super) fn abort_block(&mut self, now: Tick) -> Result<(), Failure> {
+        let Some(Open { making, signer, .. }) = &mut self.open else { return Ok(()) };
+        let made = making.abort(&mut |set, root: &Hash| signer.sign_shred_root(set, root));
+        self.send_or_lose(now, made)
+    }
+
+    /// Nothing more of it is signed.
+    pub(super) fn drop_block(&mut self, now: Tick) -> Result<(), Failure> {
+        self.call_back(now)?;
+        // Its bank has to be gone when replay hears of it.
+        let Some(slot) = self.open.take().map(|open| open.signer.slot()) else { return Ok(()) };
+        self.intake.end_block();
+        self.pacer.iter_mut().for_each(Pacer::give_up_block);
+        self.out.replay.send(ReplayInput::OwnAbandoned { slot })
+    }
+
+    /// Under Tower BFT: the hashes and ticks that are due, once they cannot take the place of what the workers have.
+    fn pace(&mut self, now: Tick) -> Result<Pace, Failure> {
+        if self.pacer.as_ref().is_some_and(|pacer| pacer.room_after(now, HASHES_A_SLICE) < self.workers.out() as u64) {
+            self.wait_for_workers(now)?;
+        }
+        let Some(pacer) = &mut self.pacer else { return Ok(Pace::Wait(None)) };
+        let mut ticks = Vec::new();
+        let pace = pacer.poll(now, HASHES_A_SLICE, &mut ticks);
+        self.add_ticks(now, &ticks)?;
+        Ok(pace)
+    }
+
+    fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) -> Result<(), Failure> {
+        self.open.as_mut().map_or(Ok(()), |open| open.making.add_ticks(now, ticks).map_err(Failure::failed))
+    }
+
+    fn hand_out(&mut self) {
+        let Some(open) = &self.open else { return };
+        let room = self.pacer.as_ref().map_or(u64::MAX, Pacer::room);
+        while (self.workers.out() as u64) < room
+            && let Some(batch) = self.intake.next_batch()
+        {
+            self.workers.give(Job { target: open.target.clone(), batch });
+        }
+    }
+
+    /// Its accounts stay locked until it is an entry, so the order of the entries is one in which they could have run.
+    fn take_back(&mut self, now: Tick, Done { prepared, executed }: Done) -> Result<(), Failure> {
+        let open = self.open.as_mut().expect("invariant: a block waits for its workers");
+        let fates = executed.map(|executed| open.making.add(now, executed, self.pacer.as_mut())).transpose();
+        prepared.complete(fates.map_err(Failure::failed)?.as_deref(), &mut self.intake);
+        Ok(())
+    }
+
+    /// What no worker has begun is left for the next block.
+    fn call_back(&mut self, now: Tick) -> Result<(), Failure> {
+        self.open.iter().for_each(|open| open.target.close());
+        self.wait_for_workers(now)
+    }
+
+    fn wait_for_workers(&mut self, now: Tick) -> Result<(), Failure> {
+        while let Some(done) = self.workers.wait() {
+            self.take_back(now, done)?;
+        }
+        Ok(())
+    }
+
+    fn cut(&mut self, now: Tick) -> Result<(), Failure> {
+        let Some(Open { making, signer, .. }) = &mut self.open else { return Ok(()) };
+        let made = making.cut(now, &mut |set, root: &Hash| signer.sign_shred_root(set, root));
+        self.send_or_lose(now, made)
+    }
+
+    /// A block of which a signature was refused cannot be had by anybody: the identity has gone, and it must not be frozen here either.
+    fn send_or_lose(&mut self, now: Tick, made: Result<Vec<Shredded>, impl Display>) -> Result<(), Failure> {
+        let Some(open) = &self.open else { return Ok(()) };
+        let (slot, at) = (open.signer.slot(), open.signer.at());
+        match made {
+            Ok(shreds) => shreds.into_iter().try_for_each(|Shredded { data, code, .. }| {
+                self.out.shreds.send(ShredInput::Own { slot, at, data, code })
+            }),
+            Err(error) => {
+                tracing::warn!(slot, "own block ends here: {error}");
+                self.lose(now, slot, "not_signed")
+            }
+        }
+    }
+
+    fn lose(&mut self, now: Tick, slot: Slot, why: &'static str) -> Result<(), Failure> {
+        self.shared.views.figures.leader_slots_lost.add(why);
+        self.news.push(Event::Broken { slot });
+        self.drop_block(now)
+    }
+
+    /// Its last shreds are out: replay gets it as if it had come over the network.
+    fn finish(&mut self) -> Result<(), Failure> {
+        let Some(Open { making, begun_at, .. }) = self.open.take() else { return Ok(()) };
+        assert_eq!(self.workers.out(), 0, "all that is committed is in the block");
+        self.intake.end_block();
+        self.pacer.iter_mut().for_each(Pacer::end_block);
+        let last_root = making.last_root();
+        let (bank, records) = making.finish();
+        self.last = Some((block_of(&bank), last_root));
+        self.shared.views.counters.add("blocks_produced", 1);
+        self.shared.views.figures.build.took(self.shared.clock.now().since(begun_at));
+        self.learn(bank.clone());
+        self.out.replay.send(ReplayInput::OwnFrozen { bank, records })
+    }
+
+    /// What the shreds of a block's first set are chained to: under Tower BFT that is the parent's id. Who has the parent from an archive has no
+    /// shreds of it, and takes the id too.
+    fn last_root(&self, parent: &Bank) -> Option<Hash> {
+        let own = self.last.filter(|(own, _)| *own == block_of(parent)).map(|(_, root)| root);
+        let stored = || self.shared.views.ledger.block_id(parent.slot()).filter(|_| parent.is_alpenglow());
+        own.or_else(|| stored().or(parent.block_id()).map(|id| id.0))
+    }
 }
+
+/// What software made the block, as others say it too.
+const AGENT: &str = concat!("tandem/", env!("CARGO_PKG_VERSION"));
+/// Hashes made between looks at the links: about a fifth of a millisecond.
+const HASHES_A_SLICE: u64 = 2_000;

@@ -3,7 +3,7 @@
 use {
     crate::topology::VerifiedTransaction,
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
-    std::{collections::HashMap, num::NonZero, thread::available_parallelism},
+    std::collections::HashMap,
     tandem_bank::{Bank, PreparedBy, PreparedTx},
     tandem_producer::pack::{BatchId, BlockLimits, Candidate, Drop, Outcome, Pack, PackConfig, VoteKey},
     tandem_types::VersionedTransaction,
@@ -28,18 +28,16 @@ pub struct PackedBatch {
     pub transactions: Vec<Packed>,
 }
 
-/// More than this many side by side wait for each other at the locks of the block.
-const BATCHES_MAX: usize = 16;
-/// A few milliseconds of work: nobody looks at the clock while batches run, and the last one to end is waited for.
-const BATCH_COST_MAX: u64 = 4_000_000;
+/// A few milliseconds of work: at a block's end what has begun is waited for.
+const BATCH_COST_MAX: u64 = 2_000_000;
 
 impl Intake {
-    pub fn new() -> Self {
-        let cores = available_parallelism().map_or(1, NonZero::get);
+    /// So many batches may be out at a time.
+    pub fn new(batches_in_flight_max: usize) -> Self {
         let config = PackConfig {
             others_max: 20_000,
             votes_max: 4_000,
-            batches_in_flight_max: cores.clamp(2, BATCHES_MAX),
+            batches_in_flight_max,
             batch_transactions_max: 64,
             batch_cost_max: BATCH_COST_MAX,
             scan_max: 1_000,
@@ -97,15 +95,15 @@ impl Intake {
         self.pack.end_block();
     }
 
-    pub fn next_batches(&mut self) -> Vec<PackedBatch> {
-        let mut batches = Vec::new();
+    /// The best that can run beside those that are out, if one more may be.
+    pub fn next_batch(&mut self) -> Option<PackedBatch> {
         let mut drops = Vec::new();
-        while let Some(batch) = self.pack.next_batch(&mut drops) {
-            let transactions = batch.ids.iter().filter_map(|id| self.waiting.remove(id)).collect();
-            batches.push(PackedBatch { id: batch.id, transactions });
-        }
+        let batch = self.pack.next_batch(&mut drops);
         self.drop_all(&drops);
-        batches
+        batch.map(|batch| PackedBatch {
+            id: batch.id,
+            transactions: batch.ids.iter().filter_map(|id| self.waiting.remove(id)).collect(),
+        })
     }
 
     /// `again`: those of the batch that are to be tried once more.

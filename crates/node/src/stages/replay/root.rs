@@ -1,83 +1,128 @@
-//! The root moves on: its accounts are written, other forks end, and whoever has to know is told.
+//! The root moves on: other forks end and whoever has to know is told, then the root stage writes its accounts, and then they leave the memory.
+//!
+//! One root is written at a time, and the next is the newest that was named meanwhile.
 
 use {
-    super::{ReplayStage, UNROOTED_MAX, snapshots},
+    super::{
+        ReplayStage, UNROOTED_MAX,
+        snapshots::{self, Due},
+    },
     crate::topology::ShredInput,
     std::sync::{Arc, atomic::Ordering::Relaxed},
+    tandem_accounts::StoreError,
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
     tandem_replay::Event,
     tandem_types::{BlockKey, Slot, UnixTimestamp},
 };
 
+#[derive(Default)]
+pub(super) struct Roots {
+    /// The newest that was named, until it is being written.
+    wanted: Option<BlockKey>,
+    writing: Option<Writing>,
+}
+
+struct Writing {
+    bank: Arc<Bank>,
+    snapshot: Option<Due>,
+    /// The root stage has it.
+    is_out: bool,
+    /// The disk had no room for it: it stays in memory, with everything since, and is tried again.
+    is_stuck: bool,
+}
+
+impl Roots {
+    /// Whether replay has to wait: what is not written is in memory. Not for a disk that is full, which would be for ever.
+    pub fn is_far_behind(&self) -> bool {
+        let writing = self.writing.as_ref().filter(|writing| !writing.is_stuck);
+        writing.zip(self.wanted).is_some_and(|(writing, wanted)| wanted.slot > writing.bank.slot() + UNWRITTEN_MAX)
+    }
+}
+
 impl ReplayStage {
-    /// The voter made a frozen block the root: what does not descend from it goes.
+    /// A frozen block was made the root: what does not descend from it goes.
     pub(super) fn take_root(&mut self, key: BlockKey) -> Result<(), Failure> {
-        let Some(bank) = self.frozen.get(&key.slot).filter(|bank| bank.hash() == key.hash).cloned() else {
-            tracing::warn!(root = %key, "the voter's root is not here");
-            return Ok(());
-        };
-        let views = self.shared.views.clone();
-        let is_writing = views.is_writing_snapshot.load(Relaxed);
-        let due = self.snapshots.and_then(|intervals| intervals.due_on(&bank, self.forks.root(), is_writing));
-        if let Some((on_the_way, due)) = due
-            && self.move_root(&on_the_way)?
-        {
-            snapshots::order(&views, &self.out.snapshots, &on_the_way, due);
-        }
-        self.move_root(&bank)?;
-        Ok(())
+        self.roots.wanted = Some(key);
+        self.write_next_root()
     }
 
-    /// False: it cannot be written now, and nothing has changed.
-    fn move_root(&mut self, bank: &Arc<Bank>) -> Result<bool, Failure> {
-        let key = BlockKey::new(bank.slot(), bank.hash());
-        let old_root = self.forks.root();
-        if key.slot == old_root {
-            return Ok(true);
-        }
-        let mut banks = Vec::new();
-        let mut next = Some(bank.clone());
-        while let Some(bank) = next.filter(|bank| bank.slot() > old_root) {
-            next = bank.parent();
-            banks.push(bank);
-        }
-        banks.reverse();
-        let chain: Vec<(Slot, UnixTimestamp)> =
-            banks.iter().map(|bank| (bank.slot(), bank.clock().unix_timestamp)).collect();
-        let report = match self.forks.set_root(bank) {
-            Ok(report) => report,
+    /// The root stage's answer.
+    pub(super) fn take_written(&mut self, written: Result<(), StoreError>) -> Result<(), Failure> {
+        let writing = self.roots.writing.take().expect("invariant: only what was ordered is answered");
+        let root = writing.bank.slot();
+        match written {
+            Ok(()) => {}
             Err(error) if error.is_full() => {
                 tracing::error!(
-                    root = %key, blocks_in_memory = self.frozen.len(),
+                    root,
+                    blocks_in_memory = self.frozen.len(),
                     "the accounts of a new root cannot be written: {error}. After {UNROOTED_MAX} blocks this node votes no more until they can"
                 );
                 self.shared.views.counters.add("roots_not_written", 1);
-                self.unwritten = Some(key);
-                return Ok(false);
+                self.roots.writing = Some(Writing { is_out: false, is_stuck: true, ..writing });
+                return Ok(());
             }
             Err(error) => return Err(Failure::caused(Status::Failed, &error)),
+        }
+        if writing.is_stuck {
+            tracing::info!(root, "the accounts of the last roots are written: there is room again");
+        }
+        self.forks.finish_root(&writing.bank);
+        if let Some(due) = writing.snapshot {
+            snapshots::order(&self.shared.views, &self.out.snapshots, &writing.bank, due);
+        }
+        self.write_next_root()
+    }
+
+    /// Gives the root stage what it does not have: a new root, or one for which there was no room.
+    pub(super) fn order_root(&mut self) -> Result<(), Failure> {
+        let Some(writing) = self.roots.writing.as_mut().filter(|writing| !writing.is_out) else { return Ok(()) };
+        writing.is_out = true;
+        self.out.roots.answer(writing.bank.clone())
+    }
+
+    fn write_next_root(&mut self) -> Result<(), Failure> {
+        let (is_free, old_root) = (self.roots.writing.is_none(), self.forks.root());
+        let Some(key) = self.roots.wanted.take_if(|_| is_free).filter(|key| key.slot > old_root) else { return Ok(()) };
+        let Some(bank) = self.frozen.get(&key.slot).filter(|bank| bank.hash() == key.hash).cloned() else {
+            tracing::warn!(root = %key, "the new root is not here");
+            return Ok(());
         };
-        if self.unwritten.take().is_some() {
-            tracing::info!(root = %key, "the accounts of the last roots are written: there is room again");
+        let is_writing = self.shared.views.is_writing_snapshot.load(Relaxed);
+        // A snapshot is of a block while that is the root, if only on the way to another.
+        let due = self.snapshots.and_then(|intervals| intervals.due_on(&bank, old_root, is_writing));
+        let (bank, snapshot) = due.map_or((bank, None), |(on_the_way, due)| (on_the_way, Some(due)));
+        self.roots.wanted = Some(key).filter(|key| key.slot > bank.slot());
+        self.leave_other_forks(&bank);
+        self.tell_rooted(old_root, &bank)?;
+        self.roots.writing = Some(Writing { bank, snapshot, is_out: false, is_stuck: false });
+        self.order_root()
+    }
+
+    /// Their banks must not be used any more, whatever is still to be done about them.
+    fn leave_other_forks(&mut self, root: &Bank) {
+        for slot in self.forks.keep_line_of(root) {
+            self.frozen.remove(&slot);
+            self.building.remove(&slot);
         }
-        // Their banks must not be used any more, whatever is still to be done about them.
-        for slot in &report.dropped {
-            self.frozen.remove(slot);
-            self.building.remove(slot);
-        }
-        self.frozen = self.frozen.split_off(&key.slot);
-        self.shared.views.history.root(&chain);
-        tandem_views::note_rooted(
-            &self.shared.views.figures,
-            self.shared.views.vote_account.as_ref(),
-            old_root,
-            &banks,
-        );
-        for slot in report.rooted {
-            self.tell_shreds(ShredInput::Root(slot))?;
-        }
-        self.handle(Event::Root(key.slot));
-        Ok(true)
+        self.frozen = self.frozen.split_off(&root.slot());
+        self.handle(Event::Root(root.slot()));
+    }
+
+    /// Before the accounts are written: what the next start finds in them, it does not replay.
+    fn tell_rooted(&self, old_root: Slot, root: &Arc<Bank>) -> Result<(), Failure> {
+        let line = std::iter::successors(Some(root.clone()), |bank| bank.parent());
+        let mut banks: Vec<_> = line.take_while(|bank| bank.slot() > old_root).collect();
+        banks.reverse();
+        let chain: Vec<(Slot, UnixTimestamp)> =
+            banks.iter().map(|bank| (bank.slot(), bank.clock().unix_timestamp)).collect();
+        let views = &self.shared.views;
+        views.history.root(&chain);
+        tandem_views::note_rooted(&views.figures, views.vote_account.as_ref(), old_root, &banks);
+        banks.iter().try_for_each(|bank| self.tell_shreds(ShredInput::Root(bank.slot())))
     }
 }
+
+/// Slots by which the root may be ahead of the one that is being written.
+pub(super) const UNWRITTEN_MAX: Slot = 64;

@@ -1,18 +1,23 @@
+mod roots;
 mod rules;
 
 use {
     super::*,
     crate::{
-        stages::testing::{VOTE, World, leader, settle, world, world_of},
-        topology::{Readers, ReplayOut, RoleInput, SnapshotOrder},
+        stages::{
+            roots::RootStage,
+            testing::{VOTE, World, leader, settle, world, world_of},
+        },
+        topology::{Readers, ReplayOut, RoleInput, RootsOut, SnapshotOrder},
     },
     solana_transaction::Transaction,
+    std::cell::RefCell,
     tandem_entry::{Entry, create_ticks},
     tandem_env::wall_clock,
     tandem_ledger::{Ledger, Source},
     tandem_role::event::Event as RoleEvent,
     tandem_shred::Shredded,
-    tandem_types::{BlockId, Hash, Signer, Term, VersionedTransaction},
+    tandem_types::{BlockId, Hash, Pubkey, Signer, Term, VersionedTransaction},
     tandem_views::{Production, Slots},
     tandem_wire::vote_tx,
 };
@@ -27,6 +32,7 @@ struct Case {
     repair: Rx<RepairInput>,
     role: Rx<RoleInput>,
     orders: Rx<SnapshotOrder>,
+    roots: RefCell<RootStage>,
     snapshots: Option<Intervals>,
 }
 
@@ -36,8 +42,9 @@ impl Case {
     }
 
     fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
-        let Readers { replay, shreds, vote, repair, role, snapshots: orders, .. } = readers;
-        Self { world, ledger, inbox: Some(replay), shreds, vote, repair, role, orders, snapshots: None }
+        let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, .. } = readers;
+        let roots = RefCell::new(RootStage { orders: roots, out: RootsOut::of(&world.writers) });
+        Self { world, ledger, inbox: Some(replay), shreds, vote, repair, role, orders, roots, snapshots: None }
     }
 
     fn insert(&mut self, block: &Shredded) {
@@ -68,7 +75,6 @@ impl Case {
             ReplayOut::of(&self.world.writers),
             inbox,
             self.world.root.clone(),
-            Some(VOTE),
             self.snapshots,
         )
     }
@@ -82,7 +88,15 @@ impl Case {
 
     fn tell(&self, stage: &mut ReplayStage, input: ReplayInput) {
         self.world.writers.replay.waits().send(input).expect("a reader");
+        self.write_roots(stage);
+    }
+
+    fn write_roots(&self, stage: &mut ReplayStage) {
         settle(stage);
+        while !self.roots.borrow().orders.is_empty() {
+            settle(&mut *self.roots.borrow_mut());
+            settle(stage);
+        }
     }
 
     fn frozen(&self) -> Vec<Arc<Bank>> {
@@ -158,69 +172,6 @@ fn a_block_marked_dead_in_the_ledger_is_not_executed_whatever_it_holds() {
     case.tell(&mut stage, ReplayInput::Progress(progress));
     assert_eq!(case.facts(), ["dead 1"]);
     assert!(case.frozen().is_empty());
-}
-
-#[test]
-fn a_root_ends_the_other_forks() {
-    let mut case = Case::new();
-    let (one, two) = (case.world.block(1), case.world.block(2));
-    case.insert(&one);
-    case.insert(&two);
-    let mut stage = case.run();
-    let frozen = case.frozen();
-    assert_eq!(case.facts(), ["frozen 1", "frozen 2"]);
-    case.tell(&mut stage, ReplayInput::Root(frozen[1].key().expect("frozen")));
-    assert_eq!(case.facts(), ["root 2"]);
-    assert_eq!(stage.frozen.keys().copied().collect::<Vec<_>>(), [2]);
-    assert_eq!(case.world.root.forks().root(), 2);
-    assert!(case.world.shared.views.history.is_rooted(2) && case.world.shared.views.history.block(1).is_none());
-}
-
-#[test]
-fn a_root_tells_what_became_of_leader_slots_and_how_soon_votes_landed() {
-    let mut case = Case::new();
-    // A vote for slot 0 in the block of slot 2: on chain two slots later.
-    let sync = vote_tx::tower_sync(&[(0, 1)], None, case.world.root.hash(), None, case.world.root_id().0);
-    let instruction = vote_tx::tower_sync_instruction(&VOTE, &leader().pubkey(), sync, None);
-    let blockhash = case.world.root.last_blockhash();
-    let vote =
-        Transaction::new_signed_with_payer(&[instruction], Some(&leader().pubkey()), &[&leader()], blockhash).into();
-    let mut entries = vec![Entry::after(&blockhash, 1, vec![vote])];
-    entries.extend(create_ticks(case.world.entries(&case.world.root, 2).len() as u64, 0, entries[0].hash));
-    let block = case.world.shred(2, 0, case.world.root_id(), &entries, true);
-    case.insert(&block);
-    let mut stage = case.run();
-    let frozen = case.frozen();
-    case.tell(&mut stage, ReplayInput::Root(frozen[0].key().expect("frozen")));
-    let figures = &case.world.shared.views.figures;
-    let slots = Slots { valid: 1, skipped: 1 };
-    let (node, epoch) = (Some(leader().pubkey()), 0);
-    let expected = Production { node, epoch, own: slots, own_in_epoch: slots, all_in_epoch: slots };
-    assert_eq!(**figures.production.load(), expected);
-    let landed = figures.vote_latency.read();
-    assert_eq!((landed.count(), landed.sum), (1, 2.0));
-}
-
-/// The cluster's nodes write the same slots, also those that were a root only on the way to another.
-#[test]
-fn the_blocks_that_are_due_are_ordered_from_the_snapshot_writer() {
-    let every = |blocks| std::num::NonZeroU64::new(blocks);
-    let mut case = Case::new();
-    case.snapshots = Some(Intervals { full: every(4).expect("not 0"), incremental: every(2) });
-    case.insert_line(&[1, 3, 4, 6, 7]);
-    let mut stage = case.run();
-    let frozen = case.frozen();
-    case.facts();
-    let root = |stage: &mut ReplayStage, index: usize| {
-        case.tell(stage, ReplayInput::Root(frozen[index].key().expect("frozen")));
-        let order = case.orders.pop();
-        (case.facts(), order.map(|order| (order.root.bank.slot(), order.due)))
-    };
-    let roots = |slots: &[Slot]| slots.iter().map(|slot| format!("root {slot}")).collect::<Vec<_>>();
-    assert_eq!(root(&mut stage, 2), (roots(&[1, 3, 4]), Some((3, snapshots::Due::Incremental))));
-    // The writer has not said that it is done: a full one is ordered all the same.
-    assert_eq!(root(&mut stage, 4), (roots(&[6, 7]), Some((6, snapshots::Due::Full))));
-    assert_eq!(case.world.root.forks().root(), 7);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use {
         },
         topology::{Readers, VoteOut},
     },
+    tandem_chain::ChainEvent,
     tandem_types::{BlockId, Hash, Signer, Term},
     tandem_vote::{Adopted, DecisionId, LastVote, OurVote, TowerState},
     tokio::sync::broadcast,
@@ -33,17 +34,8 @@ impl Case {
         let (world, readers, _ledger) = world();
         let Readers { vote, promise, role, replay, producer, .. } = readers;
         let config = tandem_vote::Config { vote_account: VOTE, identity: leader().pubkey() };
-        let mut observer = Observer::new(Some(VOTE));
-        let (root, tip) = (observer.block(&world.root), world.root.clone());
-        let stage = VoteStage::new(
-            world.shared.clone(),
-            VoteOut::of(&world.writers),
-            vote,
-            config,
-            root,
-            tip.clone(),
-            Some(VOTE),
-        );
+        let (observer, tip) = (Observer::new(Some(VOTE)), world.root.clone());
+        let stage = VoteStage::new(world.shared.clone(), VoteOut::of(&world.writers), vote, config, tip.clone());
         let events = world.shared.views.events.subscribe();
         let landed = TowerState::default();
         Self { stage, world, observer, tip, landed, promise, role, replay, producer, events }
@@ -82,7 +74,9 @@ impl Case {
         block.our_landed = Some(OurVote { tower, timestamp: None });
         let key = block.key;
         self.tip = bank.clone();
-        self.tell(VoteInput::Frozen { bank, block: Box::new(block), at: Tick::ZERO });
+        let (wires, now) = (&mut self.stage.wires, Now { tick: Tick::from_millis(1_000), wall: wall_clock() });
+        wires.publisher.add(bank);
+        self.stage.shell.frozen(now, block, Tick::ZERO, wires).and_then(|()| wires.spread_news()).expect("readers");
         key
     }
 
@@ -210,12 +204,12 @@ fn no_reader_ever_sees_the_view_the_wrong_way_round() {
         })
         .collect();
     let root = case.world.root.clone();
-    case.stage.wires.publish(|view| view.processed = root.clone());
-    case.stage.wires.publish(|view| view.confirmed = banks[1].clone());
+    case.stage.wires.publisher.publish(|view| view.processed = root.clone());
+    case.stage.wires.publisher.publish(|view| view.confirmed = banks[1].clone());
     assert_eq!(case.view(), [0, 2, 2]);
-    case.stage.wires.publish(|view| view.finalized = banks[2].clone());
+    case.stage.wires.publisher.publish(|view| view.finalized = banks[2].clone());
     assert_eq!(case.view(), [3, 3, 3]);
-    case.stage.wires.publish(|view| view.processed = banks[0].clone());
+    case.stage.wires.publisher.publish(|view| view.processed = banks[0].clone());
     assert_eq!(case.view(), [3, 3, 3], "a fork choice that goes back does not take back what is final");
 }
 

@@ -4,7 +4,7 @@
 //! the change climbs towards the root only as far as it changes something.
 
 use {
-    crate::info::BlockInfo,
+    super::Tally,
     std::{
         cmp::Reverse,
         collections::{BTreeMap, BTreeSet},
@@ -12,11 +12,14 @@ use {
     tandem_types::{BlockKey, Hash, Slot},
 };
 
+/// A frozen block.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub struct Node<I> {
     pub parent: Option<BlockKey>,
     pub children: BTreeSet<BlockKey>,
-    pub info: BlockInfo,
+    pub tally: Tally,
+    /// What the voter remembers of it.
+    pub info: I,
     /// Stake whose latest vote is exactly this block.
     stake_at: u64,
     /// Stake whose latest vote is this block or a descendant, invalid ones included: if a child turns out to be a
@@ -34,32 +37,37 @@ pub(crate) struct Node {
     pub invalid_ancestor: Option<Slot>,
 }
 
+/// Only the judge changes it.
 #[derive(Debug)]
-pub(crate) struct Forks {
+pub struct Forks<I> {
     root: BlockKey,
-    nodes: BTreeMap<BlockKey, Node>,
+    nodes: BTreeMap<BlockKey, Node<I>>,
 }
 
-impl Forks {
-    pub fn new(root: BlockKey, info: BlockInfo) -> Self {
-        let mut node = Node::leaf(root, None, info);
+impl<I> Forks<I> {
+    pub(super) fn new(root: BlockKey, (tally, info): (Tally, I)) -> Self {
+        let mut node = Node::leaf(root, None, (tally, info));
         node.confirmed = true;
         Self { root, nodes: BTreeMap::from([(root, node)]) }
     }
 
+    /// The oldest block.
     pub fn root(&self) -> BlockKey {
         self.root
     }
 
-    pub fn get(&self, key: &BlockKey) -> Option<&Node> {
+    /// If it is in the tree.
+    pub fn get(&self, key: &BlockKey) -> Option<&Node<I>> {
         self.nodes.get(key)
     }
 
+    /// Whether it is in the tree.
     pub fn contains(&self, key: &BlockKey) -> bool {
         self.nodes.contains_key(key)
     }
 
-    pub fn len(&self) -> usize {
+    /// The root included.
+    pub fn count(&self) -> usize {
         self.nodes.len()
     }
 
@@ -68,11 +76,12 @@ impl Forks {
         self.node(&self.root).best
     }
 
-    /// The heaviest valid block of the subtree, and its deepest whether valid or not.
+    /// The heaviest valid block of the subtree.
     pub fn best_of(&self, key: &BlockKey) -> Option<BlockKey> {
         self.nodes.get(key).map(|node| node.best)
     }
 
+    /// The deepest block of the subtree, valid or not.
     pub fn deepest_of(&self, key: &BlockKey) -> Option<BlockKey> {
         self.nodes.get(key).map(|node| node.deepest)
     }
@@ -80,6 +89,11 @@ impl Forks {
     /// Newest first, without the block itself, down to the root.
     pub fn ancestors(&self, key: &BlockKey) -> impl Iterator<Item = BlockKey> + '_ {
         std::iter::successors(self.parent(key), |ancestor| self.parent(ancestor))
+    }
+
+    /// A block and its ancestors, newest first.
+    pub fn path_to_root(&self, tip: &BlockKey) -> Vec<BlockKey> {
+        std::iter::once(*tip).chain(self.ancestors(tip)).collect()
     }
 
     /// The ancestor of `key`, or itself, that has this slot.
@@ -96,32 +110,38 @@ impl Forks {
         self.ancestor_at(key, ancestor.slot) == Some(*ancestor)
     }
 
+    /// All versions of a slot.
     pub fn blocks_of(&self, slot: Slot) -> impl Iterator<Item = BlockKey> + '_ {
         self.nodes.range(slot_range(slot)).map(|(key, _)| *key)
     }
 
-    pub fn leaves(&self) -> impl Iterator<Item = (&BlockKey, &Node)> {
+    /// The tips of all forks.
+    pub fn leaves(&self) -> impl Iterator<Item = (&BlockKey, &Node<I>)> {
         self.nodes.iter().filter(|(_, node)| node.children.is_empty())
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&BlockKey, &Node)> {
+    /// Ascending.
+    pub fn iter(&self) -> impl Iterator<Item = (&BlockKey, &Node<I>)> {
         self.nodes.iter()
     }
 
+    pub(super) fn info_mut(&mut self, key: &BlockKey) -> Option<&mut I> {
+        self.nodes.get_mut(key).map(|node| &mut node.info)
+    }
+
     /// Adds a leaf. The caller has checked that the parent is there, is older, and that the block is new.
-    pub fn insert(&mut self, key: BlockKey, parent: BlockKey, info: BlockInfo) {
+    pub(super) fn insert(&mut self, key: BlockKey, parent: BlockKey, (tally, info): (Tally, I)) {
         assert!(parent.slot < key.slot, "a block comes after its parent");
-        let mut node = Node::leaf(key, Some(parent), info);
+        let mut node = Node::leaf(key, Some(parent), (tally, info));
         let above = self.nodes.get_mut(&parent).expect("invariant: the caller checked that the parent is in the tree");
         node.invalid_ancestor = above.invalid_ancestor;
         above.children.insert(key);
-        above.info.towers = Vec::new();
         assert!(self.nodes.insert(key, node).is_none(), "a block is added once");
         self.settle(BTreeSet::from([parent]));
     }
 
     /// Applies differences of stake at blocks; blocks that are gone are passed over.
-    pub fn shift(&mut self, differences: &BTreeMap<BlockKey, i128>) {
+    pub(super) fn shift(&mut self, differences: &BTreeMap<BlockKey, i128>) {
         let mut changed = BTreeSet::new();
         for (key, difference) in differences {
             if let Some(node) = self.nodes.get_mut(key)
@@ -136,7 +156,7 @@ impl Forks {
     }
 
     /// Makes `root` the root. Returns the blocks from the old root to it, oldest first, without `root`.
-    pub fn set_root(&mut self, root: BlockKey) -> Vec<BlockKey> {
+    pub(super) fn set_root(&mut self, root: BlockKey) -> Vec<BlockKey> {
         // What is final is no question any more, whatever versions of it there are.
         self.mark_confirmed(&root);
         let mut path: Vec<BlockKey> = self.ancestors(&root).collect();
@@ -155,7 +175,7 @@ impl Forks {
     }
 
     /// Removes all versions of a slot and what descends from them. Never the root. Returns what was removed.
-    pub fn purge(&mut self, slot: Slot) -> Vec<BlockKey> {
+    pub(super) fn purge(&mut self, slot: Slot) -> Vec<BlockKey> {
         let mut gone: Vec<BlockKey> = self.blocks_of(slot).filter(|key| *key != self.root).collect();
         let mut parents = BTreeSet::new();
         for key in &gone {
@@ -174,7 +194,7 @@ impl Forks {
     }
 
     /// The slot has several versions: none is a candidate until one is confirmed.
-    pub fn mark_duplicate(&mut self, key: &BlockKey) {
+    pub(super) fn mark_duplicate(&mut self, key: &BlockKey) {
         if let Some(node) = self.nodes.get_mut(key)
             && !node.duplicate
         {
@@ -186,7 +206,7 @@ impl Forks {
     }
 
     /// The cluster agreed on this block, and with it on its ancestors.
-    pub fn mark_confirmed(&mut self, key: &BlockKey) {
+    pub(super) fn mark_confirmed(&mut self, key: &BlockKey) {
         let mut freed = false;
         let mut at = Some(*key);
         while let Some(key) = at {
@@ -207,7 +227,7 @@ impl Forks {
         self.nodes.get(key).and_then(|node| node.parent)
     }
 
-    fn node(&self, key: &BlockKey) -> &Node {
+    fn node(&self, key: &BlockKey) -> &Node<I> {
         self.nodes.get(key).expect("invariant: links point into the tree")
     }
 
@@ -255,11 +275,12 @@ impl Forks {
     }
 }
 
-impl Node {
-    fn leaf(key: BlockKey, parent: Option<BlockKey>, info: BlockInfo) -> Self {
+impl<I> Node<I> {
+    fn leaf(key: BlockKey, parent: Option<BlockKey>, (tally, info): (Tally, I)) -> Self {
         Self {
             parent,
             children: BTreeSet::new(),
+            tally,
             info,
             stake_at: 0,
             stake: 0,
@@ -281,17 +302,17 @@ fn slot_range(slot: Slot) -> std::ops::RangeInclusive<BlockKey> {
 mod tests {
     //! Whatever happens to the tree, the kept summaries are what a walk over all of it gives.
 
-    use {
-        super::*,
-        crate::harness::{block, empty_block},
-        proptest::prelude::*,
-    };
+    use {super::*, proptest::prelude::*};
 
-    fn info() -> BlockInfo {
-        BlockInfo::new(&empty_block(block("0")), &[], &[])
+    fn block(slot: Slot) -> BlockKey {
+        BlockKey::new(slot, Hash::default())
     }
 
-    fn weigh(forks: &Forks, key: &BlockKey) -> (u64, u32, BlockKey, BlockKey) {
+    fn info() -> (Tally, ()) {
+        (Tally::default(), ())
+    }
+
+    fn weigh(forks: &Forks<()>, key: &BlockKey) -> (u64, u32, BlockKey, BlockKey) {
         let node = forks.node(key);
         let (mut stake, mut height, mut best, mut deepest) = (node.stake_at, 1, *key, *key);
         let (mut best_stake, mut deep) = (None, None);
@@ -317,7 +338,7 @@ mod tests {
     proptest! {
         #[test]
         fn summaries_are_what_a_full_walk_gives(ops in prop::collection::vec((0u8..12, any::<u16>(), 1u64..50), 1..120)) {
-            let mut forks = Forks::new(block("0"), info());
+            let mut forks = Forks::new(block(0), info());
             let mut next = 1;
             let mut votes: Vec<Option<(BlockKey, u64)>> = vec![None; 6];
             for (op, choice, stake) in ops {
@@ -325,7 +346,7 @@ mod tests {
                 let key = keys[usize::from(choice) % keys.len()];
                 match op {
                     0..=3 => {
-                        forks.insert(block(&next.to_string()), key, info());
+                        forks.insert(block(next), key, info());
                         next += 1;
                     }
                     4..=7 => {

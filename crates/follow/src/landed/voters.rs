@@ -1,25 +1,27 @@
 //! Who votes, with how much stake, and for what last.
 
 use {
-    crate::{FrozenBlock, forks::Forks, info::on_path},
+    super::{Forks, Frozen, on_path},
     std::collections::{BTreeMap, HashMap},
     tandem_types::{BlockKey, Epoch, Pubkey},
 };
 
 /// A vote account as a small number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct VoterIx(pub u32);
+pub struct VoterIx(pub(super) u32);
 
+/// All that have had stake since the first root.
 #[derive(Debug, Default)]
-pub(crate) struct Voters {
+pub struct Voters {
     index: HashMap<Pubkey, VoterIx>,
     voters: Vec<Voter>,
     /// Stake of each voter (by its number), for the epochs blocks of the tree are in.
     epochs: BTreeMap<Epoch, EpochStakes>,
 }
 
+/// One vote account.
 #[derive(Debug)]
-pub(crate) struct Voter {
+pub struct Voter {
     pub node: Pubkey,
     /// The newest landed vote, and the stake that was counted for it in the tree.
     pub landed: Option<(BlockKey, u64)>,
@@ -35,25 +37,28 @@ struct EpochStakes {
 }
 
 impl Voters {
+    /// The number of a vote account.
     pub fn get(&self, account: &Pubkey) -> Option<VoterIx> {
         self.index.get(account).copied()
     }
 
+    /// By number.
     pub fn iter(&self) -> impl Iterator<Item = (VoterIx, &Voter)> {
         self.voters.iter().enumerate().map(|(index, voter)| (VoterIx(index as u32), voter))
     }
 
+    /// Nothing in an epoch of which there is no block.
     pub fn stake(&self, epoch: Epoch, voter: VoterIx) -> u64 {
         self.epochs.get(&epoch).and_then(|epoch| epoch.stakes.get(voter.0 as usize)).copied().unwrap_or(0)
     }
 
-    pub fn total(&self, epoch: Epoch) -> u64 {
+    pub(super) fn total(&self, epoch: Epoch) -> u64 {
         self.epochs.get(&epoch).map_or(0, |epoch| epoch.total)
     }
 
     /// Learns the voters of a frozen block and their stakes. Returns their numbers in the order of `block.votes`.
-    pub fn learn(&mut self, block: &FrozenBlock) -> Vec<VoterIx> {
-        let numbers: Vec<VoterIx> = block.votes.iter().map(|vote| self.number(vote.vote_account, vote.node)).collect();
+    pub(super) fn learn(&mut self, block: &Frozen) -> Vec<VoterIx> {
+        let numbers: Vec<VoterIx> = block.votes.iter().map(|vote| self.number(vote.account, vote.node)).collect();
         let epoch = self.epochs.entry(block.epoch).or_default();
         epoch.total = block.total_stake;
         epoch.stakes.resize(self.voters.len(), 0);
@@ -65,24 +70,24 @@ impl Voters {
 
     /// Moves each voter's weight to its newest landed vote. `path`: the block's ancestors, newest first.
     /// Returns the differences for the tree, and what was voted for, voter by voter.
-    pub fn land(
+    pub(super) fn land<I>(
         &mut self,
-        block: &FrozenBlock,
+        block: &Frozen,
         numbers: &[VoterIx],
         path: &[BlockKey],
-        forks: &Forks,
+        forks: &Forks<I>,
     ) -> (BTreeMap<BlockKey, i128>, Vec<(VoterIx, BlockKey)>) {
         let mut differences: BTreeMap<BlockKey, i128> = BTreeMap::new();
         let mut votes = Vec::with_capacity(numbers.len());
         for (number, landed) in numbers.iter().zip(&block.votes) {
             // A vote lands only where the block it is for is an ancestor, so the slot names the block. Votes older
             // than the root weigh the same on every fork that is left.
-            let Some(key) = landed.tower.last_voted_slot().and_then(|slot| on_path(path, slot)) else { continue };
+            let Some(key) = landed.newest.and_then(|slot| on_path(path, slot)) else { continue };
             votes.push((*number, key));
             if !self.is_news(*number, key) {
                 continue;
             }
-            let epoch = forks.get(&key).map_or(block.epoch, |node| node.info.epoch);
+            let epoch = forks.get(&key).map_or(block.epoch, |node| node.tally.epoch);
             let stake = self.stake(epoch, *number);
             let voter = &mut self.voters[number.0 as usize];
             if let Some((before, counted)) = voter.landed.replace((key, stake)) {
@@ -94,7 +99,7 @@ impl Voters {
     }
 
     /// A vote for a block that we have frozen was seen, landed or in gossip.
-    pub fn saw(&mut self, voter: VoterIx, key: BlockKey) {
+    pub(super) fn saw(&mut self, voter: VoterIx, key: BlockKey) {
         let seen = &mut self.voters[voter.0 as usize].seen;
         if seen.is_none_or(|before| before.slot < key.slot) {
             *seen = Some(key);
@@ -102,7 +107,7 @@ impl Voters {
     }
 
     /// These blocks were dumped: votes for them weigh nothing, and a vote for the right version of the slot is news.
-    pub fn forget(&mut self, purged: &[BlockKey]) {
+    pub(super) fn forget(&mut self, purged: &[BlockKey]) {
         for voter in &mut self.voters {
             if voter.landed.is_some_and(|(key, _)| purged.contains(&key)) {
                 voter.landed = None;
@@ -113,7 +118,7 @@ impl Voters {
         }
     }
 
-    pub fn forget_epochs_before(&mut self, epoch: Epoch) {
+    pub(super) fn forget_epochs_before(&mut self, epoch: Epoch) {
         self.epochs = self.epochs.split_off(&epoch);
     }
 

@@ -1,16 +1,13 @@
 //! How much stake voted for exactly one version of one slot: optimistic and duplicate confirmation.
 
 use {
-    crate::{
-        info::{is_duplicate_confirming, is_supermajority},
-        voters::VoterIx,
-    },
+    super::{VoterIx, is_supermajority, tally::is_duplicate_confirming},
     std::collections::BTreeMap,
     tandem_types::{BlockKey, Hash, Slot},
 };
 
 #[derive(Debug, Default)]
-pub(crate) struct Confirmations {
+pub(super) struct Confirmations {
     slots: BTreeMap<Slot, Vec<Version>>,
 }
 
@@ -26,7 +23,7 @@ struct Version {
 
 /// What a vote brought about for the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Reached {
+pub(super) struct Reached {
     pub duplicate: bool,
     pub optimistic: bool,
 }
@@ -34,7 +31,7 @@ pub(crate) struct Reached {
 impl Confirmations {
     /// Counts a vote. `Err` if the voter voted for another version of this slot, or if the slot has too many versions
     /// already; versions we froze ourselves (`frozen`) are always counted.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         voter: VoterIx,
         key: BlockKey,
@@ -69,26 +66,26 @@ impl Confirmations {
     }
 
     /// True once for each block that is optimistically confirmed: to be asked when the block is known to be frozen.
-    pub fn announce(&mut self, key: BlockKey) -> bool {
+    pub(super) fn announce(&mut self, key: BlockKey) -> bool {
         let versions = self.slots.get_mut(&key.slot).into_iter().flatten();
         let version = versions.into_iter().find(|version| version.hash == key.hash);
         version.is_some_and(|version| version.optimistic && !std::mem::replace(&mut version.announced, true))
     }
 
-    pub fn voters(&self, key: BlockKey) -> Vec<VoterIx> {
+    pub(super) fn voters(&self, key: BlockKey) -> Vec<VoterIx> {
         let mut versions = self.slots.get(&key.slot).into_iter().flatten();
         versions
             .find(|version| version.hash == key.hash)
             .map_or_else(Vec::new, |version| version.voters.iter().collect())
     }
 
-    pub fn forget_before(&mut self, slot: Slot) {
+    pub(super) fn forget_before(&mut self, slot: Slot) {
         self.slots = self.slots.split_off(&slot);
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct RivalVersion;
+pub(super) struct RivalVersion;
 
 impl Version {
     fn new(hash: Hash) -> Self {

@@ -9,11 +9,7 @@ use {
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_chain::TransactionRecord,
     tandem_entry::{Finalized, Footer},
-    tandem_env::wall_clock,
     tandem_failover::orders::PromiseInput,
-    tandem_ledger::{Ledger, Source},
-    tandem_shred::Shred,
-    tandem_state::replay_block,
     tandem_tower_storage::PromiseStore,
     tandem_types::{BlockId, Hash, Pubkey, Signer, Slot, Term},
     tandem_votor::Block,
@@ -21,7 +17,7 @@ use {
 
 /// Leads every slot from 1 on, on top of slot 0. The test is the voter, the promise stage and the clock.
 struct Case {
-    stage: AlpenglowStage,
+    stage: ProducerStage,
     world: World,
     ledger: Ledger,
     store: PromiseStore,
@@ -47,13 +43,10 @@ impl Case {
         world.vault.hold_identity(leader());
         let store = TestKv::new(&world).claimed_by(1);
         let Readers { producer, transactions, promise, replay, shreds, role, ballots, .. } = readers;
-        let stage = AlpenglowStage::new(
-            world.shared.clone(),
-            ProducerOut::of(&world.writers),
-            world.vault.block_keys(),
-            (producer, transactions),
-            world.root.clone(),
-        );
+        let (out, keys, links) = (ProducerOut::of(&world.writers), world.vault.block_keys(), (producer, transactions));
+        let stage =
+            ProducerStage::new(world.shared.clone(), out, keys, links, &world.bells.producer, world.root.clone())
+                .expect("threads");
         let now = Tick::from_millis(1_000);
         Self {
             stage,
@@ -110,7 +103,7 @@ impl Case {
     /// Steps through this many milliseconds.
     fn pass(&mut self, ms: u64) {
         for _ in 0..=ms {
-            while self.stage.step(self.now).expect("no failure") == Progress::Busy {}
+            self.stage.settle(self.now);
             self.answer_as_voter();
             self.now = self.now + Duration::from_millis(1);
         }
@@ -163,6 +156,7 @@ impl Case {
                 ReplayInput::OwnAbandoned { slot } => format!("abandoned {slot}"),
                 ReplayInput::Progress(_)
                 | ReplayInput::Root(_)
+                | ReplayInput::RootWritten(_)
                 | ReplayInput::DuplicateConfirmed(_)
                 | ReplayInput::Version { .. }
                 | ReplayInput::Disagreed(_) => "not ours".into(),
@@ -234,6 +228,29 @@ fn a_block_is_filled_by_what_its_transactions_used() {
     case.pass(case.slot_ms() * 2);
     assert_eq!(case.told()[0], "frozen 1");
     assert_eq!(case.made[0].1.len(), 100);
+}
+
+#[test]
+fn the_footer_waits_for_what_the_workers_have() {
+    let mut case = Case::new();
+    case.allow(Term(1));
+    case.ready(1, case.root());
+    assert_eq!(case.claim(true), Some(1));
+    case.world.occupy(&mut case.stage, case.now);
+    case.now = case.now + Duration::from_millis(case.slot_ms() * 2);
+    case.pass(0);
+    assert_eq!(case.told(), ["begun 1 on 0", "frozen 1"]);
+    let shreds = case.take_sent(1);
+    assert_followed(&case.world, &mut case.ledger, shreds, &case.made[0].0);
+}
+
+/// Replay purges the slot when it hears of it: what was committed later would be found by the next block of that slot.
+#[test]
+fn a_block_is_given_up_when_no_worker_has_it_any_more() {
+    let mut case = Case::producing();
+    case.world.occupy(&mut case.stage, case.now);
+    case.stage.take(case.now, ProducerInput::OwnRefused(1)).expect("readers");
+    assert_eq!((case.told(), case.stage.builder.workers.out()), (vec!["abandoned 1".to_owned()], 0));
 }
 
 /// Others check it, and would have a dead block.

@@ -1,0 +1,201 @@
+//! Ballots are checked by workers, those of one kind together: many cost little more than one, and nothing else that comes waits for them.
+//!
+//! They are gathered for as long as they decide nothing. Certificates and fallbacks take a fifth of the stake or a multiple of it, so those of a kind are
+//! checked at once when they reach one, with our own vote or without.
+
+use {
+    crate::workers::{Crew, Workers, cores},
+    std::{
+        collections::{BTreeSet, HashMap, HashSet},
+        io,
+        time::Duration,
+    },
+    tandem_bls::{Ballot, BallotKey, SignatureSum, verify_each},
+    tandem_env::{Doorbell, random_seed},
+    tandem_types::{Pubkey, Slot, Tick},
+};
+
+pub struct Checks {
+    shred_version: u16,
+    workers: Workers<Job, Checked>,
+    kinds: HashMap<Ballot, Kind>,
+    /// Of the kinds of which something waits.
+    due: BTreeSet<(Tick, Ballot)>,
+    waiting: usize,
+}
+
+/// One voter's word.
+pub struct Cast {
+    pub rank: usize,
+    pub sender: Pubkey,
+    pub key: BallotKey,
+    pub signature: [u8; 192],
+    /// It speaks for our own account.
+    pub is_own: bool,
+    /// A block of ours is to pay it.
+    pub is_paid: bool,
+}
+
+/// In the epoch of a ballot.
+#[derive(Clone, Copy)]
+pub struct Stakes {
+    pub voter: u64,
+    pub ours: u64,
+    pub total: u64,
+}
+
+/// Each with its signature, if that is true.
+pub type Checked = (Ballot, Vec<(Cast, Option<SignatureSum>)>);
+type Job = (Ballot, u16, Vec<Cast>);
+
+#[derive(Default)]
+struct Kind {
+    waiting: Vec<Cast>,
+    due: Option<Tick>,
+    /// All who were heard, checked or not; their stake; when the last one was.
+    ranks: HashSet<usize>,
+    stake: u64,
+    heard_at: Tick,
+}
+
+impl Cast {
+    /// Half of all ballots come when their slot is decided. Whoever speaks for our own account is heard all the same.
+    pub fn matters(&self, ballot: Ballot, finalized: Slot) -> bool {
+        ballot.slot() > finalized || self.is_paid || self.is_own
+    }
+}
+
+impl Checks {
+    /// `bell` rings when some are checked.
+    pub fn start(shred_version: u16, bell: &Doorbell) -> io::Result<Self> {
+        let threads = cores().clamp(1, WORKERS_MAX);
+        let workers = Workers::start(Crew { name: "ballots", threads, room: threads }, bell, check)?;
+        Ok(Self { shred_version, workers, kinds: HashMap::new(), due: BTreeSet::new(), waiting: 0 })
+    }
+
+    /// For one more to wait.
+    pub fn has_room(&self) -> bool {
+        self.waiting < WAITING_MAX
+    }
+
+    /// Whether the workers have something.
+    #[cfg(test)]
+    pub fn is_busy(&self) -> bool {
+        self.workers.out() > 0
+    }
+
+    /// When `hand_out` has something to do, if the bell does not ring before.
+    pub fn next_deadline(&self) -> Option<Tick> {
+        self.due.first().filter(|_| self.workers.has_room()).map(|(due, _)| *due)
+    }
+
+    /// Keeps it until it is due.
+    pub fn add(&mut self, now: Tick, ballot: Ballot, cast: Cast, stakes: Stakes) {
+        let kind = self.kinds.entry(ballot).or_default();
+        let before = kind.stake;
+        if kind.ranks.insert(cast.rank) {
+            kind.stake = before.saturating_add(stakes.voter);
+        }
+        let fifths = |stake: u64| [0, stakes.ours].map(|ours| share(stake.saturating_add(ours), 5, stakes.total));
+        // Skip and Notarize decide together too, which no kind shows by itself: nobody waits who weighs much in that.
+        let is_heavy = share(stakes.voter, HEAVY_SHARES, stakes.total) > 0;
+        let due = match fifths(kind.stake) != fifths(before) {
+            true => Tick::ZERO,
+            false if cast.is_own || is_heavy => now,
+            false => now + GATHER_FOR,
+        };
+        if kind.due.is_none_or(|known| due < known) {
+            kind.due.replace(due).into_iter().for_each(|known| _ = self.due.remove(&(known, ballot)));
+            self.due.insert((due, ballot));
+        }
+        kind.heard_at = now;
+        kind.waiting.push(cast);
+        self.waiting += 1;
+    }
+
+    /// Gives the workers what is due, the most urgent first. `finalized`: the last final slot.
+    pub fn hand_out(&mut self, now: Tick, finalized: Slot) {
+        while self.next_deadline().is_some_and(|due| due <= now)
+            && let Some((_, ballot)) = self.due.pop_first()
+        {
+            let kind = self.kinds.get_mut(&ballot).expect("invariant: a kind is kept while something of it waits");
+            let mut cast = std::mem::take(&mut kind.waiting);
+            (kind.due, self.waiting) = (None, self.waiting - cast.len());
+            cast.retain(|cast| cast.matters(ballot, finalized));
+            if !cast.is_empty() {
+                self.workers.give((ballot, self.shred_version, cast));
+            }
+        }
+    }
+
+    /// Some that the workers are done with.
+    pub fn take(&mut self) -> Option<Checked> {
+        self.workers.take()
+    }
+
+    /// Kinds of which nothing has come for a while: a voter can make up any number of them.
+    pub fn forget(&mut self, now: Tick) {
+        self.kinds.retain(|_, kind| kind.due.is_some() || now < kind.heard_at + KEPT_FOR);
+    }
+}
+
+fn check((ballot, shred_version, cast): Job) -> Checked {
+    let signed: Vec<_> = cast.iter().map(|cast| (cast.key, cast.signature)).collect();
+    let are_true = verify_each(ballot, shred_version, &signed, random_seed);
+    let signatures =
+        signed.into_iter().zip(are_true).map(|((_, it), is_true)| is_true.then(|| SignatureSum::of_verified(it))?);
+    (ballot, cast.into_iter().zip(signatures).collect())
+}
+
+/// How many of so many equal parts of `total` a stake fills.
+fn share(stake: u64, parts: u128, total: u64) -> u128 {
+    (u128::from(stake) * parts).checked_div(total.into()).unwrap_or(0)
+}
+
+const WORKERS_MAX: usize = 4;
+/// Four slots of 2,000 voters.
+const WAITING_MAX: usize = 16_384;
+const HEAVY_SHARES: u128 = 32;
+const GATHER_FOR: Duration = Duration::from_millis(25);
+const KEPT_FOR: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::stages::testing::leader};
+
+    /// After how many voters with a hundredth of the stake each a check begins, if no time passes.
+    fn checked_after(ours: u64, ranks: impl Iterator<Item = usize>) -> (Vec<usize>, Checks) {
+        let key = BallotKey::read(tandem_genesis::bls_pubkey(&leader()).unwrap()).unwrap();
+        let (mut checks, now) = (Checks::start(1, &Doorbell::default()).unwrap(), Tick::from_millis(1_000));
+        let mut counts = Vec::new();
+        for (count, rank) in (1..).zip(ranks) {
+            let cast =
+                Cast { rank, sender: Pubkey::default(), key, signature: [0; 192], is_own: false, is_paid: false };
+            checks.add(now, Ballot::Skip { slot: 5 }, cast, Stakes { voter: 1, ours, total: 100 });
+            checks.hand_out(now, 4);
+            counts.extend(checks.workers.wait().map(|_| count));
+        }
+        (counts, checks)
+    }
+
+    #[test]
+    fn ballots_wait_only_while_they_decide_nothing() {
+        assert_eq!(checked_after(0, 0..90).0, [20, 40, 60, 80]);
+        assert_eq!(checked_after(3, 0..45).0, [17, 20, 37, 40]);
+        assert_eq!(checked_after(0, [7; 30].into_iter()).0, [0; 0], "a voter counts once");
+    }
+
+    #[test]
+    fn what_has_waited_is_checked_unless_its_slot_was_decided_meanwhile() {
+        for (finalized, checked) in [(4, Some(3)), (5, None)] {
+            let (_, mut checks) = checked_after(0, 0..3);
+            let due = checks.next_deadline().expect("three wait");
+            assert_eq!(due, Tick::from_millis(1_000) + GATHER_FOR);
+            checks.forget(due + KEPT_FOR);
+            checks.hand_out(due, finalized);
+            assert_eq!(checks.workers.wait().map(|(_, cast)| cast.len()), checked);
+            checks.forget(due + KEPT_FOR);
+            assert!(checks.kinds.is_empty() && checks.waiting == 0);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The follow stage, under Alpenglow: a thread for the follower (`crates/follow`), which says what is published of the chain. Under Tower BFT the voter
+//! has the last word on that, and the vote stage takes this one's place and its link.
+
+mod publisher;
+
+pub use publisher::Publisher;
+
+use {
+    super::ballots::block_of,
+    crate::{
+        stage::{Progress, Stage},
+        topology::{Shared, VoteInput, VoteOut},
+    },
+    publisher::key_of,
+    std::{collections::BTreeMap, sync::Arc},
+    tandem_bank::Bank,
+    tandem_env::{Rx, exit::Failure},
+    tandem_follow::certified::{Effect, Event, Follower},
+    tandem_types::{Block, BlockKey, Tick},
+};
+
+pub struct FollowStage {
+    inbox: Rx<VoteInput>,
+    out: VoteOut,
+    follower: Follower,
+    publisher: Publisher,
+    /// From the root on.
+    keys: BTreeMap<Block, BlockKey>,
+}
+
+impl FollowStage {
+    /// `root` is frozen, and final.
+    pub fn new(shared: Shared, out: VoteOut, inbox: Rx<VoteInput>, root: Arc<Bank>) -> Self {
+        let (follower, keys) = (Follower::new(block_of(&root)), BTreeMap::from([(block_of(&root), key_of(&root))]));
+        Self { inbox, out, follower, publisher: Publisher::new(shared.views, root), keys }
+    }
+
+    fn take(&mut self, input: VoteInput) -> Option<Event> {
+        match input {
+            VoteInput::Frozen { bank, .. } => {
+                let (block, parent) = (block_of(&bank), block_of(&*bank.parent()?));
+                let finalizes = bank.finalizing_votes().map(|votes| votes.slot);
+                self.keys.insert(block, key_of(&bank));
+                self.publisher.add(bank);
+                Some(Event::Frozen { block, parent, finalizes })
+            }
+            VoteInput::Purged(slot) => {
+                self.publisher.purge(slot);
+                Some(Event::Purged(slot))
+            }
+            VoteInput::Final(block) => Some(Event::Final(block)),
+            VoteInput::ParentReady { first, parent } => Some(Event::ParentReady { first, parent }),
+            // Of Tower BFT.
+            VoteInput::SeenVotes(_) | VoteInput::DuplicateSlot(_) | VoteInput::Recorded { .. } => None,
+            VoteInput::Refused { .. } | VoteInput::Prepare { .. } | VoteInput::Activate | VoteInput::StandDown => None,
+        }
+    }
+
+    fn perform(&mut self, effect: Effect) -> Result<(), Failure> {
+        let (Effect::Root(block) | Effect::Tip(block)) = effect;
+        let key = *self.keys.get(&block).expect("invariant: the follower names what it was told of");
+        match effect {
+            Effect::Tip(_) => self.publisher.set_tip(key),
+            Effect::Root(_) => {
+                self.keys = self.keys.split_off(&block);
+                self.publisher.confirm(key);
+                self.publisher.set_root(key, Some(key.slot), &self.out.replay)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Stage for FollowStage {
+    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
+        let Some(input) = self.inbox.pop() else { return Ok(Progress::Idle(None)) };
+        let mut effects = Vec::new();
+        if let Some(event) = self.take(input) {
+            self.follower.handle(event, &mut effects);
+        }
+        effects.into_iter().try_for_each(|effect| self.perform(effect))?;
+        self.publisher.spread_news();
+        Ok(Progress::Busy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            stages::testing::{settle, world},
+            topology::ReplayInput,
+        },
+        tandem_types::{BlockId, Hash},
+    };
+
+    #[test]
+    fn processed_leaves_a_skipped_block_and_the_rest_follows_certificates() {
+        let (world, readers, _ledger) = world();
+        let mut stage =
+            FollowStage::new(world.shared.clone(), VoteOut::of(&world.writers), readers.vote, world.root.clone());
+        let mut tell = |input| {
+            world.writers.vote.waits().send(input).expect("a reader");
+            settle(&mut stage);
+            let view = world.shared.views.chain.load();
+            [view.finalized.slot(), view.confirmed.slot(), view.processed.slot()]
+        };
+        let [one, four] = [1, 4].map(|slot| {
+            let bank = Bank::child(&world.root, slot);
+            bank.set_block_id(BlockId(Hash::new_unique()));
+            bank.freeze();
+            bank
+        });
+        assert_eq!(tell(VoteInput::Frozen { bank: one, at: Tick::ZERO }), [0, 0, 1]);
+        assert_eq!(tell(VoteInput::ParentReady { first: 4, parent: block_of(&world.root) }), [0, 0, 1]);
+        assert_eq!(tell(VoteInput::Frozen { bank: four.clone(), at: Tick::ZERO }), [0, 0, 4]);
+        assert!(readers.replay.is_empty());
+        assert_eq!(tell(VoteInput::Final(block_of(&four))), [4, 4, 4]);
+        assert!(matches!(readers.replay.pop(), Some(ReplayInput::Root(key)) if key == key_of(&four)));
+    }
+}

@@ -1,0 +1,126 @@
+//! What is published of the chain under either consensus: the tip, what is confirmed, what is final, the root. JSON-RPC, the health check and the other
+//! stages read it from here.
+
+use {
+    crate::topology::ReplayInput,
+    std::{
+        collections::{BTreeMap, HashMap},
+        sync::{Arc, atomic::Ordering::Relaxed},
+    },
+    tandem_bank::Bank,
+    tandem_chain::{ChainEvent, ChainView},
+    tandem_env::{Owes, exit::Failure},
+    tandem_types::{BlockKey, Slot},
+    tandem_views::Views,
+};
+
+/// Of a block that it does not have it says nothing.
+pub struct Publisher {
+    views: Arc<Views>,
+    /// From the root on.
+    banks: HashMap<BlockKey, Arc<Bank>>,
+    /// The rooted chain down to what is finalized.
+    chain: BTreeMap<Slot, Arc<Bank>>,
+    /// Listeners are woken when what is urgent is done.
+    news: Vec<ChainEvent>,
+}
+
+impl Publisher {
+    /// `root` is frozen.
+    pub fn new(views: Arc<Views>, root: Arc<Bank>) -> Self {
+        let chain = BTreeMap::from([(root.slot(), root.clone())]);
+        Self { views, banks: HashMap::from([(key_of(&root), root)]), chain, news: Vec::new() }
+    }
+
+    /// It is frozen.
+    pub fn add(&mut self, bank: Arc<Bank>) {
+        self.banks.insert(key_of(&bank), bank);
+    }
+
+    /// Replay has dropped the block of this slot.
+    pub fn purge(&mut self, slot: Slot) {
+        self.banks.retain(|key, _| key.slot != slot);
+    }
+
+    /// Not below the root.
+    pub fn bank(&self, key: &BlockKey) -> Option<Arc<Bank>> {
+        self.banks.get(key).cloned()
+    }
+
+    /// What `processed` means.
+    pub fn set_tip(&mut self, key: BlockKey) {
+        let Some(bank) = self.bank(&key) else { return };
+        self.publish(|view| view.processed = bank.clone());
+        self.news.push(ChainEvent::Processed(bank));
+    }
+
+    /// What `confirmed` means.
+    pub fn confirm(&mut self, key: BlockKey) {
+        let Some(bank) = self.bank(&key) else { return };
+        self.publish(|view| view.confirmed = bank.clone());
+        self.news.push(ChainEvent::Confirmed(bank));
+    }
+
+    /// Our own, which `replay` is told of. `majority`: the cluster's.
+    pub fn set_root(
+        &mut self,
+        key: BlockKey,
+        majority: Option<Slot>,
+        replay: &Owes<ReplayInput>,
+    ) -> Result<(), Failure> {
+        let Some(bank) = self.bank(&key) else { return Ok(()) };
+        // Before replay squashes the forks: the chain down to the last root, for finalization.
+        let (mut ancestor, before) = (Some(bank), self.views.root.load(Relaxed));
+        let mut roots = Vec::new();
+        while let Some(bank) = ancestor.filter(|bank| !self.chain.contains_key(&bank.slot())) {
+            ancestor = bank.parent();
+            roots.push(bank.slot());
+            self.chain.insert(bank.slot(), bank);
+        }
+        self.banks.retain(|known, _| known.slot >= key.slot);
+        self.views.root.store(key.slot, Relaxed);
+        replay.answer(ReplayInput::Root(key))?;
+        if let Some(majority) = majority {
+            self.finalize(majority);
+        }
+        self.news.extend(roots.into_iter().rev().filter(|slot| *slot > before).map(ChainEvent::Rooted));
+        Ok(())
+    }
+
+    /// What `finalized` means: the cluster has rooted it, and so have we.
+    pub fn finalize(&mut self, majority: Slot) {
+        let Some((slot, bank)) = self.chain.range(..=majority).next_back().map(|(slot, bank)| (*slot, bank.clone()))
+        else {
+            return;
+        };
+        if slot > self.views.chain.load().finalized.slot() {
+            self.publish(|view| view.finalized = bank.clone());
+        }
+        self.chain = self.chain.split_off(&slot);
+    }
+
+    /// Of all that has changed since the last time.
+    pub fn spread_news(&mut self) {
+        for event in self.news.drain(..) {
+            let _nobody_listens = self.views.events.send(event);
+        }
+    }
+
+    /// Keeps the order of the view: finalized, confirmed, processed never pass each other the wrong way round.
+    pub(in crate::stages) fn publish(&self, change: impl FnOnce(&mut ChainView)) {
+        let chain = &self.views.chain;
+        let mut view = (**chain.load()).clone();
+        change(&mut view);
+        if view.confirmed.slot() < view.finalized.slot() {
+            view.confirmed = view.finalized.clone();
+        }
+        if view.processed.slot() < view.confirmed.slot() {
+            view.processed = view.confirmed.clone();
+        }
+        chain.store(Arc::new(view));
+    }
+}
+
+pub(super) fn key_of(bank: &Bank) -> BlockKey {
+    BlockKey::new(bank.slot(), bank.hash())
+}

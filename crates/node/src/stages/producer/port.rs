@@ -1,0 +1,98 @@
+//! The builder as the lead shell's port.
+
+use {
+    super::{
+        builder::Builder,
+        schedule::{leader_run, params_of},
+    },
+    crate::{reasons, stages::ballots::block_of, topology::RoleInput},
+    std::time::Duration,
+    tandem_env::exit::Failure,
+    tandem_failover::{LeadPort, orders::PromiseInput},
+    tandem_identity::BlockSigner,
+    tandem_producer::{
+        BlockParams, Why,
+        alpenglow::Ready,
+        pacer::Pacer,
+        tower::{Reset, Run},
+    },
+    tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
+};
+
+impl LeadPort for Builder {
+    fn claim(&mut self, slot: Slot) -> Result<(), Failure> {
+        self.out.promise.send(PromiseInput::ClaimSlot(slot))
+    }
+
+    fn is_free(&self, slot: Slot) -> bool {
+        !self.shared.views.ledger.has_shreds(slot)
+    }
+
+    fn begin(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+        self.open_block(now, parent, signer)
+    }
+
+    fn give_up(&mut self, now: Tick, why: Why) -> Result<(), Failure> {
+        self.shared.views.figures.leader_slots_lost.add(reasons::of_slot(why));
+        if !matches!(why, Why::Exists | Why::Slept) {
+            self.abort_block(now)?;
+        }
+        self.drop_block(now)
+    }
+
+    fn missed(&mut self, why: Why) {
+        self.shared.views.counters.add("leader_slots_missed", 1);
+        self.shared.views.figures.leader_slots_lost.add(reasons::of_slot(why));
+    }
+
+    fn halted(&mut self) -> Result<(), Failure> {
+        self.out.role.answer(RoleInput::ProducerHalted)
+    }
+
+    fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> Ready {
+        let bank = self.shared.views.chain.load().processed.clone();
+        let leader = bank.leader_at(first).map(|leader| leader.identity);
+        Ready {
+            first,
+            parent,
+            is_frozen: self.banks.get(&parent.slot).is_some_and(|bank| bank.block_id() == Some(parent.id)),
+            is_mine: identity.is_some() && identity == leader.as_ref(),
+            slot_time: Duration::from_nanos(u64::try_from(bank.slot_params_at(first).ns_per_slot).unwrap_or(u64::MAX)),
+        }
+    }
+
+    /// Not a root from an old archive, of which no id is known.
+    fn frozen(&self, first: Slot) -> Vec<Block> {
+        let window = first..=first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
+        self.banks.range(window).filter_map(|(slot, bank)| Some(Block { slot: *slot, id: bank.block_id()? })).collect()
+    }
+
+    fn end(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {
+        self.end_block(now, slot)
+    }
+
+    fn reset(&self, identity: Option<&Pubkey>, propagated: bool) -> Option<Reset> {
+        let bank = self.banks.get(&self.tip?)?;
+        let (mine, others_slot_before) = leader_run(bank, identity, bank.slot() + 1);
+        Some(Reset {
+            parent: bank.slot(),
+            parent_id: block_of(bank).id,
+            parent_blockhash: bank.last_blockhash(),
+            parent_was_mine: identity == Some(&bank.leader().identity),
+            others_slot_before,
+            propagated,
+            mine,
+            params: params_of(bank),
+        })
+    }
+
+    fn run(&self, identity: Option<&Pubkey>, parent: Slot, from: Slot) -> Run {
+        let bank = self.banks.get(&parent);
+        let (mine, others_slot_before) = bank.map_or((None, None), |bank| leader_run(bank, identity, from));
+        Run { parent, from, mine, others_slot_before }
+    }
+
+    fn anchor(&mut self, at: Tick, blockhash: Hash, tick_height: u64, params: BlockParams) {
+        self.pacer = Some(Pacer::new(at, blockhash, tick_height, params));
+    }
+}

@@ -1,0 +1,112 @@
+//! Threads that do a stage's heavy work, while it goes on deciding: it gives them jobs as long as there is room, and its bell rings when one is done.
+
+use {
+    crossbeam_channel::{Receiver, Sender, bounded},
+    std::{
+        io,
+        num::NonZero,
+        panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+        thread::{self, available_parallelism},
+    },
+    tandem_env::Doorbell,
+};
+
+/// The threads end when this is dropped.
+pub struct Workers<Job, Done> {
+    jobs: Sender<Job>,
+    done: Receiver<thread::Result<Done>>,
+    out: usize,
+    room: usize,
+}
+
+/// How many there are, and how many jobs may be out.
+#[derive(Clone, Copy)]
+pub struct Crew {
+    pub name: &'static str,
+    pub threads: usize,
+    pub room: usize,
+}
+
+impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
+    /// `work` has dropped its job by the time the stage hears of it.
+    pub fn start(crew: Crew, bell: &Doorbell, work: fn(Job) -> Done) -> io::Result<Self> {
+        let ((jobs, waiting), (finished, done)) = (bounded(crew.room), bounded(crew.room));
+        for number in 0..crew.threads {
+            let (waiting, finished, bell): (Receiver<Job>, _, _) = (waiting.clone(), finished.clone(), bell.clone());
+            thread::Builder::new().name(format!("{}-{number}", crew.name)).spawn(move || {
+                for job in waiting {
+                    let _the_stage_has_ended = finished.send(catch_unwind(AssertUnwindSafe(|| work(job))));
+                    bell.ring();
+                }
+            })?;
+        }
+        Ok(Self { jobs, done, out: 0, room: crew.room })
+    }
+
+    /// Jobs that were given and not taken back.
+    pub fn out(&self) -> usize {
+        self.out
+    }
+
+    /// For one more.
+    pub fn has_room(&self) -> bool {
+        self.out < self.room
+    }
+
+    /// Never waits.
+    pub fn give(&mut self, job: Job) {
+        assert!(self.has_room() && self.jobs.try_send(job).is_ok(), "a job is given when there is room");
+        self.out += 1;
+    }
+
+    /// One that is done, in any order.
+    pub fn take(&mut self) -> Option<Done> {
+        self.done.try_recv().ok().map(|done| self.back(done))
+    }
+
+    /// The same, and `None` only when none is out.
+    pub fn wait(&mut self) -> Option<Done> {
+        (self.out > 0).then(|| self.done.recv().ok()).flatten().map(|done| self.back(done))
+    }
+
+    /// An assertion that failed in a job ends the stage, and the node with it.
+    fn back(&mut self, done: thread::Result<Done>) -> Done {
+        self.out -= 1;
+        done.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+}
+
+/// That this process may use.
+pub fn cores() -> usize {
+    available_parallelism().map_or(1, NonZero::get)
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        std::sync::{Arc, Barrier},
+    };
+
+    const THREE: Crew = Crew { name: "test", threads: 3, room: 3 };
+
+    #[test]
+    fn jobs_run_side_by_side_and_beside_who_gave_them() {
+        let meet = |all: Arc<Barrier>| _ = all.wait();
+        let (mut workers, all) =
+            (Workers::start(THREE, &Doorbell::default(), meet).unwrap(), Arc::new(Barrier::new(4)));
+        (0..3).for_each(|_| workers.give(all.clone()));
+        assert!(!workers.has_room() && workers.take().is_none());
+        all.wait();
+        assert_eq!(std::iter::from_fn(|| workers.wait()).count(), 3);
+        assert_eq!(Arc::strong_count(&all), 1, "nothing of a job is held any more");
+    }
+
+    #[test]
+    #[should_panic(expected = "in a job")]
+    fn a_panic_is_the_stages() {
+        let mut workers = Workers::<(), ()>::start(THREE, &Doorbell::default(), |()| panic!("in a job")).unwrap();
+        workers.give(());
+        workers.wait();
+    }
+}

@@ -1,0 +1,392 @@
+//! When to start a leader slot under Tower BFT: the grace rules.
+//!
+//! ```text
+//!   Reset on parent P ──► waiting (time counts as ticks from P's end) ──► Start s ───► Frozen s ───► Reset on s ─► ...
+//!                            │  a little before it can start: ClaimSlot s        │ at once: ClaimSlot s+1
+//!                            ▼                                                   ▼
+//!                    missed: refused, unclaimed, exists, halted          Abandon: halted, another fork won
+//!                                                                        Broken: a later slot on the same parent
+//! ```
+//!
+//! Which slot is started is the slot that time has reached, as in agave 4.4.0 (poh_recorder.rs: reached_leader_slot):
+//! who is late makes a later slot of the same window. What replaces agave's wait for a rooted vote is the claim.
+//!
+//! Whatever becomes of a slot, the parent stays known and time goes on from it, so that a leader who is alone (or whose
+//! cluster is away) makes the next slot it can: nobody would send it another reset. A run that has gone by is followed by
+//! the next one (`WantRun`); when the schedule has none, or the skipped slots would be more than a block can hold the ticks
+//! of, time starts again at the parent.
+
+use {
+    crate::{BlockParams, Effect, Event, Why, seat::Seat},
+    std::{collections::BTreeSet, time::Duration},
+    tandem_types::{Block, BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+};
+
+#[derive(Clone, Copy, Debug)]
+pub struct WindowConfig {
+    /// Wait the grace ticks out while a block of the previous leader is still being received or replayed.
+    pub delay_for_pending_fork: bool,
+    /// How long before a slot may start its claim is requested: the store's round trip, with room for a retry.
+    pub claim_lead: Duration,
+}
+
+/// The block we would build on has changed (or is the same, seen again with other leader slots).
+#[derive(Clone, Debug)]
+pub struct Reset {
+    pub parent: Slot,
+    pub parent_id: BlockId,
+    pub parent_blockhash: Hash,
+    pub parent_was_mine: bool,
+    /// The highest slot below my next one that another identity leads, where the schedule is known.
+    pub others_slot_before: Option<Slot>,
+    /// My latest block below the parent has been seen by enough of the cluster (replay knows).
+    pub propagated: bool,
+    /// My next leader slots, first and last, above the parent; one run without gaps. Slots in it that have a block are told by
+    /// `BlockExists`, at any time. The run after it is asked for (`WantRun`).
+    pub mine: Option<(Slot, Slot)>,
+    pub params: BlockParams,
+}
+
+#[derive(Clone, Debug)]
+pub struct Run {
+    pub parent: Slot,
+    pub from: Slot,
+    pub mine: Option<(Slot, Slot)>,
+    pub others_slot_before: Option<Slot>,
+}
+
+pub(crate) struct Window {
+    config: WindowConfig,
+    anchor: Option<Anchor>,
+    existing: BTreeSet<Slot>,
+    pending_forks: Vec<Slot>,
+    /// My own block that has just been finished, and how long nothing is built on its parent: what it is replaced by is news
+    /// that may not come (the block came too late, or another fork is heavier).
+    settling: Option<(Slot, Tick)>,
+    /// The run asked for last, so that it is asked for once.
+    wanted: Option<Slot>,
+    /// My slots up to here are either started or reported missed.
+    accounted: Option<Slot>,
+    /// What kept us from starting when we last could have: the reason reported for a slot that goes by.
+    held_by: Option<Why>,
+}
+
+struct Anchor {
+    reset: Reset,
+    at: Tick,
+}
+
+enum Readiness {
+    NotYet,
+    Ready(Slot),
+    Blocked(Slot, Why),
+    Past(Slot),
+}
+
+impl Window {
+    pub(crate) fn new(config: WindowConfig) -> Self {
+        Self {
+            config,
+            anchor: None,
+            existing: BTreeSet::new(),
+            pending_forks: Vec::new(),
+            settling: None,
+            wanted: None,
+            accounted: None,
+            held_by: None,
+        }
+    }
+
+    /// `has_ended`: by this event the block that was in production is no more. If it is broken, the anchor stays: the parent is what it was, and time
+    /// went on from it.
+    pub(crate) fn handle(&mut self, seat: &mut Seat, event: Event, has_ended: bool, out: &mut Vec<Effect>) {
+        // What our finished block is replaced by has not been told for so long that it will not be.
+        self.settling.take_if(|(_, until)| *until <= seat.now());
+        match event {
+            Event::Reset(reset) => self.handle_reset(seat, reset, out),
+            Event::Run(run) => self.handle_run(seat, &run, out),
+            Event::BlockExists { slot } | Event::Broken { slot } => self.handle_exists(slot),
+            Event::PendingForks(slots) => self.pending_forks = slots,
+            Event::Frozen(block) if has_ended => self.handle_finished(seat, block.slot),
+            Event::Frozen(_) | Event::Timer | Event::Allow | Event::Halt(_) | Event::Slept => {}
+            Event::SlotClaimed { .. } | Event::SlotRefused { .. } | Event::ParentReady(_) => {}
+        }
+        self.advance(seat, out);
+    }
+
+    pub(crate) fn next_deadline(&self, seat: &Seat) -> Option<Tick> {
+        if seat.producing().is_some() || !seat.is_allowed() {
+            return None;
+        }
+        if let Some((_, until)) = self.settling {
+            return Some(until).filter(|until| *until > seat.now());
+        }
+        let anchor = self.anchor.as_ref()?;
+        let (first, last) = anchor.reset.mine?;
+        let per_slot = anchor.reset.params.ticks_per_slot;
+        let start = anchor.time_of(first.saturating_mul(per_slot));
+        let grace_over = anchor.time_of(first.saturating_mul(per_slot).saturating_add(anchor.grace_ticks()));
+        let claim = Tick(start.0.saturating_sub(u64::try_from(self.config.claim_lead.as_nanos()).unwrap_or(u64::MAX)));
+        let slot = anchor.slot_at(seat.now());
+        let slot_over =
+            (first..=last).contains(&slot).then(|| anchor.time_of(slot.saturating_add(1).saturating_mul(per_slot)));
+        [Some(claim), Some(start), Some(grace_over), slot_over]
+            .into_iter()
+            .flatten()
+            .filter(|at| *at > seat.now())
+            .min()
+    }
+
+    fn handle_reset(&mut self, seat: &mut Seat, reset: Reset, out: &mut Vec<Effect>) {
+        match seat.producing() {
+            // Our block is not replayed while we make it, so replay keeps naming its parent: no news.
+            Some(producing) if reset.parent == producing.parent => return,
+            Some(producing) if reset.parent == producing.slot => seat.leave(out),
+            Some(_) | None => seat.abandon(Why::OtherFork, out),
+        }
+        self.existing = self.existing.split_off(&reset.parent.saturating_add(1));
+        seat.forget_before(reset.parent.saturating_add(1));
+        self.wanted = None;
+        match &mut self.anchor {
+            // The same block again: time went on counting since it was first named.
+            Some(anchor) if anchor.is_on(&reset) => anchor.reset = reset,
+            Some(_) | None => {
+                self.settling = None;
+                self.pending_forks.clear();
+                self.held_by = None;
+                self.anchor_on(seat, reset, out);
+            }
+        }
+    }
+
+    /// Time starts at the parent, now.
+    fn anchor_on(&mut self, seat: &Seat, reset: Reset, out: &mut Vec<Effect>) {
+        let (blockhash, params) = (reset.parent_blockhash, reset.params);
+        let tick_height = params.last_tick_of(reset.parent);
+        out.push(Effect::Anchor { at: seat.now(), blockhash, tick_height, params });
+        self.anchor = Some(Anchor { reset, at: seat.now() });
+    }
+
+    fn handle_run(&mut self, seat: &Seat, run: &Run, out: &mut Vec<Effect>) {
+        let Some(anchor) = self.anchor.as_mut().filter(|anchor| anchor.reset.parent == run.parent) else { return };
+        if self.wanted.take_if(|from| *from == run.from).is_none() || seat.producing().is_some() {
+            return;
+        }
+        let makeable = run.mine.filter(|(first, _)| *first <= run.parent.saturating_add(SKIPPED_SLOTS_MAX));
+        if makeable.is_some() || run.from == run.parent.saturating_add(1) {
+            anchor.reset.mine = makeable;
+            anchor.reset.others_slot_before = run.others_slot_before;
+        } else {
+            // Nobody can make the slots that time has reached: not we, for want of a schedule or of room, and nobody else
+            // has for so long. The chain goes on from where it stands.
+            let reset = anchor.reset.clone();
+            self.anchor_on(seat, reset, out);
+            self.want_run(run.parent, run.parent.saturating_add(1), out);
+        }
+    }
+
+    fn want_run(&mut self, parent: Slot, from: Slot, out: &mut Vec<Effect>) {
+        if self.wanted.is_none() {
+            self.wanted = Some(from);
+            out.push(Effect::WantRun { parent, from });
+        }
+    }
+
+    fn handle_exists(&mut self, slot: Slot) {
+        self.existing.insert(slot);
+        // Peers decide which slots "exist": the furthest are forgotten first, they are told again before they matter.
+        if self.existing.len() > SLOTS_REMEMBERED_MAX {
+            self.existing.pop_last();
+        }
+    }
+
+    /// The next parent is our own block once it is frozen; nothing is built on the old one meanwhile.
+    fn handle_finished(&mut self, seat: &Seat, slot: Slot) {
+        if let Some(anchor) = &self.anchor {
+            let params = &anchor.reset.params;
+            let window = params.time_of_ticks(params.ticks_per_slot.saturating_mul(NUM_CONSECUTIVE_LEADER_SLOTS));
+            self.settling = Some((slot, seat.now() + window));
+        }
+    }
+
+    fn advance(&mut self, seat: &mut Seat, out: &mut Vec<Effect>) {
+        if let Some(producing) = seat.producing() {
+            return self.claim(seat, producing.slot.saturating_add(1), out);
+        }
+        match self.readiness(seat) {
+            Readiness::NotYet => self.claim_ahead(seat, out),
+            Readiness::Ready(slot) => self.start(seat, slot, out),
+            Readiness::Blocked(slot, why) => {
+                self.report_missed_below(seat, slot, out);
+                self.held_by = Some(why);
+                match why {
+                    Why::Unclaimed => self.claim(seat, slot, out),
+                    // This slot is lost; the next one should not start by waiting for its claim.
+                    Why::Refused | Why::Exists => self.claim(seat, slot.saturating_add(1), out),
+                    Why::Halted | Why::OtherFork | Why::NotPropagated | Why::Late | Why::Slept => {}
+                }
+            }
+            Readiness::Past(slot) => {
+                self.report_missed_below(seat, slot, out);
+                if let Some(parent) = self.anchor.as_ref().map(|anchor| anchor.reset.parent) {
+                    self.want_run(parent, slot, out);
+                }
+            }
+        }
+    }
+
+    fn readiness(&self, seat: &Seat) -> Readiness {
+        if self.settling.is_some() {
+            return Readiness::NotYet;
+        }
+        let Some(anchor) = &self.anchor else { return Readiness::NotYet };
+        let Some((first, last)) = anchor.reset.mine else { return Readiness::NotYet };
+        if !self.reached(seat, anchor, first) {
+            return Readiness::NotYet;
+        }
+        let slot = anchor.slot_at(seat.now());
+        if slot > last || slot > anchor.reset.parent.saturating_add(SKIPPED_SLOTS_MAX) {
+            return Readiness::Past(slot);
+        }
+        let blocked_by = if !seat.is_allowed() {
+            Some(Why::Halted)
+        } else if self.existing.contains(&slot) || seat.has_passed(slot) {
+            Some(Why::Exists)
+        } else if !anchor.reset.propagated {
+            Some(Why::NotPropagated)
+        } else if seat.is_refused(slot) {
+            Some(Why::Refused)
+        } else if !seat.is_claimed(slot) {
+            Some(Why::Unclaimed)
+        } else {
+            None
+        };
+        match blocked_by {
+            Some(why) => Readiness::Blocked(slot, why),
+            None => Readiness::Ready(slot),
+        }
+    }
+
+    /// poh_recorder.rs: reached_leader_tick.
+    fn reached(&self, seat: &Seat, anchor: &Anchor, first: Slot) -> bool {
+        if anchor.reset.parent.saturating_add(1) == first {
+            return true;
+        }
+        let height = anchor.height_at(seat.now());
+        let ideal = first.saturating_mul(anchor.reset.params.ticks_per_slot);
+        if height < ideal {
+            return false;
+        }
+        height >= ideal.saturating_add(anchor.grace_ticks()) || self.may_skip_grace(seat, anchor)
+    }
+
+    /// poh_recorder.rs: can_skip_grace_ticks.
+    fn may_skip_grace(&self, seat: &Seat, anchor: &Anchor) -> bool {
+        let reset = &anchor.reset;
+        if reset.parent_was_mine {
+            return true;
+        }
+        let slot = anchor.slot_at(seat.now());
+        let previous_window = slot.saturating_sub(NUM_CONSECUTIVE_LEADER_SLOTS)..slot;
+        if previous_window.contains(&reset.parent) {
+            // The previous leader may have more blocks on the way, unless this was its last.
+            return reset.others_slot_before == Some(reset.parent);
+        }
+        let newer_parent_coming = self.pending_forks.iter().any(|pending| *pending < slot);
+        !newer_parent_coming || !self.config.delay_for_pending_fork
+    }
+
+    fn claim_ahead(&self, seat: &mut Seat, out: &mut Vec<Effect>) {
+        if !seat.is_allowed() || self.settling.is_some() {
+            return;
+        }
+        let Some(anchor) = &self.anchor else { return };
+        let Some((first, last)) = anchor.reset.mine else { return };
+        let start = anchor.time_of(first.saturating_mul(anchor.reset.params.ticks_per_slot));
+        if start > seat.now() + self.config.claim_lead {
+            return;
+        }
+        // In the grace zone time may already have reached a later slot than the first.
+        let slot = anchor.slot_at(seat.now()).clamp(first, last);
+        if !self.existing.contains(&slot) {
+            self.claim(seat, slot, out);
+        }
+    }
+
+    fn claim(&self, seat: &mut Seat, slot: Slot, out: &mut Vec<Effect>) {
+        let mine = self.anchor.as_ref().and_then(|anchor| anchor.reset.mine);
+        // One claim at a time: two unresolved ones on one record could land in either order.
+        if mine.is_some_and(|(first, last)| (first..=last).contains(&slot)) && !seat.awaits_claim() {
+            seat.claim(slot, out);
+        }
+    }
+
+    fn start(&mut self, seat: &mut Seat, slot: Slot, out: &mut Vec<Effect>) {
+        self.report_missed_below(seat, slot, out);
+        self.held_by = None;
+        self.accounted = Some(slot);
+        let anchor = self.anchor.as_ref().expect("invariant: readiness() was Ready, which needs an anchor");
+        seat.start(slot, Block { slot: anchor.reset.parent, id: anchor.reset.parent_id }, out);
+        self.claim(seat, slot.saturating_add(1), out);
+    }
+
+    fn report_missed_below(&mut self, seat: &Seat, slot: Slot, out: &mut Vec<Effect>) {
+        let Some((first, last)) = self.anchor.as_ref().and_then(|anchor| anchor.reset.mine) else { return };
+        let from = self.accounted.map_or(first, |accounted| first.max(accounted.saturating_add(1)));
+        // A leader window is a few slots; the bound only guards against a nonsensical range.
+        for missed in (from..slot.min(last.saturating_add(1))).take(SLOTS_REPORTED_MAX) {
+            let why = if seat.is_refused(missed) {
+                Why::Refused
+            } else if self.existing.contains(&missed) {
+                Why::Exists
+            } else {
+                self.held_by.unwrap_or(Why::Late)
+            };
+            out.push(Effect::Missed { slot: missed, why });
+            self.accounted = Some(missed);
+        }
+    }
+}
+
+impl Anchor {
+    fn is_on(&self, reset: &Reset) -> bool {
+        self.reset.parent == reset.parent && self.reset.parent_blockhash == reset.parent_blockhash
+    }
+
+    fn height_at(&self, now: Tick) -> u64 {
+        let params = &self.reset.params;
+        let passed = u64::try_from(now.since(self.at).as_nanos()).unwrap_or(u64::MAX) / params.tick_ns();
+        params.last_tick_of(self.reset.parent).saturating_add(passed)
+    }
+
+    /// The slot that is being ticked through: the one the next tick belongs to.
+    fn slot_at(&self, now: Tick) -> Slot {
+        self.height_at(now) / self.reset.params.ticks_per_slot.max(1)
+    }
+
+    fn time_of(&self, height: u64) -> Tick {
+        let params = &self.reset.params;
+        self.at + params.time_of_ticks(height.saturating_sub(params.last_tick_of(self.reset.parent)))
+    }
+
+    /// poh_recorder.rs: compute_leader_slot_tick_heights.
+    fn grace_ticks(&self) -> u64 {
+        let per_slot = self.reset.params.ticks_per_slot;
+        let slots = self
+            .reset
+            .mine
+            .map_or(NUM_CONSECUTIVE_LEADER_SLOTS, |(first, last)| last.saturating_sub(first).saturating_add(1));
+        per_slot.saturating_mul(GRACE_SLOTS_MAX).min(per_slot.saturating_mul(slots) / GRACE_TICKS_FACTOR)
+    }
+}
+
+const GRACE_TICKS_FACTOR: u64 = 2;
+const GRACE_SLOTS_MAX: u64 = 2;
+/// A block holds the ticks of the slots skipped before it. At 64 ticks a slot and 48 bytes a tick these are 25 MB, of the
+/// 31 MB that 32,768 data shreds carry.
+const SKIPPED_SLOTS_MAX: u64 = 8_192;
+const SLOTS_REPORTED_MAX: usize = 64;
+const SLOTS_REMEMBERED_MAX: usize = 4096;
+
+#[cfg(test)]
+mod tests;
