@@ -25,6 +25,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, cast
 
+import parallel
 from node import KEYS, OURS, PEER, TICKS, WORK, Node, Who, frozen_banks
 from table import print_table
 
@@ -80,7 +81,7 @@ def lead(who: Who, loads: list[str]) -> None:
     try:
         node.wait_for_slot(FIRST_SLOT, 120)
         for load in loads:
-            line, _ = measure(node, load)
+            line, _ = measure(node, load, node)
             save({"what": "leader", "who": who} | line)
     finally:
         node.stop()
@@ -101,7 +102,7 @@ def follow(leader: Who, follower: Who, loads: list[str]) -> None:
         first.wait_for_slot(FIRST_SLOT, 120)
         second.wait_for_slot(FIRST_SLOT, 45)
         for load in loads:
-            line, (begin, end) = measure(first, load)
+            line, (begin, end) = measure(first, load, second)
             second.wait_for_slot(first.slot(), 90)
             made, followed = first.frozen(), second.frozen()
             inside = [slot for slot, bank in made.items() if begin <= bank.at <= end]
@@ -120,13 +121,14 @@ def follow(leader: Who, follower: Who, loads: list[str]) -> None:
         first.stop()
 
 
-def measure(node: Node, load: str) -> tuple[Line, tuple[float, float]]:
-    """Sends one load and says what became of it. The first seconds are not counted, nor what comes after the last was sent."""
+def measure(node: Node, load: str, watched: Node) -> tuple[Line, tuple[float, float]]:
+    """Sends one load and says what became of it. The first seconds are not counted, nor what comes after the last was sent. Of `watched`, if it is ours, how much could
+    run side by side."""
     kind, *given = load.split("@")
     rate, seconds = given + [DEFAULT_RATE, DEFAULT_SECONDS][len(given) :]
     Path(f"{node.ledger}.load").write_text(kind)
     profile = profiled(node) if os.environ.get("PROFILE") else None
-    busy = busy_s()
+    busy, threads = busy_s(), watched.threads()
     command = [SENDER, "send", kind, str(node.rpc_port), seconds, rate, KEYS / "identity-0.json", str(ACCOUNTS), WORK / "nonces"]
     run = subprocess.run([str(word) for word in command], check=False, capture_output=True, text=True)
     said = dict(re.findall(r"(begin|end|sent|time) ([\d.]+)", run.stdout))
@@ -134,6 +136,7 @@ def measure(node: Node, load: str) -> tuple[Line, tuple[float, float]]:
         raise SystemExit(run.stdout + run.stderr)
     begin, end = float(said["begin"]), float(said["end"])
     others = busy_s() - busy - node.cpu_s(begin, end) - float(said["time"])
+    shares = parallel.of_threads(threads, watched.threads())
     time.sleep(2)
     if profile:
         print_profile(node, profile)
@@ -154,6 +157,8 @@ def measure(node: Node, load: str) -> tuple[Line, tuple[float, float]]:
         # Above 0.3 the line is worth little.
         "others_cores": round(others / float(seconds), 2),
     }  # fmt: skip
+    if watched.who == "ours":
+        line |= shares | parallel.of_blocks(watched, inside[-5:-2])
     return line, (begin, end)
 
 

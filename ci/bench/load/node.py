@@ -1,6 +1,7 @@
 """One validator on loopback, ours or agave's, and what it takes of the machine."""
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -107,6 +108,15 @@ class Node:
         inside = [sample for sample in self.samples if begin <= sample.at <= end]
         rate = (inside[-1].cpu_s - inside[0].cpu_s) / (inside[-1].at - inside[0].at)
         return rate * (end - begin)
+
+    def threads(self) -> dict[int, tuple[str, float]]:
+        """Name and processor seconds so far, by id."""
+        found = {}
+        for task in Path(f"/proc/{self.process.pid}/task").iterdir():
+            with contextlib.suppress(OSError):
+                name, rest = (task / "stat").read_text().split("(", 1)[1].rsplit(") ", 1)
+                found[int(task.name)] = name, sum(int(ticks) for ticks in rest.split()[11:13]) / TICKS
+        return found
 
     def rss_mb(self, until: float = float("inf")) -> float:
         return max(sample.rss_mb for sample in self.samples if sample.at <= until)

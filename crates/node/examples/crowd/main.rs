@@ -1,0 +1,85 @@
+//! The stages for shreds and for ballots in a cluster of 2,000 voters and 2,500 more nodes, each on its threads, fed through its link:
+//! `cargo run --release --ignore-rust-version -p tandem-node --example crowd [VOTERS [NODES]]`
+//!
+//! The n-th voter has an n-th of the first one's stake. All other nodes are one socket of this process, which nobody reads.
+
+mod ballots;
+mod shreds;
+#[allow(dead_code)] // Its other users are tests.
+#[path = "../../src/stages/testing/world.rs"]
+mod world;
+
+use {
+    rayon::prelude::*,
+    std::{error::Error, time::Duration},
+    tandem_genesis::{ValidatorSpec, bls_pubkey},
+    tandem_ledger::Ledger,
+    tandem_node::{
+        release,
+        topology::{self, Readers},
+    },
+    tandem_types::{Keypair, Pubkey, Signer},
+    world::{VOTE, World, leader, world_of},
+};
+
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+
+fn main() -> Outcome {
+    let mut given = std::env::args().skip(1).map(|count| count.parse::<usize>());
+    let (voters, nodes) = (given.next().unwrap_or(Ok(2_000))?, given.next().unwrap_or(Ok(4_500))?);
+    for place in [10, 100, 1_000].into_iter().filter(|place| *place < voters) {
+        shreds::measure(Cluster::new(voters, place), nodes)?;
+    }
+    ballots::measure(Cluster::new(voters, voters / 2))
+}
+
+struct Cluster {
+    world: World,
+    readers: Readers,
+    ledger: Ledger,
+    /// By stake.
+    voters: Vec<Keypair>,
+    /// Ours among them.
+    place: usize,
+}
+
+impl Cluster {
+    fn new(voters: usize, place: usize) -> Self {
+        let key = |at| if at == place { leader() } else { Keypair::new_from_array(numbered(1, at)) };
+        let voters: Vec<Keypair> = (0..voters).into_par_iter().map(key).collect();
+        let spec = |(at, key): (usize, &Keypair)| ValidatorSpec {
+            identity: key.pubkey(),
+            vote: if at == place { VOTE } else { Pubkey::from(numbered(2, at)) },
+            stake: Pubkey::from(numbered(3, at)),
+            lamports: 1 << 40,
+            stake_lamports: (1 << 54) / (at as u64 + 1),
+            bls: bls_pubkey(key).ok(),
+        };
+        let (world, readers, ledger) = world_of(|plan| {
+            plan.validators = voters.par_iter().enumerate().map(spec).collect();
+            plan.alpenglow = true;
+        });
+        Self { world, readers, ledger, voters, place }
+    }
+}
+
+fn numbered(kind: u8, number: usize) -> [u8; 32] {
+    let mut bytes = [kind; 32];
+    bytes[..8].copy_from_slice(&(number as u64).to_le_bytes());
+    bytes
+}
+
+/// In another order, the same for the same `seed`.
+fn shuffle<T>(items: &mut [T], mut seed: u64) {
+    for last in (1..items.len()).rev() {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        items.swap(last, (seed >> 33) as usize % (last + 1));
+    }
+}
+
+/// Of all threads, as Linux counts it: in hundredths of a second.
+fn processor_time() -> Outcome<Duration> {
+    let stat = std::fs::read_to_string("/proc/self/stat")?;
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    Ok(Duration::from_millis(10 * fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?))
+}

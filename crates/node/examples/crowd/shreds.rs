@@ -1,0 +1,96 @@
+//! Shreds as turbine brings them: all 64 of a set in any order, so that half of them are recovered before they come.
+
+use {
+    crate::{Cluster, Outcome, numbered, processor_time, shuffle, world::port},
+    std::{
+        convert::Infallible,
+        net::SocketAddr,
+        sync::Arc,
+        thread::sleep,
+        time::{Duration, Instant},
+    },
+    tandem_net::Packet,
+    tandem_node::{
+        stage::{ExitLatch, StageThread},
+        stages::shreds::ShredStage,
+        topology::ShredsOut,
+    },
+    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, Shredder},
+    tandem_turbine::AddressRule,
+    tandem_types::{BlockId, Hash, Pubkey, Signer},
+    tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
+};
+
+pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
+    let sink = port();
+    let address = sink.socket()?.local_addr()?;
+    let packets = blocks(&cluster, address)?;
+    let Cluster { world, readers, ledger, voters, place } = cluster;
+    let others = (voters.len()..nodes).map(|at| Pubkey::from(numbered(4, at)));
+    let contact = |key| {
+        let mut contact = ContactInfo::new(key, 1, world.genesis.shred_version, Version::default());
+        contact.set_socket(SocketTag::Tvu, address).map(|()| contact).ok()
+    };
+    let views = &world.shared.views;
+    views.peers.store(Arc::new(voters.iter().map(Signer::pubkey).chain(others).filter_map(contact).collect()));
+
+    let (out, exit) = (ShredsOut::of(&world.writers), ExitLatch::default());
+    let (shared, clock) = (world.shared.clone(), world.shared.clock);
+    let stage = ShredStage::new(shared, out, readers.tvu_packets, readers.shreds, port(), ledger, AddressRule::Any)?;
+    let thread = StageThread::spawn("shreds", Box::new(stage), world.bells.shreds.clone(), clock, exit.clone())?;
+    let (count, link) = (packets.len() as f64, world.writers.tvu_packets.waits());
+    let (began, worked) = (Instant::now(), processor_time()?);
+    for packet in packets {
+        // No more than a few milliseconds' worth: a long queue would hide what small batches cost.
+        while link.waiting() >= WAITING_MAX {
+            sleep(Duration::from_micros(500));
+        }
+        link.send(packet).map_err(|failure| failure.to_string())?;
+    }
+    while link.waiting() > 0 {
+        sleep(Duration::from_millis(1));
+    }
+    exit.stop_stages();
+    let (took, worked) = (began.elapsed().as_secs_f64(), (processor_time()? - worked).as_secs_f64());
+    thread.join();
+
+    let counted = |name| views.counters.all().get(name).copied().unwrap_or(0) as f64;
+    let whole = (1..=SLOTS).filter(|slot| views.ledger.is_complete(*slot)).count();
+    assert_eq!(whole * SETS * 2 * DATA_SHREDS_PER_SET, count as usize, "all blocks are in the ledger");
+    println!(
+        "of {nodes} nodes the one with place {place} by stake: {:.0} shreds a second on {:.1} cores, {:.1} receivers each, {:.0} % recovered",
+        count / took,
+        worked / took,
+        counted("shreds_retransmitted") / count,
+        100.0 * counted("shreds_recovered") / count,
+    );
+    Ok(())
+}
+
+/// Of the slots that others lead.
+fn blocks(cluster: &Cluster, from: SocketAddr) -> Outcome<Vec<Packet>> {
+    let (world, mut packets) = (&cluster.world, Vec::new());
+    let others = || cluster.voters.iter().enumerate().filter(|(at, _)| *at != cluster.place).map(|(_, key)| key);
+    for slot in 1..=SLOTS {
+        let leader = world.root.leader_at(slot).ok_or("no leader")?.identity;
+        let Some(key) = others().find(|key| key.pubkey() == leader) else { continue };
+        let shredder = Shredder::new(slot, slot - 1, world.genesis.shred_version, 0)?;
+        let mut cursor = Cursor::start(BlockId::default());
+        for set in 1..=SETS {
+            let sign = |root: &Hash| Ok::<_, Infallible>(key.sign_message(root.as_ref()));
+            let made = shredder.make(sign, cursor, &[set as u8; SET_BYTES], set == SETS)?;
+            cursor = made.next;
+            let mut shreds = [made.data, made.code].concat();
+            shuffle(&mut shreds, packets.len() as u64);
+            packets.extend(shreds.iter().map(|shred| Packet { from, bytes: shred.payload().to_vec() }));
+        }
+    }
+    Ok(packets)
+}
+
+const SLOTS: u64 = 40;
+/// Of a block: 1.1 MB.
+const SETS: usize = 40;
+/// What fits the last set too, which has less room.
+const SET_BYTES: usize = 28_000;
+const WAITING_MAX: usize = 64;
