@@ -14,11 +14,12 @@ mod locks;
 
 pub use limits::{BlockLimits, BlockUse};
 use {
+    ahash::AHashMap,
     limits::Ledger,
     locks::{Locks, Wanted},
     std::{
         cmp::Reverse,
-        collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
+        collections::{BTreeMap, BTreeSet, hash_map::Entry},
     },
     tandem_types::{Hash, Pubkey, Slot},
 };
@@ -107,11 +108,11 @@ pub struct Drop {
 
 pub struct Pack {
     config: PackConfig,
-    candidates: HashMap<u64, Held>,
-    by_message: HashMap<Hash, u64>,
+    candidates: AHashMap<u64, Held>,
+    by_message: AHashMap<Hash, u64>,
     votes: BTreeSet<Rank>,
     others: BTreeSet<Rank>,
-    latest_votes: HashMap<Pubkey, u64>,
+    latest_votes: AHashMap<Pubkey, u64>,
     /// Of what waits; what is in flight is looked at when it comes back.
     expiries: BTreeSet<(u64, u64)>,
     locks: Locks,
@@ -148,11 +149,11 @@ impl Pack {
     pub fn new(config: PackConfig) -> Self {
         Self {
             config,
-            candidates: HashMap::new(),
-            by_message: HashMap::new(),
+            candidates: AHashMap::new(),
+            by_message: AHashMap::new(),
             votes: BTreeSet::new(),
             others: BTreeSet::new(),
-            latest_votes: HashMap::new(),
+            latest_votes: AHashMap::new(),
             expiries: BTreeSet::new(),
             locks: Locks::default(),
             in_flight: BTreeMap::new(),

@@ -1,6 +1,6 @@
 //! A block's budget: compute units in all and per written account, allocated bytes, entry bytes (protocol.md 8.3).
 
-use {super::Candidate, std::collections::HashMap, tandem_types::Pubkey};
+use {super::Candidate, ahash::AHashMap, tandem_types::Pubkey};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockLimits {
@@ -21,12 +21,12 @@ pub struct BlockUse {
 pub(super) struct Ledger {
     limits: BlockLimits,
     total: BlockUse,
-    by_account: HashMap<Pubkey, u64>,
+    by_account: AHashMap<Pubkey, u64>,
 }
 
 impl Ledger {
     pub fn new(limits: BlockLimits) -> Self {
-        Self { limits, total: BlockUse::default(), by_account: HashMap::new() }
+        Self { limits, total: BlockUse::default(), by_account: AHashMap::new() }
     }
 
     #[cfg(test)]

@@ -2,14 +2,15 @@
 
 use {
     super::Candidate,
-    std::collections::{HashMap, HashSet, hash_map::Entry},
+    ahash::{AHashMap, AHashSet},
+    std::collections::hash_map::Entry,
     tandem_types::Pubkey,
 };
 
 /// Held by batches in flight, counted: transactions of one batch may share an account.
 #[derive(Default)]
 pub(super) struct Locks {
-    held: HashMap<Pubkey, Count>,
+    held: AHashMap<Pubkey, Count>,
 }
 
 #[derive(Default)]
@@ -56,8 +57,8 @@ impl Locks {
 /// Accounts that better paid transactions wait for, within one scan.
 #[derive(Default)]
 pub(super) struct Wanted {
-    writes: HashSet<Pubkey>,
-    reads: HashSet<Pubkey>,
+    writes: AHashSet<Pubkey>,
+    reads: AHashSet<Pubkey>,
 }
 
 impl Wanted {

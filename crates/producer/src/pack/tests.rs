@@ -255,7 +255,7 @@ proptest! {
         let mut pack = Pack::new(config);
         let mut drops = Vec::new();
         pack.begin_block(10, LIMITS, &mut drops);
-        let mut all: HashMap<u64, Candidate> = HashMap::new();
+        let mut all: AHashMap<u64, Candidate> = AHashMap::new();
         let mut waiting: HashSet<u64> = HashSet::new();
         let mut flying: Vec<Batch> = Vec::new();
         let mut committed: Vec<(Candidate, u64)> = Vec::new();

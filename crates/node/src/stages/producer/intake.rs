@@ -2,8 +2,8 @@
 
 use {
     crate::topology::VerifiedTransaction,
+    ahash::AHashMap,
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
-    std::collections::HashMap,
     tandem_bank::{Bank, PreparedBy, PreparedTx},
     tandem_producer::pack::{BatchId, BlockLimits, Candidate, Drop, Outcome, Pack, PackConfig, VoteKey},
     tandem_types::VersionedTransaction,
@@ -12,7 +12,7 @@ use {
 
 pub struct Intake {
     pack: Pack,
-    waiting: HashMap<u64, Packed>,
+    waiting: AHashMap<u64, Packed>,
     next_id: u64,
 }
 
@@ -43,7 +43,7 @@ impl Intake {
             scan_max: 1_000,
             conflicts_within_batch: true,
         };
-        Self { pack: Pack::new(config), waiting: HashMap::new(), next_id: 0 }
+        Self { pack: Pack::new(config), waiting: AHashMap::new(), next_id: 0 }
     }
 
     /// Takes a transaction in, if it could be processed on top of `bank`.
