@@ -13,10 +13,10 @@ use {
         topology::{GossipCommand, ProducerInput, ReplayInput, Shared, ShredInput, ShredsOut, VoteInput},
     },
     admission::Admission,
-    rayon::ThreadPoolBuildError,
     std::{
         collections::{BTreeMap, btree_map::Entry},
         error::Error as _,
+        io,
         time::Duration,
     },
     tandem_bank::Bank,
@@ -68,7 +68,7 @@ impl ShredStage {
         port: UdpPort,
         ledger: Ledger,
         rule: AddressRule,
-    ) -> Result<Self, ThreadPoolBuildError> {
+    ) -> io::Result<Self> {
         Ok(Self {
             shared,
             out,

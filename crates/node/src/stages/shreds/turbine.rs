@@ -1,11 +1,15 @@
 //! Sending shreds: those of others on to our children, our own each to its one first receiver.
+//!
+//! Our place in the tree is a matter of up to thousands of draws for each shred, and a node with much stake sends each to dozens. In a large cluster that is
+//! the workers' job, while the stage stores; what they have no room for it does itself.
 
 use {
     super::admission::is_in_force,
+    crate::workers::{Crew, Workers, cores},
     agave_feature_set::switch_to_chacha8_turbine,
-    rayon::{ThreadPool, ThreadPoolBuildError, ThreadPoolBuilder, prelude::*},
-    std::{collections::BTreeMap, net::SocketAddr, num::NonZero, sync::Arc, thread::available_parallelism},
+    std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc},
     tandem_bank::Bank,
+    tandem_env::Doorbell,
     tandem_net::UdpPort,
     tandem_shred::Shred,
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
@@ -17,25 +21,31 @@ use {
 pub(super) struct Turbine {
     port: UdpPort,
     rule: AddressRule,
-    clusters: BTreeMap<Epoch, ClusterNodes>,
+    clusters: BTreeMap<Epoch, Arc<ClusterNodes>>,
     /// What they were made of.
     me: Pubkey,
     peers: Arc<Vec<ContactInfo>>,
     contact: Arc<ContactInfo>,
-    /// A place in the tree is a matter of up to thousands of draws for each shred. Nothing where there are few cores.
-    pool: Option<ThreadPool>,
-    room: Room,
+    workers: Workers<Job, ()>,
     /// Our signature of the last set that wanted one: its shreds come together.
     resigned: Option<(Pubkey, Hash, Signature)>,
 }
 
+/// Shreds to be sent on, each with its leader and the cluster of its epoch.
+struct Job {
+    shreds: Vec<(Shred, Pubkey, Arc<ClusterNodes>)>,
+    port: UdpPort,
+    views: Arc<Views>,
+}
+
 impl Turbine {
     /// With threads of its own.
-    pub fn new(port: UdpPort, rule: AddressRule) -> Result<Self, ThreadPoolBuildError> {
+    pub fn new(port: UdpPort, rule: AddressRule) -> io::Result<Self> {
         let nobody = ContactInfo::new(Pubkey::default(), 0, 0, Default::default());
-        let threads = (available_parallelism().map_or(1, NonZero::get) / 4).min(POOL_MAX);
-        let builder = ThreadPoolBuilder::new().thread_name(|number| format!("turbine-{number}"));
-        let pool = (threads > 1).then(|| builder.num_threads(threads).build()).transpose()?;
+        let threads = (cores() / 2).clamp(1, WORKERS_MAX);
+        // The stage needs nothing back, and is not woken.
+        let crew = Crew { name: "turbine", threads, room: JOBS_A_WORKER * threads };
+        let workers = Workers::start(crew, &Doorbell::default(), Job::run)?;
         Ok(Self {
             port,
             rule,
@@ -43,8 +53,7 @@ impl Turbine {
             me: Pubkey::default(),
             peers: Arc::default(),
             contact: Arc::new(nobody),
-            pool,
-            room: Room::default(),
+            workers,
             resigned: None,
         })
     }
@@ -59,58 +68,38 @@ impl Turbine {
     }
 
     /// `shreds` are verified. Those of our own slots stay here.
-    pub fn retransmit(&mut self, views: &Views, bank: &Bank, shreds: &[Shred]) {
-        let mut led: Vec<(&Shred, Pubkey, Epoch)> = Vec::with_capacity(shreds.len());
-        for shred in shreds {
-            let Some(leader) = bank.leader_at(shred.slot()).map(|leader| leader.identity) else { continue };
-            if self.cluster(bank, shred.slot()).is_some() {
-                led.push((shred, leader, bank.epoch_schedule().get_epoch(shred.slot())));
-            }
+    pub fn retransmit(&mut self, views: &Arc<Views>, bank: &Bank, shreds: &[Shred]) {
+        for some in shreds.chunks(SHREDS_A_JOB) {
+            let shreds: Vec<_> = some.iter().filter_map(|shred| self.prepare(views, bank, shred)).collect();
+            let draws: usize = shreds.iter().map(|(.., cluster)| cluster.nodes().len()).sum();
+            let job = Job { shreds, port: self.port.clone(), views: views.clone() };
+            while self.workers.take().is_some() {}
+            if draws >= DRAWS_MIN && self.workers.has_room() { self.workers.give(job) } else { job.run() }
         }
-        let clusters = &self.clusters;
-        let children = |room: &mut Room, (shred, leader, epoch): &(&Shred, Pubkey, Epoch)| {
-            let cluster = clusters.get(epoch)?;
-            cluster.retransmit_children(room, shred.id().seed(leader), leader, FANOUT).ok()
-        };
-        let draws = |cluster: &ClusterNodes| led.len() * cluster.nodes().len() >= DRAWS_MIN;
-        let drawn: Vec<_> = match self.pool.as_ref().filter(|_| clusters.values().any(draws)) {
-            Some(pool) => pool.install(|| led.par_iter().map_init(Room::default, children).collect()),
-            None => led.iter().map(|led| children(&mut self.room, led)).collect(),
-        };
-        let mut out: Vec<(SocketAddr, Shred)> = Vec::new();
-        for ((shred, leader, _), children) in led.into_iter().zip(drawn) {
-            let Some(children) = children.filter(|children| !children.is_empty()) else { continue };
-            let mut shred = shred.clone();
-            if shred.resigned() {
-                let Some(signature) = self.signature(views, &leader, shred.merkle_root()) else { continue };
-                shred.resign(&signature);
-            }
-            out.extend(children.into_iter().map(|to| (to, shred.clone())));
-        }
-        let sent = self.send(&out);
-        views.counters.add("shreds_retransmitted", sent);
     }
 
     /// Our own block's, durable and logged.
     pub fn broadcast(&mut self, views: &Views, bank: &Bank, shreds: &[Shred]) {
-        let mut out: Vec<(SocketAddr, Shred)> = Vec::new();
+        let mut out: Vec<(SocketAddr, &Shred)> = Vec::new();
         for shred in shreds {
             let seed = bank.leader_at(shred.slot()).map(|leader| shred.id().seed(&leader.identity));
             let cluster = self.cluster(bank, shred.slot());
             let peer = seed.zip(cluster).and_then(|(seed, cluster)| cluster.broadcast_peer(seed)?.tvu);
-            out.extend(peer.map(|to| (to, shred.clone())));
+            out.extend(peer.map(|to| (to, shred)));
         }
-        let sent = self.send(&out);
-        views.counters.add("shreds_broadcast", sent);
+        views.counters.add("shreds_broadcast", send(&self.port, out.iter().copied()));
     }
 
-    fn send(&self, shreds: &[(SocketAddr, Shred)]) -> u64 {
-        let datagrams: Vec<(SocketAddr, &[u8])> =
-            shreds.iter().map(|(to, shred)| (*to, shred.payload().as_ref())).collect();
-        self.port.send_many(&datagrams).packets as u64
+    fn prepare(&mut self, views: &Views, bank: &Bank, shred: &Shred) -> Option<(Shred, Pubkey, Arc<ClusterNodes>)> {
+        let leader = bank.leader_at(shred.slot()).map(|leader| leader.identity).filter(|leader| *leader != self.me)?;
+        let (cluster, mut shred) = (self.cluster(bank, shred.slot())?.clone(), shred.clone());
+        if shred.resigned() {
+            shred.resign(&self.signature(views, &leader, shred.merkle_root())?);
+        }
+        Some((shred, leader, cluster))
     }
 
-    fn cluster(&mut self, bank: &Bank, slot: Slot) -> Option<&ClusterNodes> {
+    fn cluster(&mut self, bank: &Bank, slot: Slot) -> Option<&Arc<ClusterNodes>> {
         let epoch = bank.epoch_schedule().get_epoch(slot);
         if !self.clusters.contains_key(&epoch) {
             let stakes = bank.epoch_stakes(epoch)?;
@@ -123,7 +112,7 @@ impl Turbine {
             if self.clusters.len() >= EPOCHS_MAX {
                 self.clusters.pop_first();
             }
-            self.clusters.insert(epoch, cluster);
+            self.clusters.insert(epoch, Arc::new(cluster));
         }
         self.clusters.get(&epoch)
     }
@@ -142,7 +131,27 @@ impl Turbine {
     }
 }
 
+impl Job {
+    fn run(self) {
+        let (mut room, mut out) = (Room::default(), Vec::new());
+        for (shred, leader, cluster) in &self.shreds {
+            let children = cluster.retransmit_children(&mut room, shred.id().seed(leader), leader, FANOUT);
+            out.extend(children.into_iter().flatten().map(|to| (to, shred)));
+        }
+        self.views.counters.add("shreds_retransmitted", send(&self.port, out.into_iter()));
+    }
+}
+
+/// Returns how many were sent.
+fn send<'a>(port: &UdpPort, shreds: impl Iterator<Item = (SocketAddr, &'a Shred)>) -> u64 {
+    let datagrams: Vec<(SocketAddr, &[u8])> = shreds.map(|(to, shred)| (to, shred.payload().as_ref())).collect();
+    port.send_many(&datagrams).packets as u64
+}
+
 const EPOCHS_MAX: usize = 4;
-const POOL_MAX: usize = 8;
+const WORKERS_MAX: usize = 8;
+/// A few milliseconds of work at most: a shred that waits for a worker is late for all behind us.
+const SHREDS_A_JOB: usize = 8;
+const JOBS_A_WORKER: usize = 4;
 /// For less no other thread is woken.
-const DRAWS_MIN: usize = 10_000;
+const DRAWS_MIN: usize = 4_000;
