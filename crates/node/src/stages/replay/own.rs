@@ -32,7 +32,7 @@ impl ReplayStage {
 
     /// The bank of a block that is given up was known here only by the place that it took, which another version may want.
     fn make_room(&self, slot: Slot) {
-        if slot > self.machine.root() && !self.frozen.contains_key(&slot) && !self.building.contains_key(&slot) {
+        if !self.roots.is_writing(slot) && !self.frozen.contains_key(&slot) && !self.building.contains_key(&slot) {
             self.forks.purge(slot);
         }
     }

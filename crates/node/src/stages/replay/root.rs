@@ -38,6 +38,11 @@ impl Roots {
         let writing = self.writing.as_ref().filter(|writing| !writing.is_stuck);
         writing.zip(self.wanted).is_some_and(|(writing, wanted)| wanted.slot > writing.bank.slot() + UNWRITTEN_MAX)
     }
+
+    /// Whether the block of this slot is rooted, and its accounts are still among those of the forks.
+    pub fn is_writing(&self, slot: Slot) -> bool {
+        self.writing.as_ref().is_some_and(|writing| line_of(&writing.bank).any(|bank| bank.slot() == slot))
+    }
 }
 
 impl ReplayStage {
@@ -112,8 +117,7 @@ impl ReplayStage {
 
     /// Before the accounts are written: what the next start finds in them, it does not replay.
     fn tell_rooted(&self, old_root: Slot, root: &Arc<Bank>) -> Result<(), Failure> {
-        let line = std::iter::successors(Some(root.clone()), |bank| bank.parent());
-        let mut banks: Vec<_> = line.take_while(|bank| bank.slot() > old_root).collect();
+        let mut banks: Vec<_> = line_of(root).take_while(|bank| bank.slot() > old_root).collect();
         banks.reverse();
         let chain: Vec<(Slot, UnixTimestamp)> =
             banks.iter().map(|bank| (bank.slot(), bank.clock().unix_timestamp)).collect();
@@ -122,6 +126,11 @@ impl ReplayStage {
         tandem_views::note_rooted(&views.figures, views.vote_account.as_ref(), old_root, &banks);
         banks.iter().try_for_each(|bank| self.tell_shreds(ShredInput::Root(bank.slot())))
     }
+}
+
+/// From a bank down to the last root that is written.
+fn line_of(bank: &Arc<Bank>) -> impl Iterator<Item = Arc<Bank>> + use<> {
+    std::iter::successors(Some(bank.clone()), |bank| bank.parent())
 }
 
 /// Slots by which the root may be ahead of the one that is being written.
