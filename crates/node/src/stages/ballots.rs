@@ -163,11 +163,11 @@ impl Stage for BallotStage {
         for event in events.into_iter().flatten() {
             self.hear(now, &root, event)?;
         }
-        if is_busy {
-            return Ok(Progress::Busy);
-        }
         if now >= self.shell.next_deadline() {
             self.shell.event(now, Event::Timer, &mut self.wires)?;
+        }
+        if is_busy {
+            return Ok(Progress::Busy);
         }
         let next = self.shell.next_deadline().min(self.next_look);
         Ok(Progress::Idle(Some(self.intake.checks.next_deadline().map_or(next, |due| due.min(next)))))
