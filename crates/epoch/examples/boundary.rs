@@ -24,7 +24,7 @@ fn main() -> Result<(), bincode::Error> {
     let took = began.elapsed();
     assert_eq!(planned.closing_stakes.values().sum::<u64>(), count * LAMPORTS);
     println!(
-        "the stakes of a new epoch, of {count} delegations, on {} threads: {took:.0?}",
+        "the stakes of a new epoch, of {count} delegations, on {} threads: {took:.2?}",
         rayon::current_num_threads()
     );
     Ok(())

@@ -1,9 +1,10 @@
-//! The stages for shreds and for ballots in a cluster of 2,000 voters and 2,500 more nodes, each on its threads, fed through its link:
+//! The stages for shreds, ballots and gossip in a cluster of 2,000 voters and 2,500 more nodes, each on its threads, fed through its link:
 //! `cargo run --release --ignore-rust-version -p tandem-node --example crowd [VOTERS [NODES]]`
 //!
-//! The n-th voter has an n-th of the first one's stake. All other nodes are one socket of this process, which nobody reads.
+//! The n-th voter has an n-th of the first one's stake.
 
 mod ballots;
+mod gossip;
 mod shreds;
 #[allow(dead_code)] // Its other users are tests.
 #[path = "../../src/stages/testing/world.rs"]
@@ -30,7 +31,8 @@ fn main() -> Outcome {
     for place in [10, 100, 1_000].into_iter().filter(|place| *place < voters) {
         shreds::measure(Cluster::new(voters, place), nodes)?;
     }
-    ballots::measure(Cluster::new(voters, voters / 2))
+    ballots::measure(Cluster::new(voters, voters / 2))?;
+    gossip::measure(Cluster::new(voters, voters / 2), nodes)
 }
 
 struct Cluster {
@@ -77,9 +79,12 @@ fn shuffle<T>(items: &mut [T], mut seed: u64) {
     }
 }
 
-/// Of all threads, as Linux counts it: in hundredths of a second.
+/// Of all threads but this one, which plays the network. Linux counts it in hundredths of a second.
 fn processor_time() -> Outcome<Duration> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    Ok(Duration::from_millis(10 * fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?))
+    let ticks = |whose: &str| -> Outcome<u64> {
+        let stat = std::fs::read_to_string(format!("/proc/{whose}/stat"))?;
+        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+        Ok(fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?)
+    };
+    Ok(Duration::from_millis(10 * ticks("self")?.saturating_sub(ticks("thread-self")?)))
 }

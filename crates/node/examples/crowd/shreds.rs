@@ -1,4 +1,5 @@
-//! Shreds as turbine brings them: all 64 of a set in any order, so that half of them are recovered before they come.
+//! Shreds as turbine brings them: all 64 of a set in any order, so that half of them are recovered before they come. All other nodes are one socket of
+//! this process, which nobody reads.
 
 use {
     crate::{Cluster, Outcome, numbered, processor_time, shuffle, world::port},

@@ -1,0 +1,117 @@
+//! Gossip as it is pushed: every node says each second which slots it has, and every fifth where it is; each word comes twice, by different ways. All
+//! begin at once, as they do for a node that starts. Each has a socket, and answers pings. Nobody pulls.
+
+use {
+    crate::{Cluster, Outcome, numbered, processor_time, world::port},
+    std::{
+        net::UdpSocket,
+        sync::Arc,
+        thread::sleep,
+        time::{Duration, Instant},
+    },
+    tandem_env::wall_clock,
+    tandem_gossip::{Config, Gossip},
+    tandem_net::Packet,
+    tandem_node::{
+        stage::{ExitLatch, StageThread},
+        stages::gossip::GossipStage,
+        topology::GossipOut,
+    },
+    tandem_types::{Keypair, PACKET_BYTES_MAX, Signer},
+    tandem_wire::{
+        contact_info::{ContactInfo, SocketTag, Version},
+        crds::{CrdsData, CrdsValue, EpochSlots},
+        epoch_slots::CompressedSlots,
+        gossip::{Protocol, split_values},
+        ping::Pong,
+    },
+};
+
+pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
+    let Cluster { world, readers, mut voters, place, .. } = cluster;
+    let unstaked = (voters.len()..nodes).map(|at| Keypair::new_from_array(numbered(4, at)));
+    voters.remove(place);
+    let others = voters.into_iter().chain(unstaked).map(|key| Node::new(key, world.genesis.shred_version));
+    let others = others.collect::<Outcome<Vec<_>>>()?;
+
+    let (views, port, exit) = (&world.shared.views, port(), ExitLatch::default());
+    let mut contact = ContactInfo::clone(&views.contact.load());
+    contact.set_socket(SocketTag::Gossip, port.socket()?.local_addr()?)?;
+    let gossip = Gossip::new(Config::new(Vec::new(), true), contact, [1; 32]);
+    let (out, links) = (GossipOut::of(&world.writers), (readers.gossip_packets, readers.gossip));
+    let stage = Box::new(GossipStage::new(world.shared.clone(), out, links, port, gossip, false));
+    let thread = StageThread::spawn("gossip", stage, world.bells.gossip.clone(), world.shared.clock, exit.clone())?;
+    let link = world.writers.gossip_packets.drops();
+
+    let (began, mut all_known, mut worked) = (Instant::now(), None, vec![processor_time()?]);
+    for second in 0..2 * PHASE_S {
+        for (step, some) in (1..).zip(others.chunks(others.len().div_ceil(STEPS as usize))) {
+            let values = some.iter().flat_map(|node| node.say(second));
+            for (values, senders) in split_values(values).into_iter().zip(some.windows(2)) {
+                let push = |sender: &Node| sender.packet(&Protocol::PushMessage(sender.key.pubkey(), values.clone()));
+                senders.iter().filter_map(push).for_each(|packet| _ = link.offer(packet));
+            }
+            some.iter().flat_map(Node::pongs).for_each(|packet| _ = link.offer(packet));
+            all_known = all_known.or((views.peers.load().len() == others.len()).then(|| began.elapsed()));
+            let next = began + Duration::from_secs(second) + Duration::from_secs(1) / STEPS * step;
+            sleep(next.saturating_duration_since(Instant::now()));
+        }
+        worked.extend(((second + 1) % PHASE_S == 0).then(processor_time).transpose()?);
+    }
+    exit.stop_stages();
+    thread.join();
+    let all_known = all_known.ok_or_else(|| format!("only {} nodes are known", views.peers.load().len()))?;
+    let cores = |phase: usize| (worked[phase + 1] - worked[phase]).as_secs_f64() / PHASE_S as f64;
+    println!(
+        "gossip of {nodes} nodes: all are known after {all_known:.1?}; {:.2} cores in the first {PHASE_S} s, {:.2} in the next, {} packets lost",
+        cores(0),
+        cores(1),
+        world.writers.gossip_packets.dropped()
+    );
+    Ok(())
+}
+
+struct Node {
+    key: Keypair,
+    socket: UdpSocket,
+    contact: ContactInfo,
+}
+
+impl Node {
+    fn new(key: Keypair, version: u16) -> Outcome<Self> {
+        let socket =
+            UdpSocket::bind("127.0.0.1:0").map_err(|error| format!("a socket for each node (ulimit -n): {error}"))?;
+        socket.set_nonblocking(true)?;
+        let mut contact = ContactInfo::new(key.pubkey(), 1, version, Version::default());
+        contact.set_socket(SocketTag::Gossip, socket.local_addr()?)?;
+        Ok(Self { key, socket, contact })
+    }
+
+    fn say(&self, second: u64) -> impl Iterator<Item = Arc<CrdsValue>> {
+        let (from, wallclock, mut contact) = (self.key.pubkey(), wall_clock(), self.contact.clone());
+        contact.wallclock = wallclock;
+        let sets = Vec::from_iter(CompressedSlots::deflate(&Vec::from_iter(1..=5 * (second + 1))));
+        let contact = second.is_multiple_of(5).then_some(CrdsData::ContactInfo(contact));
+        let said = contact.into_iter().chain([CrdsData::EpochSlots(0, EpochSlots { from, sets, wallclock })]);
+        said.map(|data| Arc::new(CrdsValue::signed(data, |message| self.key.sign_message(message))))
+    }
+
+    fn pongs(&self) -> impl Iterator<Item = Packet> {
+        let mut bytes = [0; PACKET_BYTES_MAX];
+        let came =
+            std::iter::from_fn(move || self.socket.recv(&mut bytes).ok().map(|len| Protocol::decode(&bytes[..len])));
+        came.filter_map(|message| {
+            let Ok(Protocol::PingMessage(ping)) = message else { return None };
+            let pong = Pong::answering(&ping, self.key.pubkey(), |message| self.key.sign_message(message));
+            self.packet(&Protocol::PongMessage(pong))
+        })
+    }
+
+    fn packet(&self, message: &Protocol) -> Option<Packet> {
+        Some(Packet { from: self.contact.gossip()?, bytes: message.encode() })
+    }
+}
+
+const PHASE_S: u64 = 12;
+/// In which a second's words come.
+const STEPS: u32 = 100;
