@@ -126,6 +126,9 @@ pub struct Joining {
     near: Since,
     /// Since when it would see that something becomes final.
     watches: Since,
+    looked_at: Option<Tick>,
+    /// This process stood still until then, and has had no news since that can be trusted to be of now.
+    woke_at: Option<Tick>,
 }
 
 /// What a node has heard of where the cluster is.
@@ -172,11 +175,14 @@ impl Joining {
             on_time: Since::default(),
             near: Since::default(),
             watches: Since::default(),
+            looked_at: None,
+            woke_at: None,
         }
     }
 
     /// To be called many times a second: what happens between two looks is not seen.
     pub fn look(&mut self, now: Tick, sight: &Sight) -> Judgement {
+        self.note_pause(now, sight);
         self.note(now, sight);
         let may_begin = matches!(self.start.cluster, Cluster::Unsaid | Cluster::Restarted(_));
         self.found_nothing |= may_begin && self.finds_nothing(now);
@@ -196,7 +202,7 @@ impl Joining {
         Judgement {
             slots_behind: match news {
                 News::None => u64::MAX,
-                News::Silence | News::Tip if is_silent => u64::MAX,
+                News::Silence | News::Tip if is_silent || self.woke_at.is_some() => u64::MAX,
                 // A tip that nobody delivers is not the cluster's.
                 News::Silence | News::Tip if is_stuck => 0,
                 News::Silence | News::Tip => behind,
@@ -209,6 +215,15 @@ impl Joining {
             stands_still: !root_advancing && self.watches.lasts(now, FINALITY_STALE),
             root_needs_us: begins || sight.holds_third && is_known && (is_stuck || self.follows(now)),
         }
+    }
+
+    /// After a pause all that the node sees is of before, its own tip and the cluster's alike; and so is what has waited in its sockets.
+    fn note_pause(&mut self, now: Tick, sight: &Sight) {
+        if self.looked_at.replace(now).is_some_and(|at| now.since(at) >= PAUSE_MIN) {
+            self.woke_at = Some(now);
+        }
+        let is_over = if sight.cluster_tip > self.seen.cluster_tip { FIRST_NEWS_FOR } else { HEARD_FOR };
+        self.woke_at = self.woke_at.filter(|at| now.since(*at) < is_over);
     }
 
     fn note(&mut self, now: Tick, sight: &Sight) {
@@ -329,6 +344,8 @@ const FINALITY_STALE: Duration = Duration::from_secs(15);
 const HEARD_FOR: Duration = Duration::from_millis(1_500);
 /// What peers had in store when they were asked has come in by then, in whatever order.
 const FIRST_NEWS_FOR: Duration = Duration::from_millis(250);
+/// What is older is further from the cluster's tip than counts as near, with slots of 200 ms.
+const PAUSE_MIN: Duration = Duration::from_millis(1_500);
 /// Peers that have not said anything by then have nothing to say, or cannot be heard.
 const ALONE_AFTER: Duration = Duration::from_secs(6);
 /// The same where they were asked, and have heard the question.

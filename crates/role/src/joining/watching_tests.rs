@@ -42,3 +42,22 @@ fn a_cluster_stands_still_for_whom_has_watched_it() {
     });
     assert_eq!(stands_still_from, Some(25_000));
 }
+
+/// Who claimed by what it saw before a pause would take its predecessor's last votes for a twin's, and hold for too short a time.
+#[test]
+fn after_a_pause_nobody_knows_where_the_cluster_is() {
+    let known_again = |pause_ms: u64, cluster_tip: fn(u64) -> Slot| {
+        let mut joining = Joining::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
+        let mut look = |ms, cluster_tip| {
+            let sight = Sight { tip: 50, cluster_tip, others_heard: true, has_peers: true, ..Sight::default() };
+            joining.look(Tick::from_millis(ms), &sight).slots_behind
+        };
+        assert_eq!((0..=500).map(|step| look(20 * step, 50)).last(), Some(0));
+        let after = (0..200).map(|step| 20 * step).map(|ms| (ms, look(10_000 + pause_ms + ms, cluster_tip(ms))));
+        after.into_iter().find(|(_, behind)| *behind != u64::MAX)
+    };
+    assert_eq!(known_again(1_000, |_| 50), Some((0, 0)), "a moment's delay is none");
+    // What waited in the socket, then a vote of now.
+    assert_eq!(known_again(20_000, |ms| if ms < 400 { 50 + ms.min(40) / 20 } else { 100 }), Some((400, 50)));
+    assert_eq!(known_again(20_000, |_| 50), Some((1_500, 0)), "the cluster may have stood still as well");
+}
