@@ -10,7 +10,7 @@ use {
     tandem_bank::TokenBalance,
     tandem_chain::{BlockRecord, TransactionRecord},
     tandem_epoch::RewardInfo,
-    tandem_types::Pubkey,
+    tandem_types::{Pubkey, VersionedTransaction},
 };
 
 /// With those of its transactions that are wanted.
@@ -33,6 +33,7 @@ pub fn block(block: &BlockRecord, is_wanted: impl Fn(&TransactionRecord) -> bool
 }
 
 pub fn transaction(record: &TransactionRecord) -> VersionedTransactionWithStatusMeta {
+    let transaction = record.transaction();
     let info = &record.info;
     let balances = info.balances.clone().unwrap_or_default();
     let meta = TransactionStatusMeta {
@@ -47,18 +48,20 @@ pub fn transaction(record: &TransactionRecord) -> VersionedTransactionWithStatus
         pre_token_balances: Some(token_balances(&balances.pre_token)),
         post_token_balances: Some(token_balances(&balances.post_token)),
         rewards: Some(Vec::new()),
-        loaded_addresses: loaded_addresses(record),
+        loaded_addresses: loaded_addresses(record, &transaction),
         return_data: info.return_data.clone(),
         compute_units_consumed: Some(info.compute_units),
         cost_units: info.cost_units,
     };
-    VersionedTransactionWithStatusMeta { transaction: record.transaction.clone(), meta }
+    VersionedTransactionWithStatusMeta { transaction, meta }
 }
 
 /// What lies behind the message's own keys, in the order the runtime puts them: writable ones first.
-fn loaded_addresses(record: &TransactionRecord) -> LoadedAddresses {
-    let message = &record.transaction.message;
-    let loaded = record.accounts.get(message.static_account_keys().len()..).unwrap_or_default();
+fn loaded_addresses(
+    record: &TransactionRecord,
+    VersionedTransaction { message, .. }: &VersionedTransaction,
+) -> LoadedAddresses {
+    let loaded: Vec<Pubkey> = record.accounts().skip(message.static_account_keys().len()).copied().collect();
     let lookups = message.address_table_lookups().unwrap_or_default();
     let writable: usize = lookups.iter().map(|lookup| lookup.writable_indexes.len()).sum();
     let (writable, readonly) = loaded.split_at(writable.min(loaded.len()));

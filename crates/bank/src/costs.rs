@@ -2,10 +2,11 @@
 
 use {
     crate::{Bank, PreparedTx},
-    agave_feature_set::raise_block_limits_to_100m,
+    agave_feature_set::{FeatureSet, raise_block_limits_to_100m},
     solana_cost_model::{cost_model::CostModel, transaction_cost::TransactionCost},
     solana_runtime_transaction::{transaction_meta::TransactionMeta, transaction_with_meta::writable_accounts},
     solana_transaction_error::TransactionError,
+    std::sync::Arc,
     tandem_epoch::CostLimits,
 };
 
@@ -17,13 +18,19 @@ pub struct BlockCost {
 }
 
 /// What a leader weighs a transaction by before it runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PackingFigures {
     /// Lamports its inclusion pays the leader.
     pub reward: u64,
     /// The most compute units it can take of the block.
     pub cost: u64,
     pub alloc_bytes: u64,
+    pub asked: Asked,
+}
+
+/// What a transaction asks for, to be kept with it until it is executed. It holds for all banks with the same features.
+pub struct Asked {
+    cost: TransactionCost,
+    features: Arc<FeatureSet>,
 }
 
 impl Bank {
@@ -35,6 +42,7 @@ impl Bank {
             reward: self.reward_for(tx, &config),
             cost: cost.sum(),
             alloc_bytes: cost.allocated_accounts_data_size(),
+            asked: Asked { cost, features: self.features.clone() },
         })
     }
 
@@ -61,10 +69,13 @@ impl Bank {
     }
 
     /// Takes up the most a transaction may cost, before it is executed, and says how much that is.
-    pub(crate) fn reserve(&self, tx: &PreparedTx) -> Result<u64, TransactionError> {
-        let cost = self.requested_cost(tx);
+    pub(crate) fn reserve(&self, tx: &PreparedTx, asked: Option<&Asked>) -> Result<u64, TransactionError> {
+        let cost = match asked.filter(|asked| Arc::ptr_eq(&asked.features, &self.features)) {
+            Some(asked) => &asked.cost,
+            None => &self.requested_cost(tx),
+        };
         let mut costs = self.costs.lock().expect("invariant: no panic while the costs are held");
-        costs.try_add(&cost, writable_accounts(tx)).map(|_| cost.sum()).map_err(TransactionError::from)
+        costs.try_add(cost, writable_accounts(tx)).map(|_| cost.sum()).map_err(TransactionError::from)
     }
 
     /// Replaces a reservation by the actual cost.

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        Bank, CommitInfo, DeadBlock, PreparedTx, TransactionBalances, Verify,
+        Asked, Bank, CommitInfo, DeadBlock, PreparedTx, TransactionBalances, Verify,
         checks::{AGE_MAX, CheckRules},
         gates::PROGRAM_DATA_FLOOR,
         program_data::Floored,
@@ -23,12 +23,12 @@ use {
 };
 
 /// Whose block it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+#[derive(Clone, Copy)]
+pub enum Mode<'a> {
     /// Another's: everything must be processed, whatever it costs to load.
     Replay,
-    /// Ours: what does not fit is left out.
-    Leader,
+    /// Ours: what does not fit is left out. With what the transactions ask for, in their order, as far as that is known.
+    Leader(&'a [Asked]),
 }
 
 /// What becomes of a transaction that a leader executed.
@@ -96,20 +96,21 @@ impl Drop for ExecutedBatch<'_> {
 impl Bank {
     /// Runs the transactions in order; each sees what those before it wrote. Batches that are executed at the same time
     /// must not share writable accounts.
-    pub fn execute<'a>(&'a self, txs: &'a [PreparedTx], mode: Mode) -> ExecutedBatch<'a> {
-        let rules = CheckRules { age_max: AGE_MAX, strict_nonce: mode == Mode::Leader };
+    pub fn execute<'a>(&'a self, txs: &'a [PreparedTx], mode: Mode<'_>) -> ExecutedBatch<'a> {
+        let leads = matches!(mode, Mode::Leader(_));
+        let rules = CheckRules { age_max: AGE_MAX, strict_nonce: leads };
         let mut checks = self.check(txs, rules);
         let reserved = match mode {
             Mode::Replay => vec![None; txs.len()],
-            Mode::Leader => self.reserve_all(txs, &mut checks),
+            Mode::Leader(asked) => self.reserve_all(txs, asked, &mut checks),
         };
         let records = self.forks.records_transactions();
         let config = TransactionProcessingConfig {
-            limit_to_load_programs: mode == Mode::Leader,
+            limit_to_load_programs: leads,
             recording_config: ExecutionRecordingConfig::new_single_setting(records),
-            strict_nonce_size_check: mode == Mode::Leader,
-            drop_noop_transactions: mode == Mode::Leader,
-            drop_bail_out_transactions: mode == Mode::Leader,
+            strict_nonce_size_check: leads,
+            drop_noop_transactions: leads,
+            drop_bail_out_transactions: leads,
             ..TransactionProcessingConfig::default()
         };
         let output = self.run(txs, checks, &config);
@@ -119,7 +120,7 @@ impl Bank {
         };
         let results = output.processing_results;
         let used = txs.iter().zip(&results).map(|(tx, result)| {
-            let processed = result.as_ref().ok().filter(|_| records || mode == Mode::Leader)?;
+            let processed = result.as_ref().ok().filter(|_| records || leads)?;
             Some(self.executed_cost(tx, processed.executed_units(), processed.loaded_accounts_data_size()))
         });
         ExecutedBatch { bank: self, txs, used: used.collect(), results, balances, reserved }
@@ -229,12 +230,17 @@ impl Bank {
         }
     }
 
-    fn reserve_all(&self, txs: &[PreparedTx], checks: &mut [TransactionCheckResult]) -> Vec<Option<u64>> {
-        let reserve = |(tx, check): (_, &mut TransactionCheckResult)| {
+    fn reserve_all(
+        &self,
+        txs: &[PreparedTx],
+        asked: &[Asked],
+        checks: &mut [TransactionCheckResult],
+    ) -> Vec<Option<u64>> {
+        let reserve = |((at, tx), check): ((usize, _), &mut TransactionCheckResult)| {
             check.as_ref().ok()?;
-            self.reserve(tx).map_err(|error| *check = Err(error)).ok()
+            self.reserve(tx, asked.get(at)).map_err(|error| *check = Err(error)).ok()
         };
-        txs.iter().zip(checks).map(reserve).collect()
+        txs.iter().enumerate().zip(checks).map(reserve).collect()
     }
 }
 

@@ -62,7 +62,8 @@ impl Forks {
         self.records_transactions.store(on, Ordering::Relaxed);
     }
 
-    pub(crate) fn records_transactions(&self) -> bool {
+    /// Whether anybody can ask for them.
+    pub fn records_transactions(&self) -> bool {
         self.records_transactions.load(Ordering::Relaxed)
     }
 

@@ -45,7 +45,7 @@ pub use bank::{Bank, EpochEntry};
 pub use beyond::{BeyondUs, GateAccount};
 pub use blockhashes::BlockhashQueue;
 pub use commit::{CommitInfo, TokenBalance, TransactionBalances};
-pub use costs::{BlockCost, PackingFigures};
+pub use costs::{Asked, BlockCost, PackingFigures};
 pub use error::{BankError, DeadBlock};
 pub use execute::{ExecutedBatch, Fate, Mode};
 pub use forks::{Forks, RootReport, SlotTree};

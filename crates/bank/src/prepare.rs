@@ -45,9 +45,8 @@ impl Bank {
         self.resolve(tx, hash)
     }
 
-    /// As `prepare`, if the signatures were checked and that gave the message's hash (`tandem_entry::verify_together`).
+    /// As `prepare`, if form and signatures were checked, and that gave the message's hash (`tandem_entry::verify_together`).
     pub fn prepare_hashed(&self, tx: VersionedTransaction, hash: Hash) -> Result<PreparedTx, TransactionError> {
-        check_transaction(&tx)?;
         self.resolve(tx, hash)
     }
 

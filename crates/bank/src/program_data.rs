@@ -232,7 +232,7 @@ mod tests {
 
         let txs: Vec<PreparedTx> =
             entry.iter().map(|tx| bank.prepare(tx.clone(), Verify::Signatures).unwrap()).collect();
-        let fates: Vec<Fate> = bank.execute(&txs, Mode::Leader).fates().collect();
+        let fates: Vec<Fate> = bank.execute(&txs, Mode::Leader(&[])).fates().collect();
         assert!(matches!(fates[..], [Fate::Later, Fate::Processed { .. }, Fate::Later]), "{fates:?}");
 
         let infos = bank.execute_entry(entry, Verify::Signatures).unwrap();

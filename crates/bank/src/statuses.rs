@@ -1,8 +1,10 @@
 //! Which transactions were processed, on which fork, and how they ended.
 
+mod slots;
+
 use {
-    ahash::RandomState,
     serde::{Deserialize, Serialize},
+    slots::{OfSlot, Slots},
     solana_signature::Signature,
     solana_transaction_error::TransactionResult,
     std::{
@@ -18,10 +20,7 @@ use {
 /// answers are the same (solana-runtime-4.4.0/src/status_cache.rs).
 #[derive(Debug)]
 pub struct Statuses {
-    messages: HashMap<Hash, Vec<Slot>, RandomState>,
-    signatures: HashMap<Signature, Vec<(Slot, TransactionResult<()>)>, RandomState>,
-    /// Shared with whoever writes a snapshot; a rooted slot's never change.
-    by_slot: BTreeMap<Slot, Arc<Vec<Ended>>>,
+    slots: Slots,
     roots: BTreeSet<Slot>,
     /// Of before this process began.
     restored: Arc<SnapshotStatuses>,
@@ -34,12 +33,12 @@ pub(crate) type Ended = (Processed, TransactionResult<()>);
 #[derive(Clone, Debug)]
 pub struct RootStatuses {
     roots: BTreeSet<Slot>,
-    by_slot: Vec<(Slot, Arc<Vec<Ended>>)>,
+    by_slot: Vec<(Slot, Arc<OfSlot>)>,
     restored: Arc<SnapshotStatuses>,
 }
 
 /// How a processed transaction is found again.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Processed {
     /// None of a transaction by durable nonce: the nonce has advanced, so it cannot come again.
     #[serde(with = "zeros_if_none")]
@@ -87,27 +86,13 @@ pub type KeySlice = [u8; KEY_SLICE_BYTES];
 
 impl Default for Statuses {
     fn default() -> Self {
-        Self {
-            messages: HashMap::default(),
-            signatures: HashMap::default(),
-            by_slot: BTreeMap::new(),
-            roots: BTreeSet::from([0]),
-            restored: Arc::default(),
-        }
+        Self { slots: Slots::default(), roots: BTreeSet::from([0]), restored: Arc::default() }
     }
 }
 
 impl Statuses {
     pub fn insert(&mut self, slot: Slot, processed: Processed, result: TransactionResult<()>) {
-        // Nearly all are in one block only, and a list that grows by itself has room for four.
-        if let Some(message) = processed.message {
-            self.messages.entry(message).or_insert_with(|| Vec::with_capacity(1)).push(slot);
-        }
-        self.signatures
-            .entry(processed.signature)
-            .or_insert_with(|| Vec::with_capacity(1))
-            .push((slot, result.clone()));
-        Arc::make_mut(self.by_slot.entry(slot).or_default()).push((processed, result));
+        self.slots.insert(slot, processed, result);
     }
 
     /// Takes over what a snapshot knows; all of it is rooted.
@@ -117,22 +102,22 @@ impl Statuses {
     }
 
     pub(crate) fn of_root(&self) -> RootStatuses {
-        let by_slot = self.roots.iter().filter_map(|slot| Some((*slot, self.by_slot.get(slot)?.clone()))).collect();
+        let by_slot = self.roots.iter().filter_map(|slot| Some((*slot, self.slots.of(*slot)?.clone()))).collect();
         RootStatuses { roots: self.roots.clone(), by_slot, restored: self.restored.clone() }
     }
 
     /// Whether the message, which names `blockhash`, was processed on this fork.
     pub fn is_processed(&self, message: &Hash, blockhash: &Hash, ancestors: &Ancestors) -> bool {
-        self.messages.get(message).is_some_and(|slots| slots.iter().any(|slot| self.is_on(*slot, ancestors)))
+        self.slots.with_message(message).any(|slot| self.is_on(slot, ancestors))
             || self.restored.contains(message, blockhash)
     }
 
     pub fn status(&self, signature: &Signature, ancestors: &Ancestors) -> Option<(Slot, TransactionResult<()>)> {
-        self.signatures.get(signature)?.iter().find(|(slot, _)| self.is_on(*slot, ancestors)).cloned()
+        self.slots.with_signature(signature).find(|(slot, _)| self.is_on(*slot, ancestors))
     }
 
-    pub(crate) fn processed_in(&self, slot: Slot) -> &[Ended] {
-        self.by_slot.get(&slot).map_or(&[], |processed| processed)
+    pub(crate) fn processed_in(&self, slot: Slot) -> Vec<Ended> {
+        self.slots.of(slot).map(|of_slot| of_slot.ended().collect()).unwrap_or_default()
     }
 
     /// The roots that `add_roots` will leave, and those it will forget.
@@ -152,11 +137,10 @@ impl Statuses {
     }
 
     pub fn add_roots(&mut self, roots: impl IntoIterator<Item = Slot>) {
-        self.roots.extend(roots);
+        self.roots.extend(roots.into_iter().inspect(|root| self.slots.close(*root)));
         while self.roots.len() > ROOTS_KEPT {
             let oldest = self.roots.pop_first().expect("invariant: the set is longer than the limit");
-            let outdated: Vec<Slot> = self.by_slot.range(..=oldest).map(|(slot, _)| *slot).collect();
-            outdated.into_iter().for_each(|slot| self.purge(slot));
+            self.slots.purge_up_to(oldest);
             // Not touched without need: somebody may be writing it down, and then it is copied.
             if self.restored.roots.first().is_some_and(|first| *first <= oldest) {
                 Arc::make_mut(&mut self.restored).forget(oldest);
@@ -166,12 +150,7 @@ impl Statuses {
 
     /// Forgets a dropped slot.
     pub fn purge(&mut self, slot: Slot) {
-        for (Processed { message, signature, .. }, _) in self.by_slot.remove(&slot).unwrap_or_default().iter() {
-            if let Some(message) = message {
-                remove_slot(&mut self.messages, message, |seen| *seen == slot);
-            }
-            remove_slot(&mut self.signatures, signature, |(seen, _)| *seen == slot);
-        }
+        self.slots.purge(slot);
     }
 
     fn is_on(&self, slot: Slot, ancestors: &Ancestors) -> bool {
@@ -187,13 +166,13 @@ impl RootStatuses {
         let mut all = Arc::unwrap_or_clone(restored);
         all.roots = roots;
         for (slot, processed) in by_slot {
-            for (Processed { message, blockhash, signature }, result) in processed.iter() {
+            for (Processed { message, blockhash, signature }, result) in processed.ended() {
                 let begin =
-                    all.by_blockhash.get(blockhash).and_then(|slots| slots.first()).map_or(0, |of| of.slice_begin);
+                    all.by_blockhash.get(&blockhash).and_then(|slots| slots.first()).map_or(0, |of| of.slice_begin);
                 let message = message.as_ref().map(AsRef::as_ref);
                 for key in message.into_iter().chain([signature.as_ref()]) {
                     let slice = key[begin..].first_chunk().expect("invariant: a slice lies within a hash");
-                    all.insert(slot, *blockhash, begin, *slice, result.clone());
+                    all.insert(slot, blockhash, begin, *slice, result.clone());
                 }
             }
         }
@@ -284,19 +263,6 @@ impl SnapshotStatuses {
     }
 }
 
-fn remove_slot<K: std::hash::Hash + Eq, V>(
-    map: &mut HashMap<K, Vec<V>, RandomState>,
-    key: &K,
-    is_of_slot: impl Fn(&V) -> bool,
-) {
-    if let Some(entries) = map.get_mut(key) {
-        entries.retain(|entry| !is_of_slot(entry));
-        if entries.is_empty() {
-            map.remove(key);
-        }
-    }
-}
-
 /// solana_clock::MAX_RECENT_BLOCKHASHES, as agave's status cache.
 const ROOTS_KEPT: usize = solana_clock::MAX_RECENT_BLOCKHASHES;
 /// status_cache.rs: CACHED_KEY_SIZE.
@@ -363,8 +329,7 @@ mod tests {
             statuses.insert(slot, processed((slot % 256) as u8), Ok(()));
             statuses.add_roots([slot]);
         }
-        assert!(!statuses.by_slot.contains_key(&1));
-        assert!(statuses.by_slot.contains_key(&2));
+        assert!(statuses.slots.of(1).is_none() && statuses.slots.of(2).is_some());
         assert_eq!(statuses.status(&signature(1), &Ancestors::default()).map(|(slot, _)| slot), Some(257));
     }
 

@@ -223,7 +223,7 @@ fn batches_committed_from_many_threads_end_in_the_same_bank() {
             let bank = &concurrent;
             scope.spawn(move || {
                 let batch = prepared(bank, std::slice::from_ref(tx));
-                let executed = bank.execute(&batch, Mode::Leader);
+                let executed = bank.execute(&batch, Mode::Leader(&[]));
                 assert!(executed.processed().all(|result| result.is_ok()));
                 bank.commit(executed);
             });
@@ -259,17 +259,17 @@ fn results_that_are_not_committed_leave_no_trace() {
     let World { start, payers, .. } = world();
     let bank = Bank::child(&start, 1);
     let txs = prepared(&bank, &[transfer(&bank, &payers[0], new_key(50), SOL)]);
-    let executed = bank.execute(&txs, Mode::Leader);
+    let executed = bank.execute(&txs, Mode::Leader(&[]));
     assert!(bank.block_cost().used > 0, "a leader reserves before it knows what a transaction costs");
     drop(executed);
     assert_eq!(bank.block_cost().used, 0);
     assert_eq!((bank.account(&new_key(50)), bank.signature_count()), (None, 0));
 
-    let executed = bank.execute(&txs, Mode::Leader);
+    let executed = bank.execute(&txs, Mode::Leader(&[]));
     let [Fate::Processed { cost }] = executed.fates().collect::<Vec<_>>()[..] else { panic!("it fits") };
     bank.commit(executed);
     assert_eq!(bank.block_cost().used, cost, "what it did cost, not what was reserved");
-    let again = bank.execute(&txs, Mode::Leader);
+    let again = bank.execute(&txs, Mode::Leader(&[]));
     assert_eq!(again.fates().collect::<Vec<_>>(), [Fate::Never], "it is in this block already");
     drop(again);
     finish(&bank);
@@ -285,7 +285,7 @@ fn a_full_block_refuses_ours_and_kills_theirs() {
     let bank = Bank::child(&start, 1);
     bank.costs.lock().unwrap().set_limits(CostTrackerLimits::new(100, 100, 100));
     let txs = prepared(&bank, &[transfer(&bank, &payers[0], new_key(50), SOL)]);
-    let executed = bank.execute(&txs, Mode::Leader);
+    let executed = bank.execute(&txs, Mode::Leader(&[]));
     assert_eq!(executed.processed().collect::<Vec<_>>(), [Err(&TransactionError::WouldExceedMaxBlockCostLimit)]);
     assert_eq!(executed.fates().collect::<Vec<_>>(), [Fate::Later], "the next block may have room");
     drop(executed);

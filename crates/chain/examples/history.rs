@@ -24,7 +24,7 @@ fn main() {
     let mut bytes = Bytes(1);
     for slot in 1..=blocks {
         let block = block(slot, transactions, &mut bytes);
-        some.push((block.transactions[0].info.signature, block.transactions[0].accounts[0]));
+        some.push((block.transactions[0].info.signature, *block.transactions[0].accounts().next().expect("a payer")));
         let start = Instant::now();
         writer.write(&block).expect("writes");
         writer.finalize(&block).expect("writes");
@@ -115,7 +115,7 @@ fn transaction(bytes: &mut Bytes, keys: u8, instructions: usize, lines: usize) -
         balances: Some(TransactionBalances { pre: lamports(), post: lamports(), ..TransactionBalances::default() }),
     };
     let transaction = VersionedTransaction { signatures: vec![signature], message: VersionedMessage::Legacy(message) };
-    TransactionRecord { transaction, info, accounts }
+    TransactionRecord::stored(transaction, &[], info)
 }
 
 fn size(folder: &Path) -> u64 {

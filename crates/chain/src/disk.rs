@@ -144,7 +144,7 @@ impl Disk {
                 }
                 let file = open.as_mut().and_then(|(_, file)| file.as_mut());
                 let transaction = file.and_then(|file| self.told(slot, file.transaction(index)));
-                found.extend(transaction.filter(|found| found.record.accounts.contains(address)));
+                found.extend(transaction.filter(|found| found.record.names(address)));
             }
         }
         found

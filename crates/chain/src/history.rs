@@ -61,7 +61,7 @@ impl History {
         history
     }
 
-    /// A block was frozen. Blocks of forks that die are dropped by `root`.
+    /// A block was frozen. Blocks of forks that die are dropped by `root`, old ones by `make_room`.
     pub fn add(&self, block: BlockRecord) {
         let mut inner = self.write();
         let slot = block.slot;
@@ -72,6 +72,13 @@ impl History {
         if self.disk.is_some() {
             inner.unwritten.insert(slot);
         }
+    }
+
+    /// After each block, when those who wait for it are told: to let go of a full one takes milliseconds.
+    pub fn make_room(&self) {
+        // Freed when the readers can go on.
+        let mut gone = Vec::new();
+        let mut inner = self.write();
         while inner.bytes > self.bytes_max {
             let Some(oldest) = inner.blocks.keys().next().copied() else { break };
             if self.disk.is_some() && !inner.is_filed(oldest) {
@@ -80,7 +87,7 @@ impl History {
                 }
                 inner.lost += 1;
             }
-            inner.remove(oldest);
+            gone.extend(inner.remove(oldest));
         }
     }
 
@@ -245,8 +252,8 @@ impl Inner {
         is_rooted && !self.unwritten.contains(&slot) && !self.unfiled.contains(&slot)
     }
 
-    fn remove(&mut self, slot: Slot) {
-        let Some(block) = self.blocks.remove(&slot) else { return };
+    fn remove(&mut self, slot: Slot) -> Option<Arc<BlockRecord>> {
+        let block = self.blocks.remove(&slot)?;
         self.unwritten.remove(&slot);
         self.unfiled.remove(&slot);
         self.bytes -= block.bytes();
@@ -255,6 +262,7 @@ impl Inner {
                 self.by_signature.remove(&record.info.signature);
             }
         }
+        Some(block)
     }
 }
 

@@ -3,7 +3,9 @@
 use {
     solana_account::ReadableAccount,
     solana_clock::Clock,
+    solana_message::AccountKeys,
     solana_sdk_ids::sysvar,
+    solana_transaction::sanitized::SanitizedTransaction,
     tandem_bank::{Bank, CommitInfo, PreparedTx},
     tandem_epoch::RewardInfo,
     tandem_types::{Hash, Pubkey, Slot, UnixTimestamp, VersionedTransaction},
@@ -11,17 +13,71 @@ use {
 
 #[derive(Clone, Debug)]
 pub struct TransactionRecord {
-    pub transaction: VersionedTransaction,
+    sent: Sent,
     pub info: CommitInfo,
-    /// All accounts, those from lookup tables too: first the writable ones of these, then the read-only ones.
-    pub accounts: Vec<Pubkey>,
+}
+
+#[derive(Clone, Debug)]
+enum Sent {
+    /// As the bank had it: nothing is copied until somebody asks.
+    Executed(SanitizedTransaction),
+    Stored {
+        transaction: VersionedTransaction,
+        accounts: Vec<Pubkey>,
+    },
 }
 
 impl TransactionRecord {
     /// A transaction as it was committed.
-    pub fn new(tx: &PreparedTx, info: CommitInfo) -> Self {
-        let accounts = tx.message().account_keys().iter().copied().collect();
-        Self { transaction: tx.to_versioned_transaction(), info, accounts }
+    pub fn new(tx: PreparedTx, info: CommitInfo) -> Self {
+        Self { sent: Sent::Executed(tx.into_inner_transaction()), info }
+    }
+
+    /// As the disk has it. `looked_up`: its accounts from lookup tables.
+    pub fn stored(transaction: VersionedTransaction, looked_up: &[Pubkey], info: CommitInfo) -> Self {
+        let accounts = [transaction.message.static_account_keys(), looked_up].concat();
+        Self { sent: Sent::Stored { transaction, accounts }, info }
+    }
+
+    /// A copy of it as it was sent.
+    pub fn transaction(&self) -> VersionedTransaction {
+        match &self.sent {
+            Sent::Executed(tx) => tx.to_versioned_transaction(),
+            Sent::Stored { transaction, .. } => transaction.clone(),
+        }
+    }
+
+    /// Of every block in memory; of none that was read from disk.
+    pub fn executed(&self) -> Option<&SanitizedTransaction> {
+        match &self.sent {
+            Sent::Executed(tx) => Some(tx),
+            Sent::Stored { .. } => None,
+        }
+    }
+
+    /// Its own, then those from lookup tables: first the writable ones of these, then the read-only ones.
+    pub fn accounts(&self) -> impl Iterator<Item = &Pubkey> {
+        match &self.sent {
+            Sent::Executed(tx) => tx.message().account_keys().iter(),
+            Sent::Stored { accounts, .. } => AccountKeys::new(accounts, None).iter(),
+        }
+    }
+
+    /// Whether it is one of its accounts.
+    pub fn names(&self, account: &Pubkey) -> bool {
+        self.accounts().any(|named| named == account)
+    }
+
+    /// Roughly what it occupies in memory.
+    fn bytes(&self) -> usize {
+        let (signatures, instructions) = match &self.sent {
+            Sent::Executed(tx) => (tx.signatures(), tx.message().instructions()),
+            Sent::Stored { transaction, .. } => (&transaction.signatures[..], transaction.message.instructions()),
+        };
+        let logs: usize = self.info.logs.iter().flatten().map(|line| line.len() + 24).sum();
+        let inner: usize = self.info.inner_instructions.iter().flatten().flatten().map(|_| 128).sum();
+        let data: usize = instructions.iter().map(|each| each.data.len() + 72).sum();
+        1024 + self.accounts().count() * 96 + logs + inner + data + signatures.len() * 64
     }
 }
 
@@ -78,13 +134,7 @@ impl BlockRecord {
 
     /// Roughly what it occupies in memory.
     pub(crate) fn bytes(&self) -> usize {
-        let of = |record: &TransactionRecord| {
-            let logs: usize = record.info.logs.iter().flatten().map(|line| line.len() + 24).sum();
-            let inner: usize = record.info.inner_instructions.iter().flatten().flatten().map(|_| 128).sum();
-            let data: usize = record.transaction.message.instructions().iter().map(|each| each.data.len() + 72).sum();
-            1024 + record.accounts.len() * 96 + logs + inner + data + record.transaction.signatures.len() * 64
-        };
-        256 + self.rewards.len() * 64 + self.transactions.iter().map(of).sum::<usize>()
+        256 + self.rewards.len() * 64 + self.transactions.iter().map(TransactionRecord::bytes).sum::<usize>()
     }
 }
 

@@ -14,14 +14,13 @@ pub const PROGRAM: Pubkey = Pubkey::new_from_array([200; 32]);
 /// One transaction for each of `bytes`: its signature and its payer are made of that.
 pub fn block(slot: Slot, bytes: &[u8]) -> BlockRecord {
     let transaction = |byte: &u8| {
-        let accounts = vec![Pubkey::from([*byte; 32]), PROGRAM];
         let message = Message {
             header: MessageHeader {
                 num_required_signatures: 1,
                 num_readonly_signed_accounts: 0,
                 num_readonly_unsigned_accounts: 1,
             },
-            account_keys: accounts.clone(),
+            account_keys: vec![Pubkey::from([*byte; 32]), PROGRAM],
             recent_blockhash: Hash::default(),
             instructions: vec![CompiledInstruction { program_id_index: 1, accounts: vec![0], data: vec![*byte; 9] }],
         };
@@ -41,7 +40,7 @@ pub fn block(slot: Slot, bytes: &[u8]) -> BlockRecord {
         };
         let transaction =
             VersionedTransaction { signatures: vec![signature], message: VersionedMessage::Legacy(message) };
-        TransactionRecord { transaction, info, accounts }
+        TransactionRecord::stored(transaction, &[], info)
     };
     let fee = RewardInfo { reward_type: RewardType::Fee, lamports: 2500, post_balance: 1 << 40, commission_bps: None };
     BlockRecord {

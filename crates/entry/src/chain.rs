@@ -4,17 +4,17 @@ use {
     crate::entry::Entry,
     rayon::prelude::*,
     sha2::{Digest, Sha256, compress256, digest::generic_array::GenericArray},
-    tandem_types::{Hash, VersionedTransaction},
+    tandem_types::{Hash, Signature, VersionedTransaction},
 };
 
 /// What a set of transactions mixes into the chain: the merkle root over all their signatures, in order
 /// (entry/src/entry.rs:hash_transactions, merkle-tree/src/merkle_tree.rs).
 pub fn hash_transactions(transactions: &[VersionedTransaction]) -> Hash {
-    let mut level: Vec<[u8; 32]> = transactions
-        .iter()
-        .flat_map(|transaction| &transaction.signatures)
-        .map(|signature| sha256(&[&[0], signature.as_ref()]))
-        .collect();
+    hash_signatures(transactions.iter().flat_map(|transaction| &transaction.signatures))
+}
+
+pub(crate) fn hash_signatures<'a>(signatures: impl Iterator<Item = &'a Signature>) -> Hash {
+    let mut level: Vec<[u8; 32]> = signatures.map(|signature| sha256(&[&[0], signature.as_ref()])).collect();
     if level.is_empty() {
         return Hash::default();
     }

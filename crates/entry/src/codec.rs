@@ -65,11 +65,6 @@ pub fn encode_entries(entries: &[Entry]) -> Result<Vec<u8>, EncodeError> {
     Ok(bytes)
 }
 
-/// Size of an entry inside a component, without building the bytes.
-pub fn encoded_size(entry: &Entry) -> Result<u64, EncodeError> {
-    wincode::serialized_size(entry).map_err(|error| EncodeError { index: 0, reason: error.to_string() })
-}
-
 #[derive(SchemaRead)]
 struct Batch {
     #[wincode(with = "containers::Vec<Entry, VecLen>")]
@@ -98,7 +93,7 @@ mod tests {
         expected.extend([9; 32]);
         expected.extend(0u64.to_le_bytes());
         assert_eq!(bytes, expected);
-        assert_eq!(encoded_size(&tick).unwrap(), ENTRY_BYTES_MIN as u64);
+        assert_eq!(wincode::serialized_size(&tick).unwrap(), ENTRY_BYTES_MIN as u64);
         assert_eq!(decode_entries(&bytes), Ok(vec![tick]));
     }
 

@@ -12,6 +12,11 @@ use {
 /// (runtime/src/bank.rs:verify_transaction_with_serialized_message, runtime-transaction's `try_create`).
 /// Signatures are `verify_signatures`' matter; account locks and age are the bank's.
 pub fn check_transaction(transaction: &VersionedTransaction) -> Result<(), TransactionError> {
+    checked_size(transaction).map(drop)
+}
+
+/// The same, and the bytes that it takes in an entry.
+pub fn checked_size(transaction: &VersionedTransaction) -> Result<u64, TransactionError> {
     let size_max = match transaction.version() {
         TransactionVersion::Number(1) => v1::MAX_TRANSACTION_SIZE,
         TransactionVersion::Number(_) | TransactionVersion::Legacy(_) => PACKET_BYTES_MAX,
@@ -23,7 +28,7 @@ pub fn check_transaction(transaction: &VersionedTransaction) -> Result<(), Trans
     if size > size_max as u64 || instructions.len() > INSTRUCTIONS_MAX || too_many_accounts {
         return Err(TransactionError::SanitizeFailure);
     }
-    transaction.sanitize().map_err(|_| TransactionError::SanitizeFailure)
+    transaction.sanitize().map(|()| size).map_err(|_| TransactionError::SanitizeFailure)
 }
 
 /// Strict ed25519 of every signature; the hash of the message if all hold (the bank wants it, and it shares the

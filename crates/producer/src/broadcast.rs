@@ -6,7 +6,6 @@
 
 use {
     std::time::Duration,
-    tandem_entry::{EncodeError, Entry, encoded_size},
     tandem_types::{Slot, Tick},
 };
 
@@ -14,7 +13,8 @@ use {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Batch {
     pub slot: Slot,
-    pub entries: Vec<Entry>,
+    /// The bytes of each.
+    pub entries: Vec<Vec<u8>>,
     pub last_in_slot: bool,
     /// Ticks of this slot that had passed at the batch's end; the shreds carry it (6 bits, saturated).
     pub reference_tick: u8,
@@ -30,7 +30,7 @@ struct Block {
     max_tick_height: u64,
     ticks_per_slot: u64,
     last_tick_height: u64,
-    entries: Vec<Entry>,
+    entries: Vec<Vec<u8>>,
     bytes: u64,
     bytes_max: u64,
     since: Tick,
@@ -53,9 +53,9 @@ impl Coalescer {
     }
 
     /// An entry of the block in production, and the tick height it was made at (for a tick: its own).
-    pub fn push(&mut self, now: Tick, entry: Entry, tick_height: u64, out: &mut Vec<Batch>) -> Result<(), EncodeError> {
-        let Some(block) = &mut self.block else { return Ok(()) };
-        let bytes = encoded_size(&entry)?;
+    pub fn push(&mut self, now: Tick, entry: Vec<u8>, tick_height: u64, out: &mut Vec<Batch>) {
+        let Some(block) = &mut self.block else { return };
+        let bytes = entry.len() as u64;
         if !block.entries.is_empty() && block.bytes + bytes > block.bytes_max {
             out.push(block.cut());
         }
@@ -78,7 +78,6 @@ impl Coalescer {
         if block.last_tick_height >= block.max_tick_height {
             self.block = None;
         }
-        Ok(())
     }
 
     pub fn poll(&mut self, now: Tick, out: &mut Vec<Batch>) {
@@ -132,17 +131,14 @@ const REFERENCE_TICK_MAX: u8 = 63;
 
 #[cfg(test)]
 mod tests {
-    use {super::*, tandem_types::VersionedTransaction};
+    use super::*;
 
-    fn tick() -> Entry {
-        Entry { num_hashes: 1, ..Entry::default() }
+    fn tick() -> Vec<u8> {
+        filler(48)
     }
 
-    /// An entry of about `bytes` bytes: empty transactions are small and all alike.
-    fn filler(bytes: u64) -> Entry {
-        let one = encoded_size(&Entry { transactions: vec![VersionedTransaction::default()], ..tick() }).unwrap() - 48;
-        let count = usize::try_from((bytes - 48) / one).unwrap();
-        Entry { transactions: vec![VersionedTransaction::default(); count], ..tick() }
+    fn filler(bytes: u64) -> Vec<u8> {
+        vec![0; usize::try_from(bytes).unwrap()]
     }
 
     fn begun(slot: Slot) -> Coalescer {
@@ -159,8 +155,8 @@ mod tests {
     fn fifty_milliseconds_after_the_first_entry() {
         let (mut out, mut coalescer) = (Vec::new(), begun(1));
         assert_eq!(coalescer.next_deadline(), None);
-        coalescer.push(at(10), tick(), 65, &mut out).unwrap();
-        coalescer.push(at(40), tick(), 66, &mut out).unwrap();
+        coalescer.push(at(10), tick(), 65, &mut out);
+        coalescer.push(at(40), tick(), 66, &mut out);
         assert_eq!(coalescer.next_deadline(), Some(at(60)));
         coalescer.poll(at(59), &mut out);
         assert!(out.is_empty());
@@ -173,12 +169,12 @@ mod tests {
     fn the_last_tick_ends_the_slot_at_once() {
         let (mut out, mut coalescer) = (Vec::new(), begun(1));
         for height in 65..=128 {
-            coalescer.push(at(0), tick(), height, &mut out).unwrap();
+            coalescer.push(at(0), tick(), height, &mut out);
         }
         assert_eq!(out.len(), 1);
         assert!(out[0].last_in_slot);
         assert_eq!((out[0].entries.len(), out[0].reference_tick), (64, 63));
-        coalescer.push(at(0), tick(), 129, &mut out).unwrap();
+        coalescer.push(at(0), tick(), 129, &mut out);
         coalescer.abandon(&mut out);
         assert_eq!(out.len(), 1, "nothing follows the end");
     }
@@ -188,10 +184,10 @@ mod tests {
         let (mut out, mut coalescer) = (Vec::new(), begun(1));
         let part = filler(SET_BYTES / 3 * 2 - 1000);
         for _ in 0..3 {
-            coalescer.push(at(0), part.clone(), 64, &mut out).unwrap();
+            coalescer.push(at(0), part.clone(), 64, &mut out);
         }
         assert!(out.is_empty());
-        coalescer.push(at(1), part.clone(), 64, &mut out).unwrap();
+        coalescer.push(at(1), part.clone(), 64, &mut out);
         assert_eq!(out.iter().map(|batch| batch.entries.len()).collect::<Vec<_>>(), [3]);
         assert_eq!(coalescer.next_deadline(), Some(at(51)));
     }
@@ -199,25 +195,25 @@ mod tests {
     #[test]
     fn an_almost_full_set_is_not_kept_waiting() {
         let (mut out, mut coalescer) = (Vec::new(), begun(1));
-        coalescer.push(at(0), filler(SET_BYTES - 500), 64, &mut out).unwrap();
+        coalescer.push(at(0), filler(SET_BYTES - 500), 64, &mut out);
         assert_eq!(out.len(), 1);
     }
 
     #[test]
     fn a_giant_first_entry_aims_for_its_own_last_set() {
         let (mut out, mut coalescer) = (Vec::new(), begun(1));
-        coalescer.push(at(0), filler(SET_BYTES * 5 / 2), 64, &mut out).unwrap();
+        coalescer.push(at(0), filler(SET_BYTES * 5 / 2), 64, &mut out);
         assert!(out.is_empty(), "half a set is still free");
-        coalescer.push(at(0), filler(SET_BYTES / 4), 64, &mut out).unwrap();
+        coalescer.push(at(0), filler(SET_BYTES / 4), 64, &mut out);
         assert!(out.is_empty());
-        coalescer.push(at(0), filler(SET_BYTES / 2), 64, &mut out).unwrap();
+        coalescer.push(at(0), filler(SET_BYTES / 2), 64, &mut out);
         assert_eq!(out.iter().map(|batch| batch.entries.len()).collect::<Vec<_>>(), [2]);
     }
 
     #[test]
     fn a_block_given_up_is_closed_empty() {
         let (mut out, mut coalescer) = (Vec::new(), begun(1));
-        coalescer.push(at(0), tick(), 65, &mut out).unwrap();
+        coalescer.push(at(0), tick(), 65, &mut out);
         coalescer.begin(2, 192, 64, &mut out);
         assert_eq!(out, [Batch { slot: 1, entries: vec![], last_in_slot: true, reference_tick: 63 }]);
     }
@@ -225,7 +221,7 @@ mod tests {
     #[test]
     fn ticks_of_skipped_slots_have_reference_tick_zero() {
         let (mut out, mut coalescer) = (Vec::new(), begun(5));
-        coalescer.push(at(0), tick(), 100, &mut out).unwrap();
+        coalescer.push(at(0), tick(), 100, &mut out);
         coalescer.poll(at(50), &mut out);
         assert_eq!(out[0].reference_tick, 0);
     }

@@ -17,6 +17,8 @@ pub mod pacer;
 pub mod pack;
 mod params;
 mod seat;
+#[cfg(test)]
+mod testing;
 pub mod tower;
 
 pub use {

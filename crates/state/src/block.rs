@@ -2,7 +2,6 @@
 
 use {
     crate::marked::Marked,
-    rayon::prelude::*,
     std::sync::Arc,
     tandem_bank::{Bank, DeadBlock, FooterError, Verify},
     tandem_chain::TransactionRecord,
@@ -156,13 +155,12 @@ impl Building {
             return Err(Dead::Chain);
         }
         self.last_hash = last.hash;
-        let replayed =
-            self.bank.execute_entries(entries, self.verify())?.into_par_iter().with_min_len(RECORDS_A_THREAD_MIN);
-        let first = self.records.len();
-        self.records.par_extend(replayed.map(|(tx, info)| TransactionRecord::new(&tx, info)));
-        if let Some(account) = &self.vote_account {
-            let own = self.records[first..].iter().filter(|record| record.accounts.contains(account));
-            self.own_votes.extend(own.map(|record| record.transaction.clone()));
+        for (tx, info) in self.bank.execute_entries(entries, self.verify())? {
+            let record = TransactionRecord::new(tx, info);
+            if self.vote_account.is_some_and(|account| record.names(&account)) {
+                self.own_votes.push(record.transaction());
+            }
+            self.records.push(record);
         }
         Ok(())
     }
@@ -191,9 +189,6 @@ impl Building {
         Ok(Finished { bank, records, own_votes, hash_before: self.checked_before })
     }
 }
-
-/// Fewer are written before another thread is awake.
-const RECORDS_A_THREAD_MIN: usize = 64;
 
 /// Of all transactions.
 pub fn signatures_of(entries: &[Entry]) -> Vec<Signature> {

@@ -6,15 +6,15 @@
 
 use {
     std::sync::Arc,
-    tandem_bank::{Bank, Fate, FooterError, Mode, PreparedTx},
+    tandem_bank::{Asked, Bank, Fate, FooterError, Mode, PreparedTx},
     tandem_chain::TransactionRecord,
-    tandem_entry::{EncodeError, Entry, Footer, Header, Poh, PohEntry, encode_entries, hash_transactions},
+    tandem_entry::{Entry, Footer, Header, Poh, PohEntry, Unplaced, component_of, encode_entries},
     tandem_producer::{
         broadcast::{Batch, Coalescer},
         pacer::{PacedTick, Pacer},
     },
     tandem_shred::{Cursor, DATA_SHREDS_PER_SET, MakeError, Shredded, Shredder, marked_block_id, shred_version},
-    tandem_types::{BlockId, Hash, Signature, Slot, Tick, VersionedTransaction},
+    tandem_types::{BlockId, Hash, Signature, Slot, Tick},
 };
 
 /// What signs the root of the set that begins at a data shred's index. It is asked once for each set, in their order.
@@ -40,26 +40,31 @@ pub struct Making {
     records: Vec<TransactionRecord>,
 }
 
-/// A batch that is in the bank, and has yet to become an entry: without those transactions that do not fit or cannot be processed.
+/// What of a batch is in the bank, and has yet to become an entry.
 pub struct Executed {
-    fates: Vec<Fate>,
-    transactions: Vec<VersionedTransaction>,
-    /// What the entry's hash takes in of them.
-    mixin: Hash,
+    entry: Unplaced,
     records: Vec<TransactionRecord>,
 }
 
 impl Executed {
-    /// Executes `txs` in order. Batches that share no account which one of them writes may be executed at the same time, on as many threads.
-    pub fn of(bank: &Bank, txs: &[PreparedTx]) -> Self {
-        let executed = bank.execute(txs, Mode::Leader);
+    /// Executes `txs` in order, and says what became of each; those that do not fit or cannot be processed are given back. Batches that share no account
+    /// which one of them writes may be executed at the same time, on as many threads.
+    pub fn of(bank: &Bank, txs: Vec<PreparedTx>, asked: &[Asked]) -> (Self, Vec<(Fate, Option<PreparedTx>)>) {
+        let executed = bank.execute(&txs, Mode::Leader(asked));
         let fates: Vec<Fate> = executed.fates().collect();
-        let processed = txs.iter().zip(&fates).filter(|(_, fate)| matches!(fate, Fate::Processed { .. }));
-        let transactions: Vec<_> = processed.map(|(tx, _)| tx.to_versioned_transaction()).collect();
-        let committed = if transactions.is_empty() { Vec::new() } else { bank.commit(executed) };
-        let infos = txs.iter().zip(committed).filter_map(|(tx, info)| Some((tx, info.ok()?)));
-        let records = infos.map(|(tx, info)| TransactionRecord::new(tx, info)).collect();
-        Self { fates, mixin: hash_transactions(&transactions), transactions, records }
+        let is_processed = |fate: &Fate| matches!(fate, Fate::Processed { .. });
+        let entry = Unplaced::of(txs.iter().zip(&fates).filter(|(_, fate)| is_processed(fate)).map(|(tx, _)| &**tx));
+        let mut committed = entry.mixin().map(|_| bank.commit(executed)).into_iter().flatten();
+        let mut records = Vec::with_capacity(txs.len());
+        let left = txs.into_iter().map(|tx| match committed.next() {
+            Some(Ok(info)) => {
+                records.push(TransactionRecord::new(tx, info));
+                None
+            }
+            Some(Err(_)) | None => Some(tx),
+        });
+        let fates = fates.into_iter().zip(left).collect();
+        (Self { entry, records }, fates)
     }
 }
 
@@ -100,31 +105,27 @@ impl Making {
         &self.bank
     }
 
-    /// Takes a batch in as an entry, and says what became of each transaction. `pacer`: under Tower BFT; it has room for one more.
-    pub fn add(&mut self, now: Tick, executed: Executed, pacer: Option<&mut Pacer>) -> Result<Vec<Fate>, EncodeError> {
-        let Executed { fates, transactions, mixin, records } = executed;
+    /// Takes a batch in as an entry. `pacer`: under Tower BFT; it has room for one more.
+    pub fn add(&mut self, now: Tick, Executed { entry, records }: Executed, pacer: Option<&mut Pacer>) {
         // An entry without transactions would be a tick.
-        if transactions.is_empty() {
-            return Ok(fates);
-        }
+        let Some(mixin) = entry.mixin() else { return };
         let mut ticks = Vec::new();
         let (mixed, height) = match pacer {
             Some(pacer) => (pacer.record(mixin, &mut ticks).ok(), pacer.height()),
             None => (Poh::new(self.last_hash, None).record(mixin), 0),
         };
         let mixed = mixed.expect("invariant: room is kept for what is committed");
-        self.add_ticks(now, &ticks)?;
+        self.add_ticks(now, &ticks);
         self.records.extend(records);
-        self.push(now, (mixed, height), transactions)?;
-        Ok(fates)
+        self.push(now, (mixed, height), entry);
     }
 
     /// What a pacer has made. With the last one the block is whole: nothing may be executed while that is added.
-    pub fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) -> Result<(), EncodeError> {
-        ticks.iter().try_for_each(|tick| {
+    pub fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) {
+        for tick in ticks {
             self.bank.register_tick(&tick.entry.hash);
-            self.push(now, (tick.entry, tick.height), Vec::new())
-        })
+            self.push(now, (tick.entry, tick.height), Unplaced::of(std::iter::empty()));
+        }
     }
 
     /// When `cut` has something more, if nothing is added before.
@@ -181,15 +182,9 @@ impl Making {
     }
 
     /// With the height of the last tick before it, or its own.
-    fn push(
-        &mut self,
-        now: Tick,
-        (mixed, height): (PohEntry, u64),
-        transactions: Vec<VersionedTransaction>,
-    ) -> Result<(), EncodeError> {
+    fn push(&mut self, now: Tick, (mixed, height): (PohEntry, u64), entry: Unplaced) {
         self.last_hash = mixed.hash;
-        let entry = Entry { num_hashes: mixed.num_hashes, hash: mixed.hash, transactions };
-        self.coalescer.push(now, entry, height, &mut self.batches)
+        self.coalescer.push(now, entry.place(mixed), height, &mut self.batches);
     }
 
     fn shred_batches<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
@@ -198,12 +193,7 @@ impl Making {
             shreds.push(self.shred(&header.to_component(), 0, false, sign)?);
         }
         for batch in std::mem::take(&mut self.batches) {
-            shreds.push(self.shred(
-                &encode_entries(&batch.entries)?,
-                batch.reference_tick,
-                batch.last_in_slot,
-                sign,
-            )?);
+            shreds.push(self.shred(&component_of(&batch.entries), batch.reference_tick, batch.last_in_slot, sign)?);
         }
         Ok(shreds)
     }

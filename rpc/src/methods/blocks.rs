@@ -9,15 +9,16 @@ use {
         table::Table,
     },
     solana_commitment_config::CommitmentConfig,
+    solana_message::SanitizedMessage,
     solana_rpc_client_types::{
         config::{RpcBlockConfig, RpcBlocksConfigWrapper, RpcContextConfig, RpcEncodingConfigWrapper},
         response::{RpcPrioritizationFee, UiConfirmedBlock},
     },
     solana_sdk_ids::compute_budget,
     solana_transaction_status::{BlockEncodingOptions, UiTransactionEncoding},
-    std::{collections::BTreeSet, sync::Arc},
+    std::sync::Arc,
     tandem_bank::Bank,
-    tandem_chain::{BlockRecord, TransactionRecord},
+    tandem_chain::BlockRecord,
     tandem_types::{Pubkey, Slot},
 };
 
@@ -110,9 +111,15 @@ fn prioritization_fees(context: &Context, keys: &[Pubkey]) -> Vec<RpcPrioritizat
     let tip = context.bank(Some(CommitmentConfig::confirmed()));
     let blocks = context.history.newest(tip.slot(), usize::MAX).into_iter();
     let price = |block: &BlockRecord| {
-        let paying = || block.transactions.iter().filter(|record| !record.info.is_simple_vote);
+        let paying = || {
+            block
+                .transactions
+                .iter()
+                .filter(|record| !record.info.is_simple_vote)
+                .filter_map(|record| Some(record.executed()?.message()))
+        };
         let of_block = paying().map(unit_price).min()?;
-        let of_key = |key| paying().filter(|record| writes(record, key)).map(unit_price).min();
+        let of_key = |key| paying().filter(|message| writes(message, key)).map(unit_price).min();
         Some(keys.iter().filter_map(of_key).fold(of_block, u64::max))
     };
     let mut fees: Vec<_> = blocks
@@ -124,8 +131,7 @@ fn prioritization_fees(context: &Context, keys: &[Pubkey]) -> Vec<RpcPrioritizat
     fees
 }
 
-fn unit_price(record: &TransactionRecord) -> u64 {
-    let message = &record.transaction.message;
+fn unit_price(message: &SanitizedMessage) -> u64 {
     let keys = message.static_account_keys();
     let to_budget = message
         .instructions()
@@ -138,15 +144,8 @@ fn unit_price(record: &TransactionRecord) -> u64 {
     to_budget.filter_map(|each| price(&each.data)).next().unwrap_or(0)
 }
 
-fn writes(record: &TransactionRecord, key: &Pubkey) -> bool {
-    let message = &record.transaction.message;
-    let Some(index) = record.accounts.iter().position(|account| account == key) else { return false };
-    let own = message.static_account_keys().len();
-    if index < own {
-        return message.is_maybe_writable_with_reserved_addresses(index, None::<&BTreeSet<Pubkey>>);
-    }
-    let writable = message.address_table_lookups().unwrap_or_default().iter().map(|table| table.writable_indexes.len());
-    index - own < writable.sum()
+fn writes(message: &SanitizedMessage, key: &Pubkey) -> bool {
+    message.account_keys().iter().position(|account| account == key).is_some_and(|index| message.is_writable(index))
 }
 
 /// Agave request.rs: MAX_GET_CONFIRMED_BLOCKS_RANGE; rpc.rs: MAX_TX_ACCOUNT_LOCKS; prioritization_fee_cache.rs:

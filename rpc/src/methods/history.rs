@@ -125,7 +125,7 @@ fn signatures_for_address(
     let all = blocks.flat_map(|block| (0..block.transactions.len()).rev().map(move |index| (block, index)));
     let mut found: Vec<Found> = all
         .filter(|(block, index)| is_wanted((block.slot, *index)))
-        .filter(|(block, index)| block.transactions[*index].accounts.contains(address))
+        .filter(|(block, index)| block.transactions[*index].names(address))
         .filter_map(|(block, index)| block.found(index))
         .take(limit)
         .collect();

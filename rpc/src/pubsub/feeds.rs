@@ -124,9 +124,7 @@ impl Accounts {
             keys.extend(bank.vote_accounts().iter().map(|(vote_account, ..)| *vote_account));
         }
         let block = context.history.recent(slot);
-        keys.extend(
-            block.iter().flat_map(|block| &block.transactions).flat_map(|record| record.accounts.iter().copied()),
-        );
+        keys.extend(block.iter().flat_map(|block| &block.transactions).flat_map(|record| record.accounts().copied()));
         keys.into_iter()
             .filter_map(|key| {
                 let (account, written) = bank.account_with_slot(&key)?;
@@ -155,7 +153,7 @@ fn ancestor(tip: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
 async fn logs(of: Mentioned, commitment: CommitmentConfig, mut feed: Feed) -> Option<()> {
     let is_wanted = |record: &TransactionRecord| match of {
         Mentioned::Anybody { with_votes } => with_votes || !record.info.is_simple_vote,
-        Mentioned::Account(key) => record.accounts.contains(&key),
+        Mentioned::Account(key) => record.names(&key),
     };
     let first = feed.start(commitment);
     let (mut tip, mut told) = (Tip::of(&first), Told::up_to(first.slot()));
@@ -180,7 +178,7 @@ async fn logs(of: Mentioned, commitment: CommitmentConfig, mut feed: Feed) -> Op
 }
 
 async fn blocks(wanted: &WantedBlock, mut feed: Feed) -> Option<()> {
-    let is_wanted = |record: &TransactionRecord| wanted.mentioned.is_none_or(|key| record.accounts.contains(&key));
+    let is_wanted = |record: &TransactionRecord| wanted.mentioned.is_none_or(|key| record.names(&key));
     let first = feed.start(wanted.commitment);
     let (mut tip, mut told) = (Tip::of(&first), Told::up_to(first.slot()));
     drop(first);

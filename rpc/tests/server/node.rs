@@ -143,7 +143,7 @@ impl Node {
             transactions.iter().map(|tx| bank.prepare(tx.clone(), Verify::Signatures).unwrap()).collect();
         let infos = bank.execute_prepared(&prepared).unwrap();
         finish(&bank);
-        let records = prepared.iter().zip(infos).map(|(tx, info)| TransactionRecord::new(tx, info)).collect();
+        let records = prepared.into_iter().zip(infos).map(|(tx, info)| TransactionRecord::new(tx, info)).collect();
         self.history.add(BlockRecord::new(&bank, records));
         self.publish(|view| view.processed = bank.clone());
         let _ = self.events.send(ChainEvent::Frozen(bank.clone()));

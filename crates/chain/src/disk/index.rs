@@ -62,7 +62,7 @@ impl Tail {
         for (index, record) in block.transactions.iter().enumerate() {
             let place = place((block.slot, index));
             signatures.insert((key(record.info.signature.as_ref()), place));
-            addresses.extend(record.accounts.iter().map(|address| (key(address.as_ref()), place)));
+            addresses.extend(record.accounts().map(|address| (key(address.as_ref()), place)));
         }
     }
 

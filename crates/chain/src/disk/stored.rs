@@ -144,10 +144,11 @@ impl Transaction {
         };
         let lists =
             |lists: &Vec<Vec<InnerInstruction>>| lists.iter().map(|list| list.iter().map(inner).collect()).collect();
-        let own = record.transaction.message.static_account_keys().len();
+        let transaction = record.transaction();
+        let own = transaction.message.static_account_keys().len();
         Some(Self {
-            bytes: wincode::serialize(&record.transaction).ok()?,
-            looked_up: record.accounts.get(own..).unwrap_or_default().to_vec(),
+            bytes: wincode::serialize(&transaction).ok()?,
+            looked_up: record.accounts().skip(own).copied().collect(),
             status: info.status.clone(),
             fee: info.fee,
             compute_units: info.compute_units,
@@ -174,8 +175,6 @@ impl Transaction {
         };
         let lists =
             |lists: Vec<Vec<Inner>>| lists.into_iter().map(|list| list.into_iter().map(inner).collect()).collect();
-        let mut accounts = transaction.message.static_account_keys().to_vec();
-        accounts.extend(self.looked_up);
         let info = CommitInfo {
             signature: *transaction.signatures.first()?,
             status: self.status,
@@ -189,7 +188,7 @@ impl Transaction {
             return_data: self.return_data.map(|(program_id, data)| TransactionReturnData { program_id, data }),
             balances: self.balances.map(Balances::balances),
         };
-        Some(TransactionRecord { transaction, info, accounts })
+        Some(TransactionRecord::stored(transaction, &self.looked_up, info))
     }
 }
 

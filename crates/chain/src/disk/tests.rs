@@ -18,8 +18,9 @@ use {
 fn rich_block() -> BlockRecord {
     let mut block = block(7, &[1, 2]);
     let record = &mut block.transactions[0];
-    let VersionedMessage::Legacy(message) = record.transaction.message.clone() else { unreachable!() };
-    record.transaction.message = VersionedMessage::V0(v0::Message {
+    let mut transaction = record.transaction();
+    let VersionedMessage::Legacy(message) = transaction.message else { unreachable!() };
+    transaction.message = VersionedMessage::V0(v0::Message {
         header: message.header,
         account_keys: message.account_keys,
         recent_blockhash: message.recent_blockhash,
@@ -30,7 +31,7 @@ fn rich_block() -> BlockRecord {
             readonly_indexes: vec![],
         }],
     });
-    record.accounts.push(Pubkey::from([71; 32]));
+    *record = crate::TransactionRecord::stored(transaction, &[Pubkey::from([71; 32])], record.info.clone());
     let token = TokenBalance {
         account_index: 2,
         mint: Pubkey::from([72; 32]),
@@ -160,7 +161,9 @@ fn signatures_and_addresses_that_begin_alike_are_told_apart() {
     let (mut signature, mut address) = ([3; 64], [3; 32]);
     (signature[60], address[30]) = (4, 4);
     let mut other = block(2, &[3]);
-    other.transactions[0].transaction.signatures[0] = Signature::from(signature);
+    let (mut sent, info) = (other.transactions[0].transaction(), other.transactions[0].info.clone());
+    sent.signatures[0] = Signature::from(signature);
+    other.transactions[0] = crate::TransactionRecord::stored(sent, &[], info);
     other.transactions[0].info.signature = Signature::from(signature);
     put(&mut writer, [block(1, &[3]), other]);
     let disk = writer.disk();

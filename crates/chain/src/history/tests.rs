@@ -3,6 +3,12 @@ use {
     crate::{disk::DiskWriter, testing::block},
 };
 
+/// As replay does.
+fn add(history: &History, slot: Slot) {
+    history.add(block(slot, &[slot as u8]));
+    history.make_room();
+}
+
 #[test]
 fn forks_leave_when_the_chain_is_rooted() {
     let history = History::new(1 << 20);
@@ -20,7 +26,7 @@ fn forks_leave_when_the_chain_is_rooted() {
 fn the_oldest_leave_when_it_is_full() {
     let history = History::new(4000);
     for slot in 1..=20 {
-        history.add(block(slot, &[slot as u8]));
+        add(&history, slot);
     }
     assert!(history.read().bytes <= 4000);
     assert!(history.block(1).is_none());
@@ -63,7 +69,7 @@ fn what_is_not_on_disk_yet_stays_until_there_is_far_too_much_of_it() {
     let folder = tempfile::tempdir().unwrap();
     let mut writer = DiskWriter::open(folder.path(), 0).unwrap();
     let history = History { disk: Some(writer.disk().clone()), ..History::new(4000) };
-    (1..=4).for_each(|slot| history.add(block(slot, &[slot as u8])));
+    (1..=4).for_each(|slot| add(&history, slot));
     history.root(&[(1, 1001), (2, 1002)]);
     assert_eq!(
         (history.newest(9, 9).len(), history.lost()),
@@ -79,13 +85,13 @@ fn what_is_not_on_disk_yet_stays_until_there_is_far_too_much_of_it() {
         writer.finalize(&next).unwrap();
         history.filed(next.slot);
     }
-    history.add(block(5, &[5]));
+    add(&history, 5);
     assert_eq!(history.newest(9, 9).last().map(|block| block.slot), Some(3), "those that are final may go");
     assert_eq!(history.first_block(), Some(1));
     assert_eq!(history.block(2).map(|block| block.transactions.len()), Some(1));
     assert_eq!(history.transaction(&Signature::from([1; 64]), |_| false).map(|found| found.slot), Some(1));
 
-    (6..=60).for_each(|slot| history.add(block(slot, &[slot as u8])));
+    (6..=60).for_each(|slot| add(&history, slot));
     assert!(
         history.read().bytes <= 4 * 4000 && history.lost() > 0,
         "a disk that does not answer costs blocks, not memory"

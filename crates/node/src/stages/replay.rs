@@ -306,11 +306,15 @@ impl ReplayStage {
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
             self.out.ballots.send(BallotInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
         }
-        views.history.add(BlockRecord::new(&bank, records));
+        // Whoever hears of the block from the voter looks for it here.
+        let (kept, _nobody_asks) =
+            if self.forks.records_transactions() { (records, Vec::new()) } else { (Vec::new(), records) };
+        views.history.add(BlockRecord::new(&bank, kept));
         self.tell_voter(VoteInput::Frozen { bank: bank.clone(), at })?;
         self.tell_shreds(ShredInput::Frozen { key: BlockKey::new(slot, bank.hash()), at })?;
         self.tell_frozen_ballots(&bank)?;
         let _nobody_listens = views.events.send(ChainEvent::Frozen(bank));
+        views.history.make_room();
         Ok(())
     }
 

@@ -13,9 +13,10 @@ use {
     std::{
         collections::HashSet,
         hash::{BuildHasher, RandomState},
+        time::Duration,
     },
     tandem_bank::Bank,
-    tandem_entry::{TOGETHER, check_transaction, verify_together},
+    tandem_entry::{TOGETHER, checked_size, verify_together},
     tandem_env::{Rx, exit::Failure},
     tandem_net::{Packet, TpuPacket},
     tandem_types::{PACKET_BYTES_MAX, Tick, VersionedTransaction},
@@ -97,7 +98,8 @@ impl TpuStage {
 }
 
 impl Stage for TpuStage {
-    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+        self.seen.age(now);
         let bank = self.shared.views.chain.load().processed.clone();
         // Votes first: the chain lives by them.
         let votes = self.take_votes(&bank);
@@ -122,13 +124,14 @@ pub fn open_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
 fn open_transactions(bytes: &[&[u8]], wanted: impl Fn(&VersionedTransaction) -> bool) -> Vec<VerifiedTransaction> {
     let read = |bytes: &&[u8]| wincode::deserialize_exact(bytes).ok();
     let read = bytes.iter().filter_map(read);
-    let sound: Vec<VersionedTransaction> =
-        read.filter(|transaction| check_transaction(transaction).is_ok() && wanted(transaction)).collect();
+    let sized = read.filter_map(|transaction| Some((checked_size(&transaction).ok()?, transaction)));
+    let (sizes, sound): (Vec<_>, Vec<_>) = sized.filter(|(_, transaction)| wanted(transaction)).unzip();
     let message_hashes = verify_together(&sound);
-    let verified = sound.into_iter().zip(message_hashes).filter_map(|(transaction, message_hash)| {
-        let is_vote = is_simple_vote(&transaction);
-        Some(VerifiedTransaction { message_hash: message_hash.ok()?, transaction, is_vote })
-    });
+    let verified =
+        sound.into_iter().zip(sizes).zip(message_hashes).filter_map(|((transaction, bytes), message_hash)| {
+            let is_vote = is_simple_vote(&transaction);
+            Some(VerifiedTransaction { message_hash: message_hash.ok()?, transaction, bytes, is_vote })
+        });
     verified.collect()
 }
 
@@ -142,17 +145,32 @@ pub fn is_simple_vote(transaction: &VersionedTransaction) -> bool {
 }
 
 /// Which packets came before, by a hash that nobody outside can foresee. Bounded: the older half is forgotten when the newer
-/// is full.
+/// is full, or old: who sends a transaction again does so because it was lost, for want of room or with a block that was given up.
 struct Seen {
     hasher: RandomState,
     newer: HashSet<u64>,
     older: HashSet<u64>,
     half: usize,
+    aged_at: Tick,
 }
 
 impl Seen {
     fn new(capacity: usize) -> Self {
-        Self { hasher: RandomState::new(), newer: HashSet::new(), older: HashSet::new(), half: capacity / 2 }
+        Self {
+            hasher: RandomState::new(),
+            newer: HashSet::new(),
+            older: HashSet::new(),
+            half: capacity / 2,
+            aged_at: Tick::ZERO,
+        }
+    }
+
+    fn age(&mut self, now: Tick) {
+        let age = now.since(self.aged_at);
+        if age >= SEEN_FOR / 2 {
+            let newer = std::mem::take(&mut self.newer);
+            (self.older, self.aged_at) = (if age < SEEN_FOR { newer } else { HashSet::new() }, now);
+        }
     }
 
     /// Whole packets are compared: the same signature under other bytes must not keep a good transaction out.
@@ -170,6 +188,8 @@ impl Seen {
 
 const BATCH_MAX: usize = 512;
 const SEEN_MAX: usize = 1 << 18;
+/// Clients send again every two seconds.
+const SEEN_FOR: Duration = Duration::from_millis(1_200);
 
 #[cfg(test)]
 mod tests {
@@ -291,6 +311,19 @@ mod tests {
         bytes[10] ^= 1;
         assert!(open_transaction(&bytes).is_none());
         assert!(open_transaction(&[]).is_none());
+    }
+
+    #[test]
+    fn what_is_sent_again_after_two_seconds_is_new_however_quiet_it_was() {
+        for looks_every_ms in [10, 700, 1_100, 2_000] {
+            let mut seen = Seen::new(8);
+            assert!(seen.is_new(b"lost"));
+            for ms in (0..2_000).step_by(looks_every_ms).chain([2_000]) {
+                seen.age(Tick::from_millis(ms));
+                assert!(ms > 1_000 || !seen.is_new(b"lost"), "a copy that came by another way");
+            }
+            assert!(seen.is_new(b"lost"), "looked at every {looks_every_ms} ms");
+        }
     }
 
     #[test]

@@ -203,6 +203,8 @@ pub enum ProducerInput {
 /// A transaction that wants into a block: wire bytes checked, signatures verified.
 pub struct VerifiedTransaction {
     pub transaction: VersionedTransaction,
+    /// What it takes in an entry.
+    pub bytes: u64,
     pub message_hash: tandem_types::Hash,
     pub is_vote: bool,
 }

@@ -1,54 +1,21 @@
 use {
     super::*,
-    crate::{Halt, Leader},
+    crate::{Halt, Leader, testing::Run},
     tandem_types::Hash,
 };
 
-/// One line a step: milliseconds, what happens, what comes of it. Slots take 400 ms.
-struct Run {
-    window: Leader,
+/// Slots take 400 ms.
+fn allowed() -> Run {
+    Run::of(Leader::alpenglow())
 }
 
-impl Run {
-    fn new() -> Self {
-        let mut run = Self { window: Leader::alpenglow() };
-        run.at(0, Event::Allow, "");
-        run
-    }
-
-    #[track_caller]
-    fn at(&mut self, ms: u64, event: Event, expect: &str) {
-        let mut out = Vec::new();
-        self.window.handle(Tick::from_millis(ms), event, &mut out);
-        let told: Vec<String> = out.iter().map(tell).collect();
-        assert_eq!(told.join(", "), expect);
-    }
-
-    #[track_caller]
-    fn due(&self, ms: Option<u64>) {
-        assert_eq!(self.window.next_deadline().map(Tick::as_millis), ms);
-    }
-
-    /// Slot 8 is in production on slot 7, and 9 is claimed.
-    fn producing() -> Self {
-        let mut run = Self::new();
-        run.at(0, ready(8, 7), "claim 8");
-        run.at(3, claimed(8), "start 8 on 7, claim 9");
-        run.at(6, claimed(9), "");
-        run
-    }
-}
-
-fn tell(effect: &Effect) -> String {
-    match effect {
-        Effect::ClaimSlot { slot } => format!("claim {slot}"),
-        Effect::Start { slot, parent } => format!("start {slot} on {}", parent.slot),
-        Effect::End { slot } => format!("end {slot}"),
-        Effect::Abandon { slot, why } => format!("abandon {slot} {why:?}"),
-        Effect::Missed { slot, why } => format!("missed {slot} {why:?}"),
-        Effect::Halted => "halted".to_owned(),
-        Effect::Anchor { .. } | Effect::WantRun { .. } => panic!("{effect:?} is of Tower BFT"),
-    }
+/// Slot 8 is in production on slot 7, and 9 is claimed.
+fn producing() -> Run {
+    let mut run = allowed();
+    run.at(0, ready(8, 7), "claim 8");
+    run.at(3, claimed(8), "start 8 on 7, claim 9");
+    run.at(6, claimed(9), "");
+    run
 }
 
 fn id(slot: Slot) -> BlockId {
@@ -74,7 +41,7 @@ fn frozen(slot: Slot) -> Event {
 
 #[test]
 fn four_blocks_in_a_row_each_in_its_time() {
-    let mut run = Run::producing();
+    let mut run = producing();
     run.due(Some(344));
     run.at(343, Event::Timer, "");
     run.at(344, Event::Timer, "end 8");
@@ -98,7 +65,7 @@ fn four_blocks_in_a_row_each_in_its_time() {
 
 #[test]
 fn others_windows_are_none_of_ours() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, Event::ParentReady(Ready { is_mine: false, ..plain(8, 7) }), "");
     run.due(None);
     run.at(9000, Event::Timer, "");
@@ -106,7 +73,7 @@ fn others_windows_are_none_of_ours() {
 
 #[test]
 fn without_its_claim_nothing_begins() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, ready(8, 7), "claim 8");
     run.at(1, claimed(9), "");
     run.at(2, Event::SlotRefused { slot: 8 }, "");
@@ -117,13 +84,13 @@ fn without_its_claim_nothing_begins() {
 
 #[test]
 fn the_lowest_parent_that_is_here() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, Event::ParentReady(Ready { is_frozen: false, ..plain(8, 7) }), "claim 8");
     run.at(1, claimed(8), "");
     run.at(100, Event::Frozen(Block { slot: 7, id: id(77) }), "");
     run.at(200, frozen(7), "start 8 on 7, claim 9");
 
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, ready(8, 7), "claim 8");
     run.at(1, ready(8, 5), "");
     run.at(2, claimed(8), "start 8 on 5, claim 9");
@@ -131,7 +98,7 @@ fn the_lowest_parent_that_is_here() {
 
 #[test]
 fn a_parent_that_comes_too_late_costs_the_window() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, Event::ParentReady(Ready { is_frozen: false, ..plain(8, 7) }), "claim 8");
     run.at(1, claimed(8), "");
     run.at(344, frozen(7), "missed 8 Late, missed 9 Late, missed 10 Late, missed 11 Late");
@@ -139,13 +106,13 @@ fn a_parent_that_comes_too_late_costs_the_window() {
 
 #[test]
 fn a_block_that_the_cluster_did_not_wait_for_is_given_up() {
-    let mut run = Run::producing();
+    let mut run = producing();
     run.at(300, ready(12, 7), "abandon 8 Late, missed 9 Late, missed 10 Late, missed 11 Late, claim 12");
     run.at(301, ready(8, 7), "");
     run.at(302, claimed(12), "start 12 on 7, claim 13");
 
     // One that has ended is out: the votes may know it before our own replay does.
-    let mut run = Run::producing();
+    let mut run = producing();
     run.at(344, Event::Timer, "end 8");
     run.at(345, ready(12, 8), "missed 9 Late, missed 10 Late, missed 11 Late, claim 12");
 }
@@ -153,7 +120,7 @@ fn a_block_that_the_cluster_did_not_wait_for_is_given_up() {
 /// The window begins with slot 1: slot 0 is the genesis'.
 #[test]
 fn the_first_window_of_a_cluster_has_three_slots() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, ready(1, 0), "claim 1");
     run.at(1, claimed(1), "start 1 on 0, claim 2");
     run.due(Some(744));
@@ -180,7 +147,7 @@ fn a_successor_goes_on_where_its_predecessor_stopped() {
 
 #[test]
 fn halted_after_the_block_or_at_once() {
-    let mut run = Run::producing();
+    let mut run = producing();
     run.at(100, Event::Halt(Halt::AfterSlot), "");
     run.at(344, Event::Timer, "end 8");
     run.at(350, frozen(8), "halted");
@@ -188,20 +155,20 @@ fn halted_after_the_block_or_at_once() {
     // What was claimed in the old term is worth nothing in the new one.
     run.at(400, Event::Allow, "claim 9");
 
-    let mut run = Run::producing();
+    let mut run = producing();
     run.at(100, Event::Halt(Halt::Now), "abandon 8 Halted, halted");
     run.at(101, Event::Timer, "");
 }
 
 #[test]
 fn a_broken_block_ends_the_window() {
-    let mut run = Run::producing();
+    let mut run = producing();
     run.at(100, Event::Broken { slot: 8 }, "missed 9 Refused, missed 10 Refused, missed 11 Refused");
 
-    let mut run = Run::producing();
+    let mut run = producing();
     run.at(100, Event::Slept, "abandon 8 Slept, missed 9 Slept, missed 10 Slept, missed 11 Slept");
 
-    let mut run = Run::producing();
+    let mut run = producing();
     run.at(100, Event::BlockExists { slot: 8 }, "abandon 8 Exists");
     run.at(744, Event::Timer, "missed 9 Late, missed 10 Late, missed 11 Late");
 }

@@ -2,51 +2,19 @@ mod random;
 
 use {
     super::*,
-    crate::{Halt, Leader},
+    crate::{
+        Halt, Leader,
+        testing::{Run, tell},
+    },
 };
 
-/// One line a step, as the protocol is told: milliseconds, what happens, what comes of it. 10 ms a tick, 4 ticks a slot.
-struct Run {
-    window: Leader,
+/// 10 ms a tick, 4 ticks a slot.
+fn allowed() -> Run {
+    allowed_with(true)
 }
 
-impl Run {
-    fn new() -> Self {
-        Self::with(true)
-    }
-
-    fn with(delay_for_pending_fork: bool) -> Self {
-        let config = WindowConfig { delay_for_pending_fork, claim_lead: Duration::from_millis(15) };
-        let mut run = Self { window: Leader::tower(config) };
-        run.at(0, Event::Allow, "");
-        run
-    }
-
-    #[track_caller]
-    fn at(&mut self, ms: u64, event: Event, expect: &str) {
-        let mut out = Vec::new();
-        self.window.handle(Tick::from_millis(ms), event, &mut out);
-        let told: Vec<String> = out.iter().map(tell).collect();
-        assert_eq!(told.join(", "), expect);
-    }
-
-    #[track_caller]
-    fn due(&self, ms: Option<u64>) {
-        assert_eq!(self.window.next_deadline().map(Tick::as_millis), ms);
-    }
-}
-
-fn tell(effect: &Effect) -> String {
-    match effect {
-        Effect::Anchor { tick_height, .. } => format!("anchor {tick_height}"),
-        Effect::ClaimSlot { slot } => format!("claim {slot}"),
-        Effect::WantRun { from, .. } => format!("run from {from}?"),
-        Effect::Start { slot, parent } => format!("start {slot} on {}", parent.slot),
-        Effect::End { .. } => panic!("its last tick ends a block"),
-        Effect::Abandon { slot, why } => format!("abandon {slot} {why:?}"),
-        Effect::Missed { slot, why } => format!("missed {slot} {why:?}"),
-        Effect::Halted => "halted".to_owned(),
-    }
+fn allowed_with(delay_for_pending_fork: bool) -> Run {
+    Run::of(Leader::tower(WindowConfig { delay_for_pending_fork, claim_lead: Duration::from_millis(15) }))
 }
 
 const PARAMS: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: None, ns_per_slot: 40_000_000 };
@@ -78,7 +46,7 @@ fn claimed(slot: Slot) -> Event {
 
 #[test]
 fn a_window_of_four_built_on_the_slot_before_it() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(5, claimed(9), "");
@@ -96,7 +64,7 @@ fn a_window_of_four_built_on_the_slot_before_it() {
 
 #[test]
 fn never_started_without_its_own_claim() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(1, Event::Timer, "");
     run.at(10, claimed(9), "");
@@ -109,7 +77,7 @@ fn never_started_without_its_own_claim() {
 
 #[test]
 fn a_claim_that_comes_late_makes_a_later_slot() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(45, claimed(8), "missed 8 Unclaimed, claim 9");
     run.at(46, claimed(9), "start 9 on 7, claim 10");
@@ -118,7 +86,7 @@ fn a_claim_that_comes_late_makes_a_later_slot() {
 #[test]
 fn waits_for_grace_when_the_previous_leader_is_not_done() {
     // Slots 8-11 are the previous leader's, 9 is the parent, 12-15 are mine: two slots of grace (half of 4 slots).
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(9, (12, 15)), "anchor 40");
     run.due(Some(65));
     run.at(65, Event::Timer, "claim 12");
@@ -135,7 +103,7 @@ fn waits_for_grace_when_the_previous_leader_is_not_done() {
 
 #[test]
 fn grace_ends_when_the_previous_leaders_last_block_arrives() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(9, (12, 15)), "anchor 40");
     run.at(70, Event::Timer, "claim 12");
     run.at(71, claimed(12), "");
@@ -145,13 +113,13 @@ fn grace_ends_when_the_previous_leaders_last_block_arrives() {
 #[test]
 fn no_grace_after_an_absent_leader_unless_its_fork_is_pending() {
     let far = || reset(3, (12, 15));
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, far(), "anchor 16");
     run.at(310, Event::Timer, "claim 12");
     run.at(311, claimed(12), "");
     run.at(320, Event::Timer, "start 12 on 3, claim 13");
 
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, far(), "anchor 16");
     run.at(310, Event::Timer, "claim 12");
     run.at(311, claimed(12), "");
@@ -159,7 +127,7 @@ fn no_grace_after_an_absent_leader_unless_its_fork_is_pending() {
     run.at(320, Event::Timer, "");
     run.at(330, Event::PendingForks(vec![]), "start 12 on 3, claim 13");
 
-    let mut run = Run::with(false);
+    let mut run = allowed_with(false);
     run.at(0, far(), "anchor 16");
     run.at(310, Event::PendingForks(vec![11]), "claim 12");
     run.at(311, claimed(12), "");
@@ -168,7 +136,7 @@ fn no_grace_after_an_absent_leader_unless_its_fork_is_pending() {
 
 #[test]
 fn my_own_parent_needs_no_grace() {
-    let mut run = Run::new();
+    let mut run = allowed();
     let mine = Reset { parent_was_mine: true, others_slot_before: Some(11), ..plain(9, (12, 15)) };
     run.at(0, Event::Reset(mine), "anchor 40");
     run.at(70, Event::Timer, "claim 12");
@@ -178,7 +146,7 @@ fn my_own_parent_needs_no_grace() {
 
 #[test]
 fn a_slot_that_has_a_block_is_left_alone() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(1, Event::BlockExists { slot: 8 }, "");
     run.at(2, claimed(8), "claim 9");
@@ -188,7 +156,7 @@ fn a_slot_that_has_a_block_is_left_alone() {
 
 #[test]
 fn after_a_block_that_broke_the_next_slot_is_made_on_the_same_parent() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(3, claimed(9), "");
@@ -203,7 +171,7 @@ fn after_a_block_that_broke_the_next_slot_is_made_on_the_same_parent() {
 
 #[test]
 fn another_fork_winning_abandons_the_slot_and_it_is_not_made_again() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(3, claimed(9), "");
@@ -218,7 +186,7 @@ fn another_fork_winning_abandons_the_slot_and_it_is_not_made_again() {
 
 #[test]
 fn halting_finishes_or_abandons_and_claims_of_the_old_term_are_void() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(3, claimed(9), "");
@@ -235,7 +203,7 @@ fn halting_finishes_or_abandons_and_claims_of_the_old_term_are_void() {
 
 #[test]
 fn after_a_sleep_nothing_claimed_before_is_used() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(3, claimed(9), "");
@@ -251,7 +219,7 @@ fn after_a_sleep_nothing_claimed_before_is_used() {
 
 #[test]
 fn a_halted_slot_that_loses_to_another_fork_ends_the_wait_for_it() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(4, Event::Halt(Halt::AfterSlot), "");
@@ -261,7 +229,7 @@ fn a_halted_slot_that_loses_to_another_fork_ends_the_wait_for_it() {
 
 #[test]
 fn an_unpropagated_leader_waits() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, Event::Reset(Reset { propagated: false, ..plain(7, (8, 11)) }), "anchor 32");
     run.at(5, reset(7, (8, 11)), "claim 8");
     run.at(6, claimed(8), "start 8 on 7, claim 9");
@@ -269,7 +237,7 @@ fn an_unpropagated_leader_waits() {
 
 #[test]
 fn a_window_that_went_by_is_told_once() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 9)), "anchor 32, claim 8");
     run.at(500, Event::Timer, "missed 8 Unclaimed, missed 9 Unclaimed, run from 20?");
     run.at(510, Event::Timer, "");
@@ -282,7 +250,7 @@ fn run_is(parent: Slot, from: Slot, mine: Option<(Slot, Slot)>) -> Event {
 
 #[test]
 fn a_leader_who_sleeps_through_its_run_makes_the_next_one_though_nobody_resets() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     // Time counted on from the parent: slot 15.
@@ -296,7 +264,7 @@ fn a_leader_who_sleeps_through_its_run_makes_the_next_one_though_nobody_resets()
 
 #[test]
 fn whoever_leads_every_slot_goes_on_after_a_sleep_wherever_its_epoch_ends() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 13)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(90, Event::Slept, "abandon 8 Slept, missed 9 Late, claim 10");
@@ -311,7 +279,7 @@ fn whoever_leads_every_slot_goes_on_after_a_sleep_wherever_its_epoch_ends() {
 
 #[test]
 fn past_the_end_of_the_schedule_time_starts_again_at_the_parent() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 11)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(5_000, Event::Slept, "abandon 8 Slept, missed 9 Late, missed 10 Late, missed 11 Late, run from 133?");
@@ -325,7 +293,7 @@ fn past_the_end_of_the_schedule_time_starts_again_at_the_parent() {
 
 #[test]
 fn no_more_slots_are_skipped_than_a_block_holds_the_ticks_of() {
-    let mut run = Run::new();
+    let mut run = allowed();
     let far = 8 + SKIPPED_SLOTS_MAX;
     run.at(0, reset(7, (8, far + 9_000)), "anchor 32, claim 8");
     run.at(2, Event::SlotRefused { slot: 8 }, "claim 9");
@@ -339,7 +307,7 @@ fn no_more_slots_are_skipped_than_a_block_holds_the_ticks_of() {
 
 #[test]
 fn a_run_that_does_not_exist_is_asked_for_once() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 9)), "anchor 32, claim 8");
     run.at(500, Event::Timer, "missed 8 Unclaimed, missed 9 Unclaimed, run from 20?");
     run.at(500, run_is(7, 20, None), "anchor 32, run from 8?");
@@ -353,7 +321,7 @@ fn a_run_that_does_not_exist_is_asked_for_once() {
 
 #[test]
 fn a_finished_block_that_never_becomes_the_parent_does_not_end_the_leading() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(7, (8, 19)), "anchor 32, claim 8");
     run.at(2, claimed(8), "start 8 on 7, claim 9");
     run.at(3, claimed(9), "");
@@ -368,7 +336,7 @@ fn a_finished_block_that_never_becomes_the_parent_does_not_end_the_leading() {
 
 #[test]
 fn naming_the_same_parent_again_does_not_stop_time() {
-    let mut run = Run::new();
+    let mut run = allowed();
     run.at(0, reset(9, (12, 15)), "anchor 40");
     run.at(60, reset(9, (12, 15)), "");
     run.at(70, Event::Timer, "claim 12");

@@ -11,7 +11,7 @@ use {
     tandem_entry::{DecodeError, MarkedError, MarkedPart, MarkedReader},
     tandem_env::wall_clock,
     tandem_ledger::{Ledger, LedgerReader, Options, Source},
-    tandem_types::{Keypair, Pubkey, Signer},
+    tandem_types::{Keypair, Pubkey, Signer, VersionedTransaction},
     tempfile::TempDir,
 };
 
@@ -42,14 +42,16 @@ fn sign(_set: u32, root: &Hash) -> Result<Signature, Infallible> {
 }
 
 /// Side by side.
-fn execute(making: &mut Making, batches: &[Vec<PreparedTx>]) {
+fn execute(making: &mut Making, batches: Vec<Vec<PreparedTx>>) {
     let bank = making.bank().clone();
-    let executed: Vec<Executed> = thread::scope(|scope| {
-        let running: Vec<_> = batches.iter().map(|txs| scope.spawn(|| Executed::of(&bank, txs))).collect();
+    let executed: Vec<_> = thread::scope(|scope| {
+        let running: Vec<_> = batches.into_iter().map(|txs| scope.spawn(|| Executed::of(&bank, txs, &[]))).collect();
         running.into_iter().map(|batch| batch.join().unwrap()).collect()
     });
-    let fates = executed.into_iter().flat_map(|executed| making.add(Tick::ZERO, executed, None).unwrap());
-    assert!(fates.into_iter().all(|fate| matches!(fate, Fate::Processed { .. })));
+    for (executed, fates) in executed {
+        assert!(fates.into_iter().all(|fate| matches!(fate, (Fate::Processed { .. }, None))));
+        making.add(Tick::ZERO, executed, None);
+    }
 }
 
 /// Whether one of them writes an account that the other one names.
@@ -85,7 +87,7 @@ fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (Making, Vec
                 let mut together: Vec<Vec<VersionedTransaction>> = Vec::new();
                 let mut run = |together: &mut Vec<Vec<VersionedTransaction>>| {
                     let batches = together.drain(..).map(|txs| txs.into_iter().map(prepare).collect());
-                    execute(&mut making, &batches.collect::<Vec<_>>());
+                    execute(&mut making, batches.collect());
                 };
                 for entry in entries {
                     if together.iter().any(|txs| conflict(txs, &entry.transactions)) {

@@ -112,9 +112,9 @@ impl Builder {
     /// One look at the block in production: what the workers have done, what the clock owes it, what the packer has for it, what is to be cut.
     pub fn produce(&mut self, now: Tick) -> Result<Progress, Failure> {
         while let Some(done) = self.workers.take() {
-            self.take_back(now, done)?;
+            self.take_back(now, done);
         }
-        let pace = self.pace(now)?;
+        let pace = self.pace(now);
         // First: they work while we cut.
         self.hand_out();
         self.cut(now)?;
@@ -163,14 +163,14 @@ impl Builder {
             None => self.out.ballots.send(BallotInput::OwnBegun(slot))?,
         }
         self.open = Some(Open { making, target: Target::new(bank), signer, begun_at, votes: None });
-        self.add_ticks(now, &ticks)?;
+        self.add_ticks(now, &ticks);
         // Its header, or the ticks of the slots before it.
         self.cut(now)
     }
 
     /// Under Alpenglow: with a footer.
     pub(super) fn end_block(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {
-        self.call_back(now)?;
+        self.call_back(now);
         let Some(Open { making, signer, votes, .. }) = &mut self.open else { return Ok(()) };
         let plain = Footer { time_ns: unix_nanos(), agent: AGENT.into(), ..Footer::default() };
         let footer = votes.take().map_or(plain.clone(), |votes| Footer {
@@ -200,7 +200,7 @@ impl Builder {
 
     /// Nothing more of it is signed.
     pub(super) fn drop_block(&mut self, now: Tick) -> Result<(), Failure> {
-        self.call_back(now)?;
+        self.call_back(now);
         // Its bank has to be gone when replay hears of it.
         let Some(slot) = self.open.take().map(|open| open.signer.slot()) else { return Ok(()) };
         self.intake.end_block();
@@ -209,19 +209,19 @@ impl Builder {
     }
 
     /// Under Tower BFT: the hashes and ticks that are due, once they cannot take the place of what the workers have.
-    fn pace(&mut self, now: Tick) -> Result<Pace, Failure> {
+    fn pace(&mut self, now: Tick) -> Pace {
         if self.pacer.as_ref().is_some_and(|pacer| pacer.room_after(now, HASHES_A_SLICE) < self.workers.out() as u64) {
-            self.wait_for_workers(now)?;
+            self.wait_for_workers(now);
         }
-        let Some(pacer) = &mut self.pacer else { return Ok(Pace::Wait(None)) };
+        let Some(pacer) = &mut self.pacer else { return Pace::Wait(None) };
         let mut ticks = Vec::new();
         let pace = pacer.poll(now, HASHES_A_SLICE, &mut ticks);
-        self.add_ticks(now, &ticks)?;
-        Ok(pace)
+        self.add_ticks(now, &ticks);
+        pace
     }
 
-    fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) -> Result<(), Failure> {
-        self.open.as_mut().map_or(Ok(()), |open| open.making.add_ticks(now, ticks).map_err(Failure::failed))
+    fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) {
+        self.open.iter_mut().for_each(|open| open.making.add_ticks(now, ticks));
     }
 
     fn hand_out(&mut self) {
@@ -235,24 +235,24 @@ impl Builder {
     }
 
     /// Its accounts stay locked until it is an entry, so the order of the entries is one in which they could have run.
-    fn take_back(&mut self, now: Tick, Done { prepared, executed }: Done) -> Result<(), Failure> {
+    fn take_back(&mut self, now: Tick, Done { ended, executed }: Done) {
         let open = self.open.as_mut().expect("invariant: a block waits for its workers");
-        let fates = executed.map(|executed| open.making.add(now, executed, self.pacer.as_mut())).transpose();
-        prepared.complete(fates.map_err(Failure::failed)?.as_deref(), &mut self.intake);
-        Ok(())
+        if let Some(executed) = executed {
+            open.making.add(now, executed, self.pacer.as_mut());
+        }
+        self.intake.complete(ended);
     }
 
     /// What no worker has begun is left for the next block.
-    fn call_back(&mut self, now: Tick) -> Result<(), Failure> {
+    fn call_back(&mut self, now: Tick) {
         self.open.iter().for_each(|open| open.target.close());
-        self.wait_for_workers(now)
+        self.wait_for_workers(now);
     }
 
-    fn wait_for_workers(&mut self, now: Tick) -> Result<(), Failure> {
+    fn wait_for_workers(&mut self, now: Tick) {
         while let Some(done) = self.workers.wait() {
-            self.take_back(now, done)?;
+            self.take_back(now, done);
         }
-        Ok(())
     }
 
     fn cut(&mut self, now: Tick) -> Result<(), Failure> {

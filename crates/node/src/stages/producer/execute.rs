@@ -1,14 +1,14 @@
 //! What a worker does with a packed batch: makes it ready for the block's bank, executes it and commits it.
 
 use {
-    super::intake::{Intake, Packed, PackedBatch},
+    super::intake::{Ended, Packed, PackedBatch},
     crate::workers::{Crew, cores},
     std::sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    tandem_bank::{Bank, Fate, PreparedBy, PreparedTx},
-    tandem_producer::pack::{BatchId, Outcome},
+    tandem_bank::{Bank, Fate},
+    tandem_producer::pack::Outcome,
     tandem_state::Executed,
 };
 
@@ -46,93 +46,81 @@ pub struct Job {
 }
 
 pub struct Done {
-    pub prepared: Prepared,
+    pub ended: Ended,
     /// `None`: the block was closed before.
     pub executed: Option<Executed>,
 }
 
 impl Job {
-    /// On any thread.
+    /// On any thread. What cannot be prepared any more (its lookup table is gone) is dropped.
     pub fn run(self) -> Done {
-        let Target { bank, is_closed } = &*self.target;
-        let prepared = prepare(bank, self.batch);
-        let executed = (!is_closed.load(Relaxed)).then(|| Executed::of(bank, &prepared.txs));
-        Done { prepared, executed }
-    }
-}
-
-/// One packed batch.
-pub struct Prepared {
-    id: BatchId,
-    /// How many were packed.
-    len: usize,
-    txs: Vec<PreparedTx>,
-    /// For each of `txs`: its index into the batch, and its id.
-    members: Vec<(usize, u64)>,
-    by: PreparedBy,
-}
-
-impl Prepared {
-    /// Tells what became of each transaction of the batch. `None`: it has not run.
-    pub fn complete(self, fates: Option<&[Fate]>, intake: &mut Intake) {
-        let (mut outcomes, mut again) = (vec![Outcome::Dropped; self.len], Vec::new());
-        for (at, ((member, id), tx)) in self.members.into_iter().zip(self.txs).enumerate() {
-            outcomes[member] = match fates.map(|fates| fates[at]) {
-                Some(Fate::Processed { cost }) => Outcome::Committed { cost },
-                Some(Fate::Later) => Outcome::NextBlock,
-                Some(Fate::Never) => Outcome::Dropped,
-                None => Outcome::Retry,
-            };
-            if matches!(outcomes[member], Outcome::Retry | Outcome::NextBlock) {
-                again.push(Packed { id, tx, by: self.by.clone() });
-            }
+        let (Target { bank, is_closed }, PackedBatch { id, transactions }) = (&*self.target, self.batch);
+        if is_closed.load(Relaxed) {
+            let ended = Ended { id, outcomes: vec![Outcome::Retry; transactions.len()], again: transactions };
+            return Done { ended, executed: None };
         }
-        intake.complete(self.id, &outcomes, again);
+        let mut ended = Ended { id, outcomes: vec![Outcome::Dropped; transactions.len()], again: Vec::new() };
+        let prepare = |(at, Packed { id, tx, by, asked })| Some(((at, id), bank.prepare_again(tx, &by).ok()?, asked));
+        let (members, txs, asked): (Vec<_>, Vec<_>, Vec<_>) =
+            transactions.into_iter().enumerate().filter_map(prepare).collect();
+        let (executed, fates) = Executed::of(bank, txs, &asked);
+        for (((at, id), asked), (fate, left)) in members.into_iter().zip(asked).zip(fates) {
+            ended.outcomes[at] = match fate {
+                Fate::Processed { cost } => Outcome::Committed { cost },
+                Fate::Never => Outcome::Dropped,
+                Fate::Later => {
+                    ended.again.extend(left.map(|tx| Packed { id, tx, by: bank.prepared_by(), asked }));
+                    Outcome::NextBlock
+                }
+            };
+        }
+        Done { ended, executed: Some(executed) }
     }
-}
-
-/// What cannot be prepared any more (its lookup table is gone) is dropped.
-fn prepare(bank: &Bank, PackedBatch { id, transactions }: PackedBatch) -> Prepared {
-    let len = transactions.len();
-    let again = |(index, Packed { id, tx, by })| Some(((index, id), bank.prepare_again(tx, &by).ok()?));
-    let (members, txs) = transactions.into_iter().enumerate().filter_map(again).unzip();
-    Prepared { id, len, txs, members, by: bank.prepared_by() }
 }
 
 #[cfg(test)]
 mod tests {
     use {
-        super::*,
+        super::{super::intake::Intake, *},
         crate::stages::testing::{leader, world},
         solana_transaction::{Instruction, Transaction},
-        tandem_types::{Pubkey, Signer},
+        tandem_types::{Hash, Pubkey, Signer},
     };
 
     #[test]
     fn what_did_not_get_into_a_block_is_there_for_the_next() {
         let (world, _readers, _ledger) = world();
-        let (bank, payer, mut intake) = (&world.root, leader(), Intake::new(1));
-        for number in 0..3 {
+        let (root, payer, mut intake) = (&world.root, leader(), Intake::new(1));
+        let call = |number, blockhash| {
             let call = Instruction::new_with_bytes(Pubkey::new_from_array([7; 32]), &[number], Vec::new());
-            let sent =
-                Transaction::new_signed_with_payer(&[call], Some(&payer.pubkey()), &[&payer], bank.last_blockhash());
-            intake.insert(world.verified(sent), bank);
-        }
-        let mut block = |fates: Option<&[Fate]>| {
-            intake.begin_block(bank);
-            let target = Target::new(bank.clone());
-            target.close();
-            let Done { prepared, executed } = Job { target, batch: intake.next_batch()? }.run();
-            assert!(executed.is_none(), "nothing is begun in a block that is closed");
-            let packed: Vec<_> = prepared.txs.iter().map(|tx| *tx.signature()).collect();
-            prepared.complete(fates, &mut intake);
-            intake.end_block();
-            Some(packed)
+            world.verified(Transaction::new_signed_with_payer(&[call], Some(&payer.pubkey()), &[&payer], blockhash))
         };
-        let processed = Fate::Processed { cost: 1_000 };
-        let all = block(None).expect("three");
-        assert_eq!(block(Some(&[Fate::Later, Fate::Never, processed])), Some(all.clone()));
-        assert_eq!(block(Some(&[processed])), Some(vec![all[0]]));
-        assert_eq!(block(None), None);
+        intake.insert(call(0, root.last_blockhash()), root);
+        intake.insert(call(1, Hash::new_from_array([1; 32])), root);
+        let mut block = |slot, before: &dyn Fn(&Target)| {
+            let target = Target::new(Bank::child(root, slot));
+            intake.begin_block(&target.bank);
+            let batch = intake.next_batch()?;
+            before(&target);
+            let Done { ended, .. } = Job { target: target.clone(), batch }.run();
+            let outcomes = ended.outcomes.clone();
+            intake.complete(ended);
+            intake.end_block();
+            Some((outcomes, target.bank.transaction_count()))
+        };
+        assert_eq!(block(1, &Target::close), Some((vec![Outcome::Retry; 2], 0)));
+
+        // Reservations that the packer knows nothing of, and that are never given back.
+        let fill = |Target { bank, .. }: &Target| {
+            let prepare =
+                |number| bank.prepare(call(number, root.last_blockhash()).transaction, tandem_bank::Verify::Done);
+            let others: Vec<_> = (2..=255).map(|number| prepare(number).expect("sound")).collect();
+            std::mem::forget(bank.execute(&others, tandem_bank::Mode::Leader(&[])));
+        };
+        assert_eq!(block(2, &fill), Some((vec![Outcome::NextBlock, Outcome::Dropped], 0)));
+        assert!(
+            matches!(block(3, &|_| {}), Some((outcomes, 1)) if matches!(outcomes[..], [Outcome::Committed { .. }]))
+        );
+        assert_eq!(block(4, &|_| {}), None);
     }
 }

@@ -4,7 +4,7 @@ use {
     crate::topology::VerifiedTransaction,
     ahash::AHashMap,
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
-    tandem_bank::{Bank, PreparedBy, PreparedTx},
+    tandem_bank::{Asked, Bank, PreparedBy, PreparedTx},
     tandem_producer::pack::{BatchId, BlockLimits, Candidate, Drop, Outcome, Pack, PackConfig, VoteKey},
     tandem_types::VersionedTransaction,
     tandem_wire::vote_tx::ParsedVote,
@@ -16,16 +16,26 @@ pub struct Intake {
     next_id: u64,
 }
 
-/// A transaction is prepared when it comes, and handed on from then on, not copied.
+/// A transaction is prepared and costed when it comes, and handed on from then on, not copied.
 pub struct Packed {
     pub id: u64,
     pub tx: PreparedTx,
     pub by: PreparedBy,
+    pub asked: Asked,
 }
 
 pub struct PackedBatch {
     pub id: BatchId,
     pub transactions: Vec<Packed>,
+}
+
+/// What became of a batch.
+pub struct Ended {
+    pub id: BatchId,
+    /// Of each that was packed.
+    pub outcomes: Vec<Outcome>,
+    /// Those that are to be tried once more.
+    pub again: Vec<Packed>,
 }
 
 /// A few milliseconds of work: at a block's end what has begun is waited for.
@@ -48,8 +58,7 @@ impl Intake {
 
     /// Takes a transaction in, if it could be processed on top of `bank`.
     pub fn insert(&mut self, verified: VerifiedTransaction, bank: &Bank) {
-        let VerifiedTransaction { transaction, message_hash, is_vote } = verified;
-        let Ok(entry_bytes) = wincode::serialized_size(&transaction) else { return };
+        let VerifiedTransaction { transaction, bytes: entry_bytes, message_hash, is_vote } = verified;
         let vote = if is_vote { vote_key(&transaction) } else { None };
         let Ok(prepared) = bank.prepare_hashed(transaction, message_hash) else { return };
         let Some(figures) = bank.packing_figures(&prepared) else { return };
@@ -70,7 +79,10 @@ impl Intake {
             expires_after_height: lifetime.unwrap_or(bank.block_height() + 150),
             vote,
         };
-        self.waiting.insert(self.next_id, Packed { id: self.next_id, tx: prepared, by: bank.prepared_by() });
+        self.waiting.insert(
+            self.next_id,
+            Packed { id: self.next_id, tx: prepared, by: bank.prepared_by(), asked: figures.asked },
+        );
         self.next_id += 1;
         let mut drops = Vec::new();
         self.pack.insert(candidate, &mut drops);
@@ -106,10 +118,10 @@ impl Intake {
         })
     }
 
-    /// `again`: those of the batch that are to be tried once more.
-    pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], again: Vec<Packed>) {
+    /// Its accounts are free for others.
+    pub fn complete(&mut self, Ended { id, outcomes, again }: Ended) {
         let mut drops = Vec::new();
-        self.pack.complete(batch, outcomes, &mut drops);
+        self.pack.complete(id, &outcomes, &mut drops);
         self.waiting.extend(again.into_iter().map(|packed| (packed.id, packed)));
         self.drop_all(&drops);
     }

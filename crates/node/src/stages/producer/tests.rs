@@ -1,11 +1,13 @@
 //! Transactions and time for the tests under both consensuses.
 
 mod alpenglow;
+mod case;
 mod tower;
 
 use {
     super::*,
     crate::stages::testing::{World, leader},
+    case::{Case, is_closed},
     solana_transaction::{Instruction, Transaction},
     tandem_bank::Verify,
     tandem_env::wall_clock,
@@ -44,7 +46,8 @@ impl World {
     pub fn verified(&self, transaction: Transaction) -> VerifiedTransaction {
         let prepared = self.root.prepare(transaction.into(), Verify::Signatures).expect("a good transaction");
         let (transaction, message_hash) = (prepared.to_versioned_transaction(), *prepared.message_hash());
-        VerifiedTransaction { transaction, message_hash, is_vote: false }
+        let bytes = wincode::serialized_size(&transaction).expect("a size");
+        VerifiedTransaction { transaction, bytes, message_hash, is_vote: false }
     }
 
     /// Transactions to the producer, each of which asks for the most units there are and uses next to none.

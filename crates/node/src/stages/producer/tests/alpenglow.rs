@@ -2,180 +2,45 @@
 
 use {
     super::*,
-    crate::{
-        stages::testing::{World, leader, store::TestKv, world_of},
-        topology::{BallotInput, ProducerOut, Readers, ReplayInput, RoleInput, ShredInput},
-    },
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
-    tandem_chain::TransactionRecord,
-    tandem_entry::{Finalized, Footer},
-    tandem_failover::orders::PromiseInput,
-    tandem_tower_storage::PromiseStore,
-    tandem_types::{BlockId, Hash, Pubkey, Signer, Slot, Term},
+    tandem_entry::Finalized,
+    tandem_types::{BlockId, Hash, Slot, Term},
     tandem_votor::Block,
 };
 
-/// Leads every slot from 1 on, on top of slot 0. The test is the voter, the promise stage and the clock.
-struct Case {
-    stage: ProducerStage,
-    world: World,
-    ledger: Ledger,
-    store: PromiseStore,
-    now: Tick,
-    promise: Rx<PromiseInput>,
-    replay: Rx<ReplayInput>,
-    shreds: Rx<ShredInput>,
-    role: Rx<RoleInput>,
-    ballots: Rx<BallotInput>,
-    sent: Vec<(Slot, Shred)>,
-    made: Vec<(Arc<Bank>, Vec<TransactionRecord>)>,
-    votes: Footer,
+fn new_case() -> Case {
+    Case::of(|plan| {
+        plan.validators[0].bls = Some(tandem_genesis::bls_pubkey(&leader()).unwrap());
+        plan.alpenglow = true;
+        plan.ticks_per_slot = 64;
+    })
+}
+
+/// In the middle of slot 1; slot 2 is claimed.
+fn producing() -> Case {
+    let mut case = new_case();
+    case.allow(Term(1));
+    case.ready(1, case.root());
+    assert_eq!(case.claim(true), Some(1));
+    assert_eq!(case.claim(true), Some(2));
+    assert_eq!(case.told(), ["begun 1 on 0"]);
+    case.pass(case.slot_ms() / 2);
+    assert_eq!(case.take_sent(1).len(), 32, "its header");
+    case
 }
 
 impl Case {
-    fn new() -> Self {
-        let bls = tandem_genesis::bls_pubkey(&leader()).unwrap();
-        let (world, readers, ledger) = world_of(|plan| {
-            plan.validators[0].bls = Some(bls);
-            plan.alpenglow = true;
-            plan.ticks_per_slot = 64;
-        });
-        world.vault.hold_identity(leader());
-        let store = TestKv::new(&world).claimed_by(1);
-        let Readers { producer, transactions, promise, replay, shreds, role, ballots, .. } = readers;
-        let (out, keys, links) = (ProducerOut::of(&world.writers), world.vault.block_keys(), (producer, transactions));
-        let stage =
-            ProducerStage::new(world.shared.clone(), out, keys, links, &world.bells.producer, world.root.clone())
-                .expect("threads");
-        let now = Tick::from_millis(1_000);
-        Self {
-            stage,
-            world,
-            ledger,
-            store,
-            now,
-            promise,
-            replay,
-            shreds,
-            role,
-            ballots,
-            sent: vec![],
-            made: vec![],
-            votes: Footer::default(),
-        }
-    }
-
-    /// In the middle of slot 1; slot 2 is claimed.
-    fn producing() -> Self {
-        let mut case = Self::new();
-        case.allow(Term(1));
-        case.ready(1, case.root());
-        assert_eq!(case.claim(true), Some(1));
-        assert_eq!(case.claim(true), Some(2));
-        assert_eq!(case.told(), ["begun 1 on 0"]);
-        case.pass(case.slot_ms() / 2);
-        assert_eq!(case.take_sent(1).len(), 32, "its header");
-        case
-    }
-
-    fn slot_ms(&self) -> u64 {
-        u64::try_from(self.world.root.ns_per_slot()).expect("a short slot") / 1_000_000
-    }
-
     fn root(&self) -> Block {
         Block { slot: 0, id: self.world.root_id() }
-    }
-
-    fn allow(&mut self, term: Term) {
-        let permit = self.world.vault.unlock(term);
-        self.tell(ProducerInput::Allow { identity: leader().pubkey(), permit });
     }
 
     fn ready(&mut self, first: Slot, parent: Block) {
         self.tell(ProducerInput::ParentReady { first, parent });
     }
 
-    fn tell(&mut self, input: ProducerInput) {
-        self.world.writers.producer.waits().send(input).expect("a reader");
-        self.pass(0);
-    }
-
-    /// Steps through this many milliseconds.
-    fn pass(&mut self, ms: u64) {
-        for _ in 0..=ms {
-            self.stage.settle(self.now);
-            self.answer_as_voter();
-            self.now = self.now + Duration::from_millis(1);
-        }
-        while let Some(input) = self.shreds.pop() {
-            let ShredInput::Own { slot, data, code, .. } = input else { panic!("its own shreds only") };
-            assert!(!data.is_empty() && !code.is_empty());
-            self.sent.extend(data.into_iter().map(|shred| (slot, shred)));
-        }
-    }
-
-    /// With what the test gives.
-    fn answer_as_voter(&mut self) {
-        while let Some(input) = self.ballots.pop() {
-            let BallotInput::OwnBegun(slot) = input else { panic!("one question only") };
-            let footer = Box::new(self.votes.clone());
-            self.world.writers.producer.waits().send(ProducerInput::Votes { slot, footer }).expect("a reader");
-        }
-    }
-
-    /// The data shreds of a slot that left since the last look.
-    fn take_sent(&mut self, slot: Slot) -> Vec<Shred> {
-        let (of_slot, others): (Vec<_>, _) =
-            std::mem::take(&mut self.sent).into_iter().partition(|(other, _)| *other == slot);
-        self.sent = others;
-        of_slot.into_iter().map(|(_, shred)| shred).collect()
-    }
-
-    /// Answers the claim that is out. The slot it was for.
-    fn claim(&mut self, granted: bool) -> Option<Slot> {
-        let PromiseInput::ClaimSlot(slot) = self.promise.pop()? else { panic!("claims only") };
-        let answer = match self.store.claim_leader_slot(slot) {
-            Ok(claim) if granted => ProducerInput::SlotClaimed(claim),
-            Ok(_) | Err(_) => ProducerInput::SlotRefused(slot),
-        };
-        self.tell(answer);
-        Some(slot)
-    }
-
-    /// What replay was told of our blocks.
-    fn told(&mut self) -> Vec<String> {
-        let mut told = Vec::new();
-        while let Some(input) = self.replay.pop() {
-            told.push(match input {
-                ReplayInput::OwnBegun { slot, parent } => format!("begun {slot} on {parent}"),
-                ReplayInput::OwnFrozen { bank, records } => {
-                    let slot = bank.slot();
-                    self.made.push((bank, records));
-                    format!("frozen {slot}")
-                }
-                ReplayInput::OwnAbandoned { slot } => format!("abandoned {slot}"),
-                ReplayInput::Progress(_)
-                | ReplayInput::Root(_)
-                | ReplayInput::RootWritten(_)
-                | ReplayInput::DuplicateConfirmed(_)
-                | ReplayInput::Version { .. }
-                | ReplayInput::Disagreed(_) => "not ours".into(),
-            });
-        }
-        told
-    }
-
-    fn halted(&self) -> bool {
-        matches!(self.role.pop(), Some(RoleInput::ProducerHalted))
-    }
-
     fn is_quiet(&mut self) -> bool {
         self.told().is_empty() && self.sent.is_empty()
     }
-}
-
-fn is_closed(shreds: &[Shred]) -> bool {
-    shreds.last().is_some_and(Shred::last_in_slot)
 }
 
 /// Somebody's block of that slot on `parent`, with nothing in it.
@@ -189,7 +54,7 @@ fn frozen(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
 
 #[test]
 fn a_window_is_made_block_on_block_and_followers_get_the_same() {
-    let mut case = Case::producing();
+    let mut case = producing();
     let transfer = solana_system_transaction::transfer(
         &leader(),
         &Pubkey::new_from_array([9; 32]),
@@ -223,7 +88,7 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
 /// By what they ask for there is room for a third of them.
 #[test]
 fn a_block_is_filled_by_what_its_transactions_used() {
-    let mut case = Case::producing();
+    let mut case = producing();
     case.world.send_greedy(100);
     case.pass(case.slot_ms() * 2);
     assert_eq!(case.told()[0], "frozen 1");
@@ -232,7 +97,7 @@ fn a_block_is_filled_by_what_its_transactions_used() {
 
 #[test]
 fn the_footer_waits_for_what_the_workers_have() {
-    let mut case = Case::new();
+    let mut case = new_case();
     case.allow(Term(1));
     case.ready(1, case.root());
     assert_eq!(case.claim(true), Some(1));
@@ -247,7 +112,7 @@ fn the_footer_waits_for_what_the_workers_have() {
 /// Replay purges the slot when it hears of it: what was committed later would be found by the next block of that slot.
 #[test]
 fn a_block_is_given_up_when_no_worker_has_it_any_more() {
-    let mut case = Case::producing();
+    let mut case = producing();
     case.world.occupy(&mut case.stage, case.now);
     case.stage.take(case.now, ProducerInput::OwnRefused(1)).expect("readers");
     assert_eq!((case.told(), case.stage.builder.workers.out()), (vec!["abandoned 1".to_owned()], 0));
@@ -256,7 +121,7 @@ fn a_block_is_given_up_when_no_worker_has_it_any_more() {
 /// Others check it, and would have a dead block.
 #[test]
 fn a_footer_that_is_not_true_is_left_out() {
-    let mut case = Case::new();
+    let mut case = new_case();
     let aggregate = tandem_entry::Aggregate { signature: [7; 96], signers: vec![0, 1, 0, 1] };
     let block = BlockId(Hash::new_unique());
     case.votes.finalized = Some(Finalized { slot: 0, block, votes: aggregate, notarized: None });
@@ -270,7 +135,7 @@ fn a_footer_that_is_not_true_is_left_out() {
 
 #[test]
 fn a_refused_claim_ends_the_window() {
-    let mut case = Case::new();
+    let mut case = new_case();
     case.allow(Term(1));
     case.ready(1, case.root());
     assert_eq!(case.claim(false), Some(1));
@@ -281,7 +146,7 @@ fn a_refused_claim_ends_the_window() {
 
 #[test]
 fn without_leave_nothing_is_claimed_and_nothing_made() {
-    let mut case = Case::new();
+    let mut case = new_case();
     case.ready(1, case.root());
     case.pass(case.slot_ms() * 2);
     assert!(case.promise.is_empty() && case.is_quiet());
@@ -289,7 +154,7 @@ fn without_leave_nothing_is_claimed_and_nothing_made() {
 
 #[test]
 fn a_refused_signature_ends_the_block() {
-    let mut case = Case::producing();
+    let mut case = producing();
     case.world.vault.lock();
     case.pass(case.slot_ms() * 4);
     assert_eq!(case.told(), ["abandoned 1"], "what nobody can have must not be voted on here");
@@ -299,7 +164,7 @@ fn a_refused_signature_ends_the_block() {
 
 #[test]
 fn a_claim_of_another_term_makes_no_block() {
-    let mut case = Case::new();
+    let mut case = new_case();
     case.allow(Term(1));
     case.ready(1, case.root());
     let permit = case.world.vault.unlock(Term(2));
@@ -311,7 +176,7 @@ fn a_claim_of_another_term_makes_no_block() {
 
 #[test]
 fn halting_now_closes_the_block_and_is_answered() {
-    let mut case = Case::producing();
+    let mut case = producing();
     case.tell(ProducerInput::Halt { abandon: true });
     assert_eq!(case.told(), ["abandoned 1"]);
     assert!(case.halted() && is_closed(&case.take_sent(1)), "receivers are told that no more comes");
@@ -321,7 +186,7 @@ fn halting_now_closes_the_block_and_is_answered() {
 
 #[test]
 fn halting_after_the_slot_finishes_it_first() {
-    let mut case = Case::producing();
+    let mut case = producing();
     case.tell(ProducerInput::Halt { abandon: false });
     assert!(!case.halted() && case.told().is_empty());
     case.pass(case.slot_ms() * 2);
@@ -333,7 +198,7 @@ fn halting_after_the_slot_finishes_it_first() {
 
 #[test]
 fn a_process_that_stood_still_signs_no_more_of_its_block() {
-    let mut case = Case::producing();
+    let mut case = producing();
     let (pulse, now) = (case.world.shared.views.pulse.clone(), case.world.shared.clock.now());
     pulse.beat(now);
     pulse.beat(now + Duration::from_secs(3));
@@ -345,7 +210,7 @@ fn a_process_that_stood_still_signs_no_more_of_its_block() {
 /// Whoever takes over goes on from the last block of its predecessor.
 #[test]
 fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
-    let mut case = Case::new();
+    let mut case = new_case();
     let before = frozen(&case.world.root, 3);
     let parent = Block { slot: 3, id: before.block_id().unwrap() };
     case.tell(ProducerInput::Frozen(before.clone()));
@@ -362,7 +227,7 @@ fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
 
 #[test]
 fn what_was_rooted_long_ago_is_no_parent_any_more() {
-    let mut case = Case::new();
+    let mut case = new_case();
     let first = frozen(&case.world.root, 1);
     case.world.shared.views.root.store(1, Relaxed);
     case.tell(ProducerInput::Frozen(first));

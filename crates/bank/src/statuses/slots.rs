@@ -1,0 +1,218 @@
+//! The processed transactions of each slot, and how one is found. A minute of full blocks has millions, so each key is here once, and nothing is
+//! allocated for one that succeeded: some 160 bytes each.
+
+use {
+    super::{Ended, Processed},
+    ahash::RandomState,
+    hashbrown::HashTable,
+    solana_signature::Signature,
+    solana_transaction_error::{TransactionError, TransactionResult},
+    std::{collections::BTreeMap, num::NonZero, sync::Arc},
+    tandem_types::{Hash, Slot},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Slots {
+    /// Shared with whoever writes a snapshot; a rooted slot's never change.
+    by_slot: BTreeMap<Slot, Arc<OfSlot>>,
+    messages: Index,
+    signatures: Index,
+}
+
+/// In the order in which they were committed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OfSlot {
+    rows: Vec<Row>,
+    blockhashes: Vec<Hash>,
+    errors: Vec<TransactionError>,
+}
+
+#[derive(Clone, Debug)]
+struct Row {
+    message: Option<Hash>,
+    signature: Signature,
+    /// Of `blockhashes`.
+    blockhash: u32,
+    /// Of `errors`, counted from 1.
+    error: Option<NonZero<u32>>,
+}
+
+/// Where a key may be. Its hash is one that nobody outside can foresee.
+#[derive(Debug, Default)]
+struct Index {
+    hasher: RandomState,
+    places: HashTable<Place>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Place {
+    slot: Slot,
+    row: u32,
+    /// Of the key's hash: the table grows without a look at the rows.
+    tag: u32,
+}
+
+impl Slots {
+    pub(super) fn insert(&mut self, slot: Slot, processed: Processed, result: TransactionResult<()>) {
+        let row = Arc::make_mut(self.by_slot.entry(slot).or_default()).push(processed, result);
+        processed.message.iter().for_each(|message| self.messages.insert(message.as_ref(), slot, row));
+        self.signatures.insert(processed.signature.as_ref(), slot, row);
+    }
+
+    /// The slots that have it, on any fork.
+    pub(super) fn with_message(&self, message: &Hash) -> impl Iterator<Item = Slot> {
+        let has_it = |place: &Place| self.at(place).1.message == Some(*message);
+        self.messages.find(message.as_ref()).filter(has_it).map(|place| place.slot)
+    }
+
+    /// The same, with how it ended there.
+    pub(super) fn with_signature(&self, signature: &Signature) -> impl Iterator<Item = (Slot, TransactionResult<()>)> {
+        self.signatures.find(signature.as_ref()).filter_map(|place| {
+            let (of_slot, row) = self.at(&place);
+            (row.signature == *signature).then(|| (place.slot, of_slot.result(row)))
+        })
+    }
+
+    pub(super) fn of(&self, slot: Slot) -> Option<&Arc<OfSlot>> {
+        self.by_slot.get(&slot)
+    }
+
+    /// Nothing more comes into it.
+    pub(super) fn close(&mut self, slot: Slot) {
+        if let Some(of_slot) = self.by_slot.get_mut(&slot).and_then(Arc::get_mut) {
+            of_slot.rows.shrink_to_fit();
+        }
+    }
+
+    pub(super) fn purge(&mut self, slot: Slot) {
+        let Some(of_slot) = self.by_slot.remove(&slot) else { return };
+        for (row, Row { message, signature, .. }) in (0..).zip(&of_slot.rows) {
+            message.iter().for_each(|message| self.messages.remove(message.as_ref(), slot, row));
+            self.signatures.remove(signature.as_ref(), slot, row);
+        }
+    }
+
+    pub(super) fn purge_up_to(&mut self, last: Slot) {
+        while let Some(slot) = self.by_slot.keys().next().copied().filter(|slot| *slot <= last) {
+            self.purge(slot);
+        }
+    }
+
+    fn at(&self, place: &Place) -> (&OfSlot, &Row) {
+        let of_slot = self.by_slot.get(&place.slot).expect("invariant: a slot's places go with it");
+        (of_slot, &of_slot.rows[place.row as usize])
+    }
+}
+
+impl OfSlot {
+    pub(super) fn ended(&self) -> impl Iterator<Item = Ended> {
+        self.rows.iter().map(|row| {
+            let blockhash = self.blockhashes[row.blockhash as usize];
+            (Processed { message: row.message, blockhash, signature: row.signature }, self.result(row))
+        })
+    }
+
+    /// Returns the number of its row.
+    fn push(&mut self, Processed { message, blockhash, signature }: Processed, result: TransactionResult<()>) -> u32 {
+        let mut last = self.blockhashes.iter().enumerate().rev().take(BLOCKHASHES_COMPARED);
+        let blockhash = last.find(|(_, known)| **known == blockhash).map(|(at, _)| at).unwrap_or_else(|| {
+            self.blockhashes.push(blockhash);
+            self.blockhashes.len() - 1
+        });
+        let error = result.err().and_then(|error| {
+            self.errors.push(error);
+            NonZero::new(number(self.errors.len()))
+        });
+        self.rows.push(Row { message, signature, blockhash: number(blockhash), error });
+        number(self.rows.len() - 1)
+    }
+
+    fn result(&self, row: &Row) -> TransactionResult<()> {
+        row.error.map_or(Ok(()), |error| Err(self.errors[error.get() as usize - 1].clone()))
+    }
+}
+
+impl Index {
+    fn insert(&mut self, key: &[u8], slot: Slot, row: u32) {
+        let tag = self.tag(key);
+        self.places.insert_unique(spread(tag), Place { slot, row, tag }, |place| spread(place.tag));
+    }
+
+    fn remove(&mut self, key: &[u8], slot: Slot, row: u32) {
+        let tag = self.tag(key);
+        let entry = self.places.find_entry(spread(tag), |place| *place == Place { slot, row, tag });
+        entry.expect("invariant: every row has its place").remove();
+    }
+
+    /// Rarely another key's too.
+    fn find(&self, key: &[u8]) -> impl Iterator<Item = Place> {
+        let tag = self.tag(key);
+        self.places.iter_hash(spread(tag)).copied().filter(move |place| place.tag == tag)
+    }
+
+    fn tag(&self, key: &[u8]) -> u32 {
+        self.hasher.hash_one(key) as u32
+    }
+}
+
+/// The table goes by the lowest bits and by the highest.
+fn spread(tag: u32) -> u64 {
+    u64::from(tag) << 32 | u64::from(tag)
+}
+
+fn number(count: usize) -> u32 {
+    count.try_into().expect("invariant: a block has room for far fewer transactions")
+}
+
+/// Most of a block's transactions name one of a few; one that is not among the last is kept again.
+const BLOCKHASHES_COMPARED: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ended(number: u32) -> Ended {
+        let mut key = [0; 64];
+        key[..4].copy_from_slice(&number.to_le_bytes());
+        let message = Hash::new_from_array(*key.first_chunk().unwrap());
+        let processed = Processed {
+            message: (!number.is_multiple_of(7)).then_some(message),
+            blockhash: Hash::new_from_array([(number / 3 % 40) as u8; 32]),
+            signature: key.into(),
+        };
+        let error = TransactionError::DuplicateInstruction(number as u8);
+        (processed, if number.is_multiple_of(5) { Err(error) } else { Ok(()) })
+    }
+
+    fn slots(numbers: std::ops::Range<u32>) -> Slots {
+        let mut slots = Slots::default();
+        for (number, (processed, result)) in numbers.map(|number| (number, ended(number))) {
+            slots.insert(u64::from(number % 2), processed, result);
+        }
+        slots
+    }
+
+    #[test]
+    fn all_comes_back_as_it_went_in_and_nothing_stays_of_a_purged_slot() {
+        let mut slots = slots(0..1_000);
+        let odd: Vec<Ended> = (1..1_000).step_by(2).map(ended).collect();
+        slots.purge_up_to(0);
+        assert_eq!(slots.of(1).unwrap().ended().collect::<Vec<_>>(), odd);
+        for (processed, result) in odd {
+            assert_eq!(slots.with_signature(&processed.signature).collect::<Vec<_>>(), [(1, result)]);
+            assert!(processed.message.is_none_or(|message| slots.with_message(&message).eq([1])));
+        }
+        slots.purge(1);
+        assert!(slots.messages.places.is_empty() && slots.signatures.places.is_empty());
+    }
+
+    /// Of 300,000 keys that are not there some twenty have the tag of one that is.
+    #[test]
+    fn an_equal_tag_is_not_an_equal_key() {
+        let slots = slots(0..300_000);
+        let absent = || (300_000..600_000).map(|number| ended(number).0);
+        assert!(absent().any(|absent| slots.signatures.find(absent.signature.as_ref()).next().is_some()));
+        assert!(absent().all(|absent| slots.with_signature(&absent.signature).next().is_none()));
+        assert!(absent().filter_map(|absent| absent.message).all(|absent| slots.with_message(&absent).count() == 0));
+    }
+}

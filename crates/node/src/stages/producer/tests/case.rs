@@ -1,0 +1,152 @@
+//! The stage with nobody around it.
+
+use {
+    super::*,
+    crate::{
+        stages::testing::{store::TestKv, world_of},
+        topology::{BallotInput, ProducerOut, Readers, ReplayInput, RoleInput, ShredInput},
+    },
+    std::time::Duration,
+    tandem_chain::TransactionRecord,
+    tandem_entry::Footer,
+    tandem_failover::orders::PromiseInput,
+    tandem_genesis::DevelopmentGenesis,
+    tandem_tower_storage::PromiseStore,
+    tandem_types::{Slot, Term},
+};
+
+/// Leads every slot from 1 on, on top of slot 0. The test is the voter, the promise stage and the clock.
+pub(super) struct Case {
+    pub stage: ProducerStage,
+    pub world: World,
+    pub ledger: Ledger,
+    pub store: PromiseStore,
+    pub now: Tick,
+    pub promise: Rx<PromiseInput>,
+    pub replay: Rx<ReplayInput>,
+    pub shreds: Rx<ShredInput>,
+    pub role: Rx<RoleInput>,
+    pub ballots: Rx<BallotInput>,
+    pub sent: Vec<(Slot, Shred)>,
+    pub made: Vec<(Arc<Bank>, Vec<TransactionRecord>)>,
+    pub votes: Footer,
+}
+
+impl Case {
+    /// `change`: of the genesis.
+    pub(super) fn of(change: impl FnOnce(&mut DevelopmentGenesis)) -> Self {
+        let (world, readers, ledger) = world_of(change);
+        world.vault.hold_identity(leader());
+        let store = TestKv::new(&world).claimed_by(1);
+        let Readers { producer, transactions, promise, replay, shreds, role, ballots, .. } = readers;
+        let (out, keys, links) = (ProducerOut::of(&world.writers), world.vault.block_keys(), (producer, transactions));
+        let stage =
+            ProducerStage::new(world.shared.clone(), out, keys, links, &world.bells.producer, world.root.clone())
+                .expect("threads");
+        let now = Tick::from_millis(1_000);
+        Self {
+            stage,
+            world,
+            ledger,
+            store,
+            now,
+            promise,
+            replay,
+            shreds,
+            role,
+            ballots,
+            sent: vec![],
+            made: vec![],
+            votes: Footer::default(),
+        }
+    }
+
+    pub(super) fn slot_ms(&self) -> u64 {
+        u64::try_from(self.world.root.ns_per_slot()).expect("a short slot") / 1_000_000
+    }
+
+    pub(super) fn allow(&mut self, term: Term) {
+        let permit = self.world.vault.unlock(term);
+        self.tell(ProducerInput::Allow { identity: leader().pubkey(), permit });
+    }
+
+    pub(super) fn tell(&mut self, input: ProducerInput) {
+        self.world.writers.producer.waits().send(input).expect("a reader");
+        self.pass(0);
+    }
+
+    /// Steps through this many milliseconds.
+    pub(super) fn pass(&mut self, ms: u64) {
+        for _ in 0..=ms {
+            self.stage.settle(self.now);
+            self.answer_as_voter();
+            self.now = self.now + Duration::from_millis(1);
+        }
+        while let Some(input) = self.shreds.pop() {
+            let ShredInput::Own { slot, data, code, .. } = input else { panic!("its own shreds only") };
+            assert!(!data.is_empty() && !code.is_empty());
+            self.sent.extend(data.into_iter().map(|shred| (slot, shred)));
+        }
+    }
+
+    /// With what the test gives.
+    fn answer_as_voter(&mut self) {
+        while let Some(input) = self.ballots.pop() {
+            let BallotInput::OwnBegun(slot) = input else { panic!("one question only") };
+            let footer = Box::new(self.votes.clone());
+            self.world.writers.producer.waits().send(ProducerInput::Votes { slot, footer }).expect("a reader");
+        }
+    }
+
+    /// The data shreds of a slot that left since the last look.
+    pub(super) fn take_sent(&mut self, slot: Slot) -> Vec<Shred> {
+        let (of_slot, others): (Vec<_>, _) =
+            std::mem::take(&mut self.sent).into_iter().partition(|(other, _)| *other == slot);
+        self.sent = others;
+        of_slot.into_iter().map(|(_, shred)| shred).collect()
+    }
+
+    /// Answers the claim that is out. The slot it was for.
+    pub(super) fn claim(&mut self, granted: bool) -> Option<Slot> {
+        let PromiseInput::ClaimSlot(slot) = self.promise.pop()? else { panic!("claims only") };
+        let answer = match self.store.claim_leader_slot(slot) {
+            Ok(claim) if granted => ProducerInput::SlotClaimed(claim),
+            Ok(_) | Err(_) => ProducerInput::SlotRefused(slot),
+        };
+        self.tell(answer);
+        Some(slot)
+    }
+
+    /// What replay was told of our blocks.
+    pub(super) fn told(&mut self) -> Vec<String> {
+        let mut told = Vec::new();
+        while let Some(input) = self.replay.pop() {
+            told.push(match input {
+                ReplayInput::OwnBegun { slot, parent } => format!("begun {slot} on {parent}"),
+                ReplayInput::OwnFrozen { bank, records } => {
+                    let slot = bank.slot();
+                    assert!(bank.is_complete(), "slot {slot} lacks ticks: nobody would take this block");
+                    self.made.push((bank, records));
+                    format!("frozen {slot}")
+                }
+                ReplayInput::OwnAbandoned { slot } => format!("abandoned {slot}"),
+                ReplayInput::Progress(_)
+                | ReplayInput::Root(_)
+                | ReplayInput::RootWritten(_)
+                | ReplayInput::DuplicateConfirmed(_)
+                | ReplayInput::Version { .. }
+                | ReplayInput::Disagreed(_) => "not ours".into(),
+            });
+        }
+        told
+    }
+
+    pub(super) fn halted(&self) -> bool {
+        matches!(self.role.pop(), Some(RoleInput::ProducerHalted))
+    }
+}
+
+/// By a last shred.
+pub(super) fn is_closed(shreds: &[Shred]) -> bool {
+    shreds.last().is_some_and(Shred::last_in_slot)
+}
