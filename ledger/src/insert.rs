@@ -13,6 +13,7 @@ use {
         source::Source,
         state::{SET, SlotState, range_of_set},
     },
+    rayon::{ThreadPool, prelude::*},
     std::collections::{BTreeMap, BTreeSet},
     tandem_shred::{CODE_SHREDS_PER_SET, DATA_SHREDS_PER_SET, RecoverError, Shred, ShredKind, recover},
     tandem_types::Slot,
@@ -27,6 +28,8 @@ pub(crate) struct SlotInsert<'a> {
     pub read: &'a dyn Fn(u32) -> Option<Shred>,
     pub report: &'a mut InsertReport,
     pub writes: BTreeMap<u32, (Shred, Source)>,
+    /// Sets that have enough shreds now to give the others.
+    pub due: BTreeSet<u32>,
 }
 
 enum Refusal {
@@ -47,7 +50,7 @@ impl SlotInsert<'_> {
                     self.report.chain_broken.insert(shred.slot());
                 }
                 self.accept(shred, source);
-                self.try_recover(set);
+                self.note_due(set);
             }
             Err(refusal) => self.refuse(refusal, shred),
         }
@@ -109,7 +112,7 @@ impl SlotInsert<'_> {
             return Err(Refusal::Reject(Rejection::Rooted));
         }
         let first = shred.fec_set_index();
-        if self.state.data_count(first) == DATA_SHREDS_PER_SET {
+        if self.due.contains(&first) || self.state.data_count(first) == DATA_SHREDS_PER_SET {
             return Err(Refusal::Unneeded);
         }
         if let Some(set) = self.state.sets.get(&first) {
@@ -154,22 +157,42 @@ impl SlotInsert<'_> {
         }
     }
 
-    fn try_recover(&mut self, first: u32) {
+    fn note_due(&mut self, first: u32) {
         let data = self.state.data_count(first);
         let Some(set) = self.state.sets.get_mut(&first) else { return };
         if data == DATA_SHREDS_PER_SET {
             set.code = Vec::new();
-            return;
+            self.due.remove(&first);
+        } else if !set.unrecoverable && !set.code.is_empty() && data + set.code.len() >= DATA_SHREDS_PER_SET {
+            self.due.insert(first);
         }
-        if set.unrecoverable || set.code.is_empty() || data + set.code.len() < DATA_SHREDS_PER_SET {
-            return;
+    }
+
+    /// When all shreds are in: the more of a set came, the less is computed. Several sets side by side, if there are threads for that.
+    pub(crate) fn recover(&mut self, pool: Option<&ThreadPool>) {
+        let sets: Vec<_> =
+            std::mem::take(&mut self.due).into_iter().map(|first| (first, self.present(first))).collect();
+        let recover = |(_, present): &(u32, Vec<Shred>)| recover(present);
+        let recovered: Vec<_> = match pool.filter(|_| sets.len() > 1) {
+            Some(pool) => pool.install(|| sets.par_iter().map(recover).collect()),
+            None => sets.iter().map(recover).collect(),
+        };
+        for ((first, present), missing) in sets.into_iter().zip(recovered) {
+            self.take_recovered(first, present, missing);
         }
-        let mut present = std::mem::take(&mut set.code);
+    }
+
+    /// The set's code shreds leave it.
+    fn present(&mut self, first: u32) -> Vec<Shred> {
+        let mut present = self.state.sets.get_mut(&first).map(|set| std::mem::take(&mut set.code)).unwrap_or_default();
         assert!(present.len() <= CODE_SHREDS_PER_SET, "a set holds each code shred once");
-        let indices: Vec<u32> = self.state.present.ones(range_of_set(first)).collect();
         // A shred that cannot be read any more is missing; the rest may still do, now or later.
-        present.extend(indices.into_iter().filter_map(|index| self.find(index)));
-        match recover(&present) {
+        present.extend(self.state.present.ones(range_of_set(first)).filter_map(|index| self.find(index)));
+        present
+    }
+
+    fn take_recovered(&mut self, first: u32, mut present: Vec<Shred>, missing: Result<Vec<Shred>, RecoverError>) {
+        match missing {
             Ok(missing) => {
                 for shred in missing {
                     self.keep_recovered(&shred);
@@ -204,10 +227,7 @@ impl SlotInsert<'_> {
         }
         match self.check(shred) {
             // A copy: the recovered shreds share one allocation, which would live as long as any of them.
-            Ok(()) => match Shred::parse_slice(shred.payload()) {
-                Ok(copy) => self.accept(copy, Source::Recovered),
-                Err(_) => self.report.reject(Rejection::Unrecoverable),
-            },
+            Ok(()) => self.accept(shred.copy(), Source::Recovered),
             Err(refusal) => self.refuse(refusal, shred.clone()),
         }
     }

@@ -1,5 +1,6 @@
 //! The one writer: inserts shreds, records facts about slots, purges.
 
+mod folder;
 mod purge;
 
 use {
@@ -16,11 +17,13 @@ use {
         source::Source,
         state::SlotState,
     },
+    folder::{check_format, lock_folder},
+    rayon::ThreadPool,
     std::{
         collections::{BTreeMap, BTreeSet, btree_map::Entry},
-        fs::{self, File, TryLockError},
+        fs::{self, File},
         io,
-        path::{Path, PathBuf},
+        path::Path,
         sync::Arc,
     },
     tandem_shred::{CODE_PAYLOAD_BYTES, DATA_PAYLOAD_BYTES, Shred},
@@ -45,6 +48,7 @@ pub struct Ledger {
     names_synced: BTreeSet<Slot>,
     /// With a limit: what counts towards it.
     kept: Option<Kept>,
+    pool: Option<Arc<ThreadPool>>,
     _lock: File,
 }
 
@@ -82,9 +86,15 @@ impl Ledger {
             code: BTreeMap::new(),
             own_open: BTreeSet::new(),
             names_synced: BTreeSet::new(),
+            pool: None,
             _lock: lock,
         };
         Ok((ledger, reader))
+    }
+
+    /// Where one insert completes several sets, these threads recover them.
+    pub fn recover_on(&mut self, pool: Arc<ThreadPool>) {
+        self.pool = Some(pool);
     }
 
     /// Inserts verified shreds that passed `tandem_shred::Policy`. When it returns, a killed process does not lose what it
@@ -236,10 +246,12 @@ impl Ledger {
             read: &read,
             report: &mut *report,
             writes: BTreeMap::new(),
+            due: BTreeSet::new(),
         };
         for shred in shreds {
             insert.insert(shred, source);
         }
+        insert.recover(self.pool.as_deref());
         let writes: Vec<(Shred, Source)> = insert.writes.into_values().collect();
         let wrote = writes.len();
         if wrote > 0
@@ -359,36 +371,3 @@ fn read_one(path: &Path, slot: Slot, index: u32) -> Option<Shred> {
     .ok()?;
     found
 }
-
-fn lock_folder(dir: &Path) -> Result<File, LedgerError> {
-    let path = dir.join("lock");
-    let file = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(LedgerError::io("opening", &path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(LedgerError::Busy { dir: dir.to_owned() }),
-        Err(TryLockError::Error(error)) => Err(LedgerError::io("locking", path)(error)),
-    }
-}
-
-fn check_format(dir: &Path) -> Result<(), LedgerError> {
-    let path: PathBuf = dir.join("format");
-    match fs::read_to_string(&path) {
-        Ok(found) if found.trim() == FORMAT => Ok(()),
-        // Empty: the process that made it was killed before it wrote.
-        Ok(found) if !found.is_empty() => {
-            Err(LedgerError::Format { dir: dir.to_owned(), found: found.trim().to_owned(), expected: FORMAT })
-        }
-        Ok(_) => fs::write(&path, FORMAT).map_err(LedgerError::io("writing", path)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            fs::write(&path, FORMAT).map_err(LedgerError::io("writing", path))
-        }
-        Err(error) => Err(LedgerError::io("reading", path)(error)),
-    }
-}
-
-const FORMAT: &str = "tandem-ledger-1";

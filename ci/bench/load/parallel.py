@@ -10,7 +10,7 @@ from node import Node
 
 CORES = 16
 # Threads of which a larger machine has more. The pool without a name has that of whoever used it first, so a name that many threads have counts as one of these.
-POOLS = re.compile(r"execute-|door-|ballots-|turbine-")
+POOLS = re.compile(r"execute-|door-|ballots-|shreds-|turbine-")
 
 Line = dict[str, Any]
 

@@ -48,7 +48,11 @@ fn main() {
     rate("parse + verify once a set", packets.len(), || {
         let mut verified = VerifiedRoots::new(64);
         for packet in &packets {
-            assert!(verified.verify(&Shred::parse(packet.clone()).expect("a shred"), &leader.pubkey()));
+            let (shred, leader) = (Shred::parse(packet.clone()).expect("a shred"), leader.pubkey());
+            if !verified.knows(&shred, &leader) {
+                assert!(shred.verify(&leader));
+                verified.remember(&shred, &leader);
+            }
         }
     });
 

@@ -45,6 +45,11 @@ impl Shred {
         Self { payload, header, merkle_root }
     }
 
+    /// With bytes of its own.
+    pub fn copy(&self) -> Self {
+        Self { payload: Bytes::copy_from_slice(&self.payload), ..*self }
+    }
+
     pub fn header(&self) -> &ShredHeader {
         &self.header
     }

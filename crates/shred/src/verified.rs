@@ -21,22 +21,19 @@ impl VerifiedRoots {
         Self { newer: HashSet::new(), older: HashSet::new(), half: capacity.div_ceil(2).max(1) }
     }
 
-    /// As `Shred::verify`. A signature that does not hold is never remembered, so an attacker cannot fill the memory
-    /// without the leader's key.
+    /// Whether `Shred::verify` has held for another shred of its set.
     #[must_use]
-    pub fn verify(&mut self, shred: &Shred, leader: &Pubkey) -> bool {
+    pub fn knows(&self, shred: &Shred, leader: &Pubkey) -> bool {
         let key = (shred.signature(), *leader, shred.merkle_root());
-        if self.newer.contains(&key) {
-            return true;
-        }
-        if !self.older.contains(&key) && !shred.verify(leader) {
-            return false;
-        }
+        self.newer.contains(&key) || self.older.contains(&key)
+    }
+
+    /// Of a signature that holds, and no other: so nobody fills the memory without the leader's key.
+    pub fn remember(&mut self, shred: &Shred, leader: &Pubkey) {
         if self.newer.len() >= self.half {
             self.older = std::mem::take(&mut self.newer);
         }
-        self.newer.insert(key);
-        true
+        self.newer.insert((shred.signature(), *leader, shred.merkle_root()));
     }
 }
 
@@ -49,18 +46,20 @@ mod tests {
     };
 
     #[test]
-    fn answers_as_verification_does_and_stays_small() {
+    fn one_shred_speaks_for_its_set_and_no_other_and_it_stays_small() {
         let mut roots = VerifiedRoots::new(4);
         for slot in 1..20 {
             let made = testing::make(slot, slot - 1, &[1; 10], false);
+            assert!(!roots.knows(&made.data[0], &leader().pubkey()));
+            roots.remember(&made.data[0], &leader().pubkey());
             for shred in made.data.iter().chain(&made.code) {
-                assert!(roots.verify(shred, &leader().pubkey()));
-                assert!(!roots.verify(shred, &Pubkey::default()));
+                assert!(roots.knows(shred, &leader().pubkey()));
+                assert!(!roots.knows(shred, &Pubkey::default()));
             }
             let mut forged = made.data[0].payload().to_vec();
             forged[70] ^= 1;
             if let Ok(forged) = Shred::parse(forged) {
-                assert!(!roots.verify(&forged, &leader().pubkey()), "right signature, other root");
+                assert!(!roots.knows(&forged, &leader().pubkey()), "right signature, other root");
             }
             assert!(roots.newer.len() + roots.older.len() <= 4);
         }

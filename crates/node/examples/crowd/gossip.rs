@@ -1,10 +1,12 @@
-//! Gossip as it is pushed: every node says each second which slots it has, and every fifth where it is; each word comes twice, by different ways. All
-//! begin at once, as they do for a node that starts. Each has a socket, and answers pings. Nobody pulls.
+//! Gossip as it comes to one node: every other says each second which slots it has, and every fifth where it is; each word is pushed twice, by different
+//! ways. All begin at once, as they do for a node that starts. Each has an address and a socket, and answers pings. Some pull, and lack a tenth of what
+//! was said.
 
 use {
     crate::{Cluster, Outcome, numbered, processor_time, world::port},
     std::{
-        net::UdpSocket,
+        collections::VecDeque,
+        net::{Ipv4Addr, UdpSocket},
         sync::Arc,
         thread::sleep,
         time::{Duration, Instant},
@@ -17,8 +19,9 @@ use {
         stages::gossip::GossipStage,
         topology::GossipOut,
     },
-    tandem_types::{Keypair, PACKET_BYTES_MAX, Signer},
+    tandem_types::{Hash, Keypair, PACKET_BYTES_MAX, Signer},
     tandem_wire::{
+        bloom::{Bloom, CrdsFilter, FilterPlan},
         contact_info::{ContactInfo, SocketTag, Version},
         crds::{CrdsData, CrdsValue, EpochSlots},
         epoch_slots::CompressedSlots,
@@ -31,7 +34,8 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     let Cluster { world, readers, mut voters, place, .. } = cluster;
     let unstaked = (voters.len()..nodes).map(|at| Keypair::new_from_array(numbered(4, at)));
     voters.remove(place);
-    let others = voters.into_iter().chain(unstaked).map(|key| Node::new(key, world.genesis.shred_version));
+    let others =
+        voters.into_iter().chain(unstaked).zip(0..).map(|(key, at)| Node::new(key, at, world.genesis.shred_version));
     let others = others.collect::<Outcome<Vec<_>>>()?;
 
     let (views, port, exit) = (&world.shared.views, port(), ExitLatch::default());
@@ -44,14 +48,24 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     let link = world.writers.gossip_packets.drops();
 
     let (began, mut all_known, mut worked) = (Instant::now(), None, vec![processor_time()?]);
+    let (mut said, mut pulls, mut answers) = (VecDeque::new(), 0, 0);
     for second in 0..2 * PHASE_S {
         for (step, some) in (1..).zip(others.chunks(others.len().div_ceil(STEPS as usize))) {
-            let values = some.iter().flat_map(|node| node.say(second));
+            let values: Vec<_> = some.iter().flat_map(|node| node.say(second)).collect();
+            said.extend(values.iter().map(|value| *value.hash()));
+            said.drain(..said.len().saturating_sub(REMEMBERED_S * others.len()));
+            for node in some.iter().take(PULLS_A_STEP) {
+                pulls += 1;
+                node.pull(pulls, &said).into_iter().for_each(|packet| _ = link.offer(packet));
+            }
             for (values, senders) in split_values(values).into_iter().zip(some.windows(2)) {
                 let push = |sender: &Node| sender.packet(&Protocol::PushMessage(sender.key.pubkey(), values.clone()));
                 senders.iter().filter_map(push).for_each(|packet| _ = link.offer(packet));
             }
-            some.iter().flat_map(Node::pongs).for_each(|packet| _ = link.offer(packet));
+            for (node, message) in some.iter().flat_map(|node| node.came().map(move |message| (node, message))) {
+                answers += u64::from(matches!(message, Protocol::PullResponse(..)));
+                node.pong(&message).into_iter().for_each(|packet| _ = link.offer(packet));
+            }
             all_known = all_known.or((views.peers.load().len() == others.len()).then(|| began.elapsed()));
             let next = began + Duration::from_secs(second) + Duration::from_secs(1) / STEPS * step;
             sleep(next.saturating_duration_since(Instant::now()));
@@ -63,7 +77,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     let all_known = all_known.ok_or_else(|| format!("only {} nodes are known", views.peers.load().len()))?;
     let cores = |phase: usize| (worked[phase + 1] - worked[phase]).as_secs_f64() / PHASE_S as f64;
     println!(
-        "gossip of {nodes} nodes: all are known after {all_known:.1?}; {:.2} cores in the first {PHASE_S} s, {:.2} in the next, {} packets lost",
+        "gossip of {nodes} nodes: all are known after {all_known:.1?}; {:.2} cores in the first {PHASE_S} s, {:.2} in the next, {} packets lost; {answers} packets answer {pulls} pulls",
         cores(0),
         cores(1),
         world.writers.gossip_packets.dropped()
@@ -78,9 +92,11 @@ struct Node {
 }
 
 impl Node {
-    fn new(key: Keypair, version: u16) -> Outcome<Self> {
+    fn new(key: Keypair, number: u32, version: u16) -> Outcome<Self> {
+        // What a pull may cost is counted by address.
+        let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
         let socket =
-            UdpSocket::bind("127.0.0.1:0").map_err(|error| format!("a socket for each node (ulimit -n): {error}"))?;
+            UdpSocket::bind((address, 0)).map_err(|error| format!("a socket for each node (ulimit -n): {error}"))?;
         socket.set_nonblocking(true)?;
         let mut contact = ContactInfo::new(key.pubkey(), 1, version, Version::default());
         contact.set_socket(SocketTag::Gossip, socket.local_addr()?)?;
@@ -96,15 +112,31 @@ impl Node {
         said.map(|data| Arc::new(CrdsValue::signed(data, |message| self.key.sign_message(message))))
     }
 
-    fn pongs(&self) -> impl Iterator<Item = Packet> {
+    /// For one part of the hashes, by `number`.
+    fn pull(&self, number: u64, said: &VecDeque<Hash>) -> Option<Packet> {
+        let mut contact = self.contact.clone();
+        contact.wallclock = wall_clock();
+        let caller = CrdsValue::signed(CrdsData::ContactInfo(contact), |message| self.key.sign_message(message));
+        let plan = FilterPlan::new(said.len(), CALLER_BYTES);
+        let bloom = Bloom::new(plan.shape.bits, (number..).take(plan.shape.keys).collect());
+        let mask = CrdsFilter::mask_of(number % plan.parts(), plan.mask_bits);
+        let mut filter = CrdsFilter { bloom, mask, mask_bits: plan.mask_bits };
+        let known: Vec<_> =
+            said.iter().filter(|hash| filter.covers(hash) && hash.as_ref()[31] >= LACKED_OF_256).collect();
+        known.into_iter().for_each(|hash| filter.bloom.add(hash));
+        self.packet(&Protocol::PullRequest(filter, Arc::new(caller)))
+    }
+
+    fn came(&self) -> impl Iterator<Item = Protocol> {
         let mut bytes = [0; PACKET_BYTES_MAX];
-        let came =
-            std::iter::from_fn(move || self.socket.recv(&mut bytes).ok().map(|len| Protocol::decode(&bytes[..len])));
-        came.filter_map(|message| {
-            let Ok(Protocol::PingMessage(ping)) = message else { return None };
-            let pong = Pong::answering(&ping, self.key.pubkey(), |message| self.key.sign_message(message));
-            self.packet(&Protocol::PongMessage(pong))
-        })
+        std::iter::from_fn(move || self.socket.recv(&mut bytes).ok().map(|len| Protocol::decode(&bytes[..len])))
+            .flatten()
+    }
+
+    fn pong(&self, message: &Protocol) -> Option<Packet> {
+        let Protocol::PingMessage(ping) = message else { return None };
+        let pong = Pong::answering(ping, self.key.pubkey(), |message| self.key.sign_message(message));
+        self.packet(&Protocol::PongMessage(pong))
     }
 
     fn packet(&self, message: &Protocol) -> Option<Packet> {
@@ -115,3 +147,9 @@ impl Node {
 const PHASE_S: u64 = 12;
 /// In which a second's words come.
 const STEPS: u32 = 100;
+/// A node sends 8 to 16 a second, most of them to those with stake: this is many times the share of one of 2,000.
+const PULLS_A_STEP: usize = 2;
+const LACKED_OF_256: u8 = 26;
+/// Longer than it takes all to say everything anew.
+const REMEMBERED_S: usize = 7;
+const CALLER_BYTES: usize = 200;

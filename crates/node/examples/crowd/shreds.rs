@@ -1,5 +1,5 @@
 //! Shreds as turbine brings them: all 64 of a set in any order, so that half of them are recovered before they come. All other nodes are one socket of
-//! this process, which nobody reads.
+//! this process, which nobody reads. The first half of the blocks comes as fast as it is taken, the second a set at a time, as full blocks bring them.
 
 use {
     crate::{Cluster, Outcome, numbered, processor_time, shuffle, world::port},
@@ -25,7 +25,7 @@ use {
 pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     let sink = port();
     let address = sink.socket()?.local_addr()?;
-    let packets = blocks(&cluster, address)?;
+    let mut packets = blocks(&cluster, address)?;
     let Cluster { world, readers, ledger, voters, place } = cluster;
     let others = (voters.len()..nodes).map(|at| Pubkey::from(numbered(4, at)));
     let contact = |key| {
@@ -37,33 +37,56 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
 
     let (out, exit) = (ShredsOut::of(&world.writers), ExitLatch::default());
     let (shared, clock) = (world.shared.clone(), world.shared.clock);
-    let stage = ShredStage::new(shared, out, readers.tvu_packets, readers.shreds, port(), ledger, AddressRule::Any)?;
+    let links = (readers.tvu_packets, readers.shreds);
+    let stage = ShredStage::new(shared, out, links, &world.bells.shreds, port(), ledger, AddressRule::Any)?;
     let thread = StageThread::spawn("shreds", Box::new(stage), world.bells.shreds.clone(), clock, exit.clone())?;
-    let (count, link) = (packets.len() as f64, world.writers.tvu_packets.waits());
-    let (began, worked) = (Instant::now(), processor_time()?);
+    let link = world.writers.tvu_packets.waits();
+    let send = |packet| link.send(packet).map_err(|failure| failure.to_string());
+    let counted = |name| views.counters.all().get(name).copied().unwrap_or(0) as f64;
+    let until_through = |count: usize| {
+        while counted("shreds_through_turbine") < count as f64 {
+            sleep(Duration::from_micros(100));
+        }
+    };
+    let blocks = packets.len() / (SETS * SET);
+    let paced = packets.split_off(blocks / 2 * SETS * SET);
+
+    let (mut sent, began, worked) = (packets.len(), Instant::now(), processor_time()?);
     for packet in packets {
         // No more than a few milliseconds' worth: a long queue would hide what small batches cost.
         while link.waiting() >= WAITING_MAX {
             sleep(Duration::from_micros(500));
         }
-        link.send(packet).map_err(|failure| failure.to_string())?;
+        send(packet)?;
     }
-    while link.waiting() > 0 {
-        sleep(Duration::from_millis(1));
-    }
-    exit.stop_stages();
-    let (took, worked) = (began.elapsed().as_secs_f64(), (processor_time()? - worked).as_secs_f64());
-    thread.join();
-
-    let counted = |name| views.counters.all().get(name).copied().unwrap_or(0) as f64;
-    let whole = (1..=SLOTS).filter(|slot| views.ledger.is_complete(*slot)).count();
-    assert_eq!(whole * SETS * 2 * DATA_SHREDS_PER_SET, count as usize, "all blocks are in the ledger");
+    until_through(sent);
+    let (count, took, worked) =
+        (sent as f64, began.elapsed().as_secs_f64(), (processor_time()? - worked).as_secs_f64());
     println!(
         "of {nodes} nodes the one with place {place} by stake: {:.0} shreds a second on {:.1} cores, {:.1} receivers each, {:.0} % recovered",
         count / took,
         worked / took,
         counted("shreds_retransmitted") / count,
         100.0 * counted("shreds_recovered") / count,
+    );
+
+    let (ahead, mut delays, mut paced) = (counted("shreds_drawn_ahead"), Vec::new(), paced.into_iter().peekable());
+    while paced.peek().is_some() {
+        let began = Instant::now();
+        paced.by_ref().take(SET).try_for_each(send)?;
+        sent += SET;
+        until_through(sent);
+        delays.push(began.elapsed());
+        sleep((Duration::from_secs(SET as u64) / FULL_RATE).saturating_sub(began.elapsed()));
+    }
+    exit.stop_stages();
+    thread.join();
+    assert_eq!((1..=SLOTS).filter(|slot| views.ledger.is_complete(*slot)).count(), blocks, "all are in the ledger");
+    delays.sort_unstable();
+    println!(
+        "  at {FULL_RATE} a second a set is sent on after {:.1?} (median), {:.0} % were drawn ahead",
+        delays[delays.len() / 2],
+        100.0 * (counted("shreds_drawn_ahead") - ahead) / (delays.len() * SET) as f64,
     );
     Ok(())
 }
@@ -89,7 +112,9 @@ fn blocks(cluster: &Cluster, from: SocketAddr) -> Outcome<Vec<Packet>> {
     Ok(packets)
 }
 
-const SLOTS: u64 = 40;
+const SLOTS: u64 = 48;
+const SET: usize = 2 * DATA_SHREDS_PER_SET;
+const FULL_RATE: u32 = 7_000;
 /// Of a block: 1.1 MB.
 const SETS: usize = 40;
 /// What fits the last set too, which has less room.

@@ -2,6 +2,7 @@
 //! to replay. Our own shreds are kept and logged before anyone sees them.
 
 mod admission;
+mod ahead;
 #[cfg(test)]
 mod tests;
 mod turbine;
@@ -11,17 +12,20 @@ use {
     crate::{
         stage::{Progress, Stage},
         topology::{GossipCommand, ProducerInput, ReplayInput, Shared, ShredInput, ShredsOut, VoteInput},
+        workers::cores,
     },
     admission::Admission,
+    rayon::ThreadPoolBuilder,
     std::{
         collections::{BTreeMap, btree_map::Entry},
         error::Error as _,
         io,
+        sync::Arc,
         time::Duration,
     },
     tandem_bank::Bank,
     tandem_chain::ChainEvent,
-    tandem_env::{Rx, exit::Failure, wall_clock},
+    tandem_env::{Doorbell, Rx, exit::Failure, wall_clock},
     tandem_gossip::Publication,
     tandem_ledger::{ConflictKind, DuplicateEvidence, InsertReport, Ledger, LedgerError, Source},
     tandem_net::{Packet, UdpPort},
@@ -59,25 +63,29 @@ enum Own {
 }
 
 impl ShredStage {
-    /// `port` is the TVU socket, from which shreds are sent on.
+    /// `port` is the TVU socket, from which shreds are sent on. `bell` rings when a worker is done.
     pub fn new(
         shared: Shared,
         out: ShredsOut,
-        packets: Rx<Packet>,
-        inbox: Rx<ShredInput>,
+        (packets, inbox): (Rx<Packet>, Rx<ShredInput>),
+        bell: &Doorbell,
         port: UdpPort,
-        ledger: Ledger,
+        mut ledger: Ledger,
         rule: AddressRule,
     ) -> io::Result<Self> {
+        // What has come in a burst is checked and recovered there, while the stage waits: not behind replay's work, nor the door's.
+        let pool = ThreadPoolBuilder::new().num_threads(cores().min(POOL_MAX));
+        let pool = Arc::new(pool.thread_name(|number| format!("shreds-{number}")).build().map_err(io::Error::other)?);
+        ledger.recover_on(pool.clone());
         Ok(Self {
             shared,
             out,
             packets,
             inbox,
             ledger,
-            admission: Admission::new(),
+            admission: Admission::new(pool),
             deduper: Deduper::new(DEDUP_MAX),
-            turbine: Turbine::new(port, rule)?,
+            turbine: Turbine::new(port, rule, bell)?,
             own: BTreeMap::new(),
             begun: BTreeMap::new(),
             complete: BTreeMap::new(),
@@ -86,21 +94,18 @@ impl ShredStage {
     }
 
     fn take_packets(&mut self, bank: &Bank) -> Result<bool, Failure> {
-        let packets: Vec<Packet> = std::iter::from_fn(|| self.packets.pop()).take(PACKETS_A_STEP).collect();
+        let packets: Vec<_> = std::iter::from_fn(|| Some(self.packets.pop()?.bytes)).take(PACKETS_A_STEP).collect();
         if packets.is_empty() {
             return Ok(false);
         }
         let views = self.shared.views.clone();
         views.counters.add("shreds_received", packets.len() as u64);
-        let mut shreds = Vec::with_capacity(packets.len());
-        for packet in packets {
-            let Some(shred) = self.admission.admit(&views, bank, packet.bytes) else { continue };
-            if self.deduper.admit(&shred) {
-                if let Entry::Vacant(slot) = self.begun.entry(shred.slot()) {
-                    slot.insert(self.shared.clock.now());
-                    self.tell(ChainEvent::FirstShred(shred.slot()));
-                }
-                shreds.push(shred);
+        let mut shreds = self.admission.admit(&views, bank, packets);
+        shreds.retain(|shred| self.deduper.admit(shred));
+        for shred in &shreds {
+            if let Entry::Vacant(slot) = self.begun.entry(shred.slot()) {
+                slot.insert(self.shared.clock.now());
+                self.tell(ChainEvent::FirstShred(shred.slot()));
             }
         }
         // Others wait for them.
@@ -112,8 +117,7 @@ impl ShredStage {
     }
 
     fn take_repaired(&mut self, bank: &Bank, repaired: Vec<Shred>) -> Result<(), Failure> {
-        let views = self.shared.views.clone();
-        let genuine = repaired.into_iter().filter(|shred| self.admission.verify(&views, bank, shred)).collect();
+        let genuine = self.admission.verify(&self.shared.views, bank, repaired);
         self.insert(genuine, Source::Repair).map(|_recovered| ())
     }
 
@@ -314,6 +318,7 @@ impl Stage for ShredStage {
         if inputs || packets {
             return Ok(Progress::Busy);
         }
+        self.turbine.draw_ahead(&bank);
         let again = (!self.progress.is_empty()).then(|| now + TELL_AGAIN_AFTER);
         Ok(Progress::Idle(again))
     }
@@ -331,6 +336,8 @@ fn broken(error: LedgerError) -> Failure {
 }
 
 const PACKETS_A_STEP: usize = 256;
+/// A step's packets are four sets.
+const POOL_MAX: usize = 4;
 const INPUTS_A_STEP: usize = 256;
 /// Shreds of about thirty full blocks.
 const DEDUP_MAX: usize = 1 << 16;

@@ -199,8 +199,8 @@ impl Parts<'_> {
         let shreds = ShredStage::new(
             shared.clone(),
             ShredsOut::of(writers),
-            readers.tvu_packets,
-            readers.shreds,
+            (readers.tvu_packets, readers.shreds),
+            &bells.shreds,
             ports.tvu.clone(),
             ledger,
             contacts::address_rule(config),

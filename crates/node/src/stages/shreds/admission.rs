@@ -2,7 +2,8 @@
 
 use {
     agave_feature_set::enforce_correct_proof_size,
-    std::sync::atomic::Ordering::Relaxed,
+    rayon::{ThreadPool, prelude::*},
+    std::sync::{Arc, PoisonError, RwLock, atomic::Ordering::Relaxed},
     tandem_bank::Bank,
     tandem_shred::{Policy, Shred, ShredHeader, SlotRules, VerifiedRoots, max_slot, peek},
     tandem_types::{Pubkey, Slot},
@@ -10,16 +11,21 @@ use {
 };
 
 pub(super) struct Admission {
-    verified: VerifiedRoots,
+    pool: Arc<ThreadPool>,
+    verified: RwLock<VerifiedRoots>,
     policy: Policy,
     /// What the policy was made of: root, and slot of the bank whose features count.
     made_of: Option<(Slot, Slot)>,
 }
 
+/// By the name of its counter.
+type Refusal = &'static str;
+
 impl Admission {
-    pub fn new() -> Self {
+    /// `pool`: for many at once.
+    pub fn new(pool: Arc<ThreadPool>) -> Self {
         let policy = Policy { root: 0, max_slot: 0, shred_version: 0, rules: Vec::new() };
-        Self { verified: VerifiedRoots::new(VERIFIED_MAX), policy, made_of: None }
+        Self { pool, verified: RwLock::new(VerifiedRoots::new(VERIFIED_MAX)), policy, made_of: None }
     }
 
     /// Takes note of where the chain is now.
@@ -31,25 +37,35 @@ impl Admission {
         }
     }
 
-    /// A packet from turbine. Counted if it is refused.
-    pub fn admit(&mut self, views: &Views, bank: &Bank, packet: Vec<u8>) -> Option<Shred> {
-        let header = peek(&packet);
-        let wanted = header.is_some_and(|header| self.is_wanted(&header));
-        let shred = wanted.then(|| Shred::parse(packet).ok()).flatten();
-        let Some(shred) = shred else {
-            views.counters.add("shreds_discarded", 1);
-            return None;
-        };
-        self.is_genuine(views, bank, &shred).then_some(shred)
+    /// Packets from turbine.
+    pub fn admit(&self, views: &Views, bank: &Bank, packets: Vec<Vec<u8>>) -> Vec<Shred> {
+        self.genuine(views, bank, packets, |packet| {
+            peek(&packet).filter(|header| self.is_wanted(header)).and_then(|_| Shred::parse(packet).ok())
+        })
     }
 
-    /// An answer to a repair request.
-    pub fn verify(&mut self, views: &Views, bank: &Bank, shred: &Shred) -> bool {
-        if !self.is_wanted(shred.header()) {
-            views.counters.add("shreds_discarded", 1);
-            return false;
-        }
-        self.is_genuine(views, bank, shred)
+    /// Answers to repair requests.
+    pub fn verify(&self, views: &Views, bank: &Bank, shreds: Vec<Shred>) -> Vec<Shred> {
+        self.genuine(views, bank, shreds, |shred| self.is_wanted(shred.header()).then_some(shred))
+    }
+
+    /// In their order. The others are counted.
+    fn genuine<T: Send>(
+        &self,
+        views: &Views,
+        bank: &Bank,
+        came: Vec<T>,
+        wanted: impl Fn(T) -> Option<Shred> + Sync,
+    ) -> Vec<Shred> {
+        let judge = |each| self.signed(bank, wanted(each).ok_or("shreds_discarded")?);
+        let judged: Vec<_> = if came.len() >= 2 * SHREDS_A_THREAD_MIN {
+            self.pool.install(|| came.into_par_iter().with_min_len(SHREDS_A_THREAD_MIN).map(judge).collect())
+        } else {
+            came.into_iter().map(judge).collect()
+        };
+        // It is on the metrics page before the first forgery.
+        views.counters.add(BAD_SIGNATURE, 0);
+        judged.into_iter().filter_map(|judged| judged.inspect_err(|why| views.counters.add(why, 1)).ok()).collect()
     }
 
     /// Slot 0 comes from the genesis; nobody leads it.
@@ -57,14 +73,15 @@ impl Admission {
         header.slot > 0 && self.policy.check(header).is_ok()
     }
 
-    fn is_genuine(&mut self, views: &Views, bank: &Bank, shred: &Shred) -> bool {
-        let Some(leader) = bank.leader_at(shred.slot()) else {
-            views.counters.add("shreds_leader_unknown", 1);
-            return false;
-        };
-        let is_genuine = self.verified.verify(shred, &leader.identity);
-        views.counters.add("shreds_bad_signature", u64::from(!is_genuine));
-        is_genuine
+    fn signed(&self, bank: &Bank, shred: Shred) -> Result<Shred, Refusal> {
+        let leader = bank.leader_at(shred.slot()).ok_or("shreds_leader_unknown")?.identity;
+        if !self.verified.read().unwrap_or_else(PoisonError::into_inner).knows(&shred, &leader) {
+            if !shred.verify(&leader) {
+                return Err(BAD_SIGNATURE);
+            }
+            self.verified.write().unwrap_or_else(PoisonError::into_inner).remember(&shred, &leader);
+        }
+        Ok(shred)
     }
 }
 
@@ -96,5 +113,8 @@ pub(in crate::stages) fn is_in_force(bank: &Bank, feature: &Pubkey, slot: Slot) 
         .is_some_and(|activated| schedule.get_epoch(activated) < schedule.get_epoch(slot))
 }
 
+const BAD_SIGNATURE: Refusal = "shreds_bad_signature";
+/// Fewer are checked before another thread is awake.
+const SHREDS_A_THREAD_MIN: usize = 48;
 /// FEC sets whose signature is remembered: about a minute of full blocks.
 const VERIFIED_MAX: usize = 1 << 13;

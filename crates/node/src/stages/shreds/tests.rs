@@ -1,10 +1,11 @@
+mod crowd;
+
 use {
     super::*,
     crate::{
         stages::testing::{World, leader, port, received, settle, world},
         topology::{Readers, ShredsOut},
     },
-    std::sync::Arc,
     tandem_net::UdpPort,
     tandem_shred::Shredded,
     tandem_types::{BlockKey, Hash, Keypair, Pubkey, Signer},
@@ -34,8 +35,8 @@ impl Case {
         let stage = ShredStage::new(
             world.shared.clone(),
             ShredsOut::of(&world.writers),
-            tvu_packets,
-            shreds,
+            (tvu_packets, shreds),
+            &world.bells.shreds,
             port(),
             ledger,
             AddressRule::Any,

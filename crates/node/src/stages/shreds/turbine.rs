@@ -1,17 +1,17 @@
 //! Sending shreds: those of others on to our children, our own each to its one first receiver.
 //!
 //! Our place in the tree is a matter of up to thousands of draws for each shred, and a node with much stake sends each to dozens. In a large cluster that is
-//! the workers' job, while the stage stores; what they have no room for it does itself.
+//! the workers' job, while the stage stores; what they have no room for it does itself. When nothing comes they draw ahead.
 
 use {
-    super::admission::is_in_force,
+    super::{admission::is_in_force, ahead::Ahead},
     crate::workers::{Crew, Workers, cores},
     agave_feature_set::switch_to_chacha8_turbine,
-    std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc},
+    std::{cell::RefCell, collections::BTreeMap, io, net::SocketAddr, sync::Arc},
     tandem_bank::Bank,
     tandem_env::Doorbell,
     tandem_net::UdpPort,
-    tandem_shred::Shred,
+    tandem_shred::{Shred, ShredId},
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
     tandem_types::{Epoch, Hash, Pubkey, Signature, Slot},
     tandem_views::Views,
@@ -26,26 +26,44 @@ pub(super) struct Turbine {
     me: Pubkey,
     peers: Arc<Vec<ContactInfo>>,
     contact: Arc<ContactInfo>,
-    workers: Workers<Job, ()>,
+    /// How often that has changed: what was drawn before is of no use.
+    changes: u64,
+    workers: Workers<Job, Option<Drawn>>,
+    /// So many may draw ahead.
+    spare: usize,
+    ahead: Ahead,
     /// Our signature of the last set that wanted one: its shreds come together.
     resigned: Option<(Pubkey, Hash, Signature)>,
 }
 
-/// Shreds to be sent on, each with its leader and the cluster of its epoch.
-struct Job {
-    shreds: Vec<(Shred, Pubkey, Arc<ClusterNodes>)>,
-    port: UdpPort,
-    views: Arc<Views>,
+enum Job {
+    Send { shreds: Vec<(Shred, Children)>, port: UdpPort, views: Arc<Views> },
+    DrawAhead { ids: Vec<ShredId>, tree: Tree, changes: u64 },
+}
+
+enum Children {
+    Drawn(Vec<SocketAddr>),
+    In(Tree),
+}
+
+/// What the places for a slot's shreds are drawn from.
+struct Tree {
+    leader: Pubkey,
+    cluster: Arc<ClusterNodes>,
+}
+
+struct Drawn {
+    children: Vec<(ShredId, Vec<SocketAddr>)>,
+    changes: u64,
 }
 
 impl Turbine {
     /// With threads of its own.
-    pub fn new(port: UdpPort, rule: AddressRule) -> io::Result<Self> {
+    pub fn new(port: UdpPort, rule: AddressRule, bell: &Doorbell) -> io::Result<Self> {
         let nobody = ContactInfo::new(Pubkey::default(), 0, 0, Default::default());
         let threads = (cores() / 2).clamp(1, WORKERS_MAX);
-        // The stage needs nothing back, and is not woken.
         let crew = Crew { name: "turbine", threads, room: JOBS_A_WORKER * threads };
-        let workers = Workers::start(crew, &Doorbell::default(), Job::run)?;
+        let workers = Workers::start(crew, bell, Job::run)?;
         Ok(Self {
             port,
             rule,
@@ -53,7 +71,10 @@ impl Turbine {
             me: Pubkey::default(),
             peers: Arc::default(),
             contact: Arc::new(nobody),
+            changes: 0,
             workers,
+            spare: (threads - 1).max(1),
+            ahead: Ahead::default(),
             resigned: None,
         })
     }
@@ -63,18 +84,37 @@ impl Turbine {
         let (me, peers, contact) = (views.speaker.key().pubkey(), views.peers.load_full(), views.contact.load_full());
         if me != self.me || !Arc::ptr_eq(&peers, &self.peers) || !Arc::ptr_eq(&contact, &self.contact) {
             self.clusters.clear();
+            self.ahead.forget();
+            self.changes += 1;
             (self.me, self.peers, self.contact) = (me, peers, contact);
         }
     }
 
     /// `shreds` are verified. Those of our own slots stay here.
     pub fn retransmit(&mut self, views: &Arc<Views>, bank: &Bank, shreds: &[Shred]) {
-        for some in shreds.chunks(SHREDS_A_JOB) {
-            let shreds: Vec<_> = some.iter().filter_map(|shred| self.prepare(views, bank, shred)).collect();
-            let draws: usize = shreds.iter().map(|(.., cluster)| cluster.nodes().len()).sum();
-            let job = Job { shreds, port: self.port.clone(), views: views.clone() };
-            while self.workers.take().is_some() {}
-            if draws >= DRAWS_MIN && self.workers.has_room() { self.workers.give(job) } else { job.run() }
+        self.take_back();
+        let prepared: Vec<_> = shreds.iter().filter_map(|shred| self.prepare(views, bank, shred)).collect();
+        let ahead = prepared.iter().filter(|(_, children)| matches!(children, Children::Drawn(_))).count();
+        views.counters.add("shreds_drawn_ahead", ahead as u64);
+        let mut prepared = prepared.into_iter().peekable();
+        while prepared.peek().is_some() {
+            let shreds: Vec<_> = prepared.by_ref().take(SHREDS_A_JOB).collect();
+            let work: usize = shreds.iter().map(|(_, children)| children.work()).sum();
+            let job = Job::Send { shreds, port: self.port.clone(), views: views.clone() };
+            self.take_back();
+            if work >= WORK_MIN && self.workers.has_room() { self.workers.give(job) } else { drop(job.run()) }
+        }
+    }
+
+    /// For workers that have nothing to do; in a small cluster there is nothing to gain.
+    pub fn draw_ahead(&mut self, bank: &Bank) {
+        self.take_back();
+        while self.workers.out() < self.spare
+            && let Some((slot, ids)) = self.ahead.next()
+        {
+            if let Some(tree) = self.tree(bank, slot).filter(|tree| tree.cluster.nodes().len() >= AHEAD_NODES_MIN) {
+                self.workers.give(Job::DrawAhead { ids, tree, changes: self.changes });
+            }
         }
     }
 
@@ -90,13 +130,31 @@ impl Turbine {
         views.counters.add("shreds_broadcast", send(&self.port, out.iter().copied()));
     }
 
-    fn prepare(&mut self, views: &Views, bank: &Bank, shred: &Shred) -> Option<(Shred, Pubkey, Arc<ClusterNodes>)> {
-        let leader = bank.leader_at(shred.slot()).map(|leader| leader.identity).filter(|leader| *leader != self.me)?;
-        let (cluster, mut shred) = (self.cluster(bank, shred.slot())?.clone(), shred.clone());
-        if shred.resigned() {
-            shred.resign(&self.signature(views, &leader, shred.merkle_root())?);
+    #[cfg(test)]
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.workers.out() == 0
+    }
+
+    fn take_back(&mut self) {
+        let done = std::iter::from_fn(|| self.workers.take()).flatten();
+        for (id, children) in done.filter(|drawn| drawn.changes == self.changes).flat_map(|drawn| drawn.children) {
+            self.ahead.keep(id, children);
         }
-        Some((shred, leader, cluster))
+    }
+
+    fn prepare(&mut self, views: &Views, bank: &Bank, shred: &Shred) -> Option<(Shred, Children)> {
+        let (tree, mut shred) = (self.tree(bank, shred.slot())?, shred.clone());
+        if shred.resigned() {
+            shred.resign(&self.signature(views, &tree.leader, shred.merkle_root())?);
+        }
+        let children = self.ahead.take(&shred).map_or(Children::In(tree), Children::Drawn);
+        Some((shred, children))
+    }
+
+    /// `None` for a slot of our own.
+    fn tree(&mut self, bank: &Bank, slot: Slot) -> Option<Tree> {
+        let leader = bank.leader_at(slot).map(|leader| leader.identity).filter(|leader| *leader != self.me)?;
+        Some(Tree { leader, cluster: self.cluster(bank, slot)?.clone() })
     }
 
     fn cluster(&mut self, bank: &Bank, slot: Slot) -> Option<&Arc<ClusterNodes>> {
@@ -132,13 +190,44 @@ impl Turbine {
 }
 
 impl Job {
-    fn run(self) {
-        let (mut room, mut out) = (Room::default(), Vec::new());
-        for (shred, leader, cluster) in &self.shreds {
-            let children = cluster.retransmit_children(&mut room, shred.id().seed(leader), leader, FANOUT);
-            out.extend(children.into_iter().flatten().map(|to| (to, shred)));
+    fn run(self) -> Option<Drawn> {
+        match self {
+            Self::Send { shreds, port, views } => {
+                let mut out = Vec::new();
+                for (shred, children) in &shreds {
+                    let children = match children {
+                        Children::Drawn(children) => children,
+                        Children::In(tree) => &tree.children(shred.id()),
+                    };
+                    out.extend(children.iter().map(|to| (*to, shred)));
+                }
+                views.counters.add("shreds_retransmitted", send(&port, out.into_iter()));
+                views.counters.add("shreds_through_turbine", shreds.len() as u64);
+                None
+            }
+            Self::DrawAhead { ids, tree, changes } => {
+                Some(Drawn { children: ids.into_iter().map(|id| (id, tree.children(id))).collect(), changes })
+            }
         }
-        self.views.counters.add("shreds_retransmitted", send(&self.port, out.into_iter()));
+    }
+}
+
+impl Children {
+    /// In draws, at most.
+    fn work(&self) -> usize {
+        match self {
+            Self::Drawn(children) => children.len() * DRAWS_A_DATAGRAM,
+            Self::In(tree) => tree.cluster.nodes().len(),
+        }
+    }
+}
+
+impl Tree {
+    fn children(&self, id: ShredId) -> Vec<SocketAddr> {
+        thread_local!(static ROOM: RefCell<Room> = RefCell::default());
+        let Self { leader, cluster } = self;
+        ROOM.with_borrow_mut(|room| cluster.retransmit_children(room, id.seed(leader), leader, FANOUT))
+            .unwrap_or_default()
     }
 }
 
@@ -154,4 +243,7 @@ const WORKERS_MAX: usize = 8;
 const SHREDS_A_JOB: usize = 8;
 const JOBS_A_WORKER: usize = 4;
 /// For less no other thread is woken.
-const DRAWS_MIN: usize = 4_000;
+const WORK_MIN: usize = 4_000;
+const DRAWS_A_DATAGRAM: usize = 150;
+/// With fewer the tree has one layer, whose root is found by the first draw.
+const AHEAD_NODES_MIN: usize = FANOUT + 3;

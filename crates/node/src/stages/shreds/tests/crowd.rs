@@ -1,0 +1,126 @@
+//! In a cluster that is large enough for workers, and with bursts that are large enough for the pool.
+
+use {
+    super::*,
+    std::{collections::BTreeSet, net::SocketAddr, thread::sleep},
+    tandem_turbine::{Cipher, ClusterNodes, FANOUT, Room},
+};
+
+/// Nodes without stake behind three sockets, so that it shows who was drawn.
+struct Crowd {
+    ports: [UdpPort; 3],
+    nodes: Vec<(Pubkey, SocketAddr)>,
+}
+
+impl Crowd {
+    fn around(case: &Case) -> Self {
+        let ports = [port(), port(), port()];
+        let key = |number: usize| Pubkey::from(std::array::from_fn::<u8, 32, _>(|at| (number >> (at % 2 * 8)) as u8));
+        let nodes: Vec<_> = (1..=900).map(|number| (key(number), ports[number % 3].local_addr())).collect();
+        let contact = |(key, tvu): &(Pubkey, SocketAddr)| {
+            let mut contact = ContactInfo::new(*key, 1, 1, Version::default());
+            contact.set_socket(SocketTag::Tvu, *tvu).expect("a socket");
+            contact
+        };
+        case.world.shared.views.peers.store(Arc::new(nodes.iter().map(contact).collect()));
+        Self { ports, nodes }
+    }
+
+    /// How many datagrams each socket is due, by the tree alone.
+    fn due(&self, case: &Case, shreds: &[Shred]) -> [usize; 3] {
+        let (me, leader) = (case.world.shared.views.speaker.key().pubkey(), leader().pubkey());
+        let is_new = is_in_force(&case.world.root, &agave_feature_set::switch_to_chacha8_turbine::id(), 1);
+        let cipher = if is_new { Cipher::ChaCha8 } else { Cipher::ChaCha20 };
+        let stakes = [(leader, 1)].into();
+        let cluster = ClusterNodes::new(me, None, &stakes, self.nodes.clone(), cipher, AddressRule::Any);
+        let children = |shred: &Shred| {
+            cluster
+                .retransmit_children(&mut Room::default(), shred.id().seed(&leader), &leader, FANOUT)
+                .expect("not ours")
+        };
+        let all: Vec<SocketAddr> = shreds.iter().flat_map(children).collect();
+        self.ports.each_ref().map(|port| all.iter().filter(|to| **to == port.local_addr()).count())
+    }
+
+    /// Sends them, and looks at what is sent on.
+    fn check(&self, case: &mut Case, shreds: &[Shred]) {
+        let through = case.world.count("shreds_through_turbine") + shreds.len() as u64;
+        case.turbine(shreds);
+        rest(case);
+        assert_eq!(case.world.count("shreds_through_turbine"), through);
+        let due = self.due(case, shreds);
+        assert_eq!(self.ports.each_ref().map(received), due);
+        assert!(due.iter().sum::<usize>() > 0, "this node has a child for one of them");
+    }
+}
+
+/// Until the workers have sent all, and drawn all that there is to draw.
+fn rest(case: &mut Case) {
+    while {
+        settle(&mut case.stage);
+        !case.stage.turbine.is_at_rest()
+    } {
+        sleep(Duration::from_millis(1));
+    }
+}
+
+fn sets(world: &World, slot: Slot, entries: usize) -> Shredded {
+    let entries = vec![tandem_entry::Entry { num_hashes: 1, ..Default::default() }; entries];
+    world.shred(slot, slot - 1, world.root_id(), &entries, true)
+}
+
+fn both(block: &Shredded) -> Vec<Shred> {
+    [&block.data[..], &block.code[..]].concat()
+}
+
+#[test]
+fn the_same_nodes_get_a_shred_whether_they_were_drawn_ahead_or_not() {
+    let mut case = Case::new();
+    case.follow();
+    let crowd = Crowd::around(&case);
+    let blocks = |case: &Case, slots: std::ops::Range<Slot>| -> Vec<Shred> {
+        slots.flat_map(|slot| both(&sets(&case.world, slot, 1_000))).collect()
+    };
+    let first = blocks(&case, 1..7);
+    crowd.check(&mut case, &first);
+    let mut ahead = Vec::new();
+    // One block at a time: there is time for the next one's two sets.
+    for slot in 7..13 {
+        let (block, before) = (blocks(&case, slot..slot + 1), case.world.count("shreds_drawn_ahead"));
+        case.turbine(&block);
+        rest(&mut case);
+        assert_eq!(case.world.count("shreds_drawn_ahead") - before, 128);
+        ahead.extend(block);
+    }
+    let due = crowd.due(&case, &ahead);
+    assert_eq!(crowd.ports.each_ref().map(received), due);
+    assert!(due.iter().sum::<usize>() > 0);
+}
+
+/// Its place in the tree is its key's.
+#[test]
+fn what_was_drawn_for_one_identity_is_not_used_by_another() {
+    let mut case = Case::new();
+    case.follow();
+    let _crowd = Crowd::around(&case);
+    case.turbine(&both(&sets(&case.world, 1, 1_000)));
+    rest(&mut case);
+    case.world.vault.stand_by_as(Keypair::new_from_array([44; 32]));
+    case.turbine(&both(&sets(&case.world, 2, 1_000)));
+    assert_eq!(case.world.count("shreds_drawn_ahead"), 0);
+}
+
+#[test]
+fn a_burst_is_checked_and_recovered_side_by_side_and_a_forgery_in_it_is_not_kept() {
+    let mut case = Case::new();
+    case.follow();
+    let block = sets(&case.world, 1, 2_200);
+    let (forger, entries) = (Keypair::new_from_array([43; 32]), case.world.entries(&case.world.root, 1));
+    let forged = case.world.shred_as(&forger, 1, 0, case.world.root_id(), &entries, true).data;
+    let half = |shreds: &[Shred]| shreds.iter().step_by(2).cloned().collect::<Vec<_>>();
+    case.turbine(&[half(&block.code), forged, half(&block.data)].concat());
+    let sets: BTreeSet<u32> = block.data.iter().map(Shred::fec_set_index).collect();
+    assert_eq!((sets.len(), case.world.count("shreds_recovered")), (4, 128));
+    assert_eq!(case.world.count("shreds_bad_signature"), 32);
+    assert_eq!(case.world.shared.views.ledger.block(1).expect("complete").expect("entries").len(), 2_200);
+}
