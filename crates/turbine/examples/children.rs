@@ -24,11 +24,11 @@ fn main() {
         let (mut room, mut shreds, mut sent) = (Room::default(), 0_u32, 0);
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(1) {
-            let mut seed = [3; 32];
-            seed[..4].copy_from_slice(&shreds.to_le_bytes());
-            let children = cluster.retransmit_children(&mut room, seed, &key(shreds % 7), FANOUT);
-            sent += children.map_or(0, |children| children.len());
-            shreds += 1;
+            let seed = |number: u32| std::array::from_fn(|at| number.to_le_bytes()[at % 4]);
+            let seeds: Vec<[u8; 32]> = (shreds..shreds + AT_ONCE).map(seed).collect();
+            let children = cluster.retransmit_children(&mut room, &seeds, &key(shreds % 7), FANOUT);
+            sent += children.iter().flatten().flatten().count();
+            shreds += AT_ONCE;
         }
         let each = began.elapsed().as_secs_f64() / f64::from(shreds);
         let sent = sent as f64 / f64::from(shreds);
@@ -38,6 +38,9 @@ fn main() {
         );
     }
 }
+
+/// As the node's workers do.
+const AT_ONCE: u32 = 16;
 
 fn key(n: u32) -> Pubkey {
     let mut bytes = [9; 32];

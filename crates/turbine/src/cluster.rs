@@ -3,7 +3,7 @@
 use {
     crate::{
         rng::{Cipher, TurbineRng},
-        shuffle::WeightedShuffle,
+        shuffle::{Order, WeightedShuffle},
         tree,
     },
     std::{
@@ -35,9 +35,9 @@ pub enum AddressRule {
     OnePerIp,
 }
 
-/// Room to draw an order in: whoever keeps it does not ask for a hundred kilobytes for each shred.
+/// Room to draw orders in: whoever keeps it does not ask for a hundred kilobytes for each shred.
 #[derive(Default)]
-pub struct Room(WeightedShuffle);
+pub struct Room([Order; 3]);
 
 /// A shred of our own came back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -49,6 +49,8 @@ pub struct ClusterNodes {
     me: Pubkey,
     cipher: Cipher,
     nodes: Vec<Node>,
+    /// So many of them have stake.
+    staked: usize,
     places: HashMap<Pubkey, usize>,
     shuffle: WeightedShuffle,
     /// Without us: a leader does not send to itself.
@@ -88,7 +90,8 @@ impl ClusterNodes {
         if let Some(place) = places.get(&me) {
             broadcast.remove(*place);
         }
-        Self { me, cipher, nodes, places, shuffle, broadcast }
+        let staked = nodes.partition_point(|node| node.stake > 0);
+        Self { me, cipher, nodes, staked, places, shuffle, broadcast }
     }
 
     pub fn nodes(&self) -> &[Node] {
@@ -101,17 +104,55 @@ impl ClusterNodes {
         Some(&self.nodes[index])
     }
 
-    /// The nodes we send a shred of `leader`'s on to.
+    /// For each of these shreds of `leader`'s the nodes we send it on to. Several at once take less time.
+    ///
+    /// Each place that is looked at is a draw, and most nodes have no child: nothing is drawn behind the last node that has one, unless it is for children of ours.
     pub fn retransmit_children(
         &self,
-        room: &mut Room,
-        seed: [u8; 32],
+        Room([waiting, one, other]): &mut Room,
+        seeds: &[[u8; 32]],
         leader: &Pubkey,
         fanout: usize,
-    ) -> Result<Vec<SocketAddr>, Loopback> {
-        let order = self.order(room, seed, leader)?;
+    ) -> Result<Vec<Vec<SocketAddr>>, Loopback> {
+        if *leader == self.me {
+            return Err(Loopback);
+        }
         let count = self.nodes.len() - usize::from(self.places.contains_key(leader));
-        Ok(children_in(order, count, &self.me, fanout))
+        let parents = (0..count).take_while(|place| tree::has_children(fanout, *place, count)).count();
+        let mut all = vec![Vec::new(); seeds.len()];
+        // Those without stake come last, and one of the others may be the leader.
+        let can_be_parent = |me: &&usize| self.nodes[**me].stake > 0 || self.staked <= parents;
+        let Some(me) = self.places.get(&self.me).filter(can_be_parent) else { return Ok(all) };
+        let children = |place| tree::children(fanout, place).take_while(move |child| *child < count);
+        let len = |place| children(place).last().map_or(0, |last| last + 1);
+        // The protocol sends over IPv4 only.
+        let addresses = |order: &Order, place| {
+            children(place).filter_map(|child| self.nodes[order.drawn[child]].tvu.filter(SocketAddr::is_ipv4)).collect()
+        };
+        let mut waits = None;
+        for (first, seeds) in (0..).step_by(2).zip(seeds.chunks(2)) {
+            let orders = &mut [&mut *one, &mut *other][..seeds.len()];
+            orders.iter_mut().zip(seeds).for_each(|(order, seed)| self.begin(order, *seed, leader));
+            match &mut *orders {
+                [one, other] => Order::draw_both_to([one, other], [parents; 2]),
+                last => last[0].draw_to(parents),
+            }
+            for (shred, order) in (first..).zip(orders) {
+                let Some(place) = order.drawn.iter().position(|drawn| drawn == me) else { continue };
+                if let Some((before, its_place)) = waits.take() {
+                    Order::draw_both_to([waiting, order], [len(its_place), len(place)]);
+                    (all[before], all[shred]) = (addresses(waiting, its_place), addresses(order, place));
+                } else {
+                    std::mem::swap(waiting, order);
+                    waits = Some((shred, place));
+                }
+            }
+        }
+        if let Some((shred, place)) = waits {
+            waiting.draw_to(len(place));
+            all[shred] = addresses(waiting, place);
+        }
+        Ok(all)
     }
 
     /// The node a shred of `leader`'s should have come to us from. `None` if that is the leader itself, or if nobody can
@@ -123,53 +164,26 @@ impl ClusterNodes {
         leader: &Pubkey,
         fanout: usize,
     ) -> Result<Option<Pubkey>, Loopback> {
-        let mut room = Room::default();
-        let order = self.order(&mut room, seed, leader)?;
-        if self.places.get(&self.me).is_none_or(|index| self.nodes[*index].stake == 0) {
-            return Ok(None);
-        }
-        let above: Vec<&Node> = order.take_while(|node| node.pubkey != self.me).collect();
-        Ok(tree::parent(fanout, above.len()).map(|place| above[place].pubkey))
-    }
-
-    fn order<'a>(
-        &'a self,
-        Room(shuffle): &'a mut Room,
-        seed: [u8; 32],
-        leader: &Pubkey,
-    ) -> Result<impl Iterator<Item = &'a Node>, Loopback> {
         if *leader == self.me {
             return Err(Loopback);
         }
-        shuffle.copy(&self.shuffle);
-        if let Some(index) = self.places.get(leader) {
-            shuffle.remove(*index);
-        }
-        Ok(shuffle.shuffle(TurbineRng::new(self.cipher, seed)).map(|index| &self.nodes[index]))
+        let Some(me) = self.places.get(&self.me).filter(|me| self.nodes[**me].stake > 0) else { return Ok(None) };
+        let order = self.whole_order(seed, leader);
+        let parent = order.iter().position(|drawn| drawn == me).and_then(|place| tree::parent(fanout, place));
+        Ok(parent.map(|place| self.nodes[order[place]].pubkey))
     }
-}
 
-/// Whom `me` sends on to, in an order of `count` nodes. Each place that is looked at is a draw, and most nodes have no child: nothing is drawn behind
-/// the last node that has one, nor behind our own last one.
-fn children_in<'a>(
-    mut order: impl Iterator<Item = &'a Node>,
-    count: usize,
-    me: &Pubkey,
-    fanout: usize,
-) -> Vec<SocketAddr> {
-    let mut parents = (0..count).take_while(|place| tree::has_children(fanout, *place, count));
-    let Some(place) = parents.find(|_| order.next().is_some_and(|node| node.pubkey == *me)) else {
-        return Vec::new();
-    };
-    let mut passed = place + 1;
-    let mut addresses = Vec::new();
-    for child in tree::children(fanout, place).take_while(|child| *child < count) {
-        let Some(node) = order.nth(child - passed) else { break };
-        passed = child + 1;
-        // The protocol sends over IPv4 only.
-        addresses.extend(node.tvu.filter(SocketAddr::is_ipv4));
+    #[cfg(test)]
+    fn whole_order(&self, seed: [u8; 32], leader: &Pubkey) -> Vec<usize> {
+        let mut order = Order::default();
+        self.begin(&mut order, seed, leader);
+        order.draw_to(usize::MAX);
+        order.drawn
     }
-    addresses
+
+    fn begin(&self, order: &mut Order, seed: [u8; 32], leader: &Pubkey) {
+        order.begin(&self.shuffle, self.places.get(leader).copied(), TurbineRng::new(self.cipher, seed));
+    }
 }
 
 /// Later nodes of an address lose it; without one they only stay if they have stake (`nodes` is sorted by stake).
@@ -182,134 +196,4 @@ fn keep_one_per_ip(nodes: &mut Vec<Node>) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn key(n: u32) -> Pubkey {
-        let mut bytes = [0; 32];
-        bytes[..4].copy_from_slice(&n.to_be_bytes());
-        Pubkey::new_from_array(bytes)
-    }
-
-    fn address(n: u32) -> SocketAddr {
-        SocketAddr::from(([10, 0, (n >> 8) as u8, n as u8], 8001))
-    }
-
-    /// Nodes 0..count all know each other; node n has stake `stake(n)`.
-    fn view(me: u32, count: u32, stake: impl Fn(u32) -> u64, cipher: Cipher) -> ClusterNodes {
-        let stakes = (0..count).map(|n| (key(n), stake(n))).collect();
-        let contacts = (0..count).map(|n| (key(n), address(n)));
-        ClusterNodes::new(key(me), Some(address(me)), &stakes, contacts, cipher, AddressRule::Any)
-    }
-
-    fn children(cluster: &ClusterNodes, shred: u8, leader: u32, fanout: usize) -> Result<Vec<SocketAddr>, Loopback> {
-        cluster.retransmit_children(&mut Room::default(), [shred; 32], &key(leader), fanout)
-    }
-
-    #[test]
-    fn order_is_by_stake_then_key_descending() {
-        let stakes = HashMap::from([(key(1), 5), (key(2), 5), (key(3), 9), (key(4), 0), (key(9), 7)]);
-        let contacts = [(key(1), address(1)), (key(5), address(5)), (key(3), address(3))];
-        let cluster = ClusterNodes::new(key(6), Some(address(6)), &stakes, contacts, Cipher::ChaCha8, AddressRule::Any);
-        let order: Vec<_> = cluster.nodes().iter().map(|node| (node.pubkey, node.stake, node.tvu)).collect();
-        assert_eq!(
-            order,
-            [
-                (key(3), 9, Some(address(3))),
-                (key(9), 7, None),
-                (key(2), 5, None),
-                (key(1), 5, Some(address(1))),
-                (key(6), 0, Some(address(6))),
-                (key(5), 0, Some(address(5))),
-            ],
-            "staked nodes keep their place without an address, unknown ones without stake have none"
-        );
-    }
-
-    #[test]
-    fn one_node_per_ip() {
-        let stakes = HashMap::from([(key(1), 5), (key(2), 4)]);
-        let same_ip = SocketAddr::from(([10, 0, 0, 1], 9999));
-        let contacts = [(key(1), address(1)), (key(2), same_ip), (key(3), same_ip), (key(4), address(4))];
-        let make = |rule| ClusterNodes::new(key(9), None, &stakes, contacts, Cipher::ChaCha8, rule);
-        let seen = |cluster: &ClusterNodes| -> Vec<_> { cluster.nodes().iter().map(|n| (n.pubkey, n.tvu)).collect() };
-        let kept = make(AddressRule::OnePerIp);
-        assert_eq!(seen(&kept), [(key(1), Some(address(1))), (key(2), None), (key(4), Some(address(4)))]);
-        assert_eq!(make(AddressRule::Any).nodes().len(), 5);
-        // This node itself has neither stake nor address and so no place.
-        assert_eq!(kept.retransmit_parent([1; 32], &key(1), FANOUT), Ok(None));
-        assert_eq!(children(&kept, 1, 1, FANOUT), Ok(vec![]));
-    }
-
-    #[test]
-    fn every_node_gets_a_shred_once_from_the_parent_it_expects() {
-        for (cipher, count, fanout) in [(Cipher::ChaCha20, 30, 3), (Cipher::ChaCha8, 30, 4), (Cipher::ChaCha8, 4, 200)]
-        {
-            let stake = |n: u32| u64::from(1 + n * n % 17);
-            let views: Vec<ClusterNodes> = (0..count).map(|me| view(me, count, stake, cipher)).collect();
-            for shred in 0..10u8 {
-                let (seed, leader) = ([shred; 32], u32::from(shred) % count);
-                let root = views[leader as usize].broadcast_peer(seed).unwrap().pubkey;
-                let mut senders: HashMap<SocketAddr, Vec<Pubkey>> = HashMap::new();
-                for me in (0..count).filter(|me| *me != leader) {
-                    for child in children(&views[me as usize], shred, leader, fanout).unwrap() {
-                        senders.entry(child).or_default().push(key(me));
-                    }
-                }
-                for me in (0..count).filter(|me| *me != leader) {
-                    let expected = views[me as usize].retransmit_parent(seed, &key(leader), fanout).unwrap();
-                    let from = senders.remove(&address(me)).unwrap_or_default();
-                    assert_eq!(from, Vec::from_iter(expected), "node {me}, shred {shred}");
-                    assert_eq!(expected.is_none(), key(me) == root);
-                }
-                assert!(senders.is_empty(), "nobody sends to the leader");
-            }
-        }
-    }
-
-    #[test]
-    fn nothing_is_drawn_behind_the_last_child() {
-        let (count, fanout) = (30, 3);
-        // The tenth place is the first without a child.
-        for (place, last) in [(0, 3), (1, 10), (7, 28), (9, 27), (10, 9), (29, 9)] {
-            let cluster = view(0, count, |_| 1, Cipher::ChaCha8);
-            let mut drawn = 0;
-            let order = cluster.nodes().iter().inspect(|_| drawn += 1);
-            let me = cluster.nodes()[place].pubkey;
-            let children = children_in(order, count as usize, &me, fanout);
-            assert_eq!(drawn, last + 1, "place {place} has {} children", children.len());
-        }
-    }
-
-    #[test]
-    fn own_shreds_are_refused() {
-        let cluster = view(1, 5, u64::from, Cipher::ChaCha8);
-        assert_eq!(children(&cluster, 1, 1, FANOUT), Err(Loopback));
-        assert_eq!(cluster.retransmit_parent([1; 32], &key(1), FANOUT), Err(Loopback));
-    }
-
-    #[test]
-    fn without_stake_the_parent_is_unknown_but_children_are_not() {
-        let cluster = view(0, 3, |n| u64::from(n > 0), Cipher::ChaCha8);
-        assert_eq!(cluster.retransmit_parent([1; 32], &key(1), FANOUT), Ok(None));
-        assert!(children(&cluster, 1, 1, FANOUT).is_ok());
-    }
-
-    #[test]
-    fn alone_there_is_nobody_to_send_to() {
-        let cluster = view(0, 1, |_| 5, Cipher::ChaCha20);
-        assert_eq!(cluster.broadcast_peer([1; 32]), None);
-        assert_eq!(children(&cluster, 1, 7, FANOUT), Ok(vec![]));
-    }
-
-    #[test]
-    fn ipv6_is_not_sent_to() {
-        let stakes = HashMap::from([(key(1), u64::MAX / 2), (key(2), 1)]);
-        let v6 = "[::1]:8001".parse().unwrap();
-        for seed in 0..4 {
-            let contacts = [(key(2), v6)];
-            let cluster = ClusterNodes::new(key(1), None, &stakes, contacts, Cipher::ChaCha8, AddressRule::Any);
-            assert_eq!(children(&cluster, seed, 3, FANOUT), Ok(vec![]));
-        }
-    }
-}
+mod tests;

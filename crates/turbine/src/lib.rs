@@ -12,6 +12,5 @@ mod tree;
 
 pub use {
     cluster::{AddressRule, ClusterNodes, FANOUT, Loopback, Node, Room},
-    rng::{Cipher, TurbineRng, uniform},
-    shuffle::WeightedShuffle,
+    rng::Cipher,
 };

@@ -13,53 +13,76 @@ pub enum Cipher {
     ChaCha8,
 }
 
-pub enum TurbineRng {
-    ChaCha20(Box<ChaCha20Rng>),
-    ChaCha8(Box<ChaCha8Rng>),
+/// The cipher's stream, eight bytes at a time: the protocol draws nothing else.
+pub struct TurbineRng {
+    stream: Stream,
+    words: [[u8; 8]; WORDS],
+    taken: usize,
 }
+
+enum Stream {
+    ChaCha20(ChaCha20Rng),
+    ChaCha8(ChaCha8Rng),
+}
+
+/// What the library makes at once.
+const WORDS: usize = 32;
 
 impl TurbineRng {
     pub fn new(cipher: Cipher, seed: [u8; 32]) -> Self {
-        match cipher {
-            Cipher::ChaCha20 => Self::ChaCha20(Box::new(ChaCha20Rng::from_seed(seed))),
-            Cipher::ChaCha8 => Self::ChaCha8(Box::new(ChaCha8Rng::from_seed(seed))),
+        let stream = match cipher {
+            Cipher::ChaCha20 => Stream::ChaCha20(ChaCha20Rng::from_seed(seed)),
+            Cipher::ChaCha8 => Stream::ChaCha8(ChaCha8Rng::from_seed(seed)),
+        };
+        Self { stream, words: [[0; 8]; WORDS], taken: WORDS }
+    }
+
+    #[cold]
+    fn refill(&mut self) {
+        match &mut self.stream {
+            Stream::ChaCha20(rng) => rng.fill_bytes(self.words.as_flattened_mut()),
+            Stream::ChaCha8(rng) => rng.fill_bytes(self.words.as_flattened_mut()),
         }
+        self.taken = 0;
     }
 }
 
 impl RngCore for TurbineRng {
-    fn next_u32(&mut self) -> u32 {
-        match self {
-            Self::ChaCha20(rng) => rng.next_u32(),
-            Self::ChaCha8(rng) => rng.next_u32(),
+    #[inline(always)]
+    fn next_u64(&mut self) -> u64 {
+        if self.taken == WORDS {
+            self.refill();
         }
+        self.taken += 1;
+        u64::from_le_bytes(self.words[(self.taken - 1) % WORDS])
     }
 
-    fn next_u64(&mut self) -> u64 {
-        match self {
-            Self::ChaCha20(rng) => rng.next_u64(),
-            Self::ChaCha8(rng) => rng.next_u64(),
-        }
+    fn next_u32(&mut self) -> u32 {
+        self.next_u64() as u32
     }
 
     fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        match self {
-            Self::ChaCha20(rng) => rng.fill_bytes(bytes),
-            Self::ChaCha8(rng) => rng.fill_bytes(bytes),
-        }
+        rand::rand_core::impls::fill_bytes_via_next(self, bytes);
     }
 }
 
 /// A number below `end`, drawn as rand 0.8's `sample_single` did: the protocol froze that way of throwing the uneven
 /// rest away (random/src/range.rs:UniformU64Sampler::new_like_trait_sample).
+#[inline(always)]
 pub fn uniform(rng: &mut impl RngCore, end: NonZero<u64>) -> u64 {
-    let zone = (end.get() << end.leading_zeros()).wrapping_sub(1);
     loop {
-        let wide = u128::from(rng.next_u64()) * u128::from(end.get());
-        if wide as u64 <= zone {
-            return (wide >> 64) as u64;
+        if let (number, true) = uniform_once(rng, end) {
+            return number;
         }
     }
+}
+
+/// One try of that, and whether it counts.
+#[inline(always)]
+pub(crate) fn uniform_once(rng: &mut impl RngCore, end: NonZero<u64>) -> (u64, bool) {
+    let zone = (end.get() << end.leading_zeros()).wrapping_sub(1);
+    let wide = u128::from(rng.next_u64()) * u128::from(end.get());
+    ((wide >> 64) as u64, wide as u64 <= zone)
 }
 
 #[cfg(test)]

@@ -1,6 +1,13 @@
 //! A shuffle in which heavier items tend to come earlier (gossip/src/weighted_shuffle.rs).
 
-use {crate::rng::uniform, rand::RngCore, std::num::NonZero};
+#[cfg(target_arch = "x86_64")]
+mod pair;
+
+use {
+    crate::rng::{Cipher, TurbineRng, uniform, uniform_once},
+    rand::RngCore,
+    std::{hint::select_unpredictable, num::NonZero},
+};
 
 /// Items are drawn by weight without replacement; those without weight come last, drawn evenly.
 ///
@@ -10,13 +17,53 @@ pub struct WeightedShuffle {
     /// Up to the last item that has one.
     weights: Vec<u64>,
     /// For each branch of a node the weight of the branches before it. The children of node `n` are `8n + 1` and on; those past the last level are items.
-    nodes: Vec<[u64; BRANCHES]>,
+    nodes: Vec<Sums>,
     levels: u32,
     /// The number that the first item would have as a node.
     first_item: usize,
     total: u64,
     /// Items without weight, in an order the protocol fixes: each draw moves the last into the gap.
     zeros: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+#[repr(C, align(64))]
+struct Sums([u64; BRANCHES]);
+
+/// A shuffle as far as it has been drawn, in memory that serves again and again.
+pub(crate) struct Order {
+    shuffle: WeightedShuffle,
+    rng: TurbineRng,
+    pub drawn: Vec<usize>,
+}
+
+impl Default for Order {
+    fn default() -> Self {
+        Self { shuffle: WeightedShuffle::default(), rng: TurbineRng::new(Cipher::ChaCha8, [0; 32]), drawn: Vec::new() }
+    }
+}
+
+impl Order {
+    /// Anew, of all items but one.
+    pub(crate) fn begin(&mut self, of: &WeightedShuffle, without: Option<usize>, rng: TurbineRng) {
+        self.shuffle.copy(of);
+        without.into_iter().for_each(|index| self.shuffle.remove(index));
+        self.rng = rng;
+        self.drawn.clear();
+    }
+
+    /// Until so many are drawn, or all.
+    pub(crate) fn draw_to(&mut self, len: usize) {
+        self.shuffle.draw_to(&mut self.rng, &mut self.drawn, len);
+    }
+
+    /// The same for two of one cluster, in less time.
+    pub(crate) fn draw_both_to([one, other]: [&mut Self; 2], lens: [usize; 2]) {
+        #[cfg(target_arch = "x86_64")]
+        pair::draw([one, other], lens);
+        one.draw_to(lens[0]);
+        other.draw_to(lens[1]);
+    }
 }
 
 impl WeightedShuffle {
@@ -36,17 +83,17 @@ impl WeightedShuffle {
         counted.truncate(counted.iter().rposition(|weight| *weight > 0).map_or(0, |last| last + 1));
         let levels = counted.len().saturating_sub(1).checked_ilog(BRANCHES).map_or(1, |below| below + 1);
         let first_item = (BRANCHES.pow(levels) - 1) / (BRANCHES - 1);
-        let mut nodes = vec![[0; BRANCHES]; (first_item + counted.len()).div_ceil(BRANCHES)];
+        let mut nodes = vec![Sums::default(); (first_item + counted.len()).div_ceil(BRANCHES)];
         for (index, weight) in counted.iter().enumerate() {
             for (node, branch) in way_up(first_item + index, levels) {
-                nodes[node][branch + 1..].iter_mut().for_each(|before| *before += weight);
+                nodes[node].0[branch + 1..].iter_mut().for_each(|before| *before += weight);
             }
         }
         Self { weights: counted, nodes, levels, first_item, total, zeros }
     }
 
     /// Becomes the same as `other`, in the memory that it has.
-    pub fn copy(&mut self, other: &Self) {
+    fn copy(&mut self, other: &Self) {
         self.weights.clone_from(&other.weights);
         self.nodes.clone_from(&other.nodes);
         self.zeros.clone_from(&other.zeros);
@@ -61,7 +108,7 @@ impl WeightedShuffle {
                 self.total -= weight;
                 for (node, branch) in way_up(self.first_item + index, self.levels) {
                     let behind = &BEHIND[branch];
-                    self.nodes[node].iter_mut().zip(behind).for_each(|(before, mask)| *before -= weight & mask);
+                    self.nodes[node].0.iter_mut().zip(behind).for_each(|(before, mask)| *before -= weight & mask);
                 }
             }
         }
@@ -76,24 +123,34 @@ impl WeightedShuffle {
         Some(self.zeros[uniform(rng, count) as usize])
     }
 
-    /// Draws the next item; the iterator uses the shuffle up.
-    pub fn shuffle(&mut self, mut rng: impl RngCore) -> impl Iterator<Item = usize> {
-        std::iter::from_fn(move || {
-            if let Some(total) = NonZero::new(self.total) {
-                let index = self.find(uniform(&mut rng, total));
-                self.remove(index);
-                return Some(index);
-            }
-            let count = NonZero::new(self.zeros.len() as u64)?;
-            Some(self.zeros.swap_remove(uniform(&mut rng, count) as usize))
-        })
+    /// Takes items out, until `drawn` has `len` of them or none is left.
+    fn draw_to(&mut self, rng: &mut impl RngCore, drawn: &mut Vec<usize>, len: usize) {
+        while drawn.len() < len
+            && let Some(total) = NonZero::new(self.total)
+        {
+            let index = self.find(uniform(rng, total));
+            self.remove(index);
+            drawn.push(index);
+        }
+        let (mut next, mut left) = (drawn.len(), self.zeros.len());
+        drawn.resize(len.clamp(next, next + left), 0);
+        // Up to half of the numbers are thrown away, which no processor can guess: then a step is made that changes nothing.
+        while next < drawn.len()
+            && let Some(count) = NonZero::new(left as u64)
+        {
+            let (at, counts) = uniform_once(rng, count);
+            let (at, last) = (select_unpredictable(counts, at as usize, left - 1), self.zeros[left - 1]);
+            drawn[next] = std::mem::replace(&mut self.zeros[at], last);
+            (next, left) = (next + usize::from(counts), left - usize::from(counts));
+        }
+        self.zeros.truncate(left);
     }
 
     /// The first item up to which, itself included, the weights exceed `value`.
     fn find(&self, value: u64) -> usize {
         let (mut rest, mut at) = (value, 0);
         for _ in 0..self.levels {
-            let before = &self.nodes[at];
+            let before = &self.nodes[at].0;
             let branch = before[1..].iter().map(|weight| usize::from(*weight <= rest)).sum::<usize>();
             rest -= before[branch];
             at = at * BRANCHES + 1 + branch;
@@ -127,7 +184,7 @@ const BEHIND: [[u64; BRANCHES]; BRANCHES] = {
 #[cfg(test)]
 mod tests {
     use {
-        super::{WeightedShuffle, uniform},
+        super::{Order, WeightedShuffle, uniform},
         crate::rng::{Cipher, TurbineRng},
         proptest::prelude::{any, prop_assert_eq, proptest},
         rand::{Rng, RngCore, SeedableRng},
@@ -137,11 +194,17 @@ mod tests {
         tandem_types::Hash,
     };
 
+    fn all(mut shuffle: WeightedShuffle, rng: &mut impl RngCore) -> Vec<usize> {
+        let mut drawn = Vec::new();
+        shuffle.draw_to(rng, &mut drawn, usize::MAX);
+        drawn
+    }
+
     fn order(cipher: Cipher, seed: u8, weights: &[u64], removed: &[usize]) -> Vec<usize> {
         let mut shuffle = WeightedShuffle::new(weights.iter().copied());
         removed.iter().for_each(|index| shuffle.remove(*index));
         let rng = || TurbineRng::new(cipher, [seed; 32]);
-        let order: Vec<usize> = shuffle.clone().shuffle(rng()).collect();
+        let order = all(shuffle.clone(), &mut rng());
         assert_eq!(shuffle.first(&mut rng()), order.first().copied());
         order
     }
@@ -201,7 +264,7 @@ mod tests {
                 .collect();
             let mut shuffle = WeightedShuffle::new(weights.iter().copied());
             let mut hasher = Sha256::new();
-            shuffle.clone().shuffle(&mut rng).for_each(|index| hasher.update(index.to_le_bytes()));
+            all(shuffle.clone(), &mut rng).into_iter().for_each(|index| hasher.update(index.to_le_bytes()));
             let drops = 1 + uniform(&mut rng, end(999)) as usize;
             let mut dropped = std::collections::HashSet::new();
             while dropped.len() < drops {
@@ -210,7 +273,7 @@ mod tests {
                     shuffle.remove(index);
                 }
             }
-            shuffle.shuffle(&mut rng).for_each(|index| hasher.update(index.to_le_bytes()));
+            all(shuffle, &mut rng).into_iter().for_each(|index| hasher.update(index.to_le_bytes()));
             assert_eq!(Hash::new_from_array(hasher.finalize().into()), Hash::from_str(expected).unwrap());
         }
     }
@@ -245,11 +308,34 @@ mod tests {
         order
     }
 
+    /// With each number of levels, sums that need all 64 bits, and ends before and behind the last item that has a weight.
+    #[test]
+    fn two_in_step_are_what_each_is_alone() {
+        for count in [60, 500, 3_000, 5_000, 40_000] {
+            let weight = |index: usize| if index % 9 == 4 { 0 } else { u64::MAX / 8 / (index as u64 + 1) };
+            let shuffle = WeightedShuffle::new((0..count).map(weight));
+            for lens in [[count, count], [count / 3, count - 2], [count, 1]] {
+                let begun = |which: usize| {
+                    let mut order = Order::default();
+                    order.begin(&shuffle, Some(3 + which), TurbineRng::new(Cipher::ChaCha8, [which as u8; 32]));
+                    order.draw_to(1 + 4 * which);
+                    order
+                };
+                let (mut both, mut alone) = ([0, 1].map(begun), [0, 1].map(begun));
+                Order::draw_both_to(both.each_mut(), lens);
+                for which in [0, 1] {
+                    alone[which].draw_to(lens[which]);
+                    assert!(both[which].drawn == alone[which].drawn, "{count} items, {lens:?}");
+                }
+            }
+        }
+    }
+
     proptest! {
         #[test]
         fn equals_the_plain_way(weights in proptest::collection::vec(0u64..1000, 0..300), seed in any::<[u8; 32]>()) {
             let rng = || TurbineRng::new(Cipher::ChaCha8, seed);
-            let order: Vec<usize> = WeightedShuffle::new(weights.iter().copied()).shuffle(rng()).collect();
+            let order = all(WeightedShuffle::new(weights.iter().copied()), &mut rng());
             prop_assert_eq!(order, plain(&mut rng(), weights));
         }
     }

@@ -25,6 +25,8 @@ use {
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
+const SLOTS_AN_EPOCH: u64 = 128;
+
 fn main() -> Outcome {
     let mut given = std::env::args().skip(1).map(|count| count.parse::<usize>());
     let (voters, nodes) = (given.next().unwrap_or(Ok(2_000))?, given.next().unwrap_or(Ok(4_500))?);
@@ -60,6 +62,7 @@ impl Cluster {
         let (world, readers, ledger) = world_of(|plan| {
             plan.validators = voters.par_iter().enumerate().map(spec).collect();
             plan.alpenglow = true;
+            plan.slots_per_epoch = SLOTS_AN_EPOCH;
         });
         Self { world, readers, ledger, voters, place }
     }

@@ -2,10 +2,11 @@
 //! this process, which nobody reads. The first half of the blocks comes as fast as it is taken, the second a set at a time, as full blocks bring them.
 
 use {
-    crate::{Cluster, Outcome, numbered, processor_time, shuffle, world::port},
+    crate::{Cluster, Outcome, SLOTS_AN_EPOCH, numbered, processor_time, shuffle, world::port},
     std::{
         convert::Infallible,
         net::SocketAddr,
+        ops::Range,
         sync::Arc,
         thread::sleep,
         time::{Duration, Instant},
@@ -81,7 +82,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     }
     exit.stop_stages();
     thread.join();
-    assert_eq!((1..=SLOTS).filter(|slot| views.ledger.is_complete(*slot)).count(), blocks, "all are in the ledger");
+    assert_eq!(SLOTS.filter(|slot| views.ledger.is_complete(*slot)).count(), blocks, "all are in the ledger");
     delays.sort_unstable();
     println!(
         "  at {FULL_RATE} a second a set is sent on after {:.1?} (median), {:.0} % were drawn ahead",
@@ -95,7 +96,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
 fn blocks(cluster: &Cluster, from: SocketAddr) -> Outcome<Vec<Packet>> {
     let (world, mut packets) = (&cluster.world, Vec::new());
     let others = || cluster.voters.iter().enumerate().filter(|(at, _)| *at != cluster.place).map(|(_, key)| key);
-    for slot in 1..=SLOTS {
+    for slot in SLOTS {
         let leader = world.root.leader_at(slot).ok_or("no leader")?.identity;
         let Some(key) = others().find(|key| key.pubkey() == leader) else { continue };
         let shredder = Shredder::new(slot, slot - 1, world.genesis.shred_version, 0)?;
@@ -112,7 +113,8 @@ fn blocks(cluster: &Cluster, from: SocketAddr) -> Outcome<Vec<Packet>> {
     Ok(packets)
 }
 
-const SLOTS: u64 = 48;
+/// Of the second epoch, in which the tree is drawn by the cipher that public clusters have.
+const SLOTS: Range<u64> = SLOTS_AN_EPOCH..SLOTS_AN_EPOCH + 48;
 const SET: usize = 2 * DATA_SHREDS_PER_SET;
 const FULL_RATE: u32 = 7_000;
 /// Of a block: 1.1 MB.

@@ -77,7 +77,7 @@ const SET: u32 = DATA_SHREDS_PER_SET as u32;
 /// What a leader sends at once. So much is drawn in vain at the end of a block.
 const INDICES_AHEAD: u32 = 2 * SET;
 /// A shred that comes meanwhile may have to wait for these.
-const INDICES_A_TIME: u32 = 2;
+const INDICES_A_TIME: u32 = 4;
 /// The one that comes in, the next, and some before, of which shreds may be late.
 const SLOTS_MAX: usize = 8;
 

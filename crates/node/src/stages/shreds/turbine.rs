@@ -36,14 +36,18 @@ pub(super) struct Turbine {
     resigned: Option<(Pubkey, Hash, Signature)>,
 }
 
+/// Of one slot.
 enum Job {
-    Send { shreds: Vec<(Shred, Children)>, port: UdpPort, views: Arc<Views> },
+    Send(Sending),
     DrawAhead { ids: Vec<ShredId>, tree: Tree, changes: u64 },
 }
 
-enum Children {
-    Drawn(Vec<SocketAddr>),
-    In(Tree),
+struct Sending {
+    /// With their receivers, if those were drawn ahead.
+    shreds: Vec<(Shred, Option<Vec<SocketAddr>>)>,
+    tree: Tree,
+    port: UdpPort,
+    views: Arc<Views>,
 }
 
 /// What the places for a slot's shreds are drawn from.
@@ -92,17 +96,16 @@ impl Turbine {
 
     /// `shreds` are verified. Those of our own slots stay here.
     pub fn retransmit(&mut self, views: &Arc<Views>, bank: &Bank, shreds: &[Shred]) {
-        self.take_back();
-        let prepared: Vec<_> = shreds.iter().filter_map(|shred| self.prepare(views, bank, shred)).collect();
-        let ahead = prepared.iter().filter(|(_, children)| matches!(children, Children::Drawn(_))).count();
-        views.counters.add("shreds_drawn_ahead", ahead as u64);
-        let mut prepared = prepared.into_iter().peekable();
-        while prepared.peek().is_some() {
-            let shreds: Vec<_> = prepared.by_ref().take(SHREDS_A_JOB).collect();
-            let work: usize = shreds.iter().map(|(_, children)| children.work()).sum();
-            let job = Job::Send { shreds, port: self.port.clone(), views: views.clone() };
+        for some in shreds.chunk_by(|one, next| one.slot() == next.slot()).flat_map(|all| all.chunks(SHREDS_A_JOB)) {
+            let Some(tree) = self.tree(bank, some[0].slot()) else { continue };
             self.take_back();
-            if work >= WORK_MIN && self.workers.has_room() { self.workers.give(job) } else { drop(job.run()) }
+            let shreds = some.iter().filter_map(|shred| self.prepare(views, &tree.leader, shred)).collect();
+            let job = Sending { shreds, tree, port: self.port.clone(), views: views.clone() };
+            if job.work() >= WORK_MIN && self.workers.has_room() {
+                self.workers.give(Job::Send(job))
+            } else {
+                job.run()
+            }
         }
     }
 
@@ -142,12 +145,12 @@ impl Turbine {
         }
     }
 
-    fn prepare(&mut self, views: &Views, bank: &Bank, shred: &Shred) -> Option<(Shred, Children)> {
-        let (tree, mut shred) = (self.tree(bank, shred.slot())?, shred.clone());
+    fn prepare(&mut self, views: &Views, leader: &Pubkey, shred: &Shred) -> Option<(Shred, Option<Vec<SocketAddr>>)> {
+        let mut shred = shred.clone();
         if shred.resigned() {
-            shred.resign(&self.signature(views, &tree.leader, shred.merkle_root())?);
+            shred.resign(&self.signature(views, leader, shred.merkle_root())?);
         }
-        let children = self.ahead.take(&shred).map_or(Children::In(tree), Children::Drawn);
+        let children = self.ahead.take(&shred);
         Some((shred, children))
     }
 
@@ -192,42 +195,46 @@ impl Turbine {
 impl Job {
     fn run(self) -> Option<Drawn> {
         match self {
-            Self::Send { shreds, port, views } => {
-                let mut out = Vec::new();
-                for (shred, children) in &shreds {
-                    let children = match children {
-                        Children::Drawn(children) => children,
-                        Children::In(tree) => &tree.children(shred.id()),
-                    };
-                    out.extend(children.iter().map(|to| (*to, shred)));
-                }
-                views.counters.add("shreds_retransmitted", send(&port, out.into_iter()));
-                views.counters.add("shreds_through_turbine", shreds.len() as u64);
+            Self::Send(sending) => {
+                sending.run();
                 None
             }
             Self::DrawAhead { ids, tree, changes } => {
-                Some(Drawn { children: ids.into_iter().map(|id| (id, tree.children(id))).collect(), changes })
+                let children = tree.children(ids.iter().copied());
+                Some(Drawn { children: ids.into_iter().zip(children).collect(), changes })
             }
         }
     }
 }
 
-impl Children {
+impl Sending {
+    fn run(self) {
+        let Self { shreds, tree, port, views } = self;
+        let (ahead, late): (Vec<_>, Vec<_>) = shreds.iter().partition(|(_, children)| children.is_some());
+        let out = ahead.iter().flat_map(|(shred, children)| children.iter().flatten().map(move |to| (*to, shred)));
+        let mut sent = send(&port, out);
+        let drawn = late.iter().zip(tree.children(late.iter().map(|(shred, _)| shred.id())));
+        sent += send(&port, drawn.flat_map(|((shred, _), children)| children.into_iter().map(move |to| (to, shred))));
+        views.counters.add("shreds_retransmitted", sent);
+        views.counters.add("shreds_drawn_ahead", ahead.len() as u64);
+        views.counters.add("shreds_through_turbine", shreds.len() as u64);
+    }
+
     /// In draws, at most.
     fn work(&self) -> usize {
-        match self {
-            Self::Drawn(children) => children.len() * DRAWS_A_DATAGRAM,
-            Self::In(tree) => tree.cluster.nodes().len(),
-        }
+        let of = |children: &Option<Vec<_>>| {
+            children.as_ref().map_or(self.tree.cluster.nodes().len(), |children| children.len() * DRAWS_A_DATAGRAM)
+        };
+        self.shreds.iter().map(|(_, children)| of(children)).sum()
     }
 }
 
 impl Tree {
-    fn children(&self, id: ShredId) -> Vec<SocketAddr> {
+    fn children(&self, ids: impl Iterator<Item = ShredId>) -> Vec<Vec<SocketAddr>> {
         thread_local!(static ROOM: RefCell<Room> = RefCell::default());
         let Self { leader, cluster } = self;
-        ROOM.with_borrow_mut(|room| cluster.retransmit_children(room, id.seed(leader), leader, FANOUT))
-            .unwrap_or_default()
+        let seeds: Vec<_> = ids.map(|id| id.seed(leader)).collect();
+        ROOM.with_borrow_mut(|room| cluster.retransmit_children(room, &seeds, leader, FANOUT)).unwrap_or_default()
     }
 }
 
@@ -240,8 +247,8 @@ fn send<'a>(port: &UdpPort, shreds: impl Iterator<Item = (SocketAddr, &'a Shred)
 const EPOCHS_MAX: usize = 4;
 const WORKERS_MAX: usize = 8;
 /// A few milliseconds of work at most: a shred that waits for a worker is late for all behind us.
-const SHREDS_A_JOB: usize = 8;
-const JOBS_A_WORKER: usize = 4;
+const SHREDS_A_JOB: usize = 16;
+const JOBS_A_WORKER: usize = 2;
 /// For less no other thread is woken.
 const WORK_MIN: usize = 4_000;
 const DRAWS_A_DATAGRAM: usize = 150;

@@ -33,12 +33,9 @@ impl Crowd {
         let cipher = if is_new { Cipher::ChaCha8 } else { Cipher::ChaCha20 };
         let stakes = [(leader, 1)].into();
         let cluster = ClusterNodes::new(me, None, &stakes, self.nodes.clone(), cipher, AddressRule::Any);
-        let children = |shred: &Shred| {
-            cluster
-                .retransmit_children(&mut Room::default(), shred.id().seed(&leader), &leader, FANOUT)
-                .expect("not ours")
-        };
-        let all: Vec<SocketAddr> = shreds.iter().flat_map(children).collect();
+        let seeds: Vec<_> = shreds.iter().map(|shred| shred.id().seed(&leader)).collect();
+        let all =
+            cluster.retransmit_children(&mut Room::default(), &seeds, &leader, FANOUT).expect("not ours").concat();
         self.ports.each_ref().map(|port| all.iter().filter(|to| **to == port.local_addr()).count())
     }
 
@@ -107,6 +104,7 @@ fn what_was_drawn_for_one_identity_is_not_used_by_another() {
     rest(&mut case);
     case.world.vault.stand_by_as(Keypair::new_from_array([44; 32]));
     case.turbine(&both(&sets(&case.world, 2, 1_000)));
+    rest(&mut case);
     assert_eq!(case.world.count("shreds_drawn_ahead"), 0);
 }
 

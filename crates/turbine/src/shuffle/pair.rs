@@ -1,0 +1,68 @@
+//! Two orders drawn in step, with AVX-512. Each draw waits for the one before it, and within a draw each level for the one above: so the processor has
+//! time for a second order, and both take hardly longer than one.
+
+use {
+    super::{BRANCHES, Order, Sums},
+    crate::rng::uniform,
+    std::{arch::x86_64::*, mem::transmute, num::NonZero},
+};
+
+/// Goes on as long as both want items with a weight; not at all on another processor, or with up to 64 voters or over 32,768.
+pub(super) fn draw(orders: [&mut Order; 2], lens: [usize; 2]) {
+    let levels = orders[0].shuffle.levels;
+    assert_eq!(levels, orders[1].shuffle.levels, "both are of one cluster");
+    let has_bits =
+        is_x86_feature_detected!("popcnt") && is_x86_feature_detected!("lzcnt") && is_x86_feature_detected!("bmi2");
+    if !(has_bits && is_x86_feature_detected!("avx512dq")) {
+        return;
+    }
+    // SAFETY: the processor has these instructions.
+    unsafe {
+        match levels {
+            3 => draw_by::<3>(orders, lens),
+            4 => draw_by::<4>(orders, lens),
+            5 => draw_by::<5>(orders, lens),
+            _ => {}
+        }
+    }
+}
+
+#[target_feature(enable = "avx512f,avx512dq,popcnt,lzcnt,bmi2")]
+fn draw_by<const LEVELS: usize>(mut orders: [&mut Order; 2], lens: [usize; 2]) {
+    let wanted = |which: usize| lens[which].saturating_sub(orders[which].drawn.len());
+    for _ in 0..wanted(0).min(wanted(1)) {
+        let [Some(one), Some(other)] = [0, 1].map(|which| NonZero::new(orders[which].shuffle.total)) else { return };
+        let mut rest = [uniform(&mut orders[0].rng, one), uniform(&mut orders[1].rng, other)];
+        // The nodes on the way, each with the branches behind the one that is taken.
+        let (mut at, mut ways) = ([0; 2], [[(0, 0); LEVELS]; 2]);
+        for level in 0..LEVELS {
+            for (which, way) in ways.iter_mut().enumerate() {
+                let before = &orders[which].shuffle.nodes[at[which]];
+                let behind = _mm512_cmpgt_epu64_mask(vector(before), _mm512_set1_epi64(rest[which].cast_signed()));
+                let branch = (BRANCHES - 1 - behind.count_ones() as usize) % BRANCHES;
+                way[level] = (at[which], behind);
+                rest[which] -= before.0[branch];
+                at[which] = at[which] * BRANCHES + 1 + branch;
+            }
+        }
+        for (which, Order { shuffle, drawn, .. }) in orders.iter_mut().enumerate() {
+            let index = at[which] - shuffle.first_item;
+            let weight = std::mem::take(&mut shuffle.weights[index]);
+            shuffle.total -= weight;
+            for (node, behind) in ways[which] {
+                let before = vector(&shuffle.nodes[node]);
+                let less = _mm512_mask_sub_epi64(before, behind, before, _mm512_set1_epi64(weight.cast_signed()));
+                // SAFETY: both are 64 bytes, of which any are valid.
+                shuffle.nodes[node] = unsafe { transmute::<__m512i, Sums>(less) };
+            }
+            drawn.push(index);
+        }
+    }
+}
+
+#[inline]
+#[target_feature(enable = "avx512f")]
+fn vector(sums: &Sums) -> __m512i {
+    // SAFETY: they are 64 bytes, aligned to that. (A copy by value would take the way over the stack.)
+    unsafe { _mm512_load_si512(std::ptr::from_ref(sums).cast()) }
+}
