@@ -7,8 +7,8 @@
   bench.py table                                         medians and ratios of all that was measured
 
 WHO: ours or agave. LOAD: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (all to one account), token, memo:200 (real work).
-Each measurement is a line of JSON, on standard output and in results.jsonl of the work folder. With PROFILE=1 the twenty functions that took most of the node's
-processor time follow as text.
+Each measurement is a line of JSON, on standard output and in results.jsonl of the work folder. With PROFILE=1 the twenty functions that took most processor time
+follow as text: of the leader, of the follower, or of our replay.
 """
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def measure(node: Node, load: str, watched: Node) -> tuple[Line, tuple[float, fl
     kind, *given = load.split("@")
     rate, seconds = given + [DEFAULT_RATE, DEFAULT_SECONDS][len(given) :]
     Path(f"{node.ledger}.load").write_text(kind)
-    profile = profiled(node) if os.environ.get("PROFILE") else None
+    profile = profiled(watched) if os.environ.get("PROFILE") else None
     busy, threads = busy_s(), watched.threads()
     command = [SENDER, "send", kind, str(node.rpc_port), seconds, rate, KEYS / "identity-0.json", str(ACCOUNTS), WORK / "nonces"]
     run = subprocess.run([str(word) for word in command], check=False, capture_output=True, text=True)
@@ -139,7 +139,8 @@ def measure(node: Node, load: str, watched: Node) -> tuple[Line, tuple[float, fl
     shares = parallel.of_threads(threads, watched.threads())
     time.sleep(2)
     if profile:
-        print_profile(node, profile)
+        profile.wait()
+        print_profile(f"{watched.ledger}.perf")
     begin += WARM_UP_S
     blocks = node.frozen()
     inside = sorted(slot for slot, bank in blocks.items() if begin <= bank.at <= end)
@@ -173,9 +174,8 @@ def profiled(node: Node) -> subprocess.Popen[bytes]:
     return subprocess.Popen(["sh", "-c", record], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
-def print_profile(node: Node, profile: subprocess.Popen[bytes]) -> None:
-    profile.wait()
-    command = ["perf", "report", "-i", f"{node.ledger}.perf", "--stdio", "--no-children", "--sort", "symbol", "-g", "none"]
+def print_profile(file: str) -> None:
+    command = ["perf", "report", "-i", file, "--stdio", "--no-children", "--sort", "symbol", "-g", "none"]
     report = subprocess.run(command, check=False, capture_output=True, text=True).stdout
     lines = [re.sub(r"\s+", " ", line.strip(" -"))[:150] for line in report.splitlines() if re.match(r"\s+\d", line)]
     print("\n".join(lines[:20]), file=sys.stderr)
@@ -202,6 +202,10 @@ def replay_ours(ledger: str, signatures: bool) -> None:
         "blocks": len(blocks), "transactions": sum(block["signature_count"] for block in blocks),
         "status": status, "last_hash": blocks[-1]["bank_hash"],
     })  # fmt: skip
+    if os.environ.get("PROFILE"):
+        record = ["perf", "record", "-e", "cpu-clock", "-F", "999", "-o", f"{folder}.perf"]
+        subprocess.run([*record, *command], capture_output=True, check=True, env=environment)
+        print_profile(f"{folder}.perf")
 
 
 def replay_agave(ledger: str, signatures: bool) -> None:
