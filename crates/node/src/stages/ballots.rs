@@ -17,7 +17,7 @@ use {
         stage::{Progress, Stage},
         topology::{BallotInput, BallotsOut, ProducerInput, Shared},
     },
-    checks::Checks,
+    checks::{Checks, Stakes},
     footer::footer,
     intake::Intake,
     std::{collections::BTreeSet, io, sync::Arc, time::Duration},
@@ -129,6 +129,8 @@ impl BallotStage {
             let Ok(ranks) = root.ranks(ballot.slot()) else { continue };
             let rank = ranks.voters().iter().position(|voter| Some(voter.vote) == own);
             if let Some((rank, signature)) = rank.zip(SignatureSum::of_verified(*signature)) {
+                let stakes = Stakes { voter: ranks.voters()[rank].stake, total: ranks.total_stake() };
+                self.intake.checks.count_own(now, *ballot, rank, stakes);
                 self.hear(now, root, Event::Ballot { rank, ballot: *ballot, signature })?;
             }
         }
@@ -138,6 +140,7 @@ impl BallotStage {
     fn hear(&mut self, now: Tick, root: &Bank, event: Event<SignatureSum>) -> Result<(), Failure> {
         if let Event::Ballot { rank, ballot, signature } = &event
             && ballot.slot() <= root.slot() + UNPAID_MAX
+            && self.intake.pays(root, *ballot)
             && let Some(voter) = root.ranks(ballot.slot()).ok().and_then(|ranks| ranks.voters().get(*rank))
         {
             self.pay.add((*rank, voter.stake), *ballot, signature);

@@ -1,7 +1,7 @@
 //! Ballots are checked by workers, those of one kind together: many cost little more than one, and nothing else that comes waits for them.
 //!
 //! They are gathered for as long as they decide nothing. Certificates and fallbacks take a fifth of the stake or a multiple of it, so those of a kind are
-//! checked at once when they reach one, with our own vote or without.
+//! checked at once when they reach one, our own vote counted once it is out.
 
 use {
     crate::workers::{Crew, Workers, cores},
@@ -19,6 +19,8 @@ pub struct Checks {
     shred_version: u16,
     workers: Workers<Job, Checked>,
     kinds: HashMap<Ballot, Kind>,
+    /// What all who were heard say of a slot, apart from that it is final. `None`: they differ.
+    agreed: HashMap<Slot, Option<Ballot>>,
     /// Of the kinds of which something waits.
     due: BTreeSet<(Tick, Ballot)>,
     waiting: usize,
@@ -40,7 +42,6 @@ pub struct Cast {
 #[derive(Clone, Copy)]
 pub struct Stakes {
     pub voter: u64,
-    pub ours: u64,
     pub total: u64,
 }
 
@@ -70,7 +71,14 @@ impl Checks {
     pub fn start(shred_version: u16, bell: &Doorbell) -> io::Result<Self> {
         let threads = cores().clamp(1, WORKERS_MAX);
         let workers = Workers::start(Crew { name: "ballots", threads, room: threads }, bell, check)?;
-        Ok(Self { shred_version, workers, kinds: HashMap::new(), due: BTreeSet::new(), waiting: 0 })
+        Ok(Self {
+            shred_version,
+            workers,
+            kinds: HashMap::new(),
+            agreed: HashMap::new(),
+            due: BTreeSet::new(),
+            waiting: 0,
+        })
     }
 
     /// For one more to wait.
@@ -91,26 +99,41 @@ impl Checks {
 
     /// Keeps it until it is due.
     pub fn add(&mut self, now: Tick, ballot: Ballot, cast: Cast, stakes: Stakes) {
+        let (rank, is_own) = (cast.rank, cast.is_own);
+        self.kinds.entry(ballot).or_default().waiting.push(cast);
+        self.waiting += 1;
+        self.count(now, (ballot, rank), stakes, if is_own { now } else { now + GATHER_FOR });
+    }
+
+    /// Our own, which needs no check: but with it those that wait may decide something.
+    pub fn count_own(&mut self, now: Tick, ballot: Ballot, rank: usize, stakes: Stakes) {
+        self.count(now, (ballot, rank), stakes, now + GATHER_FOR);
+    }
+
+    /// What waits of its kind is due by `latest`.
+    fn count(&mut self, now: Tick, (ballot, rank): (Ballot, usize), stakes: Stakes, latest: Tick) {
+        let is_disputed = !matches!(ballot, Ballot::Finalize { .. }) && {
+            let agreed = self.agreed.entry(ballot.slot()).or_insert(Some(ballot));
+            agreed.take_if(|agreed| *agreed != ballot);
+            agreed.is_none()
+        };
         let kind = self.kinds.entry(ballot).or_default();
         let before = kind.stake;
-        if kind.ranks.insert(cast.rank) {
+        if kind.ranks.insert(rank) {
             kind.stake = before.saturating_add(stakes.voter);
         }
-        let fifths = |stake: u64| [0, stakes.ours].map(|ours| share(stake.saturating_add(ours), 5, stakes.total));
+        kind.heard_at = now;
         // Skip and Notarize decide together too, which no kind shows by itself: nobody waits who weighs much in that.
-        let is_heavy = share(stakes.voter, HEAVY_SHARES, stakes.total) > 0;
-        let due = match fifths(kind.stake) != fifths(before) {
+        let is_heavy = is_disputed && share(stakes.voter, HEAVY_SHARES, stakes.total) > 0;
+        let due = match share(kind.stake, 5, stakes.total) != share(before, 5, stakes.total) {
             true => Tick::ZERO,
-            false if cast.is_own || is_heavy => now,
-            false => now + GATHER_FOR,
+            false if is_heavy => now,
+            false => latest,
         };
-        if kind.due.is_none_or(|known| due < known) {
+        if !kind.waiting.is_empty() && kind.due.is_none_or(|known| due < known) {
             kind.due.replace(due).into_iter().for_each(|known| _ = self.due.remove(&(known, ballot)));
             self.due.insert((due, ballot));
         }
-        kind.heard_at = now;
-        kind.waiting.push(cast);
-        self.waiting += 1;
     }
 
     /// Gives the workers what is due, the most urgent first. `finalized`: the last final slot.
@@ -136,6 +159,8 @@ impl Checks {
     /// Kinds of which nothing has come for a while: a voter can make up any number of them.
     pub fn forget(&mut self, now: Tick) {
         self.kinds.retain(|_, kind| kind.due.is_some() || now < kind.heard_at + KEPT_FOR);
+        let heard: HashSet<Slot> = self.kinds.keys().map(|ballot| ballot.slot()).collect();
+        self.agreed.retain(|slot, _| heard.contains(slot));
     }
 }
 
@@ -163,39 +188,76 @@ const KEPT_FOR: Duration = Duration::from_secs(1);
 mod tests {
     use {super::*, crate::stages::testing::leader};
 
-    /// After how many voters with a hundredth of the stake each a check begins, if no time passes.
-    fn checked_after(ours: u64, ranks: impl Iterator<Item = usize>) -> (Vec<usize>, Checks) {
+    const SKIP: Ballot = Ballot::Skip { slot: 5 };
+
+    fn now() -> Tick {
+        Tick::from_millis(1_000)
+    }
+
+    fn checks() -> Checks {
+        Checks::start(1, &Doorbell::default()).unwrap()
+    }
+
+    fn percent(voter: u64) -> Stakes {
+        Stakes { voter, total: 100 }
+    }
+
+    /// Whether a check begins, if no time passes.
+    fn begins(checks: &mut Checks) -> bool {
+        checks.hand_out(now(), 4);
+        checks.workers.wait().is_some()
+    }
+
+    fn hear(checks: &mut Checks, ballot: Ballot, rank: usize, stake: u64) -> bool {
         let key = BallotKey::read(tandem_genesis::bls_pubkey(&leader()).unwrap()).unwrap();
-        let (mut checks, now) = (Checks::start(1, &Doorbell::default()).unwrap(), Tick::from_millis(1_000));
-        let mut counts = Vec::new();
-        for (count, rank) in (1..).zip(ranks) {
-            let cast =
-                Cast { rank, sender: Pubkey::default(), key, signature: [0; 192], is_own: false, is_paid: false };
-            checks.add(now, Ballot::Skip { slot: 5 }, cast, Stakes { voter: 1, ours, total: 100 });
-            checks.hand_out(now, 4);
-            counts.extend(checks.workers.wait().map(|_| count));
-        }
-        (counts, checks)
+        let cast = Cast { rank, sender: Pubkey::default(), key, signature: [0; 192], is_own: false, is_paid: false };
+        checks.add(now(), ballot, cast, percent(stake));
+        begins(checks)
+    }
+
+    /// After how many voters with a hundredth of the stake each.
+    fn checked_after(checks: &mut Checks, ranks: impl Iterator<Item = usize>) -> Vec<usize> {
+        (1..).zip(ranks).filter(|(_, rank)| hear(checks, SKIP, *rank, 1)).map(|(count, _)| count).collect()
     }
 
     #[test]
     fn ballots_wait_only_while_they_decide_nothing() {
-        assert_eq!(checked_after(0, 0..90).0, [20, 40, 60, 80]);
-        assert_eq!(checked_after(3, 0..45).0, [17, 20, 37, 40]);
-        assert_eq!(checked_after(0, [7; 30].into_iter()).0, [0; 0], "a voter counts once");
+        assert_eq!(checked_after(&mut checks(), 0..90), [20, 40, 60, 80]);
+        assert_eq!(checked_after(&mut checks(), [7; 30].into_iter()), [0; 0], "a voter counts once");
+    }
+
+    #[test]
+    fn our_own_ballot_counts_whether_it_comes_before_the_others_or_behind() {
+        let mut first = checks();
+        first.count_own(now(), SKIP, 99, percent(3));
+        assert_eq!(first.next_deadline(), None);
+        assert_eq!(checked_after(&mut first, 0..45), [17, 37]);
+        let mut last = checks();
+        assert_eq!(checked_after(&mut last, 0..58), [20, 40]);
+        last.count_own(now(), SKIP, 99, percent(3));
+        assert!(begins(&mut last), "with ours they are a certificate");
+    }
+
+    #[test]
+    fn a_heavy_voter_waits_only_while_all_say_the_same() {
+        let (mut checks, notarize) = (checks(), Ballot::Notarize { slot: 5, block: Default::default() });
+        assert!(!hear(&mut checks, notarize, 0, 4) && !hear(&mut checks, Ballot::Finalize { slot: 5 }, 0, 4));
+        assert!(!hear(&mut checks, notarize, 1, 4) && !hear(&mut checks, SKIP, 2, 1));
+        assert!(hear(&mut checks, notarize, 3, 4));
     }
 
     #[test]
     fn what_has_waited_is_checked_unless_its_slot_was_decided_meanwhile() {
         for (finalized, checked) in [(4, Some(3)), (5, None)] {
-            let (_, mut checks) = checked_after(0, 0..3);
+            let mut checks = checks();
+            checked_after(&mut checks, 0..3);
             let due = checks.next_deadline().expect("three wait");
-            assert_eq!(due, Tick::from_millis(1_000) + GATHER_FOR);
+            assert_eq!(due, now() + GATHER_FOR);
             checks.forget(due + KEPT_FOR);
             checks.hand_out(due, finalized);
             assert_eq!(checks.workers.wait().map(|(_, cast)| cast.len()), checked);
             checks.forget(due + KEPT_FOR);
-            assert!(checks.kinds.is_empty() && checks.waiting == 0);
+            assert!(checks.kinds.is_empty() && checks.agreed.is_empty() && checks.waiting == 0);
         }
     }
 }

@@ -10,9 +10,9 @@ use {
     tandem_bank::Bank,
     tandem_bls::{AggregateError, Ballot, Certificate, Certified, Message, MessageError, SignatureSum},
     tandem_env::Rx,
-    tandem_epoch::{CertificateError, Ranks},
+    tandem_epoch::CertificateError,
     tandem_net::{DatagramPeers, PeerDatagram},
-    tandem_types::{BlockKey, Epoch, Hash, Pubkey, Slot, Tick},
+    tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick},
     tandem_votor::{Certificate as Proof, Event, PAID_AFTER, earns},
 };
 
@@ -24,8 +24,6 @@ pub struct Intake {
     /// The newest vote of our own account that came from another machine.
     own: Option<Slot>,
     pub checks: Checks,
-    /// Our own account's, in the epoch of the last ballot.
-    our_stake: Option<(Epoch, u64)>,
 }
 
 /// Why a message is of no use. None but the last is its sender's fault: it may be in another place than we are.
@@ -43,7 +41,7 @@ enum Refused {
 impl Intake {
     /// `peers`: who may send to this node.
     pub fn new(shared: Shared, peers: DatagramPeers, checks: Checks) -> Self {
-        Self { shared, peers, proven: HashSet::new(), own: None, checks, our_stake: None }
+        Self { shared, peers, proven: HashSet::new(), own: None, checks }
     }
 
     /// Drops what was proven of slots below the root.
@@ -105,23 +103,15 @@ impl Intake {
                 let is_own = Some(voter.vote) == self.shared.views.vote_account;
                 let cast = Cast { rank, sender: datagram.peer, key: voter.key, signature, is_own, is_paid };
                 if cast.matters(ballot, finalized) {
-                    let ours = self.our_stake(root.epoch_schedule().get_epoch(ballot.slot()), ranks);
-                    self.checks.add(now, ballot, cast, Stakes { voter: voter.stake, ours, total: ranks.total_stake() });
+                    self.checks.add(now, ballot, cast, Stakes { voter: voter.stake, total: ranks.total_stake() });
                 }
                 Ok(None)
             }
         }
     }
 
-    fn our_stake(&mut self, epoch: Epoch, ranks: &Ranks) -> u64 {
-        let account = self.shared.views.vote_account;
-        let find = || ranks.voters().iter().find(|voter| Some(voter.vote) == account).map_or(0, |voter| voter.stake);
-        self.our_stake.take_if(|(known, _)| *known != epoch);
-        self.our_stake.get_or_insert_with(|| (epoch, find())).1
-    }
-
     /// Whether a block of ours is to pay it.
-    fn pays(&self, root: &Bank, ballot: Ballot) -> bool {
+    pub fn pays(&self, root: &Bank, ballot: Ballot) -> bool {
         let payer = root.leader_at(ballot.slot().saturating_add(PAID_AFTER)).filter(|_| earns(ballot));
         payer.is_some_and(|leader| leader.identity == **self.shared.views.identity.load())
     }

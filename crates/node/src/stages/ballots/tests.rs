@@ -209,6 +209,9 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
         let bytes = Message::Ballot { ballot: Ballot::Finalize { slot }, signature: [0; 192] }.write(version);
         case.world.writers.ballot_packets.drops().offer(PeerDatagram { peer: other, bytes: bytes.into() });
         settle(&mut case.stage);
+        // It decides nothing, and is gathered for a while.
+        case.stage.step(Tick::from_millis(1_100)).expect("no failure");
+        settle(&mut case.stage);
         case.refused()
     };
     assert_eq!(case.finals(), [5]);
