@@ -137,3 +137,15 @@ fn a_report_tells_the_slots_missed_also_where_nobody_asked_for_it() {
     assert_eq!((shown.slots_missed, shown.last_vote_slot, shown.term), (4, Some(99), Some(5)));
     assert_eq!(shown.phases_ms.keys().collect::<Vec<_>>(), ["intent"]);
 }
+
+#[test]
+fn a_ballot_for_a_late_block_does_not_take_the_last_vote_back() {
+    let (world, readers, _ledger) = world();
+    let mut stage = stage(&world, readers.role, InstanceId([1; 16]));
+    for slot in [7, 5] {
+        let recorded = RoleInput::Event(tandem_role::event::Event::Recorded { slot });
+        world.writers.role.waits().send(recorded).expect("a reader");
+    }
+    settle(&mut stage);
+    assert_eq!(stage.shell.last_vote(), Some(7));
+}
