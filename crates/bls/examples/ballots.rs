@@ -1,13 +1,13 @@
-//! How long the ballots of many voters take to be checked: `cargo run --release --ignore-rust-version -p tandem-bls --example ballots [VOTERS]`
+//! How long the ballots of many voters take to be checked, on one thread: `cargo run --release --ignore-rust-version -p tandem-bls --example ballots [VOTERS]`
 
 use {
     solana_bls_signatures::{Keypair, PubkeyCompressed, Signature},
     std::{
         fs::File,
         io::{self, Read},
-        time::{Duration, Instant},
+        time::Instant,
     },
-    tandem_bls::{Ballot, BallotKey, verify_each},
+    tandem_bls::{Ballot, BallotKey, verify_each, verify_sum},
     tandem_types::{BlockId, Hash},
 };
 
@@ -26,18 +26,20 @@ fn main() -> io::Result<()> {
     let both = [(notarize, signed(notarize)), (finalize, signed(finalize))];
     let mut random = File::open("/dev/urandom")?;
     for batch in [voters as usize, 1_000, 100, 30] {
-        let (began, worked) = (Instant::now(), processor_time()?);
-        for (ballot, signed) in &both {
-            for some in signed.chunks(batch) {
-                let mut bytes = || {
-                    let mut bytes = [0; 32];
-                    random.read_exact(&mut bytes).map(|()| bytes).unwrap_or([1; 32])
-                };
-                assert!(verify_each(*ballot, 9, some, &mut bytes).into_iter().all(|is_true| is_true), "all are true");
-            }
-        }
-        let (took, worked) = (began.elapsed(), processor_time()?.saturating_sub(worked));
-        println!("{} ballots, {batch} at a time: {took:.1?}, {worked:.1?} of processor time", 2 * voters);
+        let batches = || both.iter().flat_map(|(ballot, signed)| signed.chunks(batch).map(|some| (*ballot, some)));
+        let mut bytes = || {
+            let mut bytes = [0; 32];
+            random.read_exact(&mut bytes).map(|()| bytes).unwrap_or([1; 32])
+        };
+        let began = Instant::now();
+        assert!(batches().all(|(ballot, some)| verify_sum(ballot, 9, some).is_some()), "all sums are true");
+        let (sums, began) = (began.elapsed(), Instant::now());
+        assert!(batches().all(|(ballot, some)| !verify_each(ballot, 9, some, &mut bytes).contains(&false)), "and each");
+        println!(
+            "{} ballots, {batch} at a time: {sums:.1?} as sums, {:.1?} each by itself",
+            2 * voters,
+            began.elapsed()
+        );
     }
     Ok(())
 }
@@ -46,13 +48,4 @@ fn seed(n: u32) -> [u8; 32] {
     let mut seed = [1; 32];
     seed[..4].copy_from_slice(&n.to_le_bytes());
     seed
-}
-
-/// Of all threads, as Linux counts it: in hundredths of a second.
-fn processor_time() -> io::Result<Duration> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let after_name = stat.rsplit(')').next().unwrap_or_default();
-    let ticks =
-        after_name.split_whitespace().skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>();
-    Ok(Duration::from_millis(10 * ticks))
 }

@@ -1,5 +1,8 @@
 //! Ballots of many voters for the same: checked together, which takes two pairings instead of two for each.
 //!
+//! The plain sum shows that all have signed, and costs two additions for each. It shows nothing of a part: two voters can send signatures that make up for
+//! each other. So it serves only who counts all of them or none, and whoever needs each by itself pays ten times as much:
+//!
 //! Each signature counts by a weight that nobody can foretell. It must also lie in the group that the pairing is made for, and to ask each costs more than all
 //! the rest. But the weighted sum is made digit by digit, and these partial sums are asked: what does not belong to the group has an order that divides the
 //! group's cofactor, whose least factor is 13, so it hides from one such sum in eight at best. Who is false among many is found by halves, so that one liar
@@ -8,16 +11,30 @@
 mod sums;
 
 use {
-    crate::{Ballot, BallotKey},
+    crate::{Ballot, BallotKey, SignatureSum},
     blst::{
         BLST_ERROR::BLST_SUCCESS,
         Pairing, blst_p1_affine, blst_p2_affine,
-        min_pk::{AggregateSignature, Signature},
+        min_pk::{AggregatePublicKey, AggregateSignature, Signature},
     },
     solana_bls_signatures::hash::HASH_TO_POINT_DST,
     std::iter,
     sums::{sum_of_keys, sum_of_signatures},
 };
+
+/// The sum of these, if it is that of the signatures of their keys under `ballot`.
+pub fn verify_sum(ballot: Ballot, shred_version: u16, signed: &[(BallotKey, [u8; 192])]) -> Option<SignatureSum> {
+    let ((key, signature), others) = signed.split_first()?;
+    let mut keys = AggregatePublicKey::from_public_key(&key.point);
+    let mut sum = AggregateSignature::from_signature(&Signature::deserialize(signature).ok()?);
+    for (key, signature) in others {
+        keys.add_public_key(&key.point, false).ok()?;
+        sum.add_signature(&Signature::deserialize(signature).ok()?, false).ok()?;
+    }
+    let sum = sum.to_signature();
+    let is_true = holds(&keys.to_public_key().into(), &sum.into(), &ballot.signed_bytes(shred_version));
+    is_true.then(|| SignatureSum::of_verified(sum.serialize()))?
+}
 
 /// Which of these are signatures of their keys under `ballot`. `random`: bytes that nobody can foretell. Each signature counts as often as they say, so that
 /// false ones do not make up for each other.
@@ -190,6 +207,25 @@ mod tests {
         assert_eq!(told, [3, 4, 41]);
     }
 
+    fn sum_of(signed: &[(u8, SignatureProjective)]) -> Option<SignatureSum> {
+        let bytes = |signature| solana_bls_signatures::Signature::from(signature).0;
+        verify_sum(BALLOT, 9, &signed.iter().map(|(n, signature)| (key(*n), bytes(*signature))).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_sum_holds_when_all_have_signed_whoever_has_sent_what() {
+        let [one, two, three] = [1, 2, 3].map(|n| signature(n, BALLOT));
+        let mut each = SignatureSum::default();
+        [(1, one), (2, two), (3, three)].iter().for_each(|signed| each.add(&sum_of(&[*signed]).unwrap()));
+        assert_eq!(sum_of(&[(1, one), (2, two), (3, three)]), Some(each));
+        assert_eq!(sum_of(&[(1, two), (2, one), (3, three)]), Some(each));
+        assert_eq!(sum_of(&[(1, one), (2, two), (4, three)]), None);
+        assert_eq!(sum_of(&[(1, one), (2, signature(2, Ballot::Skip { slot: 5 }))]), None);
+        assert_eq!(sum_of(&[(1, one), (2, SignatureProjective::identity())]), None);
+        assert_eq!(sum_of(&[]), None);
+        assert_eq!(verify_sum(BALLOT, 9, &[(key(1), [1; 192])]), None, "no point of the curve");
+    }
+
     /// Were it not, they would be checked one by one and still be told true.
     #[test]
     fn the_sum_by_digits_is_the_sum() {
@@ -229,6 +265,8 @@ mod tests {
             let mut expected = vec![true; usize::from(count)];
             expected[place] = false;
             assert_eq!(check_bytes(&signed), expected, "{count}");
+            let signed: Vec<_> = signed.into_iter().map(|(n, signature)| (key(n), signature)).collect();
+            assert_eq!(verify_sum(BALLOT, 9, &signed), None, "{count}");
         }
     }
 

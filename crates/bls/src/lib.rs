@@ -14,7 +14,7 @@ mod sum;
 
 pub use {
     aggregate::{Aggregate, AggregateError},
-    batch::verify_each,
+    batch::{verify_each, verify_sum},
     history::{HistoryError, VoteHistory, history_file_name},
     message::{Certificate, Message, MessageError},
     secret::BallotSecret,

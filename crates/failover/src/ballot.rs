@@ -64,6 +64,11 @@ impl BallotShell {
         self.voter.finalized()
     }
 
+    /// Whether these voters can be counted as one: see `Event::Ballots`.
+    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
+        self.voter.admits(ranks, ballot)
+    }
+
     /// What is heard and seen: blocks, ballots, certificates, epochs, the time.
     pub fn event(&mut self, now: Tick, event: Event<SignatureSum>, port: &mut impl BallotPort) -> Result<(), Failure> {
         self.voter.handle(now, event, &mut self.effects);

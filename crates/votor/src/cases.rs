@@ -368,3 +368,18 @@ fn what_is_final_is_not_skipped() {
         ",
     );
 }
+
+#[test]
+fn ballots_with_one_signature_count_all_or_not_at_all() {
+    check(
+        "
+        1 skip 4
+        together 1 2 3 skip 4        => known
+        together 2 2 skip 4          => known
+        together 1 2 3 4 notarize 4a => contradiction of 1
+        together 2 3 9 notarize 4a   => unknown
+        together 2 3 notarize 4a     => fetch 4a
+        4 notarize 4a                => proof notarized 4a; fetch 4a
+        ",
+    );
+}

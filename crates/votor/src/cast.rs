@@ -28,14 +28,17 @@ pub(crate) enum Refusal {
 }
 
 impl Cast {
-    /// Takes a ballot of this slot, unless it is known or may not stand beside the others. The order in which they come does not matter.
-    pub fn add(&mut self, ballot: Ballot) -> Result<(), Refusal> {
+    /// Whether a ballot of this slot is new, and may stand beside the others. The order in which they come does not matter.
+    pub fn admits(&self, ballot: Ballot) -> Result<(), Refusal> {
         if self.has(ballot) {
             return Err(Refusal::Known);
         }
-        if self.contradicts(ballot) {
-            return Err(Refusal::Contradiction);
-        }
+        if self.contradicts(ballot) { Err(Refusal::Contradiction) } else { Ok(()) }
+    }
+
+    /// Takes one that it admits.
+    pub fn add(&mut self, ballot: Ballot) -> Result<(), Refusal> {
+        self.admits(ballot)?;
         match ballot {
             Ballot::Notarize { block, .. } => self.notarize = Some(block),
             Ballot::Skip { .. } => self.skip = true,

@@ -32,6 +32,8 @@ pub enum Event<S> {
     /// Somebody's ballot. Its signature was checked, and `rank` is the sender's in the epoch of the ballot's slot. Our own come in this way too, once
     /// they are recorded and signed, and not before: what is in the pool leaves in certificates.
     Ballot { rank: usize, ballot: Ballot, signature: S },
+    /// The same of several, in ascending order, of whose signatures only the sum was checked. A part of it may be false, so all count or none.
+    Ballots { ranks: Vec<usize>, ballot: Ballot, signature: S },
     /// It was checked: signature, stake and signers. From others, or from a block's footer.
     Certificate(Certificate<S>),
     /// All of this block is here, executed or not.

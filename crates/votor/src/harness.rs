@@ -85,6 +85,11 @@ impl Run {
             ["parent", "for", slot] => {
                 vec![self.voter.parent_for(slot.parse().unwrap()).map_or_else(|| "none".into(), name)]
             }
+            ["together", ref ranks @ .., kind, what] => {
+                let ranks: Vec<usize> = ranks.iter().map(|rank| rank.parse().unwrap()).collect();
+                let signature = Bits(ranks.iter().map(|rank| 1 << (4 * rank)).sum());
+                self.handle(Event::Ballots { ranks, ballot: ballot(kind, what), signature })
+            }
             [ref ranks @ .., kind, what] => {
                 let ballot = ballot(kind, what);
                 ranks.iter().flat_map(|rank| self.cast(rank.parse().unwrap(), ballot)).collect()

@@ -39,11 +39,17 @@ impl<S> Default for Pay<S> {
 }
 
 impl<S: Signatures> Pay<S> {
-    /// Takes a ballot whose signature was checked, of somebody with `stake`. Of two that contradict each other the first counts.
-    pub fn add(&mut self, (rank, stake): (usize, u64), ballot: Ballot, signature: &S) {
+    /// Whether `add` would not leave these out for the sake of one of them.
+    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
+        !earns(ballot) || self.tallies.get(&ballot.slot()).unwrap_or(&Tally::default()).admits(ranks, ballot).is_ok()
+    }
+
+    /// Takes the ballots of all these or of none: they have `stake` together, and one signature that was checked. Of two that contradict each other the
+    /// first counts.
+    pub fn add(&mut self, (ranks, stake): (&[usize], u64), ballot: Ballot, signature: &S) {
         if earns(ballot) {
             // What was cast before is no news.
-            let _known = self.tallies.entry(ballot.slot()).or_default().add(rank, stake, ballot, signature);
+            let _known = self.tallies.entry(ballot.slot()).or_default().add(ranks, stake, ballot, signature);
         }
     }
 
@@ -86,7 +92,7 @@ mod tests {
     fn pay(ballots: &[(usize, u64, Ballot, i64)]) -> Earned<Number> {
         let mut pay = Pay::default();
         for (rank, stake, ballot, signature) in ballots {
-            pay.add((*rank, *stake), *ballot, &Number(*signature));
+            pay.add((&[*rank], *stake), *ballot, &Number(*signature));
         }
         pay.of(4).unwrap()
     }
@@ -127,8 +133,8 @@ mod tests {
     #[test]
     fn what_is_paid_is_forgotten() {
         let mut pay = Pay::default();
-        pay.add((0, 1), Ballot::Skip { slot: 4 }, &Number(1));
-        pay.add((0, 1), Ballot::Skip { slot: 5 }, &Number(1));
+        pay.add((&[0], 1), Ballot::Skip { slot: 4 }, &Number(1));
+        pay.add((&[0], 1), Ballot::Skip { slot: 5 }, &Number(1));
         pay.forget(5);
         assert_eq!((pay.of(4), pay.of(5).is_some()), (None, true));
     }

@@ -3,10 +3,7 @@
 //! (a dozen a slot, below a kilobyte each) up to 30,000 slots past the root.
 
 use {
-    crate::{
-        Block, Certificate, Effect, Epoch, Ignored, Signatures, cast::Refusal, event::News, proofs::Proofs,
-        tally::Tally,
-    },
+    crate::{Block, Certificate, Effect, Epoch, Ignored, Signatures, event::News, proofs::Proofs, tally::Tally},
     std::{
         collections::{BTreeMap, BTreeSet},
         time::Duration,
@@ -39,10 +36,15 @@ impl<S: Signatures> Pool<S> {
         self.epochs.push(epoch);
     }
 
-    /// Counts a ballot, and builds the certificate that it completes.
-    pub fn add_ballot(
+    /// Whether none of these voters has cast this ballot before, or one that forbids it.
+    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
+        self.tallies.get(&ballot.slot()).unwrap_or(&Tally::default()).admits(ranks, ballot).is_ok()
+    }
+
+    /// Counts the ballots of all these voters or of none, and builds the certificate that they complete.
+    pub fn add_ballots(
         &mut self,
-        (rank, ballot): (usize, Ballot),
+        (ranks, ballot): (&[usize], Ballot),
         signature: &S,
         news: &mut Vec<News>,
         out: &mut Vec<Effect<S>>,
@@ -53,12 +55,10 @@ impl<S: Signatures> Pool<S> {
             return Err(Ignored::OutOfRange(slot));
         }
         let stakes = &epoch_of(&self.epochs, slot).ok_or(Ignored::UnknownEpoch(slot))?.stakes;
-        let stake = stakes.of(rank).ok_or(Ignored::UnknownRank(rank))?;
+        let add = |sum: u64, rank: &usize| stakes.of(*rank).map(|it| sum.saturating_add(it)).ok_or(*rank);
+        let stake = ranks.iter().try_fold(0, add).map_err(Ignored::UnknownRank)?;
         let tally = self.tallies.entry(slot).or_default();
-        tally.add(rank, stake, ballot, signature).map_err(|refusal| match refusal {
-            Refusal::Known => Ignored::Known,
-            Refusal::Contradiction => Ignored::Contradiction { rank, ballot },
-        })?;
+        tally.add(ranks, stake, ballot, signature)?;
         if tally.has_become_safe(stakes) {
             news.push(News::Safe(slot));
         }

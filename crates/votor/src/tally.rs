@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        Certificate, Signatures, Stakes,
+        Certificate, Ignored, Signatures, Stakes,
         cast::{Cast, Refusal},
         pay::{Earned, Signed},
         proofs::Proven,
@@ -44,9 +44,26 @@ impl<S: Signatures> Votes<S> {
 }
 
 impl<S: Signatures> Tally<S> {
-    /// Counts a ballot, unless its voter has cast it before, or one that forbids it.
-    pub fn add(&mut self, rank: usize, stake: u64, ballot: Ballot, signature: &S) -> Result<(), Refusal> {
-        self.cast.entry(rank).or_default().add(ballot)?;
+    /// Whether none of these voters has cast this ballot before, or one that forbids it.
+    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> Result<(), Ignored> {
+        // Who is named twice has cast it before, too.
+        if !ranks.is_sorted_by(|one, next| one < next) {
+            return Err(Ignored::Known);
+        }
+        let mut known = ranks.iter().filter_map(|rank| Some((*rank, self.cast.get(rank)?)));
+        known.try_for_each(|(rank, cast)| {
+            cast.admits(ballot).map_err(|refusal| match refusal {
+                Refusal::Known => Ignored::Known,
+                Refusal::Contradiction => Ignored::Contradiction { rank, ballot },
+            })
+        })
+    }
+
+    /// Counts all of them or none: `signature` is one for all, and `stake` theirs together.
+    pub fn add(&mut self, ranks: &[usize], stake: u64, ballot: Ballot, signature: &S) -> Result<(), Ignored> {
+        self.admits(ranks, ballot)?;
+        let is_taken = ranks.iter().all(|rank| self.cast.entry(*rank).or_default().add(ballot).is_ok());
+        assert!(is_taken, "what is admitted is taken");
         let votes = match ballot {
             Ballot::Notarize { block, .. } => self.notarize.entry(block).or_default(),
             Ballot::NotarizeFallback { block, .. } => self.notarize_fallback.entry(block).or_default(),
@@ -55,7 +72,7 @@ impl<S: Signatures> Tally<S> {
             Ballot::Finalize { .. } => &mut self.finalize,
         };
         votes.stake = votes.stake.saturating_add(stake);
-        votes.ranks.push(rank);
+        votes.ranks.extend(ranks);
         votes.signature.add(signature);
         Ok(())
     }
@@ -149,7 +166,7 @@ mod tests {
         let (skip, fallback) = (Ballot::Skip { slot: 4 }, Ballot::SkipFallback { slot: 4 });
         let mut tally = Tally::default();
         let mut cast = |rank, ballot, signature| {
-            tally.add(rank, 20, ballot, &Number(signature)).unwrap();
+            tally.add(&[rank], 20, ballot, &Number(signature)).unwrap();
             tally.complete(ballot, &stakes, &Proven::default()).map(|certificate| certificate.signers.to_vec())
         };
         assert_eq!(cast(0, fallback, 7), None);

@@ -18,6 +18,7 @@ use {
         timers::Timers,
     },
     std::collections::BTreeSet,
+    tandem_bls::Ballot,
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
 
@@ -71,7 +72,10 @@ impl<S: Signatures> Voter<S> {
         let mut touched = self.timers.take_due(now);
         let handled = match event {
             Event::Ballot { rank, ballot, signature } => {
-                self.pool.add_ballot((rank, ballot), &signature, &mut news, out)
+                self.pool.add_ballots((&[rank], ballot), &signature, &mut news, out)
+            }
+            Event::Ballots { ranks, ballot, signature } => {
+                self.pool.add_ballots((&ranks, ballot), &signature, &mut news, out)
             }
             Event::Certificate(certificate) => self.pool.add_certificate(certificate, &mut news, out),
             Event::Received { block, parent } => self.handle_received(block, parent, &mut touched),
@@ -121,6 +125,11 @@ impl<S: Signatures> Voter<S> {
     /// Why the last final block is so: one certificate, or one of Notarize and then one of Finalize. Empty, as long as only the root is.
     pub fn finality(&self) -> Vec<&Certificate<S>> {
         self.pool.finality()
+    }
+
+    /// Whether `Event::Ballots` of these would not fail for the sake of one of them.
+    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
+        self.pool.admits(ranks, ballot)
     }
 
     /// The last final slot: what comes before it is decided.

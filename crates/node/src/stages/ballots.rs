@@ -22,7 +22,7 @@ use {
     intake::Intake,
     std::{collections::BTreeSet, io, sync::Arc, time::Duration},
     tandem_bank::Bank,
-    tandem_bls::SignatureSum,
+    tandem_bls::{Ballot, SignatureSum},
     tandem_env::{Doorbell, Rx, exit::Failure},
     tandem_failover::BallotShell,
     tandem_identity::SignedBallots,
@@ -138,14 +138,22 @@ impl BallotStage {
     }
 
     fn hear(&mut self, now: Tick, root: &Bank, event: Event<SignatureSum>) -> Result<(), Failure> {
-        if let Event::Ballot { rank, ballot, signature } = &event
-            && ballot.slot() <= root.slot() + UNPAID_MAX
-            && self.intake.pays(root, *ballot)
-            && let Some(voter) = root.ranks(ballot.slot()).ok().and_then(|ranks| ranks.voters().get(*rank))
-        {
-            self.pay.add((*rank, voter.stake), *ballot, signature);
+        if let Event::Ballot { rank, ballot, signature } = &event {
+            self.keep_to_pay(root, &[*rank], *ballot, signature);
+        } else if let Event::Ballots { ranks, ballot, signature } = &event {
+            self.keep_to_pay(root, ranks, *ballot, signature);
         }
         self.shell.event(now, event, &mut self.wires)
+    }
+
+    fn keep_to_pay(&mut self, root: &Bank, ranks: &[usize], ballot: Ballot, signature: &SignatureSum) {
+        if ballot.slot() <= root.slot() + UNPAID_MAX
+            && self.intake.pays(root, ballot)
+            && let Ok(all) = root.ranks(ballot.slot())
+            && let Some(stake) = ranks.iter().map(|rank| Some(all.voters().get(*rank)?.stake)).sum()
+        {
+            self.pay.add((ranks, stake), ballot, signature);
+        }
     }
 }
 
@@ -160,7 +168,8 @@ impl Stage for BallotStage {
             self.take(now, &root, input)?;
             return Ok(Progress::Busy);
         }
-        let events = self.intake.read(now, &root, self.shell.finalized(), &self.packets);
+        let admits = |ranks: &[usize], ballot| self.shell.admits(ranks, ballot) && self.pay.admits(ranks, ballot);
+        let events = self.intake.read(now, &root, self.shell.finalized(), &self.packets, admits);
         let is_busy = events.is_some();
         self.intake.take_own().into_iter().for_each(|slot| self.wires.saw_own(slot));
         for event in events.into_iter().flatten() {

@@ -1,5 +1,7 @@
 //! Ballots are checked by workers, those of one kind together: many cost little more than one, and nothing else that comes waits for them.
 //!
+//! Their sum is checked, and they count as one. Only where that is false, or one of them cannot be counted, each is checked by itself.
+//!
 //! They are gathered for as long as they decide nothing. Certificates and fallbacks take a fifth of the stake or a multiple of it, so those of a kind are
 //! checked at once when they reach one, our own vote counted once it is out.
 
@@ -10,7 +12,7 @@ use {
         io,
         time::Duration,
     },
-    tandem_bls::{Ballot, BallotKey, SignatureSum, verify_each},
+    tandem_bls::{Ballot, BallotKey, SignatureSum, verify_each, verify_sum},
     tandem_env::{Doorbell, random_seed},
     tandem_types::{Pubkey, Slot, Tick},
 };
@@ -45,9 +47,19 @@ pub struct Stakes {
     pub total: u64,
 }
 
-/// Each with its signature, if that is true.
-pub type Checked = (Ballot, Vec<(Cast, Option<SignatureSum>)>);
-type Job = (Ballot, u16, Vec<Cast>);
+pub enum Checked {
+    /// All have signed, and this is the sum; no part of it is known to be true. In the order of their ranks.
+    Together(Ballot, Vec<Cast>, Box<SignatureSum>),
+    /// Each with its signature, if that is true.
+    Apart(Ballot, Vec<(Cast, Option<SignatureSum>)>),
+}
+
+struct Job {
+    ballot: Ballot,
+    shred_version: u16,
+    cast: Vec<Cast>,
+    apart: bool,
+}
 
 #[derive(Default)]
 struct Kind {
@@ -70,7 +82,7 @@ impl Checks {
     /// `bell` rings when some are checked.
     pub fn start(shred_version: u16, bell: &Doorbell) -> io::Result<Self> {
         let threads = cores().clamp(1, WORKERS_MAX);
-        let workers = Workers::start(Crew { name: "ballots", threads, room: threads }, bell, check)?;
+        let workers = Workers::start(Crew { name: "ballots", threads, room: threads }, bell, Job::run)?;
         Ok(Self {
             shred_version,
             workers,
@@ -146,7 +158,7 @@ impl Checks {
             (kind.due, self.waiting) = (None, self.waiting - cast.len());
             cast.retain(|cast| cast.matters(ballot, finalized));
             if !cast.is_empty() {
-                self.workers.give((ballot, self.shred_version, cast));
+                self.workers.give(Job { ballot, shred_version: self.shred_version, apart: cast.len() == 1, cast });
             }
         }
     }
@@ -154,6 +166,11 @@ impl Checks {
     /// Some that the workers are done with.
     pub fn take(&mut self) -> Option<Checked> {
         self.workers.take()
+    }
+
+    /// What `take` has just given together, once more.
+    pub fn check_apart(&mut self, ballot: Ballot, cast: Vec<Cast>) {
+        self.workers.give(Job { ballot, shred_version: self.shred_version, cast, apart: true });
     }
 
     /// Kinds of which nothing has come for a while: a voter can make up any number of them.
@@ -164,12 +181,21 @@ impl Checks {
     }
 }
 
-fn check((ballot, shred_version, cast): Job) -> Checked {
-    let signed: Vec<_> = cast.iter().map(|cast| (cast.key, cast.signature)).collect();
-    let are_true = verify_each(ballot, shred_version, &signed, random_seed);
-    let signatures =
-        signed.into_iter().zip(are_true).map(|((_, it), is_true)| is_true.then(|| SignatureSum::of_verified(it))?);
-    (ballot, cast.into_iter().zip(signatures).collect())
+impl Job {
+    fn run(self) -> Checked {
+        let Self { ballot, shred_version, mut cast, apart } = self;
+        cast.sort_by_cached_key(|cast| cast.rank);
+        let signed: Vec<_> = cast.iter().map(|cast| (cast.key, cast.signature)).collect();
+        if !apart && let Some(sum) = verify_sum(ballot, shred_version, &signed) {
+            return Checked::Together(ballot, cast, Box::new(sum));
+        }
+        let are_true = verify_each(ballot, shred_version, &signed, random_seed);
+        let signatures = signed
+            .into_iter()
+            .zip(are_true)
+            .map(|((_, it), is_true)| is_true.then(|| SignatureSum::of_verified(it))?);
+        Checked::Apart(ballot, cast.into_iter().zip(signatures).collect())
+    }
 }
 
 /// How many of so many equal parts of `total` a stake fills.
@@ -255,7 +281,11 @@ mod tests {
             assert_eq!(due, now() + GATHER_FOR);
             checks.forget(due + KEPT_FOR);
             checks.hand_out(due, finalized);
-            assert_eq!(checks.workers.wait().map(|(_, cast)| cast.len()), checked);
+            let count = |checked| match checked {
+                Checked::Together(_, cast, _) => cast.len(),
+                Checked::Apart(_, cast) => cast.len(),
+            };
+            assert_eq!(checks.workers.wait().map(count), checked);
             checks.forget(due + KEPT_FOR);
             assert!(checks.kinds.is_empty() && checks.agreed.is_empty() && checks.waiting == 0);
         }

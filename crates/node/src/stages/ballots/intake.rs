@@ -54,13 +54,15 @@ impl Intake {
         self.own.take()
     }
 
-    /// What has come since the last call, or a part of it. `None`: nothing. `finalized`: the last final slot.
+    /// What has come since the last call, or a part of it. `None`: nothing. `finalized`: the last final slot. `admits`: whether these
+    /// voters can be counted as one, if that is done before anything else.
     pub fn read(
         &mut self,
         now: Tick,
         root: &Bank,
         finalized: Slot,
         packets: &Rx<PeerDatagram>,
+        admits: impl Fn(&[usize], Ballot) -> bool,
     ) -> Option<Vec<Event<SignatureSum>>> {
         let (mut events, mut has_read) = (Vec::new(), false);
         for _ in 0..DATAGRAMS_AT_ONCE {
@@ -75,7 +77,7 @@ impl Intake {
         if events.is_empty() {
             if let Some(checked) = self.checks.take() {
                 has_read = true;
-                self.take_checked(checked, &mut events);
+                self.take_checked(checked, admits, &mut events);
             }
             self.checks.hand_out(now, finalized);
         }
@@ -147,18 +149,41 @@ impl Intake {
             .map(|signature| Event::Certificate(Proof { proves, signature, signers: certificate.signers.into() })))
     }
 
-    fn take_checked(&mut self, (ballot, cast): Checked, events: &mut Vec<Event<SignatureSum>>) {
-        for (Cast { rank, sender, is_own, .. }, signature) in cast {
-            match signature {
-                Some(signature) => {
-                    if is_own {
-                        self.shared.views.own_vote_seen.fetch_max(ballot.slot(), Relaxed);
-                        self.own = self.own.max(Some(ballot.slot()));
-                    }
-                    events.push(Event::Ballot { rank, ballot, signature });
+    fn take_checked(
+        &mut self,
+        checked: Checked,
+        admits: impl Fn(&[usize], Ballot) -> bool,
+        events: &mut Vec<Event<SignatureSum>>,
+    ) {
+        match checked {
+            Checked::Together(ballot, cast, signature) => {
+                let ranks: Vec<usize> = cast.iter().map(|cast| cast.rank).collect();
+                if !admits(&ranks, ballot) {
+                    return self.checks.check_apart(ballot, cast);
                 }
-                None => self.refuse(&sender, &Refused::Untrue(AggregateError::Signature.into())),
+                cast.iter().for_each(|cast| self.note_own(cast, ballot));
+                self.shared.views.counters.add("ballots_checked_together", ranks.len() as u64);
+                events.push(Event::Ballots { ranks, ballot, signature: *signature });
             }
+            Checked::Apart(ballot, cast) => {
+                self.shared.views.counters.add("ballots_checked_apart", cast.len() as u64);
+                for (cast, signature) in cast {
+                    let Some(signature) = signature else {
+                        self.refuse(&cast.sender, &Refused::Untrue(AggregateError::Signature.into()));
+                        continue;
+                    };
+                    self.note_own(&cast, ballot);
+                    events.push(Event::Ballot { rank: cast.rank, ballot, signature });
+                }
+            }
+        }
+    }
+
+    /// `cast` is true.
+    fn note_own(&mut self, cast: &Cast, ballot: Ballot) {
+        if cast.is_own {
+            self.shared.views.own_vote_seen.fetch_max(ballot.slot(), Relaxed);
+            self.own = self.own.max(Some(ballot.slot()));
         }
     }
 

@@ -1,3 +1,5 @@
+mod together;
+
 use {
     super::{voters::SLOTS_AHEAD_MAX, *},
     crate::{
@@ -6,7 +8,7 @@ use {
     },
     solana_bls_signatures::{Keypair, Signature},
     std::sync::atomic::Ordering::Relaxed,
-    tandem_bls::{Ballot, Certificate, Certified, Message},
+    tandem_bls::{Certificate, Certified, Message},
     tandem_entry::Footer,
     tandem_failover::orders::{BallotOrder, PromiseInput},
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
@@ -94,6 +96,16 @@ impl Case {
             _other => None,
         })
         .collect()
+    }
+
+    /// What a block of ours in this slot says of votes.
+    fn footer(&mut self, slot: Slot) -> Footer {
+        self.tell(BallotInput::OwnBegun(slot));
+        let answer = std::iter::from_fn(|| self.producer.pop()).find_map(|input| match input {
+            ProducerInput::Votes { slot: for_slot, footer } if for_slot == slot => Some(*footer),
+            _other => None,
+        });
+        answer.expect("an answer")
     }
 
     fn tip(&self) -> Slot {
@@ -223,16 +235,7 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
 #[test]
 fn our_own_block_names_the_last_final_one_and_who_is_paid() {
     let mut case = Case::new();
-    let said = |case: &mut Case, slot| {
-        case.tell(BallotInput::OwnBegun(slot));
-        std::iter::from_fn(|| case.producer.pop())
-            .find_map(|input| match input {
-                ProducerInput::Votes { slot: for_slot, footer } if for_slot == slot => Some(footer),
-                _other => None,
-            })
-            .expect("an answer")
-    };
-    let nothing = said(&mut case, 9);
+    let nothing = case.footer(9);
     assert!(nothing.finalized.is_none() && nothing.skipped.is_none() && nothing.notarized.is_none());
 
     case.votes(Ballot::Skip { slot: 1 });
@@ -241,12 +244,12 @@ fn our_own_block_names_the_last_final_one_and_who_is_paid() {
     case.certifies(Certified::Finalized { slot: 3 }, |_| {});
     // Late, and of no use to decide anything.
     case.votes(Ballot::Notarize { slot: 3, block: BLOCK });
-    let footers = [9, 10, 11, 12].map(|slot| said(&mut case, slot));
+    let footers = [9, 10, 11, 12].map(|slot| case.footer(slot));
     let paid = footers.each_ref().map(|footer| (footer.skipped.is_some(), footer.notarized.is_some()));
     assert_eq!(paid, [(true, false), (false, true), (false, true), (false, false)]);
     case.votes(Ballot::Skip { slot: UNPAID_MAX });
     case.votes(Ballot::Skip { slot: UNPAID_MAX + 1 });
-    let is_kept = [UNPAID_MAX, UNPAID_MAX + 1].map(|slot| said(&mut case, slot + PAID_AFTER).skipped.is_some());
+    let is_kept = [UNPAID_MAX, UNPAID_MAX + 1].map(|slot| case.footer(slot + PAID_AFTER).skipped.is_some());
     assert_eq!(is_kept, [true, false], "nobody fills our memory with slots that are far away");
     let version = case.world.shared.views.shred_version;
     for (footer, slot) in footers.into_iter().zip(9..) {
@@ -254,7 +257,7 @@ fn our_own_block_names_the_last_final_one_and_who_is_paid() {
         assert_eq!((finalized.slot, finalized.block, finalized.notarized.is_some()), (3, BLOCK, true));
         let bank = Bank::child(&case.world.root, slot);
         let time_ns = bank.nearest_time(0);
-        bank.apply_footer(&Footer { time_ns, ..*footer }, version).expect("true");
+        bank.apply_footer(&Footer { time_ns, ..footer }, version).expect("true");
     }
 }
 

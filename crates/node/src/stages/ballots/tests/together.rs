@@ -1,0 +1,111 @@
+//! Ballots of which only the sum is checked: what is built of them holds for everybody, and nobody's is lost for the sake of another's.
+
+use {super::*, tandem_genesis::bls_pubkey};
+
+/// We are the voter 0 of five with equal stakes.
+fn five() -> Case {
+    Case::with(|plan| {
+        let ours = plan.validators[0].clone();
+        plan.validators.extend((1..5).map(|n| ValidatorSpec {
+            identity: voter(n).pubkey(),
+            vote: [100 + n; 32].into(),
+            stake: [110 + n; 32].into(),
+            bls: bls_pubkey(&voter(n)).ok(),
+            ..ours
+        }));
+    })
+}
+
+fn voter(n: u8) -> tandem_types::Keypair {
+    tandem_types::Keypair::new_from_array([n; 32])
+}
+
+impl Case {
+    /// All at once; each with who sends it, and whose signature it is.
+    fn notarize(&mut self, slot: Slot, sent: &[(u8, u8)]) {
+        let (version, ballot) = (self.world.shared.views.shred_version, Ballot::Notarize { slot, block: BLOCK });
+        for (sender, signer) in sent {
+            let pair = Keypair::derive_from_signer(&voter(*signer), b"alpenglow").unwrap();
+            let signature = Signature::from(pair.sign(&ballot.signed_bytes(version))).0;
+            let bytes = Message::Ballot { ballot, signature }.write(version).into();
+            self.world.writers.ballot_packets.drops().offer(PeerDatagram { peer: voter(*sender).pubkey(), bytes });
+        }
+        settle(&mut self.stage);
+        // What decides nothing new is gathered for a while.
+        self.stage.step(Tick::from_millis(1_100)).expect("no failure");
+        settle(&mut self.stage);
+    }
+
+    /// Together, and apart.
+    fn checked(&self) -> [u64; 2] {
+        let all = self.world.shared.views.counters.all();
+        ["ballots_checked_together", "ballots_checked_apart"].map(|name| all.get(name).copied().unwrap_or(0))
+    }
+
+    /// The first slot that a block of ours is to pay, or that another's is.
+    fn slot(&self, we_pay: bool) -> Slot {
+        let is_ours = |slot| self.world.root.leader_at(slot).unwrap().identity == leader().pubkey();
+        (1..).find(|slot| is_ours(slot + PAID_AFTER) == we_pay).unwrap()
+    }
+
+    /// Whether the block that pays `slot` names a final one, and how many it pays. Everybody finds its footer true.
+    fn footer_after(&mut self, slot: Slot) -> (bool, u32) {
+        let footer = self.footer(slot + PAID_AFTER);
+        let bank = Bank::child(&self.world.root, slot + PAID_AFTER);
+        let paid = footer.notarized.as_ref().map_or(0, |(_, paid)| paid.votes.signers[3].count_ones());
+        let said = (footer.finalized.is_some(), paid);
+        let version = self.world.shared.views.shred_version;
+        bank.apply_footer(&Footer { time_ns: bank.nearest_time(0), ..footer }, version).expect("true");
+        said
+    }
+}
+
+#[test]
+fn ballots_that_come_together_count_as_one() {
+    let mut case = five();
+    let slot = case.slot(true);
+    case.notarize(slot, &[(3, 3), (1, 2), (2, 1), (4, 4)]);
+    assert_eq!((case.checked(), case.finals(), case.refused()), ([4, 0], vec![slot], vec![]));
+    assert_eq!(case.footer_after(slot), (true, 4));
+}
+
+#[test]
+fn a_false_one_costs_the_others_nothing() {
+    let mut case = five();
+    let slot = case.slot(true);
+    case.notarize(slot, &[(1, 1), (2, 1), (3, 3), (4, 4)]);
+    assert_eq!((case.checked(), case.refused()), ([0, 4], vec![("signature", 1)]));
+    assert_eq!(case.footer_after(slot), (false, 3));
+}
+
+/// Left out of the sum, the first one would take the other's signature with it.
+#[test]
+fn with_one_that_was_counted_before_each_is_checked_by_itself() {
+    let mut case = five();
+    let slot = case.slot(false);
+    case.notarize(slot, &[(1, 1)]);
+    case.notarize(slot, &[(1, 2), (2, 1), (3, 3), (4, 4)]);
+    assert_eq!((case.finals(), case.refused()), (vec![], vec![("signature", 2)]));
+    case.notarize(slot, &[(2, 2)]);
+    assert_eq!(case.footer_after(slot), (true, 0), "and nothing is kept for blocks of others");
+}
+
+#[test]
+fn who_is_twice_among_them_counts_once() {
+    let mut case = five();
+    let slot = case.slot(true);
+    case.notarize(slot, &[(1, 1), (2, 2), (1, 1), (3, 3)]);
+    assert_eq!((case.footer_after(slot), case.refused()), ((false, 3), vec![]));
+}
+
+/// The pool has forgotten such a slot.
+#[test]
+fn all_are_paid_who_come_late_with_one_that_is_paid_already() {
+    let mut case = five();
+    let slot = case.slot(true);
+    case.notarize(slot, &[(1, 1)]);
+    case.notarize(slot + 1, &[(1, 1), (2, 2), (3, 3), (4, 4)]);
+    assert_eq!(case.finals(), [slot + 1]);
+    case.notarize(slot, &[(1, 1), (2, 2), (3, 3)]);
+    assert_eq!(case.footer_after(slot), (true, 3));
+}
