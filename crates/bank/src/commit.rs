@@ -29,6 +29,8 @@ pub struct CommitInfo {
     // Only if `Forks::record_transactions` is on.
     /// Of the block's limit.
     pub cost_units: Option<u64>,
+    /// What it paid for each compute unit that it asked for, in millionths of a lamport. Not of votes, and not stored.
+    pub unit_price: Option<u64>,
     pub logs: Option<Vec<String>>,
     pub inner_instructions: Option<InnerInstructionsList>,
     pub return_data: Option<TransactionReturnData>,
@@ -77,7 +79,8 @@ impl Bank {
             .zip(&batch.used)
             .map(|(((tx, result), balances), used)| {
                 let cost_units = used.filter(|_| balances.is_some());
-                Ok(CommitInfo { cost_units, ..CommitInfo::new(tx, result?, balances) })
+                let unit_price = balances.as_ref().and_then(|_| self.unit_price(tx));
+                Ok(CommitInfo { cost_units, unit_price, ..CommitInfo::new(tx, result?, balances) })
             })
             .collect()
     }
@@ -171,6 +174,7 @@ impl CommitInfo {
             loaded_accounts_bytes: processed.loaded_accounts_data_size(),
             is_simple_vote: tx.is_simple_vote_transaction(),
             cost_units: None,
+            unit_price: None,
             logs: None,
             inner_instructions: None,
             return_data: None,

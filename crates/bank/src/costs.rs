@@ -46,6 +46,13 @@ impl Bank {
         })
     }
 
+    /// `None`: it is a vote, or asks for no unit, and says nothing of what others have to pay.
+    pub(crate) fn unit_price(&self, tx: &PreparedTx) -> Option<u64> {
+        let config = tx.transaction_configuration(&self.features).ok()?;
+        let has_price = config.compute_unit_limit > 0 && !tx.is_simple_vote_transaction();
+        has_price.then(|| config.compute_unit_price_in_microlamports())
+    }
+
     /// Of this slot's parameter row.
     pub fn block_limits(&self) -> CostLimits {
         self.slot_params().cost_limits(self.features.is_active(&raise_block_limits_to_100m::id()))
@@ -92,5 +99,32 @@ impl Bank {
 
     fn requested_cost(&self, tx: &PreparedTx) -> TransactionCost {
         CostModel::calculate_cost(tx, &self.features)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            Verify,
+            tests::{World, new_key, transfer, world},
+        },
+    };
+
+    /// Whoever checks the block costs it by the features of its slot.
+    #[test]
+    fn what_was_asked_under_other_features_is_computed_anew() {
+        let World { start, payers, .. } = world();
+        let bank = Bank::child(&start, 1);
+        let tx = bank.prepare(transfer(&bank, &payers[0], new_key(50), 1), Verify::Signatures).unwrap();
+        let asked = |features| Asked {
+            cost: CostModel::calculate_cost_for_executed_transaction(&tx, 1, 0, &bank.features),
+            features,
+        };
+        let (kept, older) = (asked(bank.features.clone()), asked(Arc::new(FeatureSet::clone(&bank.features))));
+        let anew = bank.requested_cost(&tx).sum();
+        assert_ne!(kept.cost.sum(), anew);
+        assert_eq!([&kept, &older].map(|asked| bank.reserve(&tx, Some(asked))), [Ok(kept.cost.sum()), Ok(anew)]);
     }
 }

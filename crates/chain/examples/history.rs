@@ -109,6 +109,7 @@ fn transaction(bytes: &mut Bytes, keys: u8, instructions: usize, lines: usize) -
         loaded_accounts_bytes: 300_000,
         is_simple_vote: lines < 3,
         cost_units: Some(3428),
+        unit_price: None,
         logs: Some(logs),
         inner_instructions: Some(inner_instructions),
         return_data: None,

@@ -10,6 +10,7 @@ mod tests;
 use {
     crate::{
         disk::Disk,
+        prices::Prices,
         record::{BlockRecord, Found},
         samples::{Sample, Sampler},
     },
@@ -37,6 +38,8 @@ struct Inner {
     /// Slots of the rooted chain and their times, without gaps from the first to the last; of these many more are kept than of blocks.
     rooted: BTreeMap<Slot, UnixTimestamp>,
     sampler: Sampler,
+    /// Of the newest blocks that have any, those of dead forks too.
+    prices: BTreeMap<Slot, Arc<Prices>>,
     /// Those of `blocks` that the disk does not have yet.
     unwritten: BTreeSet<Slot>,
     /// Those of `blocks` that are rooted, and the disk has not heard of it yet.
@@ -63,9 +66,10 @@ impl History {
 
     /// A block was frozen. Blocks of forks that die are dropped by `root`, old ones by `make_room`.
     pub fn add(&self, block: BlockRecord) {
+        let (slot, prices) = (block.slot, Prices::of(&block));
         let mut inner = self.write();
-        let slot = block.slot;
         inner.remove(slot);
+        inner.note_prices(slot, prices, self.bytes_max / PRICES_SHARE);
         inner.bytes += block.bytes();
         inner.index(&block);
         inner.blocks.insert(slot, Arc::new(block));
@@ -191,6 +195,11 @@ impl History {
         self.read().blocks.range(..=highest).rev().take(limit).map(|(_, block)| block.clone()).collect()
     }
 
+    /// What a place has cost in recent blocks up to `highest`, on whatever fork; newest first.
+    pub fn prices(&self, highest: Slot) -> Vec<(Slot, Arc<Prices>)> {
+        self.read().prices.range(..=highest).rev().map(|(slot, prices)| (*slot, prices.clone())).collect()
+    }
+
     /// The newest transactions on disk that name `address` and have their places (slot, and number in the block) in `range`, newest first.
     pub fn older_of(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<Found> {
         self.disk.as_ref().map(|disk| disk.of_address(address, range, limit)).unwrap_or_default()
@@ -247,6 +256,14 @@ impl Inner {
         }
     }
 
+    fn note_prices(&mut self, slot: Slot, prices: Option<Prices>, bytes_max: usize) {
+        self.prices.remove(&slot);
+        self.prices.extend(prices.map(|prices| (slot, Arc::new(prices))));
+        while self.prices.len() > PRICED_MAX || self.prices.values().map(|it| it.bytes()).sum::<usize>() > bytes_max {
+            self.prices.pop_first();
+        }
+    }
+
     fn is_filed(&self, slot: Slot) -> bool {
         let is_rooted = self.rooted.keys().next_back().is_some_and(|highest| slot <= *highest);
         is_rooted && !self.unwritten.contains(&slot) && !self.unfiled.contains(&slot)
@@ -270,3 +287,7 @@ impl Inner {
 const ROOTED_MAX: usize = 1_000_000;
 /// Blocks that the disk does not have yet may take so many times the memory of the others.
 const UNFILED_MAX: usize = 4;
+/// Clients are told of 150; the others may be dead, or not confirmed yet.
+const PRICED_MAX: usize = 256;
+/// Prices may take one such part of the blocks' memory, beside it.
+const PRICES_SHARE: usize = 2;

@@ -7,6 +7,7 @@
 
 mod disk;
 mod history;
+mod prices;
 mod record;
 mod samples;
 #[cfg(test)]
@@ -16,6 +17,7 @@ mod view;
 pub use {
     disk::{Disk, DiskError, DiskWriter},
     history::History,
+    prices::Prices,
     record::{BlockRecord, Found, TransactionRecord, clock},
     samples::SAMPLES_MAX,
     view::{Arrived, ChainEvent, ChainView, VoteSeen},

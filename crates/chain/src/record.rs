@@ -48,7 +48,7 @@ impl TransactionRecord {
     }
 
     /// Of every block in memory; of none that was read from disk.
-    pub fn executed(&self) -> Option<&SanitizedTransaction> {
+    pub(crate) fn executed(&self) -> Option<&SanitizedTransaction> {
         match &self.sent {
             Sent::Executed(tx) => Some(tx),
             Sent::Stored { .. } => None,

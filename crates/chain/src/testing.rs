@@ -33,6 +33,7 @@ pub fn block(slot: Slot, bytes: &[u8]) -> BlockRecord {
             loaded_accounts_bytes: 0,
             is_simple_vote: false,
             cost_units: None,
+            unit_price: None,
             logs: None,
             inner_instructions: None,
             return_data: None,

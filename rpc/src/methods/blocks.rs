@@ -9,16 +9,13 @@ use {
         table::Table,
     },
     solana_commitment_config::CommitmentConfig,
-    solana_message::SanitizedMessage,
     solana_rpc_client_types::{
         config::{RpcBlockConfig, RpcBlocksConfigWrapper, RpcContextConfig, RpcEncodingConfigWrapper},
         response::{RpcPrioritizationFee, UiConfirmedBlock},
     },
-    solana_sdk_ids::compute_budget,
     solana_transaction_status::{BlockEncodingOptions, UiTransactionEncoding},
     std::sync::Arc,
     tandem_bank::Bank,
-    tandem_chain::BlockRecord,
     tandem_types::{Pubkey, Slot},
 };
 
@@ -109,43 +106,14 @@ fn block(context: &Context, slot: Slot, config: RpcBlockConfig) -> Reply<UiConfi
 /// (prioritization_fee_cache.rs).
 fn prioritization_fees(context: &Context, keys: &[Pubkey]) -> Vec<RpcPrioritizationFee> {
     let tip = context.bank(Some(CommitmentConfig::confirmed()));
-    let blocks = context.history.newest(tip.slot(), usize::MAX).into_iter();
-    let price = |block: &BlockRecord| {
-        let paying = || {
-            block
-                .transactions
-                .iter()
-                .filter(|record| !record.info.is_simple_vote)
-                .filter_map(|record| Some(record.executed()?.message()))
-        };
-        let of_block = paying().map(unit_price).min()?;
-        let of_key = |key| paying().filter(|message| writes(message, key)).map(unit_price).min();
-        Some(keys.iter().filter_map(of_key).fold(of_block, u64::max))
-    };
+    let blocks = context.history.prices(tip.slot()).into_iter();
     let mut fees: Vec<_> = blocks
-        .filter(|block| context.is_on_chain(&tip, block.slot))
-        .filter_map(|block| Some(RpcPrioritizationFee { slot: block.slot, prioritization_fee: price(&block)? }))
+        .filter(|(slot, _)| context.is_on_chain(&tip, *slot))
+        .map(|(slot, prices)| RpcPrioritizationFee { slot, prioritization_fee: prices.to_write(keys) })
         .take(FEE_BLOCKS)
         .collect();
     fees.reverse();
     fees
-}
-
-fn unit_price(message: &SanitizedMessage) -> u64 {
-    let keys = message.static_account_keys();
-    let to_budget = message
-        .instructions()
-        .iter()
-        .filter(|each| keys.get(usize::from(each.program_id_index)).is_some_and(compute_budget::check_id));
-    // ComputeBudgetInstruction::SetComputeUnitPrice: its tag and the price.
-    let price = |data: &[u8]| {
-        data.strip_prefix(&[3]).and_then(|price| price.first_chunk()).map(|price| u64::from_le_bytes(*price))
-    };
-    to_budget.filter_map(|each| price(&each.data)).next().unwrap_or(0)
-}
-
-fn writes(message: &SanitizedMessage, key: &Pubkey) -> bool {
-    message.account_keys().iter().position(|account| account == key).is_some_and(|index| message.is_writable(index))
 }
 
 /// Agave request.rs: MAX_GET_CONFIRMED_BLOCKS_RANGE; rpc.rs: MAX_TX_ACCOUNT_LOCKS; prioritization_fee_cache.rs:

@@ -5,5 +5,6 @@ mod epochs;
 mod files;
 mod http;
 mod node;
+mod prices;
 mod websocket;
 mod whole;

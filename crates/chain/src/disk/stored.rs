@@ -183,6 +183,7 @@ impl Transaction {
             loaded_accounts_bytes: self.loaded_accounts_bytes,
             is_simple_vote: self.is_simple_vote,
             cost_units: self.cost_units,
+            unit_price: None,
             logs: self.logs,
             inner_instructions: self.inner_instructions.map(lists),
             return_data: self.return_data.map(|(program_id, data)| TransactionReturnData { program_id, data }),

@@ -35,6 +35,21 @@ fn the_oldest_leave_when_it_is_full() {
 }
 
 #[test]
+fn prices_stay_when_their_blocks_have_left_and_go_with_another_version() {
+    let history = History::new(1 << 15);
+    for slot in 1..=300 {
+        let mut block = block(slot, &[slot as u8]);
+        block.transactions[0].info.unit_price = Some(slot);
+        history.add(block);
+        history.make_room();
+    }
+    add(&history, 298);
+    let prices: Vec<u64> = history.prices(299).iter().map(|(_, prices)| prices.to_write(&[])).collect();
+    assert_eq!(prices, (45..=299).rev().filter(|slot| *slot != 298).collect::<Vec<_>>());
+    assert!(history.block(250).is_none());
+}
+
+#[test]
 fn a_transaction_on_two_forks_is_found_on_the_one_that_was_rooted() {
     let history = History::new(1 << 20);
     history.add(block(1, &[7]));

@@ -1,0 +1,53 @@
+//! What a place in a block has cost, in millionths of a lamport for a compute unit (agave's prioritization_fee_cache.rs). It is kept for longer than full
+//! blocks are.
+
+use {
+    crate::record::{BlockRecord, TransactionRecord},
+    std::collections::HashMap,
+    tandem_types::Pubkey,
+};
+
+#[derive(Debug)]
+pub struct Prices {
+    lowest: u64,
+    /// The lowest price of those that wrote to an account, where that is more. Sorted.
+    dearer: Vec<(Pubkey, u64)>,
+}
+
+impl Prices {
+    /// `None` for a block with nothing but votes.
+    pub(crate) fn of(block: &BlockRecord) -> Option<Self> {
+        let paying = || block.transactions.iter().filter_map(|record| Some((record, record.info.unit_price?)));
+        let lowest = paying().map(|(_, price)| price).min()?;
+        let mut dearer: HashMap<&Pubkey, u64> = HashMap::new();
+        for (record, price) in paying().filter(|(_, price)| *price > lowest) {
+            written(record)
+                .for_each(|key| _ = dearer.entry(key).and_modify(|it| *it = price.min(*it)).or_insert(price));
+        }
+        if !dearer.is_empty() {
+            let cheap = paying().filter(|(_, price)| *price == lowest);
+            cheap.flat_map(|(record, _)| written(record)).for_each(|key| _ = dearer.remove(key));
+        }
+        let mut dearer: Vec<_> = dearer.into_iter().map(|(key, price)| (*key, price)).collect();
+        dearer.sort_unstable();
+        Some(Self { lowest, dearer })
+    }
+
+    /// The lowest price of any transaction; or, if that is more, of one that wrote to the dearest of these accounts.
+    pub fn to_write(&self, accounts: &[Pubkey]) -> u64 {
+        let place = |account| self.dearer.binary_search_by_key(&account, |(key, _)| key).ok();
+        accounts.iter().filter_map(place).map(|place| self.dearer[place].1).fold(self.lowest, u64::max)
+    }
+
+    /// Roughly what it occupies in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<Self>() + size_of_val(&self.dearer[..])
+    }
+}
+
+fn written(record: &TransactionRecord) -> impl Iterator<Item = &Pubkey> {
+    record.executed().into_iter().flat_map(|tx| {
+        let keys = tx.message().account_keys().iter().enumerate();
+        keys.filter(|(index, _)| tx.message().is_writable(*index)).map(|(_, key)| key)
+    })
+}
