@@ -117,7 +117,7 @@ pub struct Caught {
     pub reached: u64,
 }
 
-/// Runs seeds from `first` on, at most `seeds_max`, until the bug is seen.
+/// Runs seeds from `first` on, at most `seeds_max`, until the bug is seen: by a seed that is clean without it.
 #[cfg(feature = "mutants")]
 pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
     use tandem_types::mutant::{plant, reached};
@@ -132,7 +132,7 @@ pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
         let outcome = run(seed);
         passed += reached();
         plant("");
-        if let Some(violation) = outcome.violation {
+        if let Some(violation) = outcome.violation.filter(|_| run(seed).violation.is_none()) {
             let by = Some((violation.oracle, violation.what, seed));
             return Caught { mutant, by, seeds_run: seed - first + 1, reached: passed };
         }
