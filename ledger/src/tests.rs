@@ -12,6 +12,7 @@ use {
 };
 
 mod losses;
+mod sets;
 
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
 
@@ -82,33 +83,6 @@ fn components_appear_as_their_shreds_come() {
     assert_eq!(rest.iter().map(|part| part.shreds.clone()).collect::<Vec<_>>(), [32..64, 64..96]);
     let entries: Vec<_> = (0..3).flat_map(|batch| testing::entries(10, batch, 0)).collect();
     assert_eq!(run.reader().block(10).unwrap().unwrap(), entries);
-    run.assert_holds(10, &made);
-}
-
-#[test]
-fn thirty_two_of_sixty_four_are_enough_and_the_rest_is_told() {
-    let mut run = Run::new();
-    let made = testing::slot(10, 9, 1);
-    run.insert(made.data[..20].to_vec());
-    let report = run.insert(made.code[..11].to_vec());
-    assert!(report.recovered.is_empty());
-    let report = run.insert([made.code[11].clone()]);
-    let recovered: Vec<_> = made.data[20..].iter().chain(&made.code[12..]).cloned().collect();
-    assert_eq!(report.recovered, recovered);
-    assert_eq!(report.slots[0].complete, Some(31));
-    run.assert_holds(10, &made);
-    // What comes after is of no use.
-    let report = run.insert([made.data[25].clone(), made.code[20].clone(), made.code[3].clone()]);
-    assert_eq!((report.accepted, report.duplicates, report.unneeded), (0, 1, 2));
-    run.reopen();
-    run.assert_holds(10, &made);
-}
-
-#[test]
-fn code_alone_gives_the_whole_set() {
-    let mut run = Run::new();
-    let made = testing::slot(10, 9, 2);
-    run.insert(made.code.clone());
     run.assert_holds(10, &made);
 }
 

@@ -266,6 +266,22 @@ fn subscribers_hear_of_a_transaction_before_it_is_executed() {
 }
 
 #[test]
+fn transactions_are_kept_only_where_somebody_can_ask_for_them() {
+    for can_ask in [false, true] {
+        let mut case = Case::new();
+        case.world.root.forks().record_transactions(can_ask);
+        let blockhash = case.world.root.last_blockhash();
+        let transfer = solana_system_transaction::transfer(&leader(), &VOTE, 1, blockhash);
+        let mut entries = vec![Entry::after(&blockhash, 1, vec![transfer.into()])];
+        entries.extend(create_ticks(case.world.entries(&case.world.root, 1).len() as u64, 0, entries[0].hash));
+        case.insert(&case.world.shred(1, 0, case.world.root_id(), &entries, true));
+        case.run();
+        let block = case.world.shared.views.history.block(1).expect("it is frozen");
+        assert_eq!((block.transaction_count, block.transactions.len()), (1, usize::from(can_ask)));
+    }
+}
+
+#[test]
 fn a_vote_of_ours_in_a_block_that_this_process_did_not_release_is_told_while_it_owns_the_identity() {
     let vote = |world: &World| -> VersionedTransaction {
         let sync = vote_tx::tower_sync(&[(0, 1)], None, Hash::new_from_array([7; 32]), None, Hash::default());
