@@ -13,7 +13,13 @@ pub enum Cipher {
     ChaCha8,
 }
 
-/// The cipher's stream, eight bytes at a time: the protocol draws nothing else.
+/// A stream, eight bytes at a time: the protocol draws nothing else.
+pub trait Words {
+    /// The next eight, lowest first.
+    fn next_word(&mut self) -> u64;
+}
+
+/// The cipher's. Through a buffer of its own a word takes no call into the library.
 pub struct TurbineRng {
     stream: Stream,
     words: [[u8; 8]; WORDS],
@@ -47,29 +53,21 @@ impl TurbineRng {
     }
 }
 
-impl RngCore for TurbineRng {
+impl Words for TurbineRng {
     #[inline(always)]
-    fn next_u64(&mut self) -> u64 {
+    fn next_word(&mut self) -> u64 {
         if self.taken == WORDS {
             self.refill();
         }
         self.taken += 1;
         u64::from_le_bytes(self.words[(self.taken - 1) % WORDS])
     }
-
-    fn next_u32(&mut self) -> u32 {
-        self.next_u64() as u32
-    }
-
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        rand::rand_core::impls::fill_bytes_via_next(self, bytes);
-    }
 }
 
 /// A number below `end`, drawn as rand 0.8's `sample_single` did: the protocol froze that way of throwing the uneven
 /// rest away (random/src/range.rs:UniformU64Sampler::new_like_trait_sample).
 #[inline(always)]
-pub fn uniform(rng: &mut impl RngCore, end: NonZero<u64>) -> u64 {
+pub fn uniform(rng: &mut impl Words, end: NonZero<u64>) -> u64 {
     loop {
         if let (number, true) = uniform_once(rng, end) {
             return number;
@@ -79,9 +77,9 @@ pub fn uniform(rng: &mut impl RngCore, end: NonZero<u64>) -> u64 {
 
 /// One try of that, and whether it counts.
 #[inline(always)]
-pub(crate) fn uniform_once(rng: &mut impl RngCore, end: NonZero<u64>) -> (u64, bool) {
+pub(crate) fn uniform_once(rng: &mut impl Words, end: NonZero<u64>) -> (u64, bool) {
     let zone = (end.get() << end.leading_zeros()).wrapping_sub(1);
-    let wide = u128::from(rng.next_u64()) * u128::from(end.get());
+    let wide = u128::from(rng.next_word()) * u128::from(end.get());
     ((wide >> 64) as u64, wide as u64 <= zone)
 }
 

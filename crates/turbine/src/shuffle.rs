@@ -4,8 +4,7 @@
 mod pair;
 
 use {
-    crate::rng::{Cipher, TurbineRng, uniform, uniform_once},
-    rand::RngCore,
+    crate::rng::{Cipher, TurbineRng, Words, uniform, uniform_once},
     std::{hint::select_unpredictable, num::NonZero},
 };
 
@@ -115,7 +114,7 @@ impl WeightedShuffle {
     }
 
     /// The item the shuffle would begin with.
-    pub fn first(&self, rng: &mut impl RngCore) -> Option<usize> {
+    pub fn first(&self, rng: &mut impl Words) -> Option<usize> {
         if let Some(total) = NonZero::new(self.total) {
             return Some(self.find(uniform(rng, total)));
         }
@@ -124,7 +123,7 @@ impl WeightedShuffle {
     }
 
     /// Takes items out, until `drawn` has `len` of them or none is left.
-    fn draw_to(&mut self, rng: &mut impl RngCore, drawn: &mut Vec<usize>, len: usize) {
+    fn draw_to(&mut self, rng: &mut impl Words, drawn: &mut Vec<usize>, len: usize) {
         while drawn.len() < len
             && let Some(total) = NonZero::new(self.total)
         {
@@ -185,7 +184,7 @@ const BEHIND: [[u64; BRANCHES]; BRANCHES] = {
 mod tests {
     use {
         super::{Order, WeightedShuffle, uniform},
-        crate::rng::{Cipher, TurbineRng},
+        crate::rng::{Cipher, TurbineRng, Words},
         proptest::prelude::{any, prop_assert_eq, proptest},
         rand::{Rng, RngCore, SeedableRng},
         rand_chacha::ChaCha20Rng,
@@ -194,7 +193,13 @@ mod tests {
         tandem_types::Hash,
     };
 
-    fn all(mut shuffle: WeightedShuffle, rng: &mut impl RngCore) -> Vec<usize> {
+    impl Words for ChaCha20Rng {
+        fn next_word(&mut self) -> u64 {
+            self.next_u64()
+        }
+    }
+
+    fn all(mut shuffle: WeightedShuffle, rng: &mut impl Words) -> Vec<usize> {
         let mut drawn = Vec::new();
         shuffle.draw_to(rng, &mut drawn, usize::MAX);
         drawn
@@ -286,7 +291,7 @@ mod tests {
     }
 
     /// The same by looking at every weight in turn.
-    fn plain(rng: &mut impl RngCore, mut weights: Vec<u64>) -> Vec<usize> {
+    fn plain(rng: &mut impl Words, mut weights: Vec<u64>) -> Vec<usize> {
         let mut zeros: Vec<usize> = (0..weights.len()).filter(|i| weights[*i] == 0).collect();
         let mut order = Vec::new();
         while let Some(total) = NonZero::new(weights.iter().sum()) {
