@@ -158,6 +158,8 @@ def measure(node: Node, load: str, watched: Node) -> tuple[Line, tuple[float, fl
         # Above 0.3 the line is worth little.
         "others_cores": round(others / float(seconds), 2),
     }  # fmt: skip
+    if node.who == "ours":
+        line["slots_lost"] = node.slots_lost()
     if watched.who == "ours":
         line |= shares | parallel.of_blocks(watched, inside[-5:-2])
     return line, (begin, end)

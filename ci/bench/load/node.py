@@ -127,6 +127,12 @@ class Node:
         with urllib.request.urlopen(request, timeout=20) as answer:
             return json.load(answer).get("result")
 
+    def slots_lost(self) -> dict[str, int]:
+        """Of ours: leader slots without a block since the start, by reason."""
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.rpc_port}/metrics", timeout=20) as answer:
+            lost = re.findall(r'^tandem_leader_slots_lost_total\{.*reason="(\w+)".*\} (\d+)', answer.read().decode(), re.MULTILINE)
+        return {reason: int(count) for reason, count in lost if int(count)}
+
     def slot(self) -> int:
         try:
             return int(self.ask("getSlot", [{"commitment": "processed"}]) or 0)
