@@ -128,7 +128,7 @@ def measure(node: Node, load: str, watched: Node) -> tuple[Line, tuple[float, fl
     rate, seconds = given + [DEFAULT_RATE, DEFAULT_SECONDS][len(given) :]
     Path(f"{node.ledger}.load").write_text(kind)
     profile = profiled(watched) if os.environ.get("PROFILE") else None
-    busy, threads = busy_s(), watched.threads()
+    busy, threads, lost = busy_s(), watched.threads(), node.slots_lost()
     command = [SENDER, "send", kind, str(node.rpc_port), seconds, rate, KEYS / "identity-0.json", str(ACCOUNTS), WORK / "nonces"]
     run = subprocess.run([str(word) for word in command], check=False, capture_output=True, text=True)
     said = dict(re.findall(r"(begin|end|sent|time) ([\d.]+)", run.stdout))
@@ -159,7 +159,7 @@ def measure(node: Node, load: str, watched: Node) -> tuple[Line, tuple[float, fl
         "others_cores": round(others / float(seconds), 2),
     }  # fmt: skip
     if node.who == "ours":
-        line["slots_lost"] = node.slots_lost()
+        line["slots_lost"] = node.slots_lost() - lost
     if watched.who == "ours":
         line |= shares | parallel.of_blocks(watched, inside[-5:-2])
     return line, (begin, end)

@@ -11,6 +11,7 @@ import subprocess
 import threading
 import time
 import urllib.request
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -127,11 +128,13 @@ class Node:
         with urllib.request.urlopen(request, timeout=20) as answer:
             return json.load(answer).get("result")
 
-    def slots_lost(self) -> dict[str, int]:
-        """Of ours: leader slots without a block since the start, by reason."""
+    def slots_lost(self) -> Counter[str]:
+        """Leader slots without a block since the start, by reason. Agave does not say."""
+        if self.who == "agave":
+            return Counter()
         with urllib.request.urlopen(f"http://127.0.0.1:{self.rpc_port}/metrics", timeout=20) as answer:
             lost = re.findall(r'^tandem_leader_slots_lost_total\{.*reason="(\w+)".*\} (\d+)', answer.read().decode(), re.MULTILINE)
-        return {reason: int(count) for reason, count in lost if int(count)}
+        return Counter({reason: int(count) for reason, count in lost})
 
     def slot(self) -> int:
         try:
