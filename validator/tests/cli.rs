@@ -4,7 +4,7 @@
 use {
     serde_json::Value,
     std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command},
-    tandem_genesis::{ALPENGLOW, Genesis},
+    tandem_genesis::{ALPENGLOW, FEATURES_ALWAYS_OBEYED, Genesis},
     tandem_lab::harness::Bench,
     tandem_types::Pubkey,
 };
@@ -63,6 +63,19 @@ fn a_cluster_begins_with_alpenglow_unless_told_otherwise() {
     let addresses = format!("genesis -l @g --bootstrap-validator {i} {v} {s}");
     bench.fails(&format!("{addresses} --alpenglow"), USAGE, &[&i.to_string(), "BLS key", "--tower-bft"]);
     assert_eq!(bench.json(&addresses)["consensus"], "tower-bft");
+}
+
+#[test]
+fn who_leaves_off_a_feature_that_is_always_obeyed_is_told() {
+    let bench = bench();
+    for (folder, feature, is_told) in [("a", FEATURES_ALWAYS_OBEYED[2], true), ("b", ALPENGLOW, false)] {
+        let line = format!(
+            "genesis -l @{folder} --bootstrap-validator @i.json @v.json @s.json --deactivate-feature {feature}"
+        );
+        let output = bench.run(&line);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!((output.status.code(), said.contains(&feature.to_string())), (Some(0), is_told), "{said}");
+    }
 }
 
 #[test]

@@ -5,8 +5,9 @@ mod alpenglow;
 use {
     crate::{error::GenesisError, genesis::Genesis, programs::Program},
     agave_feature_set::{
-        alpenglow as alpenglow_feature, disable_sbpf_v0_v1_v2_deployment, reduce_slot_time_to_200ms,
-        reduce_slot_time_to_250ms, reduce_slot_time_to_300ms, reduce_slot_time_to_350ms,
+        alpenglow as alpenglow_feature, curve25519_syscall_enabled, define_ltds_fee_only_semantics,
+        disable_sbpf_v0_v1_v2_deployment, enable_bls12_381_syscall, loader_v3_minimum_extend_program_size,
+        reduce_slot_time_to_200ms, reduce_slot_time_to_250ms, reduce_slot_time_to_300ms, reduce_slot_time_to_350ms,
     },
     solana_account::Account,
     solana_bls_signatures::keypair::Keypair as BlsKeypair,
@@ -120,6 +121,14 @@ pub fn features_for_steady_slots() -> Vec<Pubkey> {
         disable_sbpf_v0_v1_v2_deployment::id(),
     ]
 }
+
+/// The execution engine goes by these whether they are active or not; agave before 4.5 asks.
+pub const FEATURES_ALWAYS_OBEYED: [Pubkey; 4] = [
+    curve25519_syscall_enabled::ID,
+    enable_bls12_381_syscall::ID,
+    loader_v3_minimum_extend_program_size::ID,
+    define_ltds_fee_only_semantics::ID,
+];
 
 impl DevelopmentGenesis {
     /// 400 ms slots of 64 ticks without hash count, 8,192 slots an epoch, all features but Alpenglow, no programs.

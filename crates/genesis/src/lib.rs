@@ -15,7 +15,8 @@ mod slot_zero;
 
 pub use begin::{Beginning, say_begins};
 pub use development::{
-    ALPENGLOW, BlsKeyError, DevelopmentError, DevelopmentGenesis, ValidatorSpec, bls_pubkey, features_for_steady_slots,
+    ALPENGLOW, BlsKeyError, DevelopmentError, DevelopmentGenesis, FEATURES_ALWAYS_OBEYED, ValidatorSpec, bls_pubkey,
+    features_for_steady_slots,
 };
 pub use error::GenesisError;
 pub use genesis::{ARCHIVE_FILE, GENESIS_BYTES_MAX, GENESIS_FILE, Genesis};

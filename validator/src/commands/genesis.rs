@@ -10,8 +10,8 @@ use {
     },
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{
-        ALPENGLOW, DevelopmentError, DevelopmentGenesis, GENESIS_FILE, Genesis, ValidatorSpec, bls_pubkey,
-        features_for_steady_slots, say_begins, standard_programs,
+        ALPENGLOW, DevelopmentError, DevelopmentGenesis, FEATURES_ALWAYS_OBEYED, GENESIS_FILE, Genesis, ValidatorSpec,
+        bls_pubkey, features_for_steady_slots, say_begins, standard_programs,
     },
     tandem_types::{Keypair, Pubkey, Signer},
 };
@@ -30,6 +30,11 @@ pub fn genesis(ledger: &Path, args: &GenesisArgs) -> Result<(), Failure> {
     let genesis = plan.build().map_err(|error| refusal(&error))?;
     let written = genesis.write(ledger).and_then(|()| say_begins(ledger));
     written.map_err(|error| Failure::caused(Status::Failed, &error))?;
+    for feature in plan.deactivated_features.iter().filter(|feature| FEATURES_ALWAYS_OBEYED.contains(feature)) {
+        eprintln!(
+            "warning: --deactivate-feature {feature}: this version goes by that feature all the same, so agave before 4.5 may compute other blocks of this cluster"
+        );
+    }
     print(&genesis, plan.alpenglow, &file, &keys.made, args.format.json());
     Ok(())
 }
