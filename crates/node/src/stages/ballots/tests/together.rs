@@ -70,6 +70,17 @@ fn ballots_that_come_together_count_as_one() {
 }
 
 #[test]
+fn a_twin_is_heard_among_others() {
+    let mut case = five();
+    assert_eq!(voter(31).pubkey(), leader().pubkey());
+    case.notarize(5, &[(1, 1), (31, 31), (2, 2)]);
+    assert_eq!((case.checked(), case.world.shared.views.own_vote_seen.load(Relaxed)), ([3, 0], 5));
+    let is_told = std::iter::from_fn(|| case.role.pop())
+        .any(|told| matches!(told, RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, .. })));
+    assert!(is_told, "the role machine judges whose it was");
+}
+
+#[test]
 fn a_false_one_costs_the_others_nothing() {
     let mut case = five();
     let slot = case.slot(true);
