@@ -1,7 +1,7 @@
 //! Ballots of many voters for the same: checked together, which takes two pairings instead of two for each.
 //!
 //! The plain sum shows that all have signed, and costs two additions for each. It shows nothing of a part: two voters can send signatures that make up for
-//! each other. So it serves only who counts all of them or none, and whoever needs each by itself pays ten times as much:
+//! each other. So it serves only who counts all of them or none, and whoever needs each by itself pays several times as much:
 //!
 //! Each signature counts by a weight that nobody can foretell. It must also lie in the group that the pairing is made for, and to ask each costs more than all
 //! the rest. But the weighted sum is made digit by digit, and these partial sums are asked: what does not belong to the group has an order that divides the
