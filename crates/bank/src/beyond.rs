@@ -144,12 +144,12 @@ mod tests {
         super::*,
         crate::{
             alpenglow::CERTIFICATE,
-            gates::PROGRAM_DATA_FLOOR,
             tests::{SLOTS_PER_EPOCH, world_with},
         },
         solana_account::AccountSharedData,
         solana_feature_gate_interface::Feature,
         solana_sdk_ids::system_program,
+        tandem_epoch::gate_ids::{self, PROGRAM_DATA_FLOOR},
     };
 
     const KEY: Pubkey = Pubkey::new_from_array([77; 32]);
@@ -237,6 +237,28 @@ mod tests {
         assert_eq!(waiting, wanted);
         let other = world_with(vec![(KEY, feature_account(None))]).start;
         assert_eq!((other.beyond_us_at(last + 1), other.ends_at()), (None, None));
+    }
+
+    #[test]
+    fn a_pending_gate_of_agave_4_5_ends_the_node_exactly_if_its_rules_are_missing() {
+        for id in [
+            gate_ids::FAST_LEADER_HANDOVER,
+            gate_ids::INTEGER_INFLATION,
+            gate_ids::V1_ACCOUNT_LIMIT_96,
+            gate_ids::REMOVE_EXTEND_PROGRAM,
+            gate_ids::PREFUNDED_PROGRAM_DATA,
+            gate_ids::SINGLE_RUNTIME_ENV,
+            gate_ids::SECP256R1_SYSCALLS,
+            gate_ids::INVOKE_SIGNED_V2,
+            gate_ids::BIG_MOD_EXP,
+            gate_ids::STRICTER_SHREDS,
+        ] {
+            let gate = Gate::find(&id).unwrap();
+            let is_missing = gate.rules == Rules::Announced;
+            let start = world_with(vec![(id, feature_account(None))]).start;
+            assert_eq!(start.ends_at(), is_missing.then_some(SLOTS_PER_EPOCH), "{gate}");
+            assert_eq!(Bank::child(&start, SLOTS_PER_EPOCH).feature_set().is_active(&id), !is_missing, "{gate}");
+        }
     }
 
     #[test]

@@ -2,12 +2,7 @@
 //! Must match: solana-runtime-4.4.0 bank/builtins/core_bpf_migration; what came after it says SIMD-0567 and SIMD-0690.
 
 use {
-    crate::{
-        Bank,
-        gates::{MIGRATION_HASHES, P_ATA},
-        runtime,
-        sysvars::serialized,
-    },
+    crate::{Bank, runtime, sysvars::serialized},
     agave_feature_set::{replace_spl_token_with_p_token, upgrade_bpf_stake_program_to_v5},
     sha2::{Digest, Sha256},
     solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
@@ -18,6 +13,7 @@ use {
     },
     solana_sdk_ids::{bpf_loader, bpf_loader_upgradeable, stake, system_program},
     std::collections::BTreeSet,
+    tandem_epoch::gate_ids::{MIGRATION_HASHES, P_ATA},
     tandem_types::Pubkey,
 };
 

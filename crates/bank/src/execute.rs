@@ -4,7 +4,6 @@ use {
     crate::{
         Asked, Bank, CommitInfo, DeadBlock, PreparedTx, TransactionBalances, Verify,
         checks::{AGE_MAX, CheckRules},
-        gates::PROGRAM_DATA_FLOOR,
         program_data::Floored,
     },
     solana_message::VersionedMessage,
@@ -19,6 +18,7 @@ use {
     },
     solana_transaction_error::TransactionError,
     std::ops::RangeInclusive,
+    tandem_epoch::gate_ids::{PROGRAM_DATA_FLOOR, V1_ACCOUNT_LIMIT_96},
     tandem_types::VersionedTransaction,
 };
 
@@ -177,7 +177,7 @@ impl Bank {
     pub(crate) fn death_by(&self, tx: &VersionedTransaction) -> impl Fn(TransactionError) -> DeadBlock + use<> {
         let signature = tx.signatures.first().copied().unwrap_or_default();
         let wide = match &tx.message {
-            VersionedMessage::V1(message) if self.features.snapshot().increase_tx_account_lock_limit => {
+            VersionedMessage::V1(message) if self.features.is_active(&V1_ACCOUNT_LIMIT_96) => {
                 Some(message.account_keys.len()).filter(|count| WIDE.contains(count))
             }
             VersionedMessage::V1(_) | VersionedMessage::V0(_) | VersionedMessage::Legacy(_) => None,

@@ -5,9 +5,9 @@
 //! it has no more a line in `retired_gates.txt`.
 
 use {
-    agave_feature_set::{FEATURE_NAMES, FeatureSet, increase_tx_account_lock_limit},
+    agave_feature_set::{FEATURE_NAMES, FeatureSet},
     std::{collections::BTreeMap, fmt, sync::LazyLock},
-    tandem_epoch::GIVEN_UP_GATE,
+    tandem_epoch::{GIVEN_UP_GATE, gate_ids as ids},
     tandem_types::{AGAVE_RELEASE, Pubkey},
 };
 
@@ -47,10 +47,11 @@ impl Gate {
             .or_else(|| Self::of_engine(id))
     }
 
-    /// What of its rules the engine lacks all the same. The node goes on until the cluster agrees on a block that needs it.
+    /// Names the part of this gate's rules that may differ from agave's. The node runs on with such a gate, and exits
+    /// if the cluster finalizes a block for which it computed another result.
     pub fn gap(&self) -> Option<&'static str> {
-        let is_lock_limit = self.id == increase_tx_account_lock_limit::id();
-        is_lock_limit.then_some("transactions of version 1 that name more than 64 accounts, which agave 4.5 takes")
+        (self.id == ids::BIG_MOD_EXP)
+            .then_some("a check of its compute unit prices against agave 4.5: they are those of 4.5.0-alpha.4")
     }
 
     fn of_engine(id: &Pubkey) -> Option<Self> {
@@ -88,57 +89,54 @@ fn split(text: &'static str) -> (Option<u16>, &'static str) {
     (digits.parse().ok(), name)
 }
 
-const fn later(id: &str, name: &'static str, simd: Option<u16>, release: &'static str, rules: Rules) -> Gate {
-    Gate { id: Pubkey::from_str_const(id), name, simd, release, rules }
+const fn later(id: Pubkey, name: &'static str, simd: Option<u16>, release: &'static str, rules: Rules) -> Gate {
+    Gate { id, name, simd, release, rules }
 }
 
-/// See `program_data.rs`.
-pub(crate) const PROGRAM_DATA_FLOOR: Pubkey = LATER[0].id;
-/// See `core_programs.rs`, both.
-pub(crate) const P_ATA: Pubkey = LATER[4].id;
-pub(crate) const MIGRATION_HASHES: Pubkey = LATER[5].id;
-
-/// Gates that came after the release that is followed, or that the engine's list has under another id. `cargo xtask follow gates` writes such rows.
-static LATER: [Gate; 9] = [
+/// The gates that came after agave 4.4.0, or that the engine's list has under another id.
+/// `cargo xtask follow gates` prints such rows.
+static LATER: [Gate; 17] = [
+    later(ids::PROGRAM_DATA_FLOOR, "loaderv3_programdata_size_floor", None, "4.4.1", Rules::Ours),
     later(
-        "8whkDenELnfwYLirBc4Wb4H2Z1z5K7tiykpdxJS7cWg1",
-        "loaderv3_programdata_size_floor",
-        None,
-        "4.4.1",
-        Rules::Ours,
-    ),
-    later(
-        "HeqqMQXVqavmiJsGTEXgCMydzMEWiiQTAgbs9KVKJVww",
+        Pubkey::from_str_const("HeqqMQXVqavmiJsGTEXgCMydzMEWiiQTAgbs9KVKJVww"),
         "early_instruction_trace_overflow_detection",
         Some(582),
         "4.5",
         Rules::Engine,
     ),
     later(
-        "UPbPFtaUVoKZuMEJsDxLfvCNuKavoVapghnzepr1e26",
+        Pubkey::from_str_const("UPbPFtaUVoKZuMEJsDxLfvCNuKavoVapghnzepr1e26"),
         "unbound_loader_v3_instruction_data",
         Some(648),
         "4.5",
         Rules::Engine,
     ),
     later(
-        "r3r5hXFhEZLB2VCDXmUysuDZj4oMbtW8JRVUqvQSgqE",
+        Pubkey::from_str_const("r3r5hXFhEZLB2VCDXmUysuDZj4oMbtW8JRVUqvQSgqE"),
         "pass_input_metadata_in_vm_r3_r5",
         Some(683),
         "4.5",
         Rules::Engine,
     ),
-    later("pata6uFabFDejC1U7rpmFj9s1FhmiPyWk6D51U1ksx3", "replace_ata_with_p_ata", Some(567), "4.5", Rules::Ours),
-    later("FCsQnd4V52NESBhVURWYSWBbmLFzgxEZVC2WngzHzp1u", "core_bpf_hash_validation", Some(690), "4.5", Rules::Ours),
+    later(ids::P_ATA, "replace_ata_with_p_ata", Some(567), "4.5", Rules::Ours),
+    later(ids::MIGRATION_HASHES, "core_bpf_hash_validation", Some(690), "4.5", Rules::Ours),
+    later(ids::FAST_LEADER_HANDOVER, "alpenglow_fast_leader_handover", Some(337), "4.5", Rules::Announced),
+    later(ids::INTEGER_INFLATION, "remove_runtime_float_ops", Some(607), "4.5", Rules::Announced),
+    later(ids::V1_ACCOUNT_LIMIT_96, "increase_tx_v1_account_lock_limit", Some(596), "4.5", Rules::Announced),
+    later(ids::REMOVE_EXTEND_PROGRAM, "loader_v3_remove_extend_program", Some(685), "4.5", Rules::Announced),
+    later(ids::PREFUNDED_PROGRAM_DATA, "loader_v3_allow_prefunded_programdata", Some(684), "4.5", Rules::Announced),
+    later(ids::SINGLE_RUNTIME_ENV, "single_program_runtime_environment", Some(688), "4.5", Rules::Announced),
+    later(ids::SECP256R1_SYSCALLS, "secp256r1_syscall_enabled", Some(565), "4.5", Rules::Announced),
+    later(ids::INVOKE_SIGNED_V2, "invoke_signed_v2", Some(670), "4.5", Rules::Announced),
+    later(ids::BIG_MOD_EXP, "enable_big_mod_exp_syscall", Some(529), "4.5", Rules::Announced),
+    later(ids::STRICTER_SHREDS, "stricter_shred_validation", Some(504), "4.5", Rules::Announced),
     later(
-        "7AzqUCKQjoCKhWDDHgEYkTY8iRwWtuuxHogcmx1UJzR8",
-        "remove_runtime_float_ops",
-        Some(607),
-        "4.5",
-        Rules::Announced,
+        Pubkey::from_str_const("ddibiks7RHZR69QXYMCmk4EZNt6WckspTqEEWv6cS38"),
+        "double_disinflation_rate",
+        Some(550),
+        "4.4",
+        Rules::Engine,
     ),
-    later("5Ach9H8V5NCNDQg7Md6HnJmVttF3tzHwiWWucnnFd4jz", "remove_extend_program", Some(685), "4.5", Rules::Announced),
-    later("ddibiks7RHZR69QXYMCmk4EZNt6WckspTqEEWv6cS38", "double_disinflation_rate", Some(550), "4.4", Rules::Engine),
 ];
 
 /// By id. The old clusters have most of them, active for ever.
@@ -173,9 +171,9 @@ mod tests {
             assert_eq!(Gate::find(id), Some(*gate), "{} is not retired", gate.name);
         }
         let name = |id| Gate::find(&id).map(|gate| gate.name);
-        assert_eq!(name(PROGRAM_DATA_FLOOR), Some("loaderv3_programdata_size_floor"));
-        assert_eq!(name(P_ATA), Some("replace_ata_with_p_ata"));
-        assert_eq!(name(MIGRATION_HASHES), Some("core_bpf_hash_validation"));
+        assert_eq!(name(ids::PROGRAM_DATA_FLOOR), Some("loaderv3_programdata_size_floor"));
+        assert_eq!(name(ids::P_ATA), Some("replace_ata_with_p_ata"));
+        assert_eq!(name(ids::MIGRATION_HASHES), Some("core_bpf_hash_validation"));
         assert_eq!(name(DOUBLE_DISINFLATION), Some("double_disinflation_rate"));
     }
 

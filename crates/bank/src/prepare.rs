@@ -173,9 +173,9 @@ mod tests {
         assert!(!start.prepare_again(tx, &PreparedBy(Arc::new(before))).unwrap().message().is_writable(1));
     }
 
-    /// Both are refused, but the cluster may take the first one: it is not said to be wrong.
+    /// The withdrawn gate `increase_tx_account_lock_limit`, which this genesis has, does not widen version 1.
     #[test]
-    fn a_transaction_that_only_a_later_version_takes_is_told_apart() {
+    fn a_version_1_transaction_of_65_accounts_makes_a_block_dead() {
         let World { start, payers, .. } = world();
         let bank = Bank::child(&start, 1);
         let refusal = |accounts: u8| {
@@ -189,7 +189,6 @@ mod tests {
             let tx = VersionedTransaction::try_new(message, &[&payers[0]]).unwrap();
             bank.execute_entry(vec![tx], Verify::Signatures).unwrap_err()
         };
-        assert!(matches!(refusal(65), DeadBlock::TooWide { accounts: 65, .. }));
-        assert!(refusal(96).to_string().contains("names 96 accounts, and this version takes 64"));
+        assert!(matches!(refusal(65), DeadBlock::Transaction { .. }));
     }
 }

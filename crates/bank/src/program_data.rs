@@ -131,7 +131,6 @@ mod tests {
         super::*,
         crate::{
             Fate, Mode, Verify,
-            gates::PROGRAM_DATA_FLOOR,
             tests::{SOL, World, lamports, transfer, world_with},
         },
         solana_feature_gate_interface::{self as feature, Feature},
@@ -141,6 +140,7 @@ mod tests {
         solana_signer::Signer,
         solana_transaction::Transaction,
         solana_transaction_error::TransactionError,
+        tandem_epoch::gate_ids::PROGRAM_DATA_FLOOR,
         tandem_types::VersionedTransaction,
     };
 

@@ -12,6 +12,7 @@ mod clock;
 mod distribution;
 mod epoch_stakes;
 mod features;
+pub mod gate_ids;
 mod inflation;
 mod leader_schedule;
 mod points;

@@ -153,12 +153,18 @@ mod tests {
 
         let there = Row::new(&lists[1][4], "4.5.0");
         let told = changes.told(&readers, std::slice::from_ref(&there), ["4.4.0", "4.5.0-alpha.4"]);
-        assert!(told.contains(&format!("{there} // already there")) && !told.contains("later(\"M2\""), "{told}");
-        assert!(told.contains("later(\"M1\", \"moved\"") && told.contains("[without] moved = \"M2\""), "{told}");
+        assert!(told.contains(&format!("{there} // already there")) && !told.contains("const(\"M2\")"), "{told}");
+        assert!(told.contains("const(\"M1\"), \"moved\"") && told.contains("[without] moved = \"M2\""), "{told}");
         let other = Row { simd: None, ..there.clone() };
         let told = changes.told(&readers, &[other], ["4.4.0", "4.5.0"]);
-        assert!(told.contains(&format!("{there} // differs from the table: later(\"F1\"")), "{told}");
-        assert!(told.contains("\n  later(\"M2\", \"moved\", None, \"4.5\", Rules::Announced),\n"), "{told}");
+        assert!(
+            told.contains(&format!("{there} // differs from the table: later(Pubkey::from_str_const(\"F1\")")),
+            "{told}"
+        );
+        assert!(
+            told.contains("\n  later(Pubkey::from_str_const(\"M2\"), \"moved\", None, \"4.5\", Rules::Announced),\n"),
+            "{told}"
+        );
         assert!(told.contains("[always] fresh = \"F1\""), "{told}");
         assert!(told.contains("\n  4.4 dropped G1\n  4.4 moved M1\n  4.4 renamed R1\n"), "{told}");
     }

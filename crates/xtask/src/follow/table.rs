@@ -7,6 +7,8 @@ use {
 };
 
 pub const FILE: &str = "crates/bank/src/gates.rs";
+/// The file that defines the constants by which rows name their ids.
+const IDS_FILE: &str = "crates/epoch/src/gate_ids.rs";
 
 /// One row, as it is written there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,23 +40,25 @@ impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, name, simd, release, rules } = self;
         let simd = simd.map_or("None".to_owned(), |simd| format!("Some({simd})"));
-        write!(f, "later({id:?}, {name:?}, {simd}, {release:?}, Rules::{rules}),")
+        write!(f, "later(Pubkey::from_str_const({id:?}), {name:?}, {simd}, {release:?}, Rules::{rules}),")
     }
 }
 
 /// From the source: nothing of the product is linked here.
 pub fn load(root: &Path) -> Result<Vec<Row>> {
     let text = fs::read_to_string(root.join(FILE)).with_context(|| format!("reading {FILE}"))?;
-    parse(&text).with_context(|| format!("{FILE} has no table of gates as crates/xtask/src/follow/table.rs reads it"))
+    let ids = fs::read_to_string(root.join(IDS_FILE)).with_context(|| format!("reading {IDS_FILE}"))?;
+    parse(&text, &ids)
+        .with_context(|| format!("{FILE} has no table of gates as crates/xtask/src/follow/table.rs reads it"))
 }
 
-fn parse(text: &str) -> Option<Vec<Row>> {
+fn parse(text: &str, ids: &str) -> Option<Vec<Row>> {
     let (_, table) = text.split_once(" LATER: ")?;
     let (table, _) = table.split_once("];")?;
-    table.split("later(").skip(1).map(row).collect()
+    table.split("later(").skip(1).map(|text| row(text, ids)).collect()
 }
 
-fn row(text: &str) -> Option<Row> {
+fn row(text: &str, ids: &str) -> Option<Row> {
     let (cells, _) = text.split_once("Rules::")?;
     let mut cells = cells.split(',').map(|cell| cell.trim().trim_matches('"').to_owned());
     let (id, name, simd, release) = (cells.next()?, cells.next()?, cells.next()?, cells.next()?);
@@ -63,7 +67,16 @@ fn row(text: &str) -> Option<Row> {
         None => None,
     };
     let rules = text.split_once("Rules::")?.1.split(|c: char| !c.is_alphanumeric()).next()?.to_owned();
-    Some(Row { id, name, simd, release, rules })
+    Some(Row { id: resolve_id(&id, ids)?, name, simd, release, rules })
+}
+
+/// Returns the base58 id of a row, which has either a literal or the name of a constant that `ids` defines.
+fn resolve_id(cell: &str, ids: &str) -> Option<String> {
+    let definition = match cell.strip_prefix("ids::") {
+        Some(constant) => ids.split_once(&format!("const {constant}:"))?.1,
+        None => cell,
+    };
+    definition.split('"').nth(1).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -74,22 +87,22 @@ mod tests {
     fn the_table_is_read_and_written() {
         let text = r#"const LATER: [Gate; 2] = [
     later(
-        "Aaa1",
+        Pubkey::from_str_const("Aaa1"),
         "first",
         Some(582),
         "4.5",
         Rules::Announced,
     ),
-    later("Bbb1", "second", None, "4.4.1", Rules::Ours),
+    later(ids::SECOND, "second", None, "4.4.1", Rules::Ours),
 ];"#;
-        let rows = parse(text).expect("a table");
+        let rows = parse(text, r#"pub const SECOND: Pubkey = Pubkey::from_str_const("Bbb1");"#).expect("a table");
         let said = [
-            "later(\"Aaa1\", \"first\", Some(582), \"4.5\", Rules::Announced),",
-            "later(\"Bbb1\", \"second\", None, \"4.4.1\", Rules::Ours),",
+            "later(Pubkey::from_str_const(\"Aaa1\"), \"first\", Some(582), \"4.5\", Rules::Announced),",
+            "later(Pubkey::from_str_const(\"Bbb1\"), \"second\", None, \"4.4.1\", Rules::Ours),",
         ];
         assert_eq!(rows.iter().map(Row::to_string).collect::<Vec<_>>(), said);
-        assert_eq!(parse("const LATER: [Gate; 0] = [later(a)];"), None);
-        assert_eq!(parse(""), None);
+        assert_eq!(parse("const LATER: [Gate; 0] = [later(a)];", ""), None);
+        assert_eq!(parse("", ""), None);
     }
 
     #[test]
