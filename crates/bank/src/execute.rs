@@ -4,6 +4,7 @@ use {
     crate::{
         Asked, Bank, CommitInfo, DeadBlock, PreparedTx, TransactionBalances, Verify,
         checks::{AGE_MAX, CheckRules},
+        engine_shim::batch_gates::BatchGates,
         program_data::Floored,
     },
     solana_message::VersionedMessage,
@@ -195,6 +196,7 @@ impl Bank {
         checks: Vec<TransactionCheckResult>,
         config: &TransactionProcessingConfig<'_>,
     ) -> LoadAndExecuteSanitizedTransactionsOutput {
+        let _gates = BatchGates::enter(&self.features);
         let (blockhash, blockhash_lamports_per_signature) = {
             let blockhashes = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held");
             let last = blockhashes.last();

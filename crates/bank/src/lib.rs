@@ -16,6 +16,7 @@ mod commit;
 mod core_programs;
 mod costs;
 mod deletions;
+mod engine_shim;
 mod epoch;
 mod error;
 mod execute;

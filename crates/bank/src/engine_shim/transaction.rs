@@ -1,0 +1,1 @@
+//! The runtime transaction type, with SIMD-0596.
