@@ -1,5 +1,5 @@
-//! Two things may only get better: how long files are, and how many public functions say nothing about themselves. What is worse than
-//! the limits today is written down in `ratchet.toml`, and must not grow.
+//! Three measures may only improve: the length of files, the number of public functions without documentation, and the
+//! number of comment lines wider than 120 columns. `ratchet.toml` records what exceeds the limits today.
 
 use {
     crate::sources::Source,
@@ -10,6 +10,8 @@ use {
 
 /// A file has one reason to be there, and a reader an evening.
 const LINES_MAX: usize = 400;
+/// rustfmt wraps code at this width, but leaves comments alone.
+const COLUMNS_MAX: usize = 120;
 const FILE: &str = "crates/xtask/ratchet.toml";
 const HEAD: &str = "# What is worse than the limits of `cargo xtask tidy`, and may only get better. `cargo xtask tidy --ratchet` writes it anew when it has.\n\n";
 
@@ -19,6 +21,8 @@ pub struct Ratchet {
     lines: BTreeMap<String, usize>,
     /// Public functions without documentation, by crate.
     undocumented: BTreeMap<String, usize>,
+    /// Comment lines wider than `COLUMNS_MAX`, by crate.
+    wide_comments: BTreeMap<String, usize>,
 }
 
 pub fn load(root: &Path) -> Result<Ratchet> {
@@ -26,20 +30,22 @@ pub fn load(root: &Path) -> Result<Ratchet> {
     toml::from_str(&text).with_context(|| format!("parsing {FILE}"))
 }
 
-/// Writes down what is so now, where it is better than before.
+/// Lowers the recorded limits to what is measured now. It never raises a limit or adds one.
 pub fn tighten(root: &Path, sources: &[Source]) -> Result<()> {
-    let (before, now) = (load(root).unwrap_or_default(), measure(sources));
-    let better = |before: BTreeMap<String, usize>, now: BTreeMap<String, usize>| {
-        let least = |(name, count): (String, usize)| {
-            let count = before.get(&name).map_or(count, |before| count.min(*before));
-            (name, count)
-        };
-        now.into_iter().map(least).collect()
-    };
-    let ratchet =
-        Ratchet { lines: better(before.lines, now.lines), undocumented: better(before.undocumented, now.undocumented) };
+    let ratchet = lowered(&load(root)?, measure(sources));
     fs::write(root.join(FILE), format!("{HEAD}{}", toml::to_string(&ratchet)?))
         .with_context(|| format!("writing {FILE}"))
+}
+
+fn lowered(before: &Ratchet, now: Ratchet) -> Ratchet {
+    let lower = |before: &BTreeMap<String, usize>, now: BTreeMap<String, usize>| {
+        now.into_iter().filter_map(|(name, count)| before.get(&name).map(|limit| (name, count.min(*limit)))).collect()
+    };
+    Ratchet {
+        lines: lower(&before.lines, now.lines),
+        undocumented: lower(&before.undocumented, now.undocumented),
+        wide_comments: lower(&before.wide_comments, now.wide_comments),
+    }
 }
 
 pub fn sizes(sources: &[Source], ratchet: &Ratchet) -> Vec<String> {
@@ -62,6 +68,21 @@ pub fn documentation(sources: &[Source], ratchet: &Ratchet) -> Vec<String> {
     measure(sources).undocumented.iter().filter_map(more).collect()
 }
 
+/// Reports each crate that has more wide comment lines than its recorded limit.
+pub fn comment_widths(sources: &[Source], ratchet: &Ratchet) -> Vec<String> {
+    let breach = |(folder, count): (&String, &usize)| {
+        let limit = ratchet.wide_comments.get(folder).copied().unwrap_or(0);
+        (*count > limit).then(|| {
+            format!(
+                "{folder} has {count} comment lines over {COLUMNS_MAX} columns, and may have {limit}: wrap the new \
+                 ones. To list them all: git grep -nE --untracked '^.{{{},}}' -- '{folder}/*.rs'",
+                COLUMNS_MAX + 1
+            )
+        })
+    };
+    measure(sources).wide_comments.iter().filter_map(breach).collect()
+}
+
 fn measure(sources: &[Source]) -> Ratchet {
     let mut found = Ratchet::default();
     for source in sources {
@@ -73,8 +94,21 @@ fn measure(sources: &[Source]) -> Ratchet {
         if count > 0 {
             *found.undocumented.entry(source.folder().to_owned()).or_default() += count;
         }
+        let count = source.text.lines().filter(|line| is_wide_comment(line)).count();
+        if count > 0 {
+            *found.wide_comments.entry(source.folder().to_owned()).or_default() += count;
+        }
     }
     found
+}
+
+/// Returns true for a line that is too wide and is a comment or ends in one.
+fn is_wide_comment(line: &str) -> bool {
+    // After an odd number of quotes, the slashes are part of a string.
+    let is_outside_strings = |at: usize| line[..at].replace("\\\"", "").matches('"').count().is_multiple_of(2);
+    let has_comment =
+        || line.trim_start().starts_with("//") || line.match_indices(" // ").any(|(at, _)| is_outside_strings(at));
+    line.chars().count() > COLUMNS_MAX && has_comment()
 }
 
 fn undocumented(source: &Source) -> usize {
@@ -107,5 +141,43 @@ mod tests {
         let more = format!("{functions}pub fn d() {{}}\n");
         let grown = sources::made(&[("vote/src/long.rs", &longer), ("vote/src/lib.rs", &more)]);
         assert_eq!((sizes(&grown, &now).len(), documentation(&grown, &now).len()), (1, 1));
+    }
+
+    fn comment(prefix: &str, columns: usize) -> String {
+        format!("{prefix}{}\n", "é".repeat(columns - prefix.len()))
+    }
+
+    #[test]
+    fn a_comment_is_wide_from_121_columns_on() {
+        for prefix in ["// ", "    /// ", "//! ", "call(\"a\"); // "] {
+            assert!(!is_wide_comment(comment(prefix, 120).trim_end()), "{prefix}");
+            assert!(is_wide_comment(comment(prefix, 121).trim_end()), "{prefix}");
+        }
+        for code in ["let name = ", "get(\"http://", "print(\"a \\\" // "] {
+            assert!(!is_wide_comment(comment(code, 130).trim_end()), "{code}");
+        }
+    }
+
+    #[test]
+    fn wide_comments_are_counted_by_crate_and_may_only_become_fewer() {
+        let wide = comment("// ", 121);
+        let crates = |in_vote: usize, in_rpc: usize| {
+            sources::made(&[
+                ("vote/src/lib.rs", &wide.repeat(in_vote)),
+                ("vote/tests/cases.rs", &wide),
+                ("rpc/src/lib.rs", &wide.repeat(in_rpc)),
+            ])
+        };
+        let limits = measure(&crates(2, 0));
+        assert_eq!(limits.wide_comments, BTreeMap::from([("vote".to_owned(), 3)]));
+        assert!(comment_widths(&crates(2, 0), &limits).is_empty());
+        assert!(comment_widths(&crates(1, 0), &limits).is_empty());
+        let grown = comment_widths(&crates(3, 0), &limits);
+        assert!(grown.len() == 1 && grown[0].starts_with("vote has 4 comment lines"), "{grown:?}");
+        let moved = comment_widths(&crates(1, 1), &limits);
+        assert!(moved.len() == 1 && moved[0].starts_with("rpc has 1 comment lines"), "{moved:?}");
+
+        assert_eq!(lowered(&limits, measure(&crates(1, 0))).wide_comments["vote"], 2);
+        assert_eq!(lowered(&limits, measure(&crates(3, 1))), limits, "--ratchet must not accept growth");
     }
 }

@@ -27,8 +27,8 @@ impl Source {
 
     /// The crate's folder.
     pub fn folder(&self) -> &str {
-        let end =
-            self.path.find("/src/").or_else(|| self.path.find("/tests/")).or_else(|| self.path.find("/examples/"));
+        let parts = ["/src/", "/tests/", "/examples/", "/benches/", "/planted/", "/build.rs"];
+        let end = parts.iter().find_map(|part| self.path.find(part));
         end.map_or("", |end| &self.path[..end])
     }
 }

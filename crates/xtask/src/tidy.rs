@@ -38,6 +38,7 @@ pub fn run(args: &Args) -> Result<()> {
         ("module style", modules::check(&sources)),
         ("sizes", ratchet::sizes(&sources, &worst)),
         ("documented functions", ratchet::documentation(&sources, &worst)),
+        ("comment width", ratchet::comment_widths(&sources, &worst)),
         ("unused items", unused::check(&sources)),
         ("documents", documents::check(&root)?),
         ("cargo calls", commands::check(&root)?),
