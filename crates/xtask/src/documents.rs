@@ -9,8 +9,14 @@ use {
 };
 
 /// What these name in backticks must exist, from the top of the repository. (The book speaks of operators' files, too.)
-const MAPS: [&str; 5] =
-    ["docs/ARCHITECTURE.md", "docs/failover.md", "docs/protocol.md", "docs/following-agave.md", "ci/README.md"];
+const MAPS: [&str; 6] = [
+    "CONTRIBUTING.md",
+    "docs/ARCHITECTURE.md",
+    "docs/failover.md",
+    "docs/protocol.md",
+    "docs/following-agave.md",
+    "ci/README.md",
+];
 
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let mut breaches = Vec::new();
@@ -68,6 +74,7 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
 
 fn markdown_files(root: &Path) -> Result<Vec<PathBuf>> {
     let mut found = vec![root.join("README.md")];
+    found.extend(Some(root.join("CONTRIBUTING.md")).filter(|file| file.exists()));
     let mut open: Vec<PathBuf> =
         FOLDERS.iter().map(|folder| root.join(folder)).filter(|folder| folder.is_dir()).collect();
     while let Some(folder) = open.pop() {
