@@ -5,6 +5,8 @@
 
 mod avx2;
 mod ifma;
+#[cfg(test)]
+mod tests;
 
 pub use {avx2::Four, ifma::Eight};
 

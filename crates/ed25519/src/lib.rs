@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod plain;
+mod portable;
 
 #[cfg(target_arch = "x86_64")]
 mod equations;
@@ -16,7 +17,10 @@ mod halve;
 #[cfg(target_arch = "x86_64")]
 mod point;
 
-pub use plain::verify;
+pub use {
+    plain::{verify, verify_with_dalek},
+    portable::{is_portable_crypto, use_portable_crypto},
+};
 
 /// That this signer has signed this message.
 #[derive(Clone, Copy, Debug)]
@@ -30,10 +34,19 @@ pub struct Claim<'a> {
 #[must_use]
 pub fn verify_each(claims: &[Claim<'_>]) -> Vec<bool> {
     #[cfg(target_arch = "x86_64")]
-    if let Some(answers) = equations::EIGHT.verify_each(claims).or_else(|| equations::FOUR.verify_each(claims)) {
+    if let Some(answers) = verify_with_simd(claims) {
         return answers;
     }
     claims.iter().map(verify).collect()
+}
+
+/// Returns `None` if the portable code is selected, the processor has no backend, or the batch is too small for one.
+#[cfg(target_arch = "x86_64")]
+fn verify_with_simd(claims: &[Claim<'_>]) -> Option<Vec<bool>> {
+    if is_portable_crypto() {
+        return None;
+    }
+    equations::EIGHT.verify_each(claims).or_else(|| equations::FOUR.verify_each(claims))
 }
 
 #[cfg(test)]

@@ -18,6 +18,14 @@ pub fn verify(claim: &Claim<'_>) -> bool {
         && key.verify(claim.message, &Signature::from_bytes(claim.signature)).is_ok()
 }
 
+/// Applies the same rule as `verify`, but only with ed25519-dalek's `verify_strict`. It is slower and shares no
+/// shortcut with the rest of this crate, so it serves as a second opinion on a rejected signature.
+#[must_use]
+pub fn verify_with_dalek(claim: &Claim<'_>) -> bool {
+    VerifyingKey::from_bytes(claim.signer)
+        .is_ok_and(|key| key.verify_strict(claim.message, &Signature::from_bytes(claim.signature)).is_ok())
+}
+
 /// The eight points of small order, packed.
 pub const SMALL_ORDER: [[u8; 32]; 8] = {
     let eighth = [

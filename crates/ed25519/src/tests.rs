@@ -22,6 +22,7 @@ fn judge(all: &[Signed]) -> Vec<bool> {
     let theirs = |claim: &Claim| Signature::from(*claim.signature).verify(claim.signer, claim.message);
     let expected: Vec<_> = claims.iter().map(theirs).collect();
     assert_eq!(claims.iter().map(verify).collect::<Vec<_>>(), expected);
+    assert_eq!(claims.iter().map(verify_with_dalek).collect::<Vec<_>>(), expected);
     for (first, claim) in claims.iter().enumerate() {
         assert_eq!(in_all_ways(&[*claim; 3]), [expected[first]; 3], "{claim:?}");
     }
@@ -33,12 +34,53 @@ fn judge(all: &[Signed]) -> Vec<bool> {
     expected
 }
 
-/// A processor that takes eight at a time can take four, too.
+/// Returns the answers of `verify_each`, after comparing them with every backend that this processor can run.
 fn in_all_ways(claims: &[Claim]) -> Vec<bool> {
     let answers = verify_each(claims);
     #[cfg(target_arch = "x86_64")]
-    assert!(equations::FOUR.verify_each(claims).is_none_or(|by_four| by_four == answers));
+    for backend in [equations::FOUR.verify_each(claims), equations::EIGHT.verify_each(claims)] {
+        assert!(backend.is_none_or(|backend| backend == answers));
+    }
     answers
+}
+
+/// Calls one backend directly with valid and invalid signatures in every lane, and prints whether it could run.
+#[cfg(target_arch = "x86_64")]
+fn check_backend<F: field::Field<N>, const N: usize>(name: &str, backend: &equations::Lanes<F, N>) {
+    if !F::is_available() {
+        return println!("SIMD backend {name}: skipped, this processor lacks the instructions");
+    }
+    let mut draw = Draw(9);
+    let mut all: Vec<Signed> = (0..96).map(|_| draw.signed()).collect();
+    all.iter_mut().step_by(3).for_each(|(_, _, message)| message.push(1));
+    let claims: Vec<_> = all.iter().map(|(signature, signer, message)| Claim { signature, signer, message }).collect();
+    assert_eq!(backend.verify_each(&claims), Some([false, true, true].repeat(32)));
+    println!("SIMD backend {name}: ran");
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn simd_backend_avx2_verifies_signatures() {
+    check_backend("ed25519-verify-avx2", &equations::FOUR);
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn simd_backend_ifma_verifies_signatures() {
+    check_backend("ed25519-verify-avx512ifma", &equations::EIGHT);
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn the_portable_switch_turns_the_simd_verifiers_off() {
+    let (signature, signer, message) = &Draw(10).signed();
+    let mut claims = [Claim { signature, signer, message }; 8];
+    claims[7].message = b"another message";
+    let expected = [true, true, true, true, true, true, true, false];
+    assert_eq!(verify_with_simd(&claims).is_some(), is_x86_feature_detected!("avx2"));
+    use_portable_crypto();
+    assert_eq!(verify_with_simd(&claims), None);
+    assert_eq!(verify_each(&claims), expected);
 }
 
 /// From a seed, so that a fault comes again.

@@ -59,7 +59,9 @@ impl Order {
     /// The same for two of one cluster, in less time.
     pub(crate) fn draw_both_to([one, other]: [&mut Self; 2], lens: [usize; 2]) {
         #[cfg(target_arch = "x86_64")]
-        pair::draw([one, other], lens);
+        if pair::is_selected() {
+            pair::draw([one, other], lens);
+        }
         one.draw_to(lens[0]);
         other.draw_to(lens[1]);
     }

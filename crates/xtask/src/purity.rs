@@ -2,7 +2,7 @@
 
 use crate::{layers::Table, sources::Source};
 
-const FORBIDDEN: [(&str, &str); 21] = [
+const FORBIDDEN: [(&str, &str); 22] = [
     ("Instant::now", "a clock"),
     ("SystemTime", "a clock"),
     ("std::thread", "threads"),
@@ -24,11 +24,14 @@ const FORBIDDEN: [(&str, &str); 21] = [
     ("thread_local!", "state beside its machines"),
     ("OnceLock", "state beside its machines"),
     ("LazyLock", "state beside its machines"),
+    ("Atomic", "state beside its machines"),
 ];
 
 /// Where pure work is spread over threads, or its tables are kept: the result is the same without.
-const ALLOWED: [(&str, &str); 10] = [
+const ALLOWED: [(&str, &str); 11] = [
     ("crates/ed25519/src/equations.rs", "LazyLock"),
+    // The switch between SIMD and portable code changes no result either.
+    ("crates/ed25519/src/portable.rs", "Atomic"),
     ("crates/entry/src/chain.rs", "rayon"),
     ("crates/entry/src/transactions.rs", "rayon"),
     ("crates/epoch/src/distribution.rs", "rayon"),

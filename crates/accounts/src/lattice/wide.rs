@@ -224,10 +224,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_blake3_at_every_length_and_however_the_message_comes() {
-        if hash([&[], &[], &[]]).is_none() {
-            println!("skipped: this processor hashes without it");
-            return;
+    fn simd_backend_avx2_matches_blake3_at_every_length_and_split() {
+        if !is_x86_feature_detected!("avx2") {
+            return println!("SIMD backend lattice-hash-avx2: skipped, this processor lacks the instructions");
         }
         let message: Vec<u8> = (0..70_000_u64).map(|at| (at * at / 251) as u8).collect();
         for length in (0..=2 * CHUNK_LEN + 1).chain([3 * CHUNK_LEN, 4 * CHUNK_LEN + 64, 16_384, 65_537, 70_000]) {
@@ -235,8 +234,11 @@ mod tests {
             let expected = LtHash::from_hasher(Hasher::new().update(message));
             for (first, second) in [(0, 0), (length.min(8), length), (length / 3, length / 2), (length, length)] {
                 let parts = [&message[..first], &message[first..second], &message[second..]];
-                assert!(hash(parts) == Some(expected.clone()), "{length} bytes, cut at {first} and {second}");
+                // SAFETY: the processor has AVX2, as checked above.
+                let hash = unsafe { hash_eight_wide(parts) };
+                assert!(hash == expected, "{length} bytes, cut at {first} and {second}");
             }
         }
+        println!("SIMD backend lattice-hash-avx2: ran");
     }
 }

@@ -286,3 +286,31 @@ fn number(mut digits: [i64; 10]) -> Number {
     let half = |first: usize| (0..5).fold(0, |sum, at| sum | (digits[first + at] as u128) << (START[first + at] % 128));
     reduced([half(0), half(5)])
 }
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::{super::tests::Limbs, *},
+        std::{array, mem::transmute},
+    };
+
+    impl Limbs<4, 10> for Four {
+        const WIDTHS: [u32; 10] = [26, 25, 26, 25, 26, 25, 26, 25, 26, 25];
+
+        fn limb_max(index: usize, terms: u64) -> u64 {
+            terms * ((101 << Self::WIDTHS[index]) / 100)
+        }
+
+        fn from_limbs(lanes: [[u64; 10]; 4]) -> Self {
+            let vectors = array::from_fn(|index| lanes.map(|limbs| limbs[index]));
+            // SAFETY: a vector is four words, and every bit pattern is valid.
+            Self(unsafe { transmute::<[[u64; 4]; 10], [__m256i; 10]>(vectors) })
+        }
+
+        fn to_limbs(&self) -> [[u64; 10]; 4] {
+            // SAFETY: a vector is four words, and every bit pattern is valid.
+            let vectors = unsafe { transmute::<[__m256i; 10], [[u64; 4]; 10]>(self.0) };
+            array::from_fn(|lane| vectors.map(|vector| vector[lane]))
+        }
+    }
+}

@@ -203,9 +203,26 @@ const DIGIT: u64 = (1 << BITS) - 1;
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{Field, Four},
+        super::{Field, Four, tests::Limbs},
         *,
     };
+
+    impl Limbs<8, 5> for Eight {
+        const WIDTHS: [u32; 5] = [BITS; 5];
+
+        /// Every operation of this backend carries, so a sum has the same bound as a single element.
+        fn limb_max(_index: usize, _terms: u64) -> u64 {
+            DIGIT + (1 << 18)
+        }
+
+        fn from_limbs(lanes: [Digits; 8]) -> Self {
+            Field::unpacked(lanes.each_ref())
+        }
+
+        fn to_limbs(&self) -> [Digits; 8] {
+            Field::packed(self)
+        }
+    }
 
     /// Random signatures never have digits that are all at their limits.
     #[test]

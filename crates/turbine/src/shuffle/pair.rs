@@ -7,13 +7,24 @@ use {
     std::{arch::x86_64::*, mem::transmute, num::NonZero},
 };
 
-/// Goes on as long as both want items with a weight; not at all on another processor, or with up to 64 voters or over 32,768.
+/// Returns true if the shuffle should use this backend.
+pub(super) fn is_selected() -> bool {
+    is_available()
+}
+
+fn is_available() -> bool {
+    is_x86_feature_detected!("avx512dq")
+        && is_x86_feature_detected!("popcnt")
+        && is_x86_feature_detected!("lzcnt")
+        && is_x86_feature_detected!("bmi2")
+}
+
+/// Draws weighted items for both orders until one of them has enough. It draws nothing on a processor without the
+/// instructions, with up to 64 staked nodes, or with more than 32,768.
 pub(super) fn draw(orders: [&mut Order; 2], lens: [usize; 2]) {
     let levels = orders[0].shuffle.levels;
     assert_eq!(levels, orders[1].shuffle.levels, "both are of one cluster");
-    let has_bits =
-        is_x86_feature_detected!("popcnt") && is_x86_feature_detected!("lzcnt") && is_x86_feature_detected!("bmi2");
-    if !(has_bits && is_x86_feature_detected!("avx512dq")) {
+    if !is_available() {
         return;
     }
     // SAFETY: the processor has these instructions.
@@ -65,4 +76,38 @@ fn draw_by<const LEVELS: usize>(mut orders: [&mut Order; 2], lens: [usize; 2]) {
 fn vector(sums: &Sums) -> __m512i {
     // SAFETY: they are 64 bytes, aligned to that. (A copy by value would take the way over the stack.)
     unsafe { _mm512_load_si512(std::ptr::from_ref(sums).cast()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::{
+            rng::{Cipher, TurbineRng},
+            shuffle::WeightedShuffle,
+        },
+    };
+
+    #[test]
+    fn simd_backend_avx512_draws_what_the_portable_code_draws() {
+        if !is_available() {
+            return println!("SIMD backend turbine-shuffle-avx512: skipped, this processor lacks the instructions");
+        }
+        // These counts give trees of three, four and five levels.
+        for count in [500, 3_000, 5_000] {
+            let shuffle = WeightedShuffle::new((1..=count as u64).map(|rank| u64::MAX / 16 / rank));
+            let begin = |seed: u8| {
+                let mut order = Order::default();
+                order.begin(&shuffle, None, TurbineRng::new(Cipher::ChaCha8, [seed; 32]));
+                order
+            };
+            let (mut simd, mut portable) = ([0, 1].map(begin), [0, 1].map(begin));
+            draw(simd.each_mut(), [count; 2]);
+            for (simd, portable) in simd.iter().zip(&mut portable) {
+                portable.draw_to(count);
+                assert!(simd.drawn.len() == count && simd.drawn == portable.drawn, "{count} items");
+            }
+        }
+        println!("SIMD backend turbine-shuffle-avx512: ran");
+    }
 }

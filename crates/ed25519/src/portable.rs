@@ -1,0 +1,21 @@
+//! The process-wide switch that turns off Tandem's hand-written SIMD code.
+//!
+//! Ed25519 verification, the accounts lattice hash and the Turbine shuffle all read it. It lives in this crate because
+//! the other two are built on top of it. The switch changes only the speed, never a result.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static IS_PORTABLE: AtomicBool = AtomicBool::new(false);
+
+/// Selects the portable code for the rest of this process. Libraries such as curve25519-dalek and blake3 still choose
+/// their own instructions.
+pub fn use_portable_crypto() {
+    IS_PORTABLE.store(true, Ordering::Relaxed);
+}
+
+/// Returns true once `use_portable_crypto` has been called.
+#[inline]
+#[must_use]
+pub fn is_portable_crypto() -> bool {
+    IS_PORTABLE.load(Ordering::Relaxed)
+}
