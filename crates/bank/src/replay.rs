@@ -1,6 +1,7 @@
 //! Executing a run of a block's entries with all cores.
 
 mod order;
+mod signatures;
 #[cfg(test)]
 mod tests;
 mod workers;
@@ -20,6 +21,16 @@ impl Bank {
     /// Executes the next entries of another's block and counts its ticks; the outcome is that of running them in order. Signatures are checked, if
     /// they shall be, beside the execution: after an error the bank may have what nobody has signed, and is good for nothing.
     pub fn execute_entries(&self, entries: Vec<Entry>, verify: Verify) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        self.execute_entries_with(entries, verify, |batch| are_signed(batch.iter()))
+    }
+
+    /// Takes the batch signature verifier as an argument, so that a test can pass a faulty one.
+    fn execute_entries_with(
+        &self,
+        entries: Vec<Entry>,
+        verify: Verify,
+        verify_batch: impl Fn(&[Signed]) -> Vec<bool> + Sync,
+    ) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let ticks: Vec<Hash> = entries.iter().filter(|entry| entry.is_tick()).map(|entry| entry.hash).collect();
         let counts: Vec<usize> = entries.iter().map(|entry| entry.transactions.len()).collect();
         let sent: Vec<_> = entries.into_iter().flat_map(|entry| entry.transactions).collect();
@@ -28,11 +39,12 @@ impl Bank {
         let (txs, signed): (Vec<_>, Vec<_>) = opened.into_iter().collect::<Result<_, _>>()?;
         check_doubles(&txs, &counts)?;
         let execute = || workers::execute(self, txs);
+        let check_signatures = || signatures::verify(self.slot, &signed, &verify_batch);
         let replayed = match verify {
             Verify::Done => execute(),
-            Verify::Signatures if signed.len() < TOGETHER => check_signatures(&signed).and_then(|()| execute()),
+            Verify::Signatures if signed.len() < TOGETHER => check_signatures().and_then(|()| execute()),
             Verify::Signatures => {
-                let (replayed, checked) = rayon::join(execute, || check_signatures(&signed));
+                let (replayed, checked) = rayon::join(execute, check_signatures);
                 checked.and(replayed)
             }
         }?;
@@ -62,13 +74,4 @@ fn check_doubles(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> 
         }
     }
     Ok(())
-}
-
-fn check_signatures(signed: &[Signed]) -> Result<(), DeadBlock> {
-    let forged =
-        |some: &[Signed]| are_signed(some.iter()).iter().position(|holds| !holds).map(|at| some[at].signature());
-    match signed.par_chunks(TOGETHER).find_map_first(forged) {
-        Some(signature) => Err(DeadBlock::Transaction { signature, error: TransactionError::SignatureFailure }),
-        None => Ok(()),
-    }
 }

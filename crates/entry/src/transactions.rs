@@ -4,7 +4,7 @@ use {
     solana_message::{VersionedMessage, v1},
     solana_transaction::versioned::TransactionVersion,
     std::borrow::Borrow,
-    tandem_ed25519::{Claim, verify_each},
+    tandem_ed25519::{Claim, verify_each, verify_with_dalek},
     tandem_types::{Hash, PACKET_BYTES_MAX, Pubkey, Signature, TransactionError, VersionedTransaction},
 };
 
@@ -74,17 +74,25 @@ impl Signed {
     pub fn signature(&self) -> Signature {
         self.by.first().map(|(signature, _)| *signature).unwrap_or_default()
     }
+
+    /// Returns true if ed25519-dalek accepts every signature. Replay asks this before it marks a block dead. The TPU
+    /// does not, because a flood of invalid transactions would then cost more to reject.
+    pub fn verify_with_dalek(&self) -> bool {
+        self.claims().all(|claim| verify_with_dalek(&claim))
+    }
+
+    fn claims(&self) -> impl Iterator<Item = Claim<'_>> {
+        self.by.iter().map(|(signature, signer)| Claim {
+            signature: signature.as_array(),
+            signer: signer.as_array(),
+            message: &self.message,
+        })
+    }
 }
 
 /// For each whether all its signatures hold.
 pub fn are_signed<'a>(all: impl Iterator<Item = &'a Signed> + Clone) -> Vec<bool> {
-    let claims = all.clone().flat_map(|Signed { message, by }| {
-        by.iter().map(|(signature, signer)| Claim {
-            signature: signature.as_array(),
-            signer: signer.as_array(),
-            message,
-        })
-    });
+    let claims = all.clone().flat_map(Signed::claims);
     let mut answers = verify_each(&claims.collect::<Vec<_>>()).into_iter();
     all.map(|signed| answers.by_ref().take(signed.by.len()).fold(true, |all, holds| all & holds)).collect()
 }

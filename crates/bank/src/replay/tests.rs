@@ -52,3 +52,42 @@ fn the_first_fault_among_many_transactions_is_the_one_named() {
         }
     }
 }
+
+/// Replays the transactions with a batch verifier that wrongly rejects all of them.
+fn replay_with_faulty_verifier(bank: &Bank, txs: &[VersionedTransaction]) -> Result<Vec<ReplayedTx>, DeadBlock> {
+    let entry = Entry { num_hashes: 1, hash: Hash::default(), transactions: txs.to_vec() };
+    bank.execute_entries_with(vec![entry], Verify::Signatures, |batch| vec![false; batch.len()])
+}
+
+#[test]
+fn a_block_survives_when_only_the_simd_verifier_rejects_its_signatures() {
+    let World { start, payers, .. } = world();
+    let txs = crowded(&start, &payers);
+    // Few transactions are verified before they are executed, and many while they are executed.
+    for txs in [&txs[..3], &txs[..]] {
+        let bank = Bank::child(&start, 1);
+        replay_on(2, &bank, txs).unwrap();
+        let expected = finish(&bank);
+        start.forks().purge(1);
+        let bank = Bank::child(&start, 1);
+        assert_eq!(replay_with_faulty_verifier(&bank, txs).unwrap().len(), txs.len());
+        assert_eq!(finish(&bank), expected);
+        start.forks().purge(1);
+    }
+}
+
+#[test]
+fn a_forged_signature_behind_wrongly_rejected_ones_still_kills_the_block() {
+    let World { start, payers, .. } = world();
+    let mut txs = crowded(&start, &payers);
+    // Only the second of this transaction's two signatures is forged.
+    let signers = payers[..2].iter().map(|payer| solana_instruction::AccountMeta::new(payer.pubkey(), true)).collect();
+    let instruction = solana_instruction::Instruction::new_with_bytes(solana_sdk_ids::system_program::ID, &[], signers);
+    let message = solana_message::Message::new_with_blockhash(&[instruction], None, &start.last_blockhash());
+    let message = solana_message::VersionedMessage::Legacy(message);
+    txs[100] = VersionedTransaction::try_new(message, &[&payers[0], &payers[1]]).unwrap();
+    txs[100].signatures[1] = txs[99].signatures[0];
+    let dead = replay_with_faulty_verifier(&Bank::child(&start, 1), &txs).unwrap_err();
+    let DeadBlock::Transaction { signature, error } = dead else { panic!("{dead}") };
+    assert_eq!((signature, error), (txs[100].signatures[0], TransactionError::SignatureFailure));
+}
