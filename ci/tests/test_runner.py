@@ -20,6 +20,7 @@ COMMANDS = [
     "ci/interop/run",
     "ci/lint/run",
     "ci/pair/run",
+    "ci/simd-backends",
     "scripts/install-deps",
     "target/debug/validator",
 ]
@@ -33,7 +34,7 @@ await() {
 }
 eval "$BEHAVIOUR"
 """
-SYSTEM_TOOLS = "bash cat dirname env grep mktemp paste realpath rm seq sleep touch wc"
+SYSTEM_TOOLS = "bash cat dirname env grep mktemp paste realpath rm seq sleep touch uname wc"
 
 
 class RunnerTest(unittest.TestCase):
@@ -133,6 +134,15 @@ class RunnerTest(unittest.TestCase):
             esac""",
         )
         self.assertIn("cargo-nextest --version", self.calls())
+
+    @unittest.skipUnless(os.uname().machine == "x86_64", "the SIMD backends exist only on x86-64")
+    def test_simd_backends_are_reported_only_on_the_evidence_of_a_test(self):
+        self.write("ci/simd-backends", (CI / "simd-backends").read_text())
+        lines = "echo 'SIMD backend lattice-hash-avx2: ran'; echo 'SIMD backend turbine-shuffle-avx512: skipped'"
+        output = self.run_ci("simd", behaviour=lines, status=1)
+        self.assertIn("ran     lattice-hash-avx2", output)
+        self.assertIn("SKIPPED turbine-shuffle-avx512", output)
+        self.assertIn("no test reported on the backend ed25519-field-avx2", output)
 
     def test_ctrl_c_ends_the_background_steps_too(self):
         process = self.start("format", "build", behaviour="exec sleep 600")
