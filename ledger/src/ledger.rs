@@ -11,7 +11,7 @@ use {
         limit::Kept,
         options::Options,
         reader::LedgerReader,
-        report::{ConflictKind, InsertReport, Progress, Rejection},
+        report::{ConflictKind, InsertReport, Rejection},
         shared::{Cell, Shared},
         slot_file::{self, Record},
         source::Source,
@@ -238,6 +238,7 @@ impl Ledger {
         }
         let state = guard.as_mut().expect("invariant: loaded three lines above");
         let path = slot_file::path(&self.shared.dir, slot);
+        let parent_before = state.replay_parent();
         let read = |index| read_one(&path, slot, index);
         let mut insert = SlotInsert {
             state,
@@ -272,14 +273,12 @@ impl Ledger {
             self.recent.insert(slot, state.recent.len());
         }
         let nothing = !state.is_known();
-        let progress = state.parent.filter(|_| wrote > 0).map(|parent| Progress {
-            slot,
-            parent,
-            components: state.components().count(),
-            complete: state.last_index.filter(|_| state.is_complete()),
-        });
+        let progress = state.progress().filter(|_| wrote > 0);
         drop(guard);
         if let Some(progress) = progress {
+            if let Some(replaced) = parent_before.filter(|before| *before != progress.parent) {
+                self.shared.remove_child(replaced, slot);
+            }
             self.shared.add_child(progress.parent, slot);
             report.slots.push(progress);
         }

@@ -28,6 +28,7 @@ mod state;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod update_parent;
 
 pub use {
     error::LedgerError,
@@ -38,4 +39,5 @@ pub use {
     report::{ConflictKind, DuplicateEvidence, InsertReport, Progress, Rejection},
     source::Source,
     state::SlotMeta,
+    update_parent::{ParentUpdate, UpdateParentError},
 };

@@ -2,12 +2,14 @@
 
 use {
     crate::{
+        report::Progress,
         shared::Shared,
         slot_file,
         state::{SlotMeta, SlotState, first_of_set},
+        update_parent::{ParentUpdate, UpdateParentError},
     },
     std::{path::PathBuf, sync::Arc},
-    tandem_entry::{DecodeError, Entry},
+    tandem_entry::{DecodeError, Entry, Header},
     tandem_shred::{Component, Deshredder, Shred},
     tandem_types::{BlockId, Hash, Slot, UnixTimestamp},
 };
@@ -45,7 +47,19 @@ impl LedgerReader {
         self.shared.with(slot, |state| state.received() > 0).unwrap_or(false)
     }
 
-    /// The components from number `from` on, as far as they are there without gaps.
+    /// Returns how much of the slot can be replayed, or `None` if it has no data shred.
+    pub fn progress(&self, slot: Slot) -> Option<Progress> {
+        self.shared.with(slot, SlotState::progress)?
+    }
+
+    /// Returns the block's change of parent, or why its UpdateParent marker makes it dead. While the slot is not
+    /// complete, a later shred may still bring a marker, or make one invalid.
+    pub fn parent_update(&self, slot: Slot) -> Result<Option<ParentUpdate>, UpdateParentError> {
+        self.shared.with(slot, SlotState::parent_update).unwrap_or(Ok(None))
+    }
+
+    /// Returns the components from number `from` on, as far as they are there without gaps. In a block with an
+    /// UpdateParent marker, component 0 is the marker.
     pub fn components(&self, slot: Slot, from: usize) -> Vec<Component> {
         let ranges: Vec<_> =
             self.shared.with(slot, |state| state.components().skip(from).collect()).unwrap_or_default();
@@ -63,7 +77,8 @@ impl LedgerReader {
         components
     }
 
-    /// All entries of a complete block; `None` while it is not complete.
+    /// Returns the entries of a complete block, without Alpenglow's markers and without what an UpdateParent marker
+    /// discards. Returns `None` while the block is not complete.
     pub fn block(&self, slot: Slot) -> Option<Result<Vec<Entry>, DecodeError>> {
         if !self.is_complete(slot) {
             return None;
@@ -72,10 +87,12 @@ impl LedgerReader {
         if !components.last().is_some_and(|last| last.last_in_slot) {
             return None;
         }
+        let has_markers = components[0].shreds.start > 0 || Header::find(&components[0].bytes).is_some();
         let mut entries = Vec::new();
         for component in components {
             match component.entries() {
                 Ok(more) => entries.extend(more),
+                Err(DecodeError::Marker) if has_markers => {}
                 Err(error) => return Some(Err(error)),
             }
         }
@@ -122,7 +139,7 @@ impl LedgerReader {
         slots.into_iter().filter(|slot| self.has_shreds(*slot))
     }
 
-    /// Slots whose shreds name `slot` as their parent; complete from the root on.
+    /// Slots that have `slot` as their parent; complete from the root on.
     pub fn next_slots(&self, slot: Slot) -> Vec<Slot> {
         self.shared.children(slot)
     }

@@ -27,8 +27,9 @@ pub struct InsertReport {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
     pub slot: Slot,
+    /// The parent that an UpdateParent marker names, or else the shreds.
     pub parent: Slot,
-    /// Components that can be read from the slot's beginning on.
+    /// The number of components that can be read, from the UpdateParent marker if there is one.
     pub components: usize,
     /// The last shred's index, once all shreds are there.
     pub complete: Option<u32>,

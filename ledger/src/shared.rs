@@ -113,14 +113,18 @@ impl Shared {
 
     pub fn remove(&self, slot: Slot) {
         let removed = unpoisoned(self.slots.write()).remove(&slot);
-        let parent = removed.and_then(|cell| cell.read().as_ref().and_then(|state| state.parent));
-        if let Some(parent) = parent {
-            let mut children = unpoisoned(self.children.write());
-            if let Some(siblings) = children.get_mut(&parent) {
-                siblings.remove(&slot);
-                if siblings.is_empty() {
-                    children.remove(&parent);
-                }
+        if let Some(parent) = removed.and_then(|cell| cell.read().as_ref().and_then(SlotState::replay_parent)) {
+            self.remove_child(parent, slot);
+        }
+    }
+
+    /// Removes `child` from the slots that have `parent` as their parent.
+    pub fn remove_child(&self, parent: Slot, child: Slot) {
+        let mut children = unpoisoned(self.children.write());
+        if let Some(siblings) = children.get_mut(&parent) {
+            siblings.remove(&child);
+            if siblings.is_empty() {
+                children.remove(&parent);
             }
         }
     }
@@ -181,7 +185,7 @@ impl Shared {
         })
         .map_err(failed)?;
         self.report_corrupt(slot, corrupt);
-        if let Some(parent) = state.parent {
+        if let Some(parent) = state.replay_parent() {
             self.add_child(parent, slot);
         }
         Ok(state)

@@ -1,7 +1,11 @@
 //! What is known of one slot: it follows from the data shreds that are there, and from nothing else.
 
 use {
-    crate::bits::Bits,
+    crate::{
+        bits::Bits,
+        report::Progress,
+        update_parent::{ParentMarkers, ParentUpdate, UpdateParentError},
+    },
     std::{collections::BTreeMap, ops::Range},
     tandem_shred::{DATA_SHREDS_PER_SET, Shred},
     tandem_types::{Hash, Slot, UnixMillis},
@@ -10,7 +14,7 @@ use {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotMeta {
     pub slot: Slot,
-    /// Unknown while only code shreds came.
+    /// The parent that an UpdateParent marker names, or else the shreds. It is unknown while only code shreds came.
     pub parent: Option<Slot>,
     /// One more than the highest data shred there is.
     pub received: u32,
@@ -18,9 +22,10 @@ pub struct SlotMeta {
     pub consumed: u32,
     pub last_index: Option<u32>,
     pub first_shred_at: UnixMillis,
-    /// Shred ranges of the components that can be read, from the slot's beginning on, without gaps.
+    /// Shred ranges of the components that can be read without gaps, from the slot's UpdateParent marker if it has
+    /// one, or else from its beginning.
     pub components: Vec<Range<u32>>,
-    /// Slots whose shreds name this one as parent.
+    /// Slots that have this one as their parent.
     pub next_slots: Vec<Slot>,
 }
 
@@ -33,7 +38,9 @@ impl SlotMeta {
 #[derive(Clone, Debug)]
 pub(crate) struct SlotState {
     pub slot: Slot,
+    /// The parent that the shreds name. `replay_parent` returns the one that the block is executed on.
     pub parent: Option<Slot>,
+    markers: ParentMarkers,
     pub first_shred_at: UnixMillis,
     pub present: Bits,
     /// Shreds that end a component.
@@ -61,6 +68,7 @@ impl SlotState {
         Self {
             slot,
             parent: None,
+            markers: ParentMarkers::default(),
             first_shred_at,
             present: Bits::default(),
             ends: Bits::default(),
@@ -95,6 +103,7 @@ impl SlotState {
             self.last_index = Some(index);
         }
         self.parent = self.parent.or(shred.parent_slot());
+        self.markers.add(shred);
         if self.consumed == index {
             self.consumed = self.present.first_zero(index);
         }
@@ -106,6 +115,7 @@ impl SlotState {
         self.present.remove(index);
         self.ends.remove(index);
         self.recent.remove(&index);
+        self.markers.remove(index);
         self.consumed = self.consumed.min(index);
         if self.last_index == Some(index) {
             self.last_index = None;
@@ -130,9 +140,31 @@ impl SlotState {
         self.present.count(range_of_set(first))
     }
 
+    /// Returns the block's change of parent, or why its UpdateParent marker makes it dead.
+    pub fn parent_update(&self) -> Result<Option<ParentUpdate>, UpdateParentError> {
+        self.parent.map_or(Ok(None), |parent| self.markers.update(self.slot, parent, &self.ends))
+    }
+
+    /// Returns the parent that the block is executed on.
+    pub fn replay_parent(&self) -> Option<Slot> {
+        self.parent_update().ok().flatten().map(|update| update.marker.parent).or(self.parent)
+    }
+
+    /// Returns how much of the block can be replayed, or `None` before its first data shred.
+    pub fn progress(&self) -> Option<Progress> {
+        Some(Progress {
+            slot: self.slot,
+            parent: self.replay_parent()?,
+            components: self.components().count(),
+            complete: self.last_index.filter(|_| self.is_complete()),
+        })
+    }
+
+    /// Returns the shred ranges of the components to replay. Those before an UpdateParent marker are left out, but
+    /// their shreds must be there: another marker may be among them.
     pub fn components(&self) -> impl Iterator<Item = Range<u32>> + '_ {
-        let mut start = 0;
-        self.ends.ones(0..self.consumed).map(move |last| {
+        let mut start = self.parent_update().ok().flatten().map_or(0, |update| update.shred_index);
+        self.ends.ones(start.min(self.consumed)..self.consumed).map(move |last| {
             let range = start..last + 1;
             start = last + 1;
             range
@@ -146,7 +178,7 @@ impl SlotState {
     pub fn meta(&self, next_slots: Vec<Slot>) -> SlotMeta {
         SlotMeta {
             slot: self.slot,
-            parent: self.parent,
+            parent: self.replay_parent(),
             received: self.received(),
             consumed: self.consumed,
             last_index: self.last_index,

@@ -22,8 +22,8 @@ use {
     solana_sdk_ids::system_program,
     std::ops::RangeInclusive,
     tandem_entry::Footer,
-    tandem_epoch::CertificateError,
-    tandem_types::{BlockId, Hash, Pubkey, Slot},
+    tandem_epoch::{CertificateError, gate_ids::FAST_LEADER_HANDOVER},
+    tandem_types::{BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
 /// Why a block is dead whose footer says so.
@@ -45,6 +45,14 @@ impl Bank {
     /// Whether this block obeys Alpenglow's rules, and not Tower BFT's.
     pub fn is_alpenglow(&self) -> bool {
         self.tower_until.is_some()
+    }
+
+    /// Returns true if a block of `slot` may have an UpdateParent marker (SIMD-0337) by this bank's feature gates. The
+    /// placeholder id that agave 4.4 has for the gate counts too, because a development genesis activates it.
+    pub fn allows_update_parent(&self, slot: Slot) -> bool {
+        let is_active =
+            self.features.is_active(&FAST_LEADER_HANDOVER) || self.features.snapshot().alpenglow_fast_leader_handover;
+        is_active && self.is_alpenglow() && slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS)
     }
 
     /// The last slot of Tower BFT, from the certificate that ended it; 0 in a cluster that never had it.

@@ -20,7 +20,7 @@ pub use {
     chain::{hash_transactions, next_hash, verify_chain},
     codec::{DecodeError, ENTRY_BYTES_MIN, EncodeError, decode_entries, encode_entries},
     entry::{Entry, create_ticks, tick_count, transaction_count},
-    marked::{Aggregate, Finalized, Footer, Header, MarkedError, MarkedPart, MarkedReader, SlotVotes},
+    marked::{Aggregate, Finalized, Footer, Header, MarkedError, MarkedPart, MarkedReader, SlotVotes, UpdateParent},
     poh::{Poh, PohEntry},
     ticks::{TickError, TickVerifier},
     transactions::{Signed, TOGETHER, are_signed, check_transaction, checked_size, verify_signatures, verify_together},

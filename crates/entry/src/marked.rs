@@ -1,6 +1,8 @@
 //! Blocks of Alpenglow: between the entries stands who the parent is, and at the end what the leader knows of votes.
 //! Here they are read; `write.rs` is for who makes them.
 
+#[cfg(test)]
+mod tests;
 mod write;
 
 use {
@@ -39,6 +41,14 @@ enum Behind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
+    pub parent: Slot,
+    pub parent_id: BlockId,
+}
+
+/// The marker by which a leader replaces the parent of a block that it began before ParentReady (SIMD-0337). It
+/// discards everything before it and takes the place of the header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UpdateParent {
     pub parent: Slot,
     pub parent_id: BlockId,
 }
@@ -95,13 +105,22 @@ pub enum MarkedError {
     Order,
     #[error("a tick among the entries, or an entry that is not one hash after the last")]
     Hashes,
+    #[error("it has a second UpdateParent marker, or one that does not begin a FEC set after the first")]
+    MisplacedUpdateParent,
 }
 
 impl MarkedReader {
+    /// Starts to read a block at its UpdateParent marker, which is `component`. No header follows the marker.
+    pub fn at_update_parent(component: &[u8]) -> Result<(Self, UpdateParent), MarkedError> {
+        let marker = UpdateParent::find(component).ok_or(MarkedError::Marker)?;
+        Ok((Self { behind: Behind::HeaderOrEntries }, marker))
+    }
+
     /// The next part. After an error the block is dead.
     pub fn read(&mut self, component: &[u8]) -> Result<MarkedPart, MarkedError> {
         let part = match (self.behind, Part::read(component)?) {
             (Behind::Nothing, Part::Header(header)) => MarkedPart::Header(header),
+            (_, Part::UpdateParent(_)) => return Err(MarkedError::MisplacedUpdateParent),
             (Behind::Nothing, _) => return Err(MarkedError::NoHeader),
             (Behind::HeaderOrEntries, Part::Footer(footer)) => MarkedPart::Footer(footer),
             (Behind::HeaderOrEntries, Part::Entries(entries)) => {
@@ -131,22 +150,28 @@ impl MarkedReader {
 }
 
 impl Header {
-    /// Of the beginning of a block, as much as its first shred has; `None` if it is something else.
+    /// Returns the header at the start of `start`, the data of a block's first shred, or `None` if there is none.
     pub fn find(start: &[u8]) -> Option<Self> {
-        match Part::read(start) {
-            Ok(Part::Header(header)) => Some(header),
-            Ok(Part::Entries(_) | Part::Footer(_) | Part::Unexpected) | Err(_) => None,
-        }
+        if let Part::Header(header) = Part::find_marker(start)? { Some(header) } else { None }
+    }
+}
+
+impl UpdateParent {
+    /// Returns the marker at the start of `start`, or `None` if there is none. Entries are not decoded.
+    pub fn find(start: &[u8]) -> Option<Self> {
+        if let Part::UpdateParent(marker) = Part::find_marker(start)? { Some(marker) } else { None }
+    }
+
+    /// Returns the header that this marker stands for.
+    pub fn as_header(&self) -> Header {
+        Header { parent: self.parent, parent_id: self.parent_id }
     }
 }
 
 impl Footer {
-    /// Of a component by itself; `None` if it is something else.
+    /// Returns the footer that `component` holds, or `None` if it holds something else.
     pub fn find(component: &[u8]) -> Option<Self> {
-        match Part::read(component) {
-            Ok(Part::Footer(footer)) => Some(*footer),
-            Ok(Part::Entries(_) | Part::Header(_) | Part::Unexpected) | Err(_) => None,
-        }
+        if let Part::Footer(footer) = Part::find_marker(component)? { Some(*footer) } else { None }
     }
 }
 
@@ -154,7 +179,8 @@ enum Part {
     Entries(Vec<Entry>),
     Header(Header),
     Footer(Box<Footer>),
-    /// A certificate of the change from Tower BFT, which only the first blocks after it have, or a change of the parent, whose feature has no key yet.
+    UpdateParent(UpdateParent),
+    /// The genesis certificate, which only the first blocks after the migration from Tower BFT have.
     Unexpected,
 }
 
@@ -168,6 +194,11 @@ impl Part {
         }
     }
 
+    /// Returns the marker that `bytes` begin with. A marker begins with an entry count of zero.
+    fn find_marker(bytes: &[u8]) -> Option<Self> {
+        Self::read_marker(&mut Reader(bytes.strip_prefix(&[0; 8])?))
+    }
+
     fn read_marker(reader: &mut Reader<'_>) -> Option<Self> {
         let version = u16::from_le_bytes(reader.array()?);
         let [kind] = reader.array()?;
@@ -176,13 +207,16 @@ impl Part {
         if version != u16::from(VERSION) {
             return None;
         }
-        if kind == 2 || kind == 3 {
+        if kind == GENESIS_CERTIFICATE {
             return Some(Self::Unexpected);
         }
         let [version] = data.array()?;
         let part = match (kind, version) {
             (FOOTER, VERSION) => Self::Footer(Box::new(data.footer()?)),
             (HEADER, VERSION) => Self::Header(Header { parent: data.u64()?, parent_id: data.block_id()? }),
+            (UPDATE_PARENT, VERSION) => {
+                Self::UpdateParent(UpdateParent { parent: data.u64()?, parent_id: data.block_id()? })
+            }
             _ => return None,
         };
         data.0.is_empty().then_some(part)
@@ -270,128 +304,5 @@ const VERSION: u8 = 1;
 /// Kinds of markers.
 const FOOTER: u8 = 0;
 const HEADER: u8 = 1;
-
-#[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        crate::{codec::encode_entries, testing::transfer},
-        proptest::prelude::*,
-    };
-
-    fn marker(kind: u8, data: &[u8]) -> Vec<u8> {
-        let mut bytes = vec![0, 0, 0, 0, 0, 0, 0, 0, 1, 0, kind];
-        bytes.extend((data.len() as u16).to_le_bytes());
-        bytes.extend(data);
-        bytes
-    }
-
-    fn header() -> Vec<u8> {
-        marker(1, &[&[1][..], &4_u64.to_le_bytes(), &[9; 32]].concat())
-    }
-
-    /// Final by two rounds, with votes of both kinds for the slot that is paid.
-    fn footer() -> Vec<u8> {
-        let aggregate = |length: &[u8]| [&[5; 96][..], length, &[0, 1, 0, 1]].concat();
-        let parts = [
-            vec![1],
-            vec![8; 32],
-            77_u64.to_le_bytes().to_vec(),
-            b"\x05agave".to_vec(),
-            vec![1],
-            3_u64.to_le_bytes().to_vec(),
-            vec![6; 32],
-            aggregate(&[4, 0]),
-            vec![1],
-            aggregate(&[4, 0]),
-            vec![1],
-            2_u64.to_le_bytes().to_vec(),
-            aggregate(&[4]),
-            vec![1],
-            2_u64.to_le_bytes().to_vec(),
-            vec![7; 32],
-            aggregate(&[4]),
-        ];
-        marker(0, &parts.concat())
-    }
-
-    fn batch(transactions: &[u8]) -> Vec<u8> {
-        let entry = |n: &u8| Entry::after(&Hash::default(), 1, vec![transfer(*n)]);
-        encode_entries(&transactions.iter().map(entry).collect::<Vec<_>>()).unwrap()
-    }
-
-    fn tick() -> Vec<u8> {
-        encode_entries(&[Entry::after(&Hash::default(), 1, Vec::new())]).unwrap()
-    }
-
-    fn read(components: &[Vec<u8>]) -> Result<(Vec<MarkedPart>, bool), MarkedError> {
-        let mut reader = MarkedReader::default();
-        let parts = components.iter().map(|component| reader.read(component)).collect::<Result<_, _>>()?;
-        Ok((parts, reader.is_at_end()))
-    }
-
-    #[test]
-    fn a_block_is_header_entries_footer_tick() {
-        let (parts, is_at_end) = read(&[header(), batch(&[1, 2]), batch(&[3]), footer(), tick()]).unwrap();
-        assert!(is_at_end);
-        let votes = Aggregate { signature: [5; 96], signers: vec![0, 1, 0, 1] };
-        let paid = SlotVotes { slot: 2, votes: votes.clone() };
-        let finalized = Finalized {
-            slot: 3,
-            block: BlockId(Hash::new_from_array([6; 32])),
-            votes: votes.clone(),
-            notarized: Some(votes),
-        };
-        let expected = Footer {
-            bank_hash: Hash::new_from_array([8; 32]),
-            time_ns: 77,
-            agent: b"agave".to_vec(),
-            finalized: Some(finalized),
-            skipped: Some(paid.clone()),
-            notarized: Some((BlockId(Hash::new_from_array([7; 32])), paid)),
-        };
-        let first = Header { parent: 4, parent_id: BlockId(Hash::new_from_array([9; 32])) };
-        assert_eq!((first.to_component(), expected.to_component()), (header(), footer()));
-        assert_eq!(parts[0], MarkedPart::Header(first));
-        assert!(
-            matches!(&parts[1..3], [MarkedPart::Entries(two), MarkedPart::Entries(one)] if (two.len(), one.len()) == (2, 1))
-        );
-        assert_eq!(parts[3], MarkedPart::Footer(Box::new(expected)));
-        assert!(read(&[header(), footer(), tick()]).unwrap().1, "nobody has to send anything");
-        assert!(!read(&[header(), footer()]).unwrap().1);
-        assert!(Footer::find(&footer()).is_some() && Footer::find(&header()).is_none());
-    }
-
-    #[test]
-    fn any_other_order_is_dead() {
-        use MarkedError::*;
-        for (components, error) in [
-            (vec![batch(&[1])], NoHeader),
-            (vec![footer()], NoHeader),
-            (vec![tick()], NoHeader),
-            (vec![header(), header()], Order),
-            (vec![header(), footer(), footer()], Order),
-            (vec![header(), footer(), batch(&[1])], Order),
-            (vec![header(), footer(), tick(), tick()], Order),
-            (vec![header(), marker(2, &[1; 41])], Order),
-            (vec![header(), tick()], Hashes),
-            (vec![header(), vec![0; 8]], Component(DecodeError::Aborted)),
-            (vec![marker(1, &[1; 42])], Marker),
-            (vec![marker(1, &[1; 40])], Marker),
-            (vec![marker(9, &[1; 41])], Marker),
-        ] {
-            assert_eq!(read(&components), Err(error), "{error:?}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn damaged_markers_never_panic(at in 8_usize..500, value in any::<u8>(), cut in 0_usize..500) {
-            let mut bytes = footer();
-            let length = bytes.len();
-            bytes[at % (length - 8) + 8] = value;
-            bytes.truncate(length - cut % (length - 8));
-            let _ = read(&[header(), bytes, tick()]);
-        }
-    }
-}
+const UPDATE_PARENT: u8 = 2;
+const GENESIS_CERTIFICATE: u8 = 3;

@@ -5,9 +5,11 @@
 //!   ready 2:3  2:3.      components before 3 are there (all)      executed 2:3
 //!   frozen 2  2'         with this hash (2' is another)           failed 2     agreed 2'
 //!   root 2               prefer 2                                 condemned 2  the ledger says it is not valid
+//!   updated 4<2          the ledger found an UpdateParent marker in 4 that names 2
 //!   line => begin 2<1, execute 2 0..3, finish 2        exactly these effects, in this order (`nothing`: none)
 //! ```
 
+mod update_parent;
 mod versions;
 
 use {
@@ -44,6 +46,7 @@ fn event(verb: &str, text: &str) -> Event {
     let (named, upto) = text.split_once(':').map_or((0, 0), |(slot, upto)| (number(slot), number(upto) as u32));
     match verb {
         "seen" => Event::Seen { slot, parent },
+        "updated" => Event::ParentUpdated { slot, parent },
         "own" => Event::OwnBlock { slot, parent },
         "ready" => Event::Ready { slot: named, upto, complete: text.ends_with('.') },
         "executed" => Event::Executed { slot: named, through: upto },
@@ -73,6 +76,7 @@ fn render(effect: &Effect) -> String {
         }
         Effect::Finish { slot } => format!("finish {slot}"),
         Effect::Drop { slot } => format!("drop {slot}"),
+        Effect::Restarted { slot, parent } => format!("restart {slot}<{parent}"),
         Effect::Dead { slot } => format!("dead {slot}"),
         Effect::Replace { slot } => format!("replace {slot}"),
         Effect::Dump { slot: _, wanted } => format!("dump for {}", named(wanted)),

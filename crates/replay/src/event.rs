@@ -20,6 +20,9 @@ pub struct Config {
 pub enum Event {
     /// The ledger has at least one shred of this slot, and it names the parent.
     Seen { slot: Slot, parent: Slot },
+    /// The slot has an UpdateParent marker that names `parent`. What was executed of it is discarded, and from now on
+    /// its components are counted from the marker.
+    ParentUpdated { slot: Slot, parent: Slot },
     /// Components before `upto` are there without a gap; with `complete`, they are all of the slot.
     Ready { slot: Slot, upto: u32, complete: bool },
     /// The answer to `Execute`.
@@ -30,7 +33,8 @@ pub enum Event {
     Failed { slot: Slot, reason: String },
     /// The ledger says that the block is not valid, whatever executing it would give.
     Condemned { slot: Slot, reason: String },
-    /// Our producer makes this block: it is not replayed, and comes as `Frozen`.
+    /// Our producer makes this block: it is not replayed, and comes as `Frozen`. If the event comes again with
+    /// another parent, the producer has sent an UpdateParent marker.
     OwnBlock { slot: Slot, parent: Slot },
     /// This frozen block is the root now.
     Root(Slot),
@@ -64,6 +68,11 @@ pub enum Effect {
     /// The slot does not descend from the root, or from what it descended from any more: give up its bank.
     Drop {
         slot: Slot,
+    },
+    /// The slot begins again at its UpdateParent marker, on `parent`. This comes once for each marker.
+    Restarted {
+        slot: Slot,
+        parent: Slot,
     },
     /// The block is not valid. Nothing on top of it is executed.
     Dead {

@@ -61,6 +61,7 @@ impl Executor {
                 Effect::Dump { slot, .. } => self.dumped.push(slot),
                 Effect::Replace { slot } => self.replaced.push(slot),
                 Effect::MissingParent { .. } | Effect::Rescan | Effect::Ignored { .. } => {}
+                Effect::Restarted { slot, .. } => panic!("{slot} has no UpdateParent marker"),
                 Effect::GaveUp { slot, .. } => panic!("{slot} was dumped once only"),
             }
         }

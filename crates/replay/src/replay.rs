@@ -8,6 +8,7 @@
 //!                                                             '--------------'----> Dump, seen again
 //! ```
 
+mod update_parent;
 mod versions;
 
 use {
@@ -53,6 +54,7 @@ impl Replay {
     pub fn handle(&mut self, event: Event, out: &mut Vec<Effect>) {
         match event {
             Event::Seen { slot, parent } => self.handle_seen(slot, parent, out),
+            Event::ParentUpdated { slot, parent } => self.handle_parent_updated(slot, parent, out),
             Event::Ready { slot, upto, complete } => self.handle_ready(slot, upto, complete, out),
             Event::Executed { slot, through } => self.handle_executed(slot, through, out),
             Event::Frozen { slot, hash } => self.handle_frozen(slot, hash, out),
@@ -74,6 +76,16 @@ impl Replay {
     /// Whether a block of ours that ends now has its place here. Not if another version took it, or that of its parent.
     pub fn is_producing(&self, slot: Slot) -> bool {
         self.tree.get(slot).is_some_and(|node| node.state == State::Producing)
+    }
+
+    /// Returns true if the slot waits to be replayed or is being replayed.
+    pub fn is_unfinished(&self, slot: Slot) -> bool {
+        self.tree.get(slot).is_some_and(|node| matches!(node.state, State::Incomplete | State::Executing { .. }))
+    }
+
+    /// Returns true if the answer to the slot's last `Execute` or `Finish` is still wanted.
+    pub fn awaits_answer(&self, slot: Slot) -> bool {
+        matches!(self.tree.get(slot), Some(Node { state: State::Executing { asked: Some(_) }, .. }))
     }
 
     pub fn view(&self) -> View {
@@ -106,11 +118,17 @@ impl Replay {
     }
 
     fn handle_own_block(&mut self, slot: Slot, parent: Slot, out: &mut Vec<Effect>) {
+        let is_valid_parent = (self.tree.root..slot).contains(&parent);
+        let is_busy = self.busy.contains(&slot);
         match self.tree.get_mut(slot) {
             None => _ = self.admit(slot, parent, State::Producing, out),
+            Some(node) if node.state == State::Producing && is_valid_parent => self.tree.set_parent(slot, parent),
             // Our own shreds come back through the ledger, sometimes before the producer's word does.
-            Some(node) if node.parent == parent && node.state == State::Incomplete => {
+            // `busy` is set if the first parent was replaced meanwhile: the producer has given that bank up by now.
+            Some(node) if node.state == State::Incomplete && (node.parent == parent || is_busy && is_valid_parent) => {
                 node.state = State::Producing;
+                self.tree.set_parent(slot, parent);
+                self.busy.remove(&slot);
                 self.refresh(slot);
             }
             Some(_) => out.push(ignored(slot, Ignored::Unexpected)),
@@ -252,8 +270,7 @@ impl Replay {
 
     /// True for the answer to a question that was asked before the slot was dropped.
     fn is_stale_answer(&mut self, slot: Slot) -> bool {
-        let waits = matches!(self.tree.get(slot), Some(Node { state: State::Executing { asked: Some(_) }, .. }));
-        if waits || !self.busy.remove(&slot) {
+        if self.awaits_answer(slot) || !self.busy.remove(&slot) {
             return false;
         }
         self.refresh(slot);

@@ -12,6 +12,8 @@ pub(crate) struct Node {
     pub available: u32,
     pub complete: bool,
     pub executed: u32,
+    /// The ledger has reported an UpdateParent marker, from which the counts above start.
+    pub has_update_parent: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,8 +73,16 @@ impl Tree {
     }
 
     pub fn insert(&mut self, slot: Slot, parent: Slot, state: State) {
-        let node = Node { parent, state, available: 0, complete: false, executed: 0 };
+        let node = Node { parent, state, available: 0, complete: false, executed: 0, has_update_parent: false };
         assert!(slot > parent && slot > self.root && self.nodes.insert(slot, node).is_none(), "new slots only");
+        self.children.entry(parent).or_default().insert(slot);
+    }
+
+    /// Moves a slot, with all that descends from it, to another parent.
+    pub fn set_parent(&mut self, slot: Slot, parent: Slot) {
+        assert!(parent < slot, "slot {slot} cannot be a child of slot {parent}");
+        let Some(node) = self.remove(slot) else { return };
+        self.nodes.insert(slot, Node { parent, ..node });
         self.children.entry(parent).or_default().insert(slot);
     }
 

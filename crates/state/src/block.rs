@@ -6,7 +6,7 @@ use {
     tandem_bank::{Bank, DeadBlock, FooterError, Verify},
     tandem_chain::TransactionRecord,
     tandem_entry::{DecodeError, Entry, Footer, MarkedError, MarkedPart, TickError, TickVerifier, verify_chain},
-    tandem_ledger::LedgerReader,
+    tandem_ledger::{LedgerReader, UpdateParentError},
     tandem_shred::{Component, shred_version},
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Signature, Slot, VersionedTransaction},
 };
@@ -23,6 +23,7 @@ pub(crate) fn replay_read(
     components: &[Component],
     ledger: &LedgerReader,
 ) -> Result<Finished, Dead> {
+    ledger.parent_update(slot)?;
     let checked_before = ledger.bank_hash(slot).filter(|_| slot <= ledger.root());
     let mut building = Building::begin(parent, slot, checked_before, None);
     building.check_parent(ledger.parent_block_id(slot))?;
@@ -32,6 +33,7 @@ pub(crate) fn replay_read(
 
 /// The same for the block that the cluster is to be restarted on, with a hard fork.
 pub fn replay_block_at_fork(parent: &Arc<Bank>, slot: Slot, ledger: &LedgerReader) -> Result<Finished, Dead> {
+    ledger.parent_update(slot)?;
     let mut building = Building::of(Bank::child_at_fork(parent, slot), parent, None, None);
     building.check_parent(ledger.parent_block_id(slot))?;
     building.execute(&ledger.components(slot, 0), |_| {})?;
@@ -49,6 +51,8 @@ pub struct Building {
     records: Vec<TransactionRecord>,
     vote_account: Option<Pubkey>,
     own_votes: Vec<VersionedTransaction>,
+    /// A failure that an UpdateParent marker may still discard. It counts if the block ends without a marker.
+    deferred_failure: Option<Dead>,
 }
 
 /// What a block's components must be.
@@ -74,6 +78,12 @@ pub enum Dead {
     Footer(#[from] FooterError),
     #[error("its header names block {said} of slot {slot}, but it stands on {parent}")]
     Header { said: BlockId, slot: Slot, parent: BlockKey },
+    #[error("{0}")]
+    UpdateParent(#[from] UpdateParentError),
+    #[error("it has an UpdateParent marker, and the feature alpenglow_fast_leader_handover is not active")]
+    UpdateParentInactive,
+    #[error("its UpdateParent marker names slot {parent}, which is below the root, slot {root}")]
+    UpdateParentBelowRoot { parent: Slot, root: Slot },
     #[error("its bank hash is {ours} here, and {said} to its leader")]
     BankHash { ours: Hash, said: Hash },
     #[error("{0}")]
@@ -98,7 +108,17 @@ impl Building {
         };
         let (last_hash, parent_id) = (parent.last_blockhash(), parent.block_id());
         let (records, own_votes) = (Vec::new(), Vec::new());
-        Self { bank, rules, parent_id, last_hash, checked_before, records, vote_account, own_votes }
+        Self {
+            bank,
+            rules,
+            parent_id,
+            last_hash,
+            checked_before,
+            records,
+            vote_account,
+            own_votes,
+            deferred_failure: None,
+        }
     }
 
     /// blockstore_processor.rs:check_chained_block_id (v4.4.0). A root without block id passes. Under Alpenglow the header says it.
@@ -111,8 +131,25 @@ impl Building {
         }
     }
 
-    /// What is complete of the block so far, in its order. `hears` of entries before they are looked at.
+    /// Executes the block's next components. `hears` gets their entries before they are checked.
+    ///
+    /// Before a possible UpdateParent marker a failure is not returned: the rest is skipped, and `finish` returns it.
     pub fn execute(&mut self, components: &[Component], hears: impl Fn(&[Entry])) -> Result<(), Dead> {
+        if self.deferred_failure.is_some() {
+            return Ok(());
+        }
+        let Err(dead) = self.execute_components(components, hears) else { return Ok(()) };
+        let is_last = components.last().is_some_and(|component| component.last_in_slot);
+        match &self.rules {
+            Rules::Alpenglow(marked) if !is_last && marked.may_be_discarded(&self.bank) => {
+                self.deferred_failure = Some(dead);
+                Ok(())
+            }
+            Rules::Alpenglow(_) | Rules::Tower(_) => Err(dead),
+        }
+    }
+
+    fn execute_components(&mut self, components: &[Component], hears: impl Fn(&[Entry])) -> Result<(), Dead> {
         // All at once: the end of a component is no reason for a transaction to wait.
         let mut waiting = Vec::new();
         for component in components {
@@ -123,7 +160,7 @@ impl Building {
                     ticks.check(&entries, component.last_in_slot)?;
                     entries
                 }
-                Rules::Alpenglow(marked) => match marked.read(&component.bytes, &self.bank, self.parent_id)? {
+                Rules::Alpenglow(marked) => match marked.read(component, &self.bank, self.parent_id)? {
                     MarkedPart::Header(_) => continue,
                     MarkedPart::Entries(entries) => entries,
                     MarkedPart::Footer(footer) => {
@@ -171,6 +208,9 @@ impl Building {
 
     /// Freezes the bank, if the block is whole. `ledger` has the shreds it came in. Not to be called again.
     pub fn finish(&mut self, ledger: &LedgerReader) -> Result<Finished, Dead> {
+        if let Some(dead) = self.deferred_failure.take() {
+            return Err(dead);
+        }
         let bank = self.bank.clone();
         if !bank.is_complete() {
             return Err(Dead::Ticks(TickError::TooFewTicks));

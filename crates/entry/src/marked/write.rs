@@ -1,15 +1,19 @@
 //! The parts of a block as bytes, for who makes one. Entries and the tick are plain entries (`encode_entries`), the layout of the others is in protocol.md 1.12
 //! (entry/src/block_component.rs).
 
-use super::{Aggregate, FOOTER, Finalized, Footer, Header, VERSION};
+use super::{Aggregate, FOOTER, Finalized, Footer, HEADER, Header, UPDATE_PARENT, UpdateParent, VERSION};
 
 impl Header {
     /// The first component of a block.
     pub fn to_component(&self) -> Vec<u8> {
-        let mut data = vec![VERSION];
-        data.extend(self.parent.to_le_bytes());
-        data.extend(self.parent_id.0.to_bytes());
-        marker(super::HEADER, &data)
+        parent_marker(HEADER, *self)
+    }
+}
+
+impl UpdateParent {
+    /// Returns the marker as a block component of 54 bytes. It must begin a FEC set.
+    pub fn to_component(&self) -> Vec<u8> {
+        parent_marker(UPDATE_PARENT, self.as_header())
     }
 }
 
@@ -33,6 +37,13 @@ impl Footer {
         });
         marker(FOOTER, &data)
     }
+}
+
+fn parent_marker(kind: u8, Header { parent, parent_id }: Header) -> Vec<u8> {
+    let mut data = vec![VERSION];
+    data.extend(parent.to_le_bytes());
+    data.extend(parent_id.0.to_bytes());
+    marker(kind, &data)
 }
 
 fn marker(kind: u8, data: &[u8]) -> Vec<u8> {

@@ -3,12 +3,14 @@
 
 mod certificates;
 mod own;
+mod pace;
 mod root;
 mod rules;
 pub(crate) mod snapshots;
 mod standing;
 #[cfg(test)]
 mod tests;
+mod update_parent;
 
 use {
     super::{
@@ -19,13 +21,13 @@ use {
         stage::{Progress, Stage},
         topology::{BallotInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VoteInput},
     },
+    pace::Pace,
     root::Roots,
     rules::{LastDead, Rules},
     snapshots::Intervals,
     std::{
         collections::{BTreeMap, VecDeque},
-        sync::{Arc, atomic::Ordering::Relaxed},
-        time::Duration,
+        sync::Arc,
     },
     tandem_bank::{Bank, DeadBlock, Forks},
     tandem_chain::{Arrived, BlockRecord, ChainEvent, TransactionRecord},
@@ -62,13 +64,6 @@ pub struct ReplayStage {
     rules: Rules,
 }
 
-/// For the log while the node catches up.
-#[derive(Default)]
-struct Pace {
-    next_look: Tick,
-    slots: u64,
-}
-
 impl ReplayStage {
     /// `root` is frozen and has its block id. Slots the ledger holds above it are replayed first.
     pub fn new(
@@ -103,17 +98,8 @@ impl ReplayStage {
     fn scan(&mut self) {
         let ledger = self.shared.views.ledger.clone();
         let root = self.machine.root();
-        for slot in ledger.slots_from(root).take_while(|slot| *slot <= root + AHEAD_MAX) {
-            let Some(meta) = ledger.slot_meta(slot) else { continue };
-            let Some(parent) = meta.parent else { continue };
-            let last = meta.last_index.filter(|_| meta.is_complete());
-            self.take_progress(tandem_ledger::Progress {
-                slot,
-                parent,
-                components: meta.components.len(),
-                complete: last,
-            });
-        }
+        let slots = ledger.slots_from(root).take_while(|slot| *slot <= root + AHEAD_MAX);
+        slots.filter_map(|slot| ledger.progress(slot)).for_each(|progress| self.take_progress(progress));
     }
 
     fn handle(&mut self, event: Event) {
@@ -152,7 +138,10 @@ impl ReplayStage {
     }
 
     fn take_progress(&mut self, progress: tandem_ledger::Progress) {
-        let tandem_ledger::Progress { slot, parent, components, complete } = progress;
+        // A message from before the ledger found an UpdateParent marker counts components that are discarded.
+        let current =
+            self.follow_update_parent(progress.slot).then(|| self.shared.views.ledger.progress(progress.slot));
+        let tandem_ledger::Progress { slot, parent, components, complete } = current.flatten().unwrap_or(progress);
         self.handle(Event::Seen { slot, parent });
         // Found dead in an earlier life, or by what its shreds alone show.
         if self.shared.views.ledger.is_dead(slot) {
@@ -168,18 +157,19 @@ impl ReplayStage {
             Effect::Execute { slot, from, upto, last: _ } => {
                 let event = match self.execute(slot, from, upto) {
                     Ok(()) => Event::Executed { slot, through: upto },
-                    Err(dead) => self.failed(slot, &dead),
+                    Err(dead) => Event::Failed { slot, reason: self.report_dead(slot, &dead) },
                 };
                 self.handle(event);
             }
             Effect::Finish { slot } => match self.finish(slot) {
                 Ok(finished) => return self.take_finished(finished),
                 Err(dead) => {
-                    let event = self.failed(slot, &dead);
-                    self.handle(event);
+                    let reason = self.report_dead(slot, &dead);
+                    self.handle(Event::Failed { slot, reason });
                 }
             },
             Effect::Drop { slot } => self.give_up(slot),
+            Effect::Restarted { slot, parent } => self.report_restart(slot, parent),
             Effect::Dead { slot } => self.tell_shreds(ShredInput::Dead(slot))?,
             Effect::Dump { slot, wanted } => {
                 tracing::warn!(slot, %wanted, "the cluster confirmed another version of this block: fetching that one");
@@ -224,12 +214,17 @@ impl ReplayStage {
     }
 
     fn execute(&mut self, slot: Slot, from: u32, upto: u32) -> Result<(), Dead> {
+        let mut components = self.shared.views.ledger.components(slot, from as usize);
+        // This comes after the read: if a marker came since this step was ordered, the components are for another bank.
+        self.follow_update_parent(slot);
+        if !self.machine.awaits_answer(slot) {
+            return Ok(());
+        }
         let ledger = &self.shared.views.ledger;
         let building = self.building.get_mut(&slot).ok_or(Dead::Gone)?;
         if from == 0 {
             building.check_parent(ledger.parent_block_id(slot))?;
         }
-        let mut components = ledger.components(slot, from as usize);
         let wanted = upto.saturating_sub(from) as usize;
         if components.len() < wanted {
             return Err(Dead::Gone);
@@ -271,17 +266,18 @@ impl ReplayStage {
         Ok(())
     }
 
-    fn failed(&mut self, slot: Slot, dead: &Dead) -> Event {
+    /// Logs, counts and publishes that a block is dead, and returns the reason.
+    fn report_dead(&mut self, slot: Slot, dead: &Dead) -> String {
         let reason = dead.to_string();
         // A block that was dropped in the meantime is nobody's concern.
-        if self.building.contains_key(&slot) {
+        if self.machine.is_unfinished(slot) {
             tracing::warn!(slot, reason, "block is dead");
             self.shared.views.counters.add("blocks_dead", 1);
             let _nobody_listens = self.shared.views.events.send(ChainEvent::Dead { slot, reason: reason.clone() });
         }
         let lacks_rules = matches!(dead, Dead::Transactions(DeadBlock::TooWide { .. }));
         self.rules.last_dead = Some(LastDead { slot, reason: reason.clone(), lacks_rules });
-        Event::Failed { slot, reason }
+        reason
     }
 
     fn give_up(&mut self, slot: Slot) {
@@ -335,24 +331,6 @@ impl ReplayStage {
     fn tell_voter(&self, input: VoteInput) -> Result<(), Failure> {
         self.out.vote.send(input)
     }
-
-    /// Once a second: which fork comes first, and how far we are.
-    fn look(&mut self, now: Tick) -> Result<(), Failure> {
-        if now < self.pace.next_look {
-            return Ok(());
-        }
-        self.pace.next_look = now + LOOK_EVERY;
-        self.order_root()?;
-        let slots = std::mem::take(&mut self.pace.slots);
-        let views = self.shared.views.clone();
-        self.handle(Event::Prefer(views.chain.load().processed.slot()));
-        let frozen = self.frozen.keys().next_back().copied().unwrap_or_default();
-        let tip = views.cluster_tip.load(Relaxed).max(views.ledger.highest_slot().unwrap_or_default());
-        if slots > 0 && tip > frozen + BEHIND_MIN {
-            tracing::info!(slot = frozen, tip, slots_a_second = slots, "catching up");
-        }
-        Ok(())
-    }
 }
 
 impl Stage for ReplayStage {
@@ -392,9 +370,7 @@ fn tell_arrived(
 }
 
 const INPUTS_A_STEP: usize = 64;
-const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Blocks whose execution has begun; a block that waits for shreds must not hold up the others.
 const EXECUTING_MAX: usize = 4;
 const UNROOTED_MAX: usize = 4_096;
 const AHEAD_MAX: u64 = 1 << 16;
-const BEHIND_MIN: u64 = 8;

@@ -1,5 +1,6 @@
 mod roots;
 mod rules;
+mod update_parent;
 
 use {
     super::*,
@@ -11,7 +12,7 @@ use {
         topology::{Readers, ReplayOut, RoleInput, RootsOut, SnapshotOrder},
     },
     solana_transaction::Transaction,
-    std::cell::RefCell,
+    std::{cell::RefCell, sync::atomic::Ordering::Relaxed},
     tandem_entry::{Entry, create_ticks},
     tandem_env::wall_clock,
     tandem_ledger::{Ledger, Source},

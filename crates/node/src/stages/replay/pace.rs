@@ -1,0 +1,39 @@
+//! What the replay stage does once a second: it prefers the tip's fork, and logs its progress while it catches up.
+
+use {
+    super::ReplayStage,
+    std::{sync::atomic::Ordering::Relaxed, time::Duration},
+    tandem_env::exit::Failure,
+    tandem_replay::Event,
+    tandem_types::Tick,
+};
+
+/// Counts the blocks that were frozen since the last progress report.
+#[derive(Default)]
+pub(super) struct Pace {
+    next_look: Tick,
+    pub slots: u64,
+}
+
+impl ReplayStage {
+    /// Orders a pending root, chooses the fork to replay first, and logs how far behind replay is.
+    pub(super) fn look(&mut self, now: Tick) -> Result<(), Failure> {
+        if now < self.pace.next_look {
+            return Ok(());
+        }
+        self.pace.next_look = now + LOOK_EVERY;
+        self.order_root()?;
+        let slots = std::mem::take(&mut self.pace.slots);
+        let views = self.shared.views.clone();
+        self.handle(Event::Prefer(views.chain.load().processed.slot()));
+        let frozen = self.frozen.keys().next_back().copied().unwrap_or_default();
+        let tip = views.cluster_tip.load(Relaxed).max(views.ledger.highest_slot().unwrap_or_default());
+        if slots > 0 && tip > frozen + BEHIND_MIN {
+            tracing::info!(slot = frozen, tip, slots_a_second = slots, "catching up");
+        }
+        Ok(())
+    }
+}
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const BEHIND_MIN: u64 = 8;

@@ -1,0 +1,43 @@
+//! Blocks whose leader changes the parent in the middle of the slot, with an UpdateParent marker (SIMD-0337).
+
+use {
+    super::{Replay, ignored},
+    crate::{Effect, Ignored, tree::State},
+    tandem_types::Slot,
+};
+
+impl Replay {
+    /// Moves the slot to its new parent and forgets what was executed of it. Only the first such event for a slot has
+    /// an effect, because a valid block has one marker.
+    pub(super) fn handle_parent_updated(&mut self, slot: Slot, parent: Slot, out: &mut Vec<Effect>) {
+        if self.tree.get(slot).is_none() && !self.admit(slot, parent, State::Incomplete, out) {
+            return;
+        }
+        let is_valid_parent = (self.tree.root..slot).contains(&parent);
+        let node = self.tree.get_mut(slot).expect("invariant: the slot was there, or was admitted above");
+        if node.has_update_parent {
+            return;
+        }
+        if !is_valid_parent {
+            return out.push(ignored(slot, Ignored::BadParent));
+        }
+        match node.state {
+            // An answer that is outstanding is stale when it comes: `busy` remembers it.
+            State::Executing { .. } => {
+                node.state = State::Incomplete;
+                out.push(Effect::Drop { slot });
+            }
+            // Only a block of ours can be frozen before its shreds are in the ledger, and it is on this parent.
+            State::Frozen(_) if node.parent != parent => return out.push(ignored(slot, Ignored::Unexpected)),
+            State::Incomplete | State::Producing | State::Frozen(_) | State::Dead(_) => {}
+        }
+        // From here on, components are counted from the marker.
+        (node.has_update_parent, node.available, node.executed, node.complete) = (true, 0, 0, false);
+        self.tree.set_parent(slot, parent);
+        self.refresh(slot);
+        out.push(Effect::Restarted { slot, parent });
+        if !self.tree.knows(parent) {
+            out.push(Effect::MissingParent { slot, parent });
+        }
+    }
+}

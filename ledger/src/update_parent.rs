@@ -1,0 +1,90 @@
+//! Finds a block's UpdateParent marker (SIMD-0337) as its shreds arrive, in any order, and checks the rules that the
+//! shreds alone decide. Replay checks the rest: the feature gate, the root, and the new parent's block id.
+
+use {
+    crate::{bits::Bits, state::SET},
+    std::collections::BTreeMap,
+    tandem_entry::{Header, UpdateParent},
+    tandem_shred::Shred,
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
+};
+
+/// A block's change of parent. Everything before the marker is discarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ParentUpdate {
+    pub marker: UpdateParent,
+    /// The index of the data shred that holds the marker. It is the first of a FEC set.
+    pub shred_index: u32,
+    /// The parent that the block began on. All of the block's shreds name it, also those after the marker.
+    pub old_parent: Slot,
+}
+
+/// Why a block's UpdateParent marker makes the block dead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UpdateParentError {
+    #[error("it has an UpdateParent marker and is not the first block of a leader window")]
+    NotFirstInWindow,
+    #[error("it has more than one UpdateParent marker")]
+    Repeated,
+    #[error("its UpdateParent marker names the same parent as its header")]
+    SameParent,
+    #[error("its UpdateParent marker names slot {new}, which is above its first parent, slot {old}")]
+    AboveOldParent { new: Slot, old: Slot },
+    #[error("its header names slot {header} as the parent, and its shreds name slot {shreds}")]
+    HeaderMismatch { header: Slot, shreds: Slot },
+}
+
+/// The header and the UpdateParent markers among the data shreds of one slot.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ParentMarkers {
+    header: Option<Header>,
+    /// The shreds that begin a FEC set with the bytes of a marker, by index. One counts only if the shred before it
+    /// ends a component: otherwise these bytes are in the middle of a transaction, and anybody can put them there.
+    candidates: BTreeMap<u32, UpdateParent>,
+}
+
+impl ParentMarkers {
+    /// Looks at a data shred that was added to the slot.
+    pub fn add(&mut self, shred: &Shred) {
+        let index = shred.index();
+        if index == 0 {
+            self.header = Header::find(shred.data());
+        } else if index.is_multiple_of(SET) {
+            self.candidates.extend(UpdateParent::find(shred.data()).map(|marker| (index, marker)));
+        }
+    }
+
+    /// Forgets a data shred that turned out to be damaged on disk.
+    pub fn remove(&mut self, index: u32) {
+        self.header = self.header.filter(|_| index != 0);
+        self.candidates.remove(&index);
+    }
+
+    /// Returns the slot's change of parent, as far as the shreds so far show it. `component_ends` has the shreds with
+    /// the data-complete flag.
+    pub fn update(
+        &self,
+        slot: Slot,
+        old_parent: Slot,
+        component_ends: &Bits,
+    ) -> Result<Option<ParentUpdate>, UpdateParentError> {
+        let mut markers = self.candidates.iter().filter(|(index, _)| component_ends.contains(**index - 1));
+        let Some((&shred_index, &marker)) = markers.next() else { return Ok(None) };
+        if !slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) {
+            return Err(UpdateParentError::NotFirstInWindow);
+        }
+        if markers.next().is_some() {
+            return Err(UpdateParentError::Repeated);
+        }
+        if marker.parent > old_parent {
+            return Err(UpdateParentError::AboveOldParent { new: marker.parent, old: old_parent });
+        }
+        match self.header {
+            Some(header) if header.parent != old_parent => {
+                Err(UpdateParentError::HeaderMismatch { header: header.parent, shreds: old_parent })
+            }
+            Some(header) if header == marker.as_header() => Err(UpdateParentError::SameParent),
+            Some(_) | None => Ok(Some(ParentUpdate { marker, shred_index, old_parent })),
+        }
+    }
+}
