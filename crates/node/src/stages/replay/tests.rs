@@ -9,7 +9,7 @@ use {
             roots::RootStage,
             testing::{VOTE, World, leader, settle, world, world_of},
         },
-        topology::{Readers, ReplayOut, RoleInput, RootsOut, SnapshotOrder},
+        topology::{ProducerInput, Readers, ReplayOut, RoleInput, RootsOut, SnapshotOrder},
     },
     solana_transaction::Transaction,
     std::{cell::RefCell, sync::atomic::Ordering::Relaxed},
@@ -35,6 +35,8 @@ struct Case {
     orders: Rx<SnapshotOrder>,
     roots: RefCell<RootStage>,
     snapshots: Option<Intervals>,
+    /// Under Alpenglow the stage reports each frozen bank to the voter and the producer, and fails without a reader.
+    _alpenglow_readers: (Rx<BallotInput>, Rx<ProducerInput>),
 }
 
 impl Case {
@@ -43,9 +45,21 @@ impl Case {
     }
 
     fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
-        let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, .. } = readers;
+        let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, ballots, producer, .. } = readers;
         let roots = RefCell::new(RootStage { orders: roots, out: RootsOut::of(&world.writers) });
-        Self { world, ledger, inbox: Some(replay), shreds, vote, repair, role, orders, roots, snapshots: None }
+        Self {
+            world,
+            ledger,
+            inbox: Some(replay),
+            shreds,
+            vote,
+            repair,
+            role,
+            orders,
+            roots,
+            snapshots: None,
+            _alpenglow_readers: (ballots, producer),
+        }
     }
 
     fn insert(&mut self, block: &Shredded) {
