@@ -119,13 +119,15 @@ impl Replay {
 
     fn handle_own_block(&mut self, slot: Slot, parent: Slot, out: &mut Vec<Effect>) {
         let is_valid_parent = (self.tree.root..slot).contains(&parent);
-        let is_busy = self.busy.contains(&slot);
+        // While our block waited on its first parent, that parent was replaced or its fork was dropped.
+        let lost_parent = self.busy.contains(&slot) || !self.tree.is_connected(slot);
         match self.tree.get_mut(slot) {
             None => _ = self.admit(slot, parent, State::Producing, out),
             Some(node) if node.state == State::Producing && is_valid_parent => self.tree.set_parent(slot, parent),
             // Our own shreds come back through the ledger, sometimes before the producer's word does.
-            // `busy` is set if the first parent was replaced meanwhile: the producer has given that bank up by now.
-            Some(node) if node.state == State::Incomplete && (node.parent == parent || is_busy && is_valid_parent) => {
+            Some(node)
+                if node.state == State::Incomplete && (node.parent == parent || lost_parent && is_valid_parent) =>
+            {
                 node.state = State::Producing;
                 self.tree.set_parent(slot, parent);
                 self.busy.remove(&slot);

@@ -108,3 +108,23 @@ fn our_own_block_goes_on_after_its_first_parent_was_replaced() {
         ",
     );
 }
+
+/// Replay must not execute the block from its marker: the producer has a bank of that slot.
+#[test]
+fn our_own_block_goes_on_after_a_root_dropped_the_fork_of_its_first_parent() {
+    check(
+        "
+        seen 1<0 2<0
+        ready 1:1. 2:1.
+        executed 1:1 2:1
+        frozen 1 2
+        own 4<2
+        root 1        => drop 4, drop 2
+        seen 4<2
+        own 4<1       => nothing
+        updated 4<1   => restart 4<1
+        ready 4:1     => nothing
+        frozen 4      => nothing
+        ",
+    );
+}
