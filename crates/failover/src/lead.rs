@@ -10,7 +10,7 @@ use {
         tower::{Reset, Run},
     },
     tandem_tower_storage::LeaderSlotClaim,
-    tandem_types::{Block, Hash, Pubkey, Slot, Tick},
+    tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
 };
 
 /// What the lead shell needs of the node, or of the world, around it: who makes the blocks. An error ends the node.
@@ -31,6 +31,15 @@ pub trait LeadPort {
     fn ready(&self, identity: Option<&Pubkey>, first: Slot, parent: Block) -> Ready;
     /// Alpenglow: blocks of this window that are frozen here.
     fn frozen(&self, first: Slot) -> Vec<Block>;
+    /// Alpenglow: whether a block of `slot` on the frozen `parent` may carry an UpdateParent marker.
+    fn allows_update_parent(&self, parent: Block, slot: Slot) -> bool;
+    /// Alpenglow: like `begin`, on a parent that `ParentReady` has not named yet.
+    fn begin_early(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure>;
+    /// Alpenglow: the block that was begun early keeps its parent.
+    fn confirm_parent(&mut self) -> Result<(), Failure>;
+    /// Alpenglow: send the UpdateParent marker and restart the block that was begun early on `parent`. The port keeps
+    /// the signer that it has, because the slot's claim is used up.
+    fn update_parent(&mut self, now: Tick, parent: Block) -> Result<(), Failure>;
     /// Alpenglow: send the end of the block.
     fn end(&mut self, now: Tick, slot: Slot) -> Result<(), Failure>;
 
@@ -64,7 +73,11 @@ impl LeadShell {
 
     /// Blocks, refusals, the time.
     pub fn event(&mut self, now: Tick, event: Event, port: &mut impl LeadPort) -> Result<(), Failure> {
+        let frozen = if let Event::Frozen(block) = event { Some(block) } else { None };
         self.leader.handle(now, event, &mut self.effects);
+        if let Some(ready) = frozen.and_then(|block| self.as_optimistic_parent(block, port)) {
+            self.leader.handle(now, Event::OptimisticParent(ready), &mut self.effects);
+        }
         while !self.effects.is_empty() {
             for effect in std::mem::take(&mut self.effects) {
                 self.perform(now, effect, port)?;
@@ -136,6 +149,23 @@ impl LeadShell {
         self.event(now, Event::ParentReady(ready), port)
     }
 
+    /// Describes the next window if it may start early on this frozen block.
+    fn as_optimistic_parent(&self, block: Block, port: &impl LeadPort) -> Option<Ready> {
+        let first = block.slot.checked_add(1).filter(|next| next.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS))?;
+        let identity = self.rights.identity()?;
+        port.allows_update_parent(block, first).then(|| port.ready(Some(identity), first, block))
+    }
+
+    /// Exchanges the slot's claim for its only signer. Without one the slot is missed.
+    fn take_signer(&mut self, now: Tick, slot: Slot, port: &mut impl LeadPort) -> Option<BlockSigner> {
+        let signer = self.rights.signer(slot, port.is_free(slot));
+        if let Err(why) = signer {
+            port.missed(why);
+            self.leader.handle(now, Event::Broken { slot }, &mut self.effects);
+        }
+        signer.ok()
+    }
+
     fn perform(&mut self, now: Tick, effect: Effect, port: &mut impl LeadPort) -> Result<(), Failure> {
         match effect {
             Effect::Anchor { at, blockhash, tick_height, params } => port.anchor(at, blockhash, tick_height, params),
@@ -144,13 +174,21 @@ impl LeadShell {
                 let run = port.run(self.rights.identity(), parent, from);
                 self.leader.handle(now, Event::Run(run), &mut self.effects);
             }
-            Effect::Start { slot, parent } => match self.rights.signer(slot, port.is_free(slot)) {
-                Ok(signer) => port.begin(now, parent, signer)?,
-                Err(why) => {
-                    port.missed(why);
-                    self.leader.handle(now, Event::Broken { slot }, &mut self.effects);
+            Effect::Start { slot, parent } => {
+                if let Some(signer) = self.take_signer(now, slot, port) {
+                    port.begin(now, parent, signer)?;
                 }
-            },
+            }
+            Effect::StartEarly { slot, parent } => {
+                if let Some(signer) = self.take_signer(now, slot, port) {
+                    port.begin_early(now, parent, signer)?;
+                }
+            }
+            Effect::ConfirmParent { .. } => port.confirm_parent()?,
+            Effect::UpdateParent { slot, parent } => {
+                tracing::info!(slot, parent = parent.slot, "own block switches to the parent that became ready");
+                port.update_parent(now, parent)?;
+            }
             Effect::End { slot } => port.end(now, slot)?,
             Effect::Abandon { slot, why } => {
                 tracing::info!(slot, ?why, "own block abandoned");

@@ -64,7 +64,10 @@ mod tests {
             Why::Late,
             Why::Slept,
         ];
-        whys.into_iter().map(of_slot).chain(["not_signed"]).for_each(|why| figures.leader_slots_lost.add(why));
+        whys.into_iter()
+            .map(of_slot)
+            .chain(["not_signed", "shred_limit"])
+            .for_each(|why| figures.leader_slots_lost.add(why));
         assert!(figures.leader_slots_lost.all().iter().all(|(_, count)| *count == 1));
 
         let holds = [

@@ -10,6 +10,14 @@
 //! Nobody waits for a late block: the others' timers run since they had a parent for the window, and so does ours. Each slot's block is built on the one
 //! before it, so a slot without a block ends the window (core/src/block_creation_loop.rs: produce_window). What agave has no rule for is a node that takes
 //! over in the middle: it goes on from its predecessor's last block, if that is here, and in time.
+//!
+//! With fast leader handover (SIMD-0337) the first block starts as soon as the previous window's last block is frozen.
+//! It has no deadline and gets no footer until `ParentReady` settles its parent:
+//!
+//! ```text
+//!   OptimisticParent 7 ──► ClaimSlot 8 ──► StartEarly 8 ─┬─ ParentReady on 7 ──► ConfirmParent ─┬─► End 8
+//!                                                        └─ ParentReady on 6 ──► UpdateParent ──┘
+//! ```
 
 use {
     crate::{Effect, Event, Why, seat::Seat},
@@ -35,7 +43,7 @@ pub struct Ready {
 
 #[derive(Default)]
 pub(crate) struct Window {
-    /// The latest one that has a parent, ours or not.
+    /// The latest window that has a parent, whoever leads it, or our next one once it has an optimistic parent.
     turn: Option<Turn>,
 }
 
@@ -43,8 +51,10 @@ struct Turn {
     first: Slot,
     is_mine: bool,
     slot_time: Duration,
-    /// When it first had a parent.
-    since: Tick,
+    /// The time of the window's first `ParentReady`, from which all its deadlines count.
+    since: Option<Tick>,
+    /// The block to start on before `ParentReady`.
+    optimistic_parent: Option<Block>,
     /// What its first block may stand on, and whether that is frozen here.
     parents: BTreeMap<Block, bool>,
     /// Its blocks that are frozen here, whoever made them.
@@ -60,6 +70,8 @@ impl Window {
     pub(crate) fn handle(&mut self, seat: &mut Seat, event: &Event, has_ended: bool, out: &mut Vec<Effect>) {
         if let Event::ParentReady(ready) = event {
             self.handle_ready(seat, ready, out);
+        } else if let Event::OptimisticParent(ready) = event {
+            self.handle_optimistic_parent(seat, ready);
         }
         let Some(turn) = &mut self.turn else { return };
         match *event {
@@ -68,7 +80,10 @@ impl Window {
             Event::BlockExists { slot } => turn.existing.extend(turn.has(slot).then_some(slot)),
             Event::Broken { .. } if has_ended => turn.give_rest_up(seat, Why::Refused, out),
             Event::Slept => turn.give_rest_up(seat, Why::Slept, out),
-            Event::ParentReady(_) | Event::Broken { .. } | Event::Timer | Event::Allow | Event::Halt(_) => {}
+            // The next `Allow` may be for another identity.
+            Event::Halt(_) => turn.optimistic_parent = None,
+            Event::ParentReady(_) | Event::OptimisticParent(_) | Event::Broken { .. } | Event::Timer | Event::Allow => {
+            }
             Event::SlotClaimed { .. } | Event::SlotRefused { .. } => {}
             Event::Reset(_) | Event::Run(_) | Event::PendingForks(_) => {}
         }
@@ -78,7 +93,7 @@ impl Window {
     pub(crate) fn next_deadline(&self, seat: &Seat) -> Option<Tick> {
         let turn = self.turn.as_ref()?;
         let open = seat.producing().filter(|producing| !producing.has_ended).map(|producing| producing.slot);
-        open.or(turn.owed(seat)).map(|slot| turn.end_of(slot)).filter(|at| *at > seat.now())
+        open.or(turn.owed(seat)).and_then(|slot| turn.end_of(slot)).filter(|at| *at > seat.now())
     }
 
     fn handle_ready(&mut self, seat: &mut Seat, ready: &Ready, out: &mut Vec<Effect>) {
@@ -88,19 +103,37 @@ impl Window {
             over.give_rest_up(seat, Why::Late, out);
             seat.forget_before(ready.first);
         }
-        let turn = self.turn.get_or_insert_with(|| Turn::new(ready, seat.now()));
+        let turn = self.turn.get_or_insert_with(|| Turn::new(ready));
         if turn.first == ready.first {
+            turn.since.get_or_insert(seat.now());
+            turn.optimistic_parent = None;
             turn.is_mine = ready.is_mine;
             *turn.parents.entry(ready.parent).or_default() |= ready.is_frozen;
+        }
+    }
+
+    fn handle_optimistic_parent(&mut self, seat: &mut Seat, ready: &Ready) {
+        if !ready.is_mine || !ready.is_frozen || !seat.is_allowed() || seat.producing().is_some() {
+            return;
+        }
+        let Some(turn) = &mut self.turn else { return };
+        // The parent's own window must have had `ParentReady`. Otherwise a leader could send its blocks far ahead of
+        // time and make us spend our slot on them.
+        if turn.since.is_some() && turn.last() == ready.parent.slot {
+            *turn = Turn::new(ready);
+            seat.forget_before(ready.first);
+        }
+        if turn.first == ready.first && turn.since.is_none() {
+            turn.optimistic_parent = Some(ready.parent);
         }
     }
 }
 
 impl Turn {
-    fn new(ready: &Ready, since: Tick) -> Self {
+    fn new(ready: &Ready) -> Self {
         let Ready { first, is_mine, slot_time, .. } = *ready;
         let (parents, made, existing) = Default::default();
-        Self { first, is_mine, slot_time, since, parents, made, existing, next: first }
+        Self { first, is_mine, slot_time, since: None, optimistic_parent: None, parents, made, existing, next: first }
     }
 
     fn handle_frozen(&mut self, block: Block) {
@@ -111,7 +144,13 @@ impl Turn {
     }
 
     fn advance(&mut self, seat: &mut Seat, out: &mut Vec<Effect>) {
-        if seat.producing().is_some_and(|producing| self.end_of(producing.slot) <= seat.now()) {
+        self.settle_parent(seat, out);
+        if let Some(producing) = seat.producing().filter(|producing| self.is_due(producing.slot, seat.now())) {
+            if producing.optimistic_parent.is_some() {
+                // No parent that `ParentReady` named was replayed in time.
+                seat.abandon(Why::Late, out);
+                return self.give_rest_up(seat, Why::Late, out);
+            }
             seat.end(out);
         }
         // Another machine made these, before it was our turn to have the identity.
@@ -119,20 +158,36 @@ impl Turn {
             self.next += 1;
         }
         let Some(next) = self.owed(seat) else { return };
-        if self.end_of(next) <= seat.now() {
+        if self.is_due(next, seat.now()) {
             return self.give_rest_up(seat, self.held_by(seat, next), out);
         }
-        if seat.producing().is_none()
-            && seat.is_claimed(next)
-            && !self.existing.contains(&next)
-            && let Some(parent) = self.parent()
-        {
-            seat.start(next, parent, out);
-            self.next += 1;
+        if seat.producing().is_none() && seat.is_claimed(next) && !self.existing.contains(&next) {
+            self.start(seat, out);
         }
         // While the one before it is being made: the store's round trip would be missing from the block.
         if let Some(next) = self.owed(seat).filter(|next| !self.existing.contains(next)) {
             seat.claim(next, out);
+        }
+    }
+
+    /// Starts the next block if it has a parent.
+    fn start(&mut self, seat: &mut Seat, out: &mut Vec<Effect>) {
+        if let Some(parent) = self.parent() {
+            seat.start(self.next, parent, out);
+        } else if let Some(parent) = self.optimistic_parent.filter(|_| self.next == self.first) {
+            seat.start_early(self.next, parent, out);
+        } else {
+            return;
+        }
+        self.next += 1;
+    }
+
+    /// Keeps the optimistic parent of the block in production if it is ready, or else switches to one that is.
+    fn settle_parent(&self, seat: &mut Seat, out: &mut Vec<Effect>) {
+        let Some(optimistic) = seat.producing().and_then(|producing| producing.optimistic_parent) else { return };
+        let parent = if self.parents.contains_key(&optimistic) { Some(optimistic) } else { self.ready_parent() };
+        if let Some(parent) = parent {
+            seat.settle_parent(parent, out);
         }
     }
 
@@ -145,7 +200,9 @@ impl Turn {
 
     /// The next slot, if we lead the window and something of it is still to be made.
     fn owed(&self, seat: &Seat) -> Option<Slot> {
-        Some(self.next).filter(|next| seat.is_allowed() && self.is_mine && self.has(*next) && !seat.has_passed(*next))
+        let is_open = self.since.is_some() || self.optimistic_parent.is_some();
+        let leads = seat.is_allowed() && self.is_mine && is_open;
+        Some(self.next).filter(|next| leads && self.has(*next) && !seat.has_passed(*next))
     }
 
     fn held_by(&self, seat: &Seat, slot: Slot) -> Why {
@@ -168,20 +225,29 @@ impl Turn {
         self.first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1)
     }
 
-    /// Of the next block, if that is frozen. Of several parents the window may have the lowest is taken, so that we do not build on a block whose slot
-    /// was skipped too (parent_ready_tracker.rs: block_production_parent).
+    /// Returns the parent of the next block, if that parent is frozen.
     fn parent(&self) -> Option<Block> {
         if self.next == self.first {
-            return self.parents.iter().find_map(|(parent, is_frozen)| is_frozen.then_some(*parent));
+            return self.ready_parent();
         }
         let before = self.next - 1;
         self.made.get(&before).map(|id| Block { slot: before, id: *id })
     }
 
-    /// When a slot's block has to be on its way.
-    fn end_of(&self, slot: Slot) -> Tick {
+    /// Returns the lowest frozen parent that `ParentReady` named, so that we do not build on a block whose slot was
+    /// skipped too (parent_ready_tracker.rs: block_production_parent).
+    fn ready_parent(&self) -> Option<Block> {
+        self.parents.iter().find_map(|(parent, is_frozen)| is_frozen.then_some(*parent))
+    }
+
+    fn is_due(&self, slot: Slot, now: Tick) -> bool {
+        self.end_of(slot).is_some_and(|end| end <= now)
+    }
+
+    /// Returns when a slot's block has to be on its way. There is no deadline before `ParentReady`.
+    fn end_of(&self, slot: Slot) -> Option<Tick> {
         let place = u32::try_from(slot % NUM_CONSECUTIVE_LEADER_SLOTS).expect("invariant: a window is short");
-        self.since + self.slot_time.saturating_mul(place + 1).saturating_sub(ON_ITS_WAY)
+        Some(self.since? + self.slot_time.saturating_mul(place + 1).saturating_sub(ON_ITS_WAY))
     }
 }
 

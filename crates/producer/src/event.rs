@@ -39,6 +39,9 @@ pub enum Event {
     Slept,
     /// Alpenglow.
     ParentReady(Ready),
+    /// Alpenglow with fast leader handover: the last block of the previous window is frozen, so the window's first
+    /// block may start on it before `ParentReady`.
+    OptimisticParent(Ready),
     /// Tower BFT.
     Reset(Reset),
     /// Tower BFT, the answer to `WantRun`: my first run that has a slot at `from` or above it, cut off below `from`.
@@ -49,7 +52,8 @@ pub enum Event {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Halt {
-    /// Finish the slot in production, start no other.
+    /// Finish the slot in production, start no other. A block that still waits for `ParentReady` is abandoned,
+    /// because nothing bounds that wait.
     AfterSlot,
     /// Give the slot in production up.
     Now,
@@ -74,6 +78,21 @@ pub enum Effect {
     },
     /// Begin the block, and take transactions. Its end is told by `Frozen`, or `Broken`.
     Start {
+        slot: Slot,
+        parent: Block,
+    },
+    /// Alpenglow: like `Start`, but on an optimistic parent. `ConfirmParent` or `UpdateParent` comes before `End`.
+    StartEarly {
+        slot: Slot,
+        parent: Block,
+    },
+    /// Alpenglow: `ParentReady` has named the optimistic parent of the block in production.
+    ConfirmParent {
+        slot: Slot,
+    },
+    /// Alpenglow: `ParentReady` has named another parent. Send the UpdateParent marker and restart the same block on
+    /// `parent`, with the same signer.
+    UpdateParent {
         slot: Slot,
         parent: Block,
     },

@@ -26,6 +26,8 @@ pub(crate) struct Producing {
     pub parent: Slot,
     /// Its last shreds are out: there is nothing left to give up.
     pub has_ended: bool,
+    /// The parent that the block was started on, until `ParentReady` confirms or replaces it.
+    pub optimistic_parent: Option<Block>,
 }
 
 impl Seat {
@@ -50,7 +52,8 @@ impl Seat {
                 self.abandon(Why::Slept, out);
             }
             Event::Frozen(_) | Event::Broken { .. } | Event::BlockExists { .. } | Event::Allow | Event::Timer => {}
-            Event::ParentReady(_) | Event::Reset(_) | Event::Run(_) | Event::PendingForks(_) => {}
+            Event::ParentReady(_) | Event::OptimisticParent(_) => {}
+            Event::Reset(_) | Event::Run(_) | Event::PendingForks(_) => {}
         }
     }
 
@@ -94,18 +97,34 @@ impl Seat {
     }
 
     pub(crate) fn start(&mut self, slot: Slot, parent: Block, out: &mut Vec<Effect>) {
-        assert!(self.allowed && self.producing.is_none(), "one block at a time, and by the role machine's leave");
-        assert!(self.claimed.remove(&slot), "a slot is started only on its own claim");
-        assert!(!self.has_passed(slot), "slots are started in ascending order");
-        assert!(slot > parent.slot, "a block is above its parent");
-        self.started_max = Some(slot);
-        self.producing = Some(Producing { slot, parent: parent.slot, has_ended: false });
+        self.use_claim(Producing { slot, parent: parent.slot, has_ended: false, optimistic_parent: None });
         out.push(Effect::Start { slot, parent });
+    }
+
+    /// Starts a block on a parent that `ParentReady` has not named yet. It needs the slot's claim like any other block.
+    pub(crate) fn start_early(&mut self, slot: Slot, parent: Block, out: &mut Vec<Effect>) {
+        self.use_claim(Producing { slot, parent: parent.slot, has_ended: false, optimistic_parent: Some(parent) });
+        out.push(Effect::StartEarly { slot, parent });
+    }
+
+    /// Fixes the parent of a block that was started early. This happens once, so a block has at most one marker.
+    pub(crate) fn settle_parent(&mut self, parent: Block, out: &mut Vec<Effect>) {
+        let producing = self.producing.as_mut().expect("invariant: only a block in production has a parent to settle");
+        let optimistic = producing.optimistic_parent.take().expect("invariant: a block's parent is settled once");
+        assert!(parent.slot <= optimistic.slot, "UpdateParent never names a later slot than the header");
+        producing.parent = parent.slot;
+        let slot = producing.slot;
+        out.push(if parent == optimistic {
+            Effect::ConfirmParent { slot }
+        } else {
+            Effect::UpdateParent { slot, parent }
+        });
     }
 
     /// The time of the block in production is over.
     pub(crate) fn end(&mut self, out: &mut Vec<Effect>) {
         if let Some(producing) = self.producing.as_mut().filter(|producing| !producing.has_ended) {
+            assert!(producing.optimistic_parent.is_none(), "no footer is written before ParentReady");
             producing.has_ended = true;
             out.push(Effect::End { slot: producing.slot });
         }
@@ -132,6 +151,16 @@ impl Seat {
         self.refused = self.refused.split_off(&slot);
     }
 
+    fn use_claim(&mut self, producing: Producing) {
+        let Producing { slot, parent, .. } = producing;
+        assert!(self.allowed && self.producing.is_none(), "one block at a time, and by the role machine's leave");
+        assert!(self.claimed.remove(&slot), "a slot is started only on its own claim");
+        assert!(!self.has_passed(slot), "slots are started in ascending order");
+        assert!(slot > parent, "a block is above its parent");
+        self.started_max = Some(slot);
+        self.producing = Some(producing);
+    }
+
     fn is_producing(&self, slot: Slot) -> bool {
         self.producing.is_some_and(|producing| producing.slot == slot)
     }
@@ -141,7 +170,9 @@ impl Seat {
         self.forget_claims();
         match (self.producing, halt) {
             (None, Halt::AfterSlot | Halt::Now) => out.push(Effect::Halted),
-            (Some(_), Halt::Now) => self.abandon(Why::Halted, out),
+            (Some(_), Halt::Now) | (Some(Producing { optimistic_parent: Some(_), .. }), Halt::AfterSlot) => {
+                self.abandon(Why::Halted, out);
+            }
             (Some(_), Halt::AfterSlot) => {}
         }
     }

@@ -109,7 +109,8 @@ impl Window {
             Event::PendingForks(slots) => self.pending_forks = slots,
             Event::Frozen(block) if has_ended => self.handle_finished(seat, block.slot),
             Event::Frozen(_) | Event::Timer | Event::Allow | Event::Halt(_) | Event::Slept => {}
-            Event::SlotClaimed { .. } | Event::SlotRefused { .. } | Event::ParentReady(_) => {}
+            Event::SlotClaimed { .. } | Event::SlotRefused { .. } => {}
+            Event::ParentReady(_) | Event::OptimisticParent(_) => {}
         }
         self.advance(seat, out);
     }

@@ -8,13 +8,13 @@ use {
     std::sync::Arc,
     tandem_bank::{Asked, Bank, Fate, FooterError, Mode, PreparedTx},
     tandem_chain::TransactionRecord,
-    tandem_entry::{Entry, Footer, Header, Poh, PohEntry, Unplaced, component_of, encode_entries},
+    tandem_entry::{Entry, Footer, Header, Poh, PohEntry, Unplaced, UpdateParent, component_of, encode_entries},
     tandem_producer::{
         broadcast::{Batch, Coalescer},
         pacer::{PacedTick, Pacer},
     },
     tandem_shred::{Cursor, DATA_SHREDS_PER_SET, MakeError, Shredded, Shredder, marked_block_id, shred_version},
-    tandem_types::{BlockId, Hash, Signature, Slot, Tick},
+    tandem_types::{BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Signature, Slot, Tick},
 };
 
 /// What signs the root of the set that begins at a data shred's index. It is asked once for each set, in their order.
@@ -32,6 +32,8 @@ pub struct Making {
     set_roots: Vec<Hash>,
     /// Only under Alpenglow.
     header: Option<Header>,
+    /// The marker that replaced the header's parent, if one was sent.
+    update: Option<UpdateParent>,
     /// What the next entry is chained to.
     last_hash: Hash,
     coalescer: Coalescer,
@@ -77,6 +79,17 @@ pub enum EndError<E> {
     Shreds(#[from] MakeError<E>),
 }
 
+/// Why a block cannot switch to another parent. Except after `Shreds`, the block is unchanged and can be aborted.
+#[derive(Debug, thiserror::Error)]
+pub enum UpdateError<E> {
+    #[error("followers would refuse an UpdateParent marker that names slot {0}")]
+    NotAllowed(Slot),
+    #[error("the block has used {used} of the slot's {limit} data shreds")]
+    ShredLimit { used: u32, limit: u32 },
+    #[error(transparent)]
+    Shreds(#[from] MakeError<E>),
+}
+
 impl Making {
     /// `parent_root`: of the parent's last set. Who has the parent from an archive, and no shreds of it, takes its id (standard_broadcast_run.rs:
     /// reinitialize_state). `None`: the parent's id is not known, or it is too far back.
@@ -88,6 +101,7 @@ impl Making {
         coalescer.begin(slot, bank.max_tick_height(), bank.ticks_per_slot(), &mut Vec::new());
         Some(Self {
             header: bank.is_alpenglow().then_some(header),
+            update: None,
             bank,
             shredder,
             shred_version,
@@ -161,6 +175,47 @@ impl Making {
         Ok(shreds)
     }
 
+    /// Sends the UpdateParent marker (SIMD-0337) and restarts the block on a new bank on `parent`. Shred indexes, the
+    /// parent offset and the chain of Merkle roots continue. The discarded transactions are moved to `discarded`.
+    ///
+    /// Nothing may be executing on the old bank: it shares the slot's accounts and status cache with the new one.
+    pub fn update_parent<E>(
+        &mut self,
+        parent: &Arc<Bank>,
+        discarded: &mut impl Extend<TransactionRecord>,
+        sign: &mut impl SignSet<E>,
+    ) -> Result<Vec<Shredded>, UpdateError<E>> {
+        let slot = self.bank.slot();
+        let update = self.marker_for(parent).ok_or(UpdateError::NotAllowed(parent.slot()))?;
+        let (used, limit) = self.data_shreds();
+        if used > limit - limit / RESTART_SHARE {
+            return Err(UpdateError::ShredLimit { used, limit });
+        }
+        // Entries that are not in a shred yet are never sent, because followers would discard them.
+        self.batches.clear();
+        let mut shreds = self.shred_batches(sign)?;
+        // Every component fills whole FEC sets, so the marker begins one.
+        shreds.push(self.shred(&update.to_component(), 0, false, sign)?);
+        self.update = Some(update);
+
+        parent.forks().purge(slot);
+        self.bank = Bank::child(parent, slot);
+        self.last_hash = parent.last_blockhash();
+        self.coalescer.begin(slot, self.bank.max_tick_height(), self.bank.ticks_per_slot(), &mut Vec::new());
+        discarded.extend(self.records.drain(..));
+        Ok(shreds)
+    }
+
+    /// Returns how many data shreds the block has so far, and how many the slot may have.
+    pub fn data_shreds(&self) -> (u32, u32) {
+        (self.cursor.next_index, self.bank.slot_params().data_shreds_max)
+    }
+
+    /// Drops the block and returns the transactions that it had executed.
+    pub fn discard(self) -> Vec<TransactionRecord> {
+        self.records
+    }
+
     /// Tells followers that the block ends here and is dead, so that they ask for no more of it.
     pub fn abort<E>(&mut self, sign: &mut impl SignSet<E>) -> Result<Vec<Shredded>, MakeError<E>> {
         self.batches.clear();
@@ -179,6 +234,19 @@ impl Making {
         assert!(is_whole, "a block is finished when its last shred is signed");
         self.bank.freeze();
         (self.bank, self.records)
+    }
+
+    /// Returns the marker that switches this block to `parent`, if followers would accept it.
+    fn marker_for(&self, parent: &Bank) -> Option<UpdateParent> {
+        let (slot, header) = (self.bank.slot(), self.header?);
+        let update = UpdateParent { parent: parent.slot(), parent_id: parent.block_id()? };
+        let is_allowed = self.update.is_none()
+            && !self.bank.is_complete()
+            && slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS)
+            && parent.allows_update_parent(slot)
+            && (parent.forks().root()..=header.parent).contains(&update.parent)
+            && (update.parent, update.parent_id) != (header.parent, header.parent_id);
+        is_allowed.then_some(update)
     }
 
     /// With the height of the last tick before it, or its own.
@@ -216,14 +284,18 @@ impl Making {
         self.cursor = shredded.next;
         self.set_roots.extend(shredded.data.chunks(DATA_SHREDS_PER_SET).map(|set| set[0].merkle_root()));
         if is_last && self.bank.is_complete() {
-            self.bank.set_block_id(match &self.header {
-                Some(header) => marked_block_id(&self.set_roots, header.parent, header.parent_id),
-                None => BlockId(self.last_root()),
+            self.bank.set_block_id(match (&self.update, &self.header) {
+                (Some(update), _) => marked_block_id(&self.set_roots, update.parent, update.parent_id),
+                (None, Some(header)) => marked_block_id(&self.set_roots, header.parent, header.parent_id),
+                (None, None) => BlockId(self.last_root()),
             });
         }
         Ok(shredded)
     }
 }
+
+/// A block restarts on a new parent only while this fraction (one in so many) of the slot's data shreds is unused.
+const RESTART_SHARE: u32 = 8;
 
 #[cfg(test)]
 mod tests;

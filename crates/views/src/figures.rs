@@ -23,7 +23,7 @@ pub struct Figures {
     pub build: Histogram,
     /// Slots between a vote and the block it landed in, as the rooted chain has it: whichever machine cast it.
     pub vote_latency: Histogram,
-    pub leader_slots_lost: Tally<9>,
+    pub leader_slots_lost: Tally<10>,
     pub votes_missed: Tally<14>,
     /// Under Alpenglow.
     pub fates: Fates,
@@ -53,6 +53,7 @@ impl Default for Figures {
                 "not_signed",
                 "other_fork",
                 "refused",
+                "shred_limit",
                 "slept",
                 "unclaimed",
             ]),

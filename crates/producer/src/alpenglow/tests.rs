@@ -1,3 +1,5 @@
+mod early_start;
+
 use {
     super::*,
     crate::{Halt, Leader, testing::Run},

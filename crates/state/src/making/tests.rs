@@ -1,5 +1,7 @@
 //! A leader of ours has what the agave node had that made the recorded chain, and a follower gets the shreds.
 
+mod update_parent;
+
 use {
     super::*,
     crate::{

@@ -3,6 +3,8 @@
 //!
 //! What a worker commits is in the bank, so it has to get into the block: no block ends, or is given up, before all of them are back.
 
+mod early_start;
+
 use {
     super::{
         execute::{self, Done, Job, Target},
@@ -17,12 +19,13 @@ use {
         workers::Workers,
     },
     std::{
-        collections::BTreeMap,
+        collections::{BTreeMap, VecDeque},
         fmt::Display,
         io,
         sync::{Arc, atomic::Ordering::Relaxed},
     },
     tandem_bank::Bank,
+    tandem_chain::TransactionRecord,
     tandem_entry::Footer,
     tandem_env::{Doorbell, exit::Failure, unix_nanos},
     tandem_identity::BlockSigner,
@@ -51,6 +54,8 @@ pub struct Builder {
     /// Our last block, and the root of its last set: the next one's shreds are chained to it before the ledger has it.
     last: Option<(Block, Hash)>,
     open: Option<Open>,
+    /// Transactions that were executed on an optimistic parent in vain, and wait to be scheduled again.
+    discarded: VecDeque<TransactionRecord>,
 }
 
 /// The block in production.
@@ -59,6 +64,8 @@ struct Open {
     target: Arc<Target>,
     signer: BlockSigner,
     begun_at: Tick,
+    /// The block was started early, and `ParentReady` has not settled its parent yet.
+    is_optimistic: bool,
     /// Under Alpenglow: what is said of votes at its end.
     votes: Option<Box<Footer>>,
 }
@@ -78,6 +85,7 @@ impl Builder {
             pacer: None,
             last: None,
             open: None,
+            discarded: VecDeque::new(),
         })
     }
 
@@ -103,8 +111,7 @@ impl Builder {
 
     /// Keeps a transaction for this block or the next ones.
     pub fn insert(&mut self, transaction: VerifiedTransaction) {
-        let newest = self.banks.last_key_value().map(|(_, bank)| bank);
-        if let Some(bank) = self.open.as_ref().map(|open| open.making.bank()).or(newest) {
+        if let Some(bank) = working_bank(self.open.as_ref(), &self.banks) {
             self.intake.insert(transaction, bank);
         }
     }
@@ -114,6 +121,7 @@ impl Builder {
         while let Some(done) = self.workers.take() {
             self.take_back(now, done);
         }
+        self.reschedule_discarded();
         let pace = self.pace(now);
         // First: they work while we cut.
         self.hand_out();
@@ -124,6 +132,7 @@ impl Builder {
                 self.finish()?;
                 Progress::Idle(None)
             }
+            Pace::Wait(_) if !self.discarded.is_empty() => Progress::Busy,
             Pace::Wait(tick) => {
                 let cut = self.open.as_ref().and_then(|open| open.making.next_cut());
                 Progress::Idle(tick.into_iter().chain(cut).min())
@@ -137,18 +146,27 @@ impl Builder {
         while self.workers.wait().is_some() {}
     }
 
-    pub(super) fn open_block(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+    /// Returns the bank of exactly this block, if it is frozen here.
+    pub(super) fn frozen_bank(&self, block: Block) -> Option<&Arc<Bank>> {
+        self.banks.get(&block.slot).filter(|bank| block_of(bank) == block)
+    }
+
+    /// Begins a block. `is_optimistic` says that `ParentReady` has not named `parent` yet.
+    pub(super) fn open_block(
+        &mut self,
+        now: Tick,
+        parent: Block,
+        signer: BlockSigner,
+        is_optimistic: bool,
+    ) -> Result<(), Failure> {
         let (slot, begun_at) = (signer.slot(), self.shared.clock.now());
-        let Some(bank) = self.banks.get(&parent.slot).filter(|bank| block_of(bank) == parent).cloned() else {
+        let Some(bank) = self.frozen_bank(parent).cloned() else {
             return self.lose(now, slot, "other_fork");
         };
         let last_root = self.last_root(&bank).ok_or_else(|| {
             Failure::failed(format!("slot {} is to be built on, but its block id is not known", parent.slot))
         })?;
-        // Nobody else may have made a block by the rules that begin here: then replay has not met them yet.
-        if let Some(beyond) = bank.beyond_us_at(slot) {
-            let reason = parting::because(&self.shared.views, format!("slot {slot} cannot be made"), &beyond);
-            self.out.role.answer(RoleInput::Event(RoleEvent::CannotFollow { reason }))?;
+        if !self.has_rules_for(&bank, slot)? {
             return self.lose(now, slot, "refused");
         }
         self.out.replay.send(ReplayInput::OwnBegun { slot, parent: parent.slot })?;
@@ -157,12 +175,13 @@ impl Builder {
             return self.lose(now, slot, "other_fork");
         };
         let (bank, mut ticks) = (making.bank().clone(), Vec::new());
-        self.intake.begin_block(&bank);
+        self.intake.begin_block(&bank, 0);
         match &mut self.pacer {
             Some(pacer) => pacer.begin_block(now, params_of(&bank), bank.max_tick_height(), &mut ticks),
+            None if is_optimistic => self.shared.views.counters.add("leader_early_starts", 1),
             None => self.out.ballots.send(BallotInput::OwnBegun(slot))?,
         }
-        self.open = Some(Open { making, target: Target::new(bank), signer, begun_at, votes: None });
+        self.open = Some(Open { making, target: Target::new(bank), signer, begun_at, is_optimistic, votes: None });
         self.add_ticks(now, &ticks);
         // Its header, or the ticks of the slots before it.
         self.cut(now)
@@ -202,10 +221,25 @@ impl Builder {
     pub(super) fn drop_block(&mut self, now: Tick) -> Result<(), Failure> {
         self.call_back(now);
         // Its bank has to be gone when replay hears of it.
-        let Some(slot) = self.open.take().map(|open| open.signer.slot()) else { return Ok(()) };
+        let Some(Open { making, target, signer, is_optimistic, .. }) = self.open.take() else { return Ok(()) };
+        let (slot, records) = (signer.slot(), making.discard());
+        drop(target);
+        if is_optimistic {
+            // Without the early start these transactions would still be waiting.
+            self.discarded.extend(records);
+        }
         self.intake.end_block();
         self.pacer.iter_mut().for_each(Pacer::give_up_block);
         self.out.replay.send(ReplayInput::OwnAbandoned { slot })
+    }
+
+    /// Returns whether this version has all rules for a block of `slot` on `parent`, and tells the role stage if not.
+    /// Replay has not met new rules yet if nobody else has made a block under them.
+    fn has_rules_for(&self, parent: &Bank, slot: Slot) -> Result<bool, Failure> {
+        let Some(beyond) = parent.beyond_us_at(slot) else { return Ok(true) };
+        let reason = parting::because(&self.shared.views, format!("slot {slot} cannot be made"), &beyond);
+        self.out.role.answer(RoleInput::Event(RoleEvent::CannotFollow { reason }))?;
+        Ok(false)
     }
 
     /// Under Tower BFT: the hashes and ticks that are due, once they cannot take the place of what the workers have.
@@ -225,7 +259,7 @@ impl Builder {
     }
 
     fn hand_out(&mut self) {
-        let Some(open) = &self.open else { return };
+        let Some(open) = self.open.as_ref().filter(|open| open.takes_transactions()) else { return };
         let room = self.pacer.as_ref().map_or(u64::MAX, Pacer::room);
         while (self.workers.out() as u64) < room
             && let Some(batch) = self.intake.next_batch()
@@ -304,6 +338,11 @@ impl Builder {
         let stored = || self.shared.views.ledger.block_id(parent.slot()).filter(|_| parent.is_alpenglow());
         own.or_else(|| stored().or(parent.block_id()).map(|id| id.0))
     }
+}
+
+/// Returns the bank that arriving transactions are checked against: the block in production, or else the newest one.
+fn working_bank<'a>(open: Option<&'a Open>, banks: &'a BTreeMap<Slot, Arc<Bank>>) -> Option<&'a Arc<Bank>> {
+    open.map(|open| open.making.bank()).or_else(|| banks.values().next_back())
 }
 
 /// What software made the block, as others say it too.

@@ -99,7 +99,7 @@ mod tests {
         intake.insert(call(1, Hash::new_from_array([1; 32])), root);
         let mut block = |slot, before: &dyn Fn(&Target)| {
             let target = Target::new(Bank::child(root, slot));
-            intake.begin_block(&target.bank);
+            intake.begin_block(&target.bank, 0);
             let batch = intake.next_batch()?;
             before(&target);
             let Done { ended, .. } = Job { target: target.clone(), batch }.run();

@@ -4,7 +4,7 @@ use {
     crate::topology::VerifiedTransaction,
     ahash::AHashMap,
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
-    tandem_bank::{Asked, Bank, PreparedBy, PreparedTx},
+    tandem_bank::{Asked, Bank, PreparedBy, PreparedTx, Verify},
     tandem_producer::pack::{BatchId, BlockLimits, Candidate, Drop, Outcome, Pack, PackConfig, VoteKey},
     tandem_types::VersionedTransaction,
     tandem_wire::vote_tx::ParsedVote,
@@ -61,6 +61,17 @@ impl Intake {
         let VerifiedTransaction { transaction, bytes: entry_bytes, message_hash, is_vote } = verified;
         let vote = if is_vote { vote_key(&transaction) } else { None };
         let Ok(prepared) = bank.prepare_hashed(transaction, message_hash) else { return };
+        self.enqueue(prepared, entry_bytes, vote, bank);
+    }
+
+    /// Takes a transaction in again whose execution was discarded. Its signatures were checked when it first came.
+    pub fn insert_again(&mut self, transaction: VersionedTransaction, bank: &Bank) {
+        let Ok(entry_bytes) = wincode::serialized_size(&transaction) else { return };
+        let Ok(prepared) = bank.prepare(transaction, Verify::Done) else { return };
+        self.enqueue(prepared, entry_bytes, None, bank);
+    }
+
+    fn enqueue(&mut self, prepared: PreparedTx, entry_bytes: u64, vote: Option<VoteKey>, bank: &Bank) {
         let Some(figures) = bank.packing_figures(&prepared) else { return };
         let (mut writes, mut reads) = (Vec::new(), Vec::new());
         for (index, key) in prepared.account_keys().iter().enumerate() {
@@ -69,7 +80,7 @@ impl Intake {
         let lifetime = bank.blockhash_last_valid_block_height(prepared.recent_blockhash());
         let candidate = Candidate {
             id: self.next_id,
-            message_hash,
+            message_hash: *prepared.message_hash(),
             reward: figures.reward,
             cost: figures.cost,
             alloc_bytes: figures.alloc_bytes,
@@ -89,14 +100,17 @@ impl Intake {
         self.drop_all(&drops);
     }
 
-    pub fn begin_block(&mut self, bank: &Bank) {
+    /// Opens the budget of a block. `shreds_used` counts the slot's data shreds up to an UpdateParent marker: they
+    /// still count towards the slot's shred limit, so the room for entries shrinks in proportion.
+    pub fn begin_block(&mut self, bank: &Bank, shreds_used: u32) {
         let params = bank.slot_params();
+        let shreds_left = u64::from(params.data_shreds_max.saturating_sub(shreds_used));
         let limits = bank.block_limits();
         let limits = BlockLimits {
             cost: limits.block_cost,
             account_cost: limits.account_cost,
             alloc_bytes: limits.allocated_bytes,
-            entry_bytes: params.entry_bytes_max,
+            entry_bytes: params.entry_bytes_max * shreds_left / u64::from(params.data_shreds_max),
         };
         let mut drops = Vec::new();
         self.pack.begin_block(bank.block_height(), limits, &mut drops);

@@ -29,7 +29,7 @@ impl LeadPort for Builder {
     }
 
     fn begin(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
-        self.open_block(now, parent, signer)
+        self.open_block(now, parent, signer, false)
     }
 
     fn give_up(&mut self, now: Tick, why: Why) -> Result<(), Failure> {
@@ -65,6 +65,22 @@ impl LeadPort for Builder {
     fn frozen(&self, first: Slot) -> Vec<Block> {
         let window = first..=first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         self.banks.range(window).filter_map(|(slot, bank)| Some(Block { slot: *slot, id: bank.block_id()? })).collect()
+    }
+
+    fn allows_update_parent(&self, parent: Block, slot: Slot) -> bool {
+        self.frozen_bank(parent).is_some_and(|bank| bank.is_alpenglow() && bank.allows_update_parent(slot))
+    }
+
+    fn begin_early(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+        self.open_block(now, parent, signer, true)
+    }
+
+    fn confirm_parent(&mut self) -> Result<(), Failure> {
+        self.settle_parent()
+    }
+
+    fn update_parent(&mut self, now: Tick, parent: Block) -> Result<(), Failure> {
+        self.switch_parent(now, parent)
     }
 
     fn end(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {

@@ -62,7 +62,8 @@ proptest! {
                 }
                 Event::Reset(reset) => existing = existing.split_off(&(reset.parent + 1)),
                 Event::BlockExists { slot } => { existing.insert(*slot); }
-                Event::Timer | Event::PendingForks(_) | Event::Run(_) | Event::ParentReady(_) => {}
+                Event::Timer | Event::PendingForks(_) | Event::Run(_) => {}
+                Event::ParentReady(_) | Event::OptimisticParent(_) => {}
             }
             let told_parent = match &event { Event::Reset(reset) => Some(reset.parent), _ => None };
             // Naming our own block as the parent is as good as `Frozen`.
@@ -100,6 +101,9 @@ proptest! {
                     }
                     Effect::Halted => prop_assert!(open.is_none() && !allowed),
                     Effect::Missed { .. } | Effect::End { .. } => {}
+                    Effect::StartEarly { .. } | Effect::ConfirmParent { .. } | Effect::UpdateParent { .. } => {
+                        prop_assert!(false, "Tower BFT has no fast leader handover");
+                    }
                 }
             }
             parent = told_parent.or(parent);

@@ -1,5 +1,7 @@
 //! A leader window is made from its claims, and what is sent replays to what we froze.
 
+mod early_start;
+
 use {
     super::*,
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
@@ -9,7 +11,13 @@ use {
 };
 
 fn new_case() -> Case {
+    case_without(Vec::new())
+}
+
+/// Returns a case whose genesis lacks these feature gates.
+fn case_without(gates: Vec<Pubkey>) -> Case {
     Case::of(|plan| {
+        plan.deactivated_features = gates;
         plan.validators[0].bls = Some(tandem_genesis::bls_pubkey(&leader()).unwrap());
         plan.alpenglow = true;
         plan.ticks_per_slot = 64;

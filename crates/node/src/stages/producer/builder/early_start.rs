@@ -1,0 +1,83 @@
+//! The builder's part in fast leader handover (SIMD-0337): a block that was started before `ParentReady` either keeps
+//! its optimistic parent, or restarts on another one behind an UpdateParent marker.
+
+use {
+    super::{Builder, Open, Target, working_bank},
+    crate::topology::{BallotInput, ReplayInput},
+    tandem_env::exit::Failure,
+    tandem_state::UpdateError,
+    tandem_types::{Block, Hash, Slot, Tick},
+};
+
+impl Builder {
+    /// Notes that the block in production has its final parent, and asks for the certificates of its footer.
+    pub(in crate::stages::producer) fn settle_parent(&mut self) -> Result<(), Failure> {
+        let Some(open) = &mut self.open else { return Ok(()) };
+        open.is_optimistic = false;
+        self.out.ballots.send(BallotInput::OwnBegun(open.signer.slot()))
+    }
+
+    /// Restarts the block in production on `parent`, or aborts it if no valid marker can do that.
+    pub(in crate::stages::producer) fn switch_parent(&mut self, now: Tick, parent: Block) -> Result<(), Failure> {
+        let Some(slot) = self.open.as_ref().map(|open| open.signer.slot()) else { return Ok(()) };
+        // A worker that committed after the purge would write into the new bank's slot.
+        self.call_back(now);
+        let Some(bank) = self.frozen_bank(parent).cloned() else { return self.abort_and_lose(now, slot, "other_fork") };
+        if !self.has_rules_for(&bank, slot)? {
+            return self.abort_and_lose(now, slot, "refused");
+        }
+        let Some(Open { making, target, signer, .. }) = &mut self.open else { return Ok(()) };
+        let mut sign = |set, root: &Hash| signer.sign_shred_root(set, root);
+        let made = making.update_parent(&bank, &mut self.discarded, &mut sign);
+        let reason = match &made {
+            Ok(_) => None,
+            Err(UpdateError::NotAllowed(_)) => Some("other_fork"),
+            Err(UpdateError::ShredLimit { .. }) => Some("shred_limit"),
+            Err(UpdateError::Shreds(_)) => return self.send_or_lose(now, made),
+        };
+        if let (Some(reason), Err(error)) = (reason, &made) {
+            tracing::warn!(slot, "own block cannot switch its parent: {error}");
+            return self.abort_and_lose(now, slot, reason);
+        }
+        *target = Target::new(making.bank().clone());
+        self.intake.begin_block(making.bank(), making.data_shreds().0);
+        self.shared.views.counters.add("leader_parent_updates", 1);
+        // Replay must learn the new parent from us before it finds the marker in the blockstore.
+        self.out.replay.send(ReplayInput::OwnBegun { slot, parent: parent.slot })?;
+        self.send_or_lose(now, made)?;
+        self.settle_parent()
+    }
+
+    /// Gives some of the discarded transactions back to the scheduler.
+    pub(super) fn reschedule_discarded(&mut self) {
+        if self.discarded.is_empty() {
+            return;
+        }
+        let bank = working_bank(self.open.as_ref(), &self.banks);
+        for record in self.discarded.drain(..self.discarded.len().min(RESCHEDULED_PER_STEP)) {
+            bank.iter().for_each(|bank| self.intake.insert_again(record.transaction(), bank));
+        }
+    }
+
+    fn abort_and_lose(&mut self, now: Tick, slot: Slot, reason: &'static str) -> Result<(), Failure> {
+        self.abort_block(now)?;
+        // A refused signature has lost the block already.
+        if self.open.is_some() { self.lose(now, slot, reason) } else { Ok(()) }
+    }
+}
+
+impl Open {
+    /// Returns whether more transactions may be executed. The wait for `ParentReady` has no bound, and even a trickle
+    /// of transactions pads a FEC set every 50 ms, so a waiting block pauses before it uses up the slot's shreds.
+    pub(super) fn takes_transactions(&self) -> bool {
+        !self.is_optimistic || {
+            let (used, limit) = self.making.data_shreds();
+            used < limit / OPTIMISTIC_SHARE
+        }
+    }
+}
+
+/// A block may use this fraction (one in so many) of the slot's data shreds before `ParentReady`.
+const OPTIMISTIC_SHARE: u32 = 8;
+/// Rescheduling is spread over steps, so that the workers start on the new bank at once.
+const RESCHEDULED_PER_STEP: usize = 256;
