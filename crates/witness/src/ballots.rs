@@ -61,6 +61,18 @@ impl Ballots {
         }
     }
 
+    /// Returns a Notarize vote of this slot and shred version that names another block than `id`.
+    pub fn notarization_of_other_block(
+        &self,
+        (slot, version): (u64, u16),
+        id: [u8; 32],
+        places: &Places,
+    ) -> Option<Item> {
+        let is_other = |said: &&Said| matches!(said.kind, Kind::Notarize(block) if block != id);
+        let said = self.0.get(&slot)?.iter().filter(|said| said.version == Some(version)).find(is_other)?;
+        Some(Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) })
+    }
+
     /// Each pair that contradicts itself.
     pub fn findings(&self, places: &Places) -> Vec<Finding> {
         let pairs = self.0.iter().flat_map(|(slot, said)| {

@@ -2,6 +2,8 @@
 
 use {
     crate::{
+        ballots::Ballots,
+        markers::Markers,
         shred::{SHREDS_PER_SET, ShredView},
         verdict::{Finding, FindingKind, Item, Place, Places},
     },
@@ -23,6 +25,7 @@ struct Block {
     /// The data shred that says it is the last, and the one with the highest index.
     last: Option<Seen>,
     highest: Option<Seen>,
+    markers: Markers<Seen>,
     /// The first two that contradict each other, and how.
     conflict: Option<(Seen, Seen, &'static str)>,
 }
@@ -59,15 +62,26 @@ impl Blocks {
         is_theirs
     }
 
-    pub fn findings(&self, places: &Places) -> Vec<Finding> {
-        let of_slot = |((slot, _), block): (&(u64, u16), &Block)| {
-            let (first, second, reason) = block.conflict?;
+    /// Returns one finding for each slot that has more than one block.
+    pub fn findings(&self, ballots: &Ballots, places: &Places) -> Vec<Finding> {
+        let of_slot = |((slot, version), block): (&(u64, u16), &Block)| {
+            let (items, reason) = match block.conflict.or_else(|| block.second_marker()) {
+                Some((first, second, reason)) => (vec![first.item(*slot, places), second.item(*slot, places)], reason),
+                None => {
+                    let (marker, id) = block.updated_id()?;
+                    let vote = ballots.notarization_of_other_block((*slot, *version), id, places)?;
+                    (
+                        vec![marker.item(*slot, places), vote],
+                        "a vote names another id than its UpdateParent marker gives",
+                    )
+                }
+            };
             Some(Finding {
                 kind: FindingKind::DuplicateBlock,
                 account: String::new(),
                 slot: *slot,
                 reason: format!("slot {slot}: more than one block was signed: {reason}"),
-                items: [first, second].iter().map(|seen| seen.item(*slot, places)).collect(),
+                items,
             })
         };
         self.slots.iter().filter_map(of_slot).collect()
@@ -85,6 +99,7 @@ impl Block {
         }
         self.sets.entry(shred.set).or_insert(Set { first: seen, chained_root: shred.chained_root });
         if shred.is_data {
+            self.markers.add(shred, seen);
             if shred.is_last {
                 self.last.get_or_insert(seen);
             }
@@ -92,6 +107,19 @@ impl Block {
                 self.highest = Some(seen);
             }
         }
+    }
+
+    fn second_marker(&self) -> Option<(Seen, Seen, &'static str)> {
+        let mut updates = self.markers.updates();
+        Some((updates.next()?.1, updates.next()?.1, "two UpdateParent markers"))
+    }
+
+    /// Returns the marker and the block id of a block that has an UpdateParent marker, if all its sets were seen.
+    fn updated_id(&self) -> Option<(Seen, [u8; 32])> {
+        let (update, seen) = self.markers.updates().next()?;
+        let sets = (0..=self.last?.set).step_by(SHREDS_PER_SET as usize);
+        let roots: Option<Vec<_>> = sets.map(|set| Some(self.sets.get(&set)?.first.root)).collect();
+        Some((seen, update.block_id(roots?)))
     }
 
     fn conflict_with(

@@ -3,7 +3,7 @@
 //! I1: of each vote account, whoever signs for it, the votes taken in order of their promises are legal under the lockouts of those before.
 //! A vote repeated for the same slot and hash (with a newer blockhash) is allowed.
 //! Under Alpenglow: no two votes for one slot contradict each other (see `ballots.rs`).
-//! I2: at most one block a slot.
+//! I2: at most one block a slot. A block that switches its parent with one UpdateParent marker is one block.
 //!
 //! Release logs say where each promise stands, and are judged in that order (see `order.rs`); those of older versions do not, and are
 //! judged in the order of release, by the machines' clocks, which the verdict then says. What was seen on the wire or in ledgers has no
@@ -182,7 +182,9 @@ impl Judge {
                 }
             }
         }
-        for finding in self.ballots.findings(&self.places).into_iter().chain(self.blocks.findings(&self.places)) {
+        for finding in
+            self.ballots.findings(&self.places).into_iter().chain(self.blocks.findings(&self.ballots, &self.places))
+        {
             self.verdict.add(finding);
         }
         self.verdict

@@ -13,6 +13,7 @@ mod history;
 mod input;
 mod judge;
 mod log;
+mod markers;
 mod pcap;
 mod shred;
 mod slot_file;

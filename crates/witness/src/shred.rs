@@ -99,15 +99,19 @@ pub fn has_length_of_shred(datagram: &[u8]) -> bool {
     [DATA_BYTES, DATA_BYTES + 4, CODE_BYTES, CODE_BYTES + 4].contains(&datagram.len())
 }
 
+/// Returns the parent of two nodes of a Merkle tree. Only the first 20 bytes of each node count.
+pub fn join(left: &[u8], right: &[u8]) -> [u8; 32] {
+    let prefix = Sha256::new().chain_update(b"\x01SOLANA_MERKLE_SHREDS_NODE");
+    prefix.chain_update(&left[..NODE_BYTES]).chain_update(&right[..NODE_BYTES]).finalize().into()
+}
+
 /// `None` when the place is outside of the tree.
 fn root(mut leaf: u32, content: &[u8], proof: &[u8]) -> Option<[u8; 32]> {
     let mut node: [u8; 32] =
         Sha256::new().chain_update(b"\x00SOLANA_MERKLE_SHREDS_LEAF").chain_update(content).finalize().into();
     for sibling in proof.chunks_exact(NODE_BYTES) {
         let (left, right) = if leaf & 1 == 0 { (&node[..NODE_BYTES], sibling) } else { (sibling, &node[..NODE_BYTES]) };
-        let parent =
-            Sha256::new().chain_update(b"\x01SOLANA_MERKLE_SHREDS_NODE").chain_update(left).chain_update(right);
-        node = parent.finalize().into();
+        node = join(left, right);
         leaf >>= 1;
     }
     (leaf == 0).then_some(node)

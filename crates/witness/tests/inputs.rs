@@ -1,6 +1,7 @@
 //! Violations planted in each form the witness reads are found, and what is only repeated is not.
 
 mod made;
+mod update_parent;
 
 use {
     made::{Folder, block, clean_votes, conflicting, identity, payloads, pcap, push, unlocked},

@@ -86,6 +86,19 @@ pub fn block(slot: u64, flavour: u8, transactions: &[Vec<u8>]) -> Vec<Shred> {
     made.data.into_iter().chain(made.code).collect()
 }
 
+/// Returns the shreds of a block of these components, whose shreds name the slot before as their parent.
+pub fn block_of_components(slot: u64, components: &[Vec<u8>]) -> Vec<Shred> {
+    let shredder = Shredder::new(slot, slot - 1, 1, 0).expect("a parent below the slot");
+    let sign = |root: &Hash| Ok::<Signature, Infallible>(key().sign_message(root.as_ref()));
+    let (mut cursor, mut shreds) = (Cursor::start(BlockId(Hash::new_from_array([9; 32]))), Vec::new());
+    for (number, component) in (1..).zip(components) {
+        let made = shredder.make(sign, cursor, component, number == components.len()).expect("fits a slot");
+        cursor = made.next;
+        shreds.extend(made.data);
+    }
+    shreds
+}
+
 pub fn payloads(shreds: &[Shred]) -> Vec<Vec<u8>> {
     shreds.iter().map(|shred| shred.payload().to_vec()).collect()
 }

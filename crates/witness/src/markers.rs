@@ -1,0 +1,79 @@
+//! UpdateParent markers (SIMD-0337), with which a leader moves its block to another parent without starting a second one.
+//!
+//! ```text
+//! u64 0 (no entries) | u16 version 1 | u8 kind 2 | u16 length | u8 version 1 | u64 parent slot | parent's block id
+//! ```
+
+use {
+    crate::{
+        bytes::Reader,
+        shred::{ShredView, join},
+    },
+    sha2::{Digest, Sha256},
+    std::collections::{BTreeMap, BTreeSet},
+};
+
+/// The parent that a marker names.
+#[derive(Clone, Copy)]
+pub struct UpdateParent {
+    slot: u64,
+    id: [u8; 32],
+}
+
+/// Finds the markers among the data shreds of one block, which may come in any order. `T` says where one was seen.
+pub struct Markers<T> {
+    /// First shreds of sets whose bytes read as a marker, by index. In the middle of a batch these are bytes of a
+    /// transaction, which anybody can choose.
+    candidates: BTreeMap<u32, (UpdateParent, T)>,
+    /// The indexes of the shreds that have the data-complete flag.
+    batch_ends: BTreeSet<u32>,
+}
+
+impl<T> Default for Markers<T> {
+    fn default() -> Self {
+        Self { candidates: BTreeMap::new(), batch_ends: BTreeSet::new() }
+    }
+}
+
+impl<T: Copy> Markers<T> {
+    /// Looks at one data shred.
+    pub fn add(&mut self, shred: &ShredView<'_>, seen: T) {
+        if shred.ends_batch {
+            self.batch_ends.insert(shred.index);
+        }
+        if shred.index == shred.set
+            && let Some(update) = UpdateParent::read(shred.entries)
+        {
+            self.candidates.entry(shred.index).or_insert((update, seen));
+        }
+    }
+
+    /// Returns the markers that are known to begin a batch, in the block's order.
+    pub fn updates(&self) -> impl Iterator<Item = (UpdateParent, T)> {
+        let begins_batch = |index: u32| index.checked_sub(1).is_some_and(|before| self.batch_ends.contains(&before));
+        self.candidates.iter().filter(move |(index, _)| begins_batch(**index)).map(|(_, found)| *found)
+    }
+}
+
+impl UpdateParent {
+    /// Returns the id of the block with this marker. The tree's leaves are the roots of all sets, those before the
+    /// marker included, and then one leaf for the new parent and the number of sets.
+    pub fn block_id(self, set_roots: Vec<[u8; 32]>) -> [u8; 32] {
+        let mut level = set_roots;
+        let parent = Sha256::new().chain_update(self.slot.to_le_bytes()).chain_update(self.id);
+        level.push(parent.chain_update((level.len() as u32).to_le_bytes()).finalize().into());
+        while level.len() > 1 {
+            // A node without a sibling is paired with itself.
+            level = level.chunks(2).map(|pair| join(&pair[0], &pair[pair.len() - 1])).collect();
+        }
+        level[0]
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let mut reader = Reader(bytes);
+        let (0, 1, 2, _, 1) = (reader.u64()?, reader.u16()?, reader.u8()?, reader.u16()?, reader.u8()?) else {
+            return None;
+        };
+        Some(Self { slot: reader.u64()?, id: reader.array()? })
+    }
+}
