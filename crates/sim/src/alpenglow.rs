@@ -59,6 +59,8 @@ pub enum News {
     Block(usize),
     /// It has made a block, or two for one slot.
     Made(Vec<usize>),
+    /// It has made a block that reaches only the machines, unless others repair it.
+    Withheld(usize),
 }
 
 static SIGNATURE: LazyLock<SignatureSum> = LazyLock::new(|| {
@@ -195,6 +197,7 @@ impl World {
                 }
             }
             News::Made(versions) => self.publish(&versions),
+            News::Withheld(block) => (0..self.hosts.len()).for_each(|node| self.send_block(node, block)),
         }
     }
 

@@ -105,7 +105,8 @@ impl World {
         self.chain.blocks[self.chain.tip()].key.slot
     }
 
-    fn crash(&mut self, node: usize) {
+    /// Kills the process of a node, which is started again after a while.
+    pub fn crash(&mut self, node: usize) {
         if self.hosts[node].life.is_none() {
             return;
         }

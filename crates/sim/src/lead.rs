@@ -1,20 +1,24 @@
 //! The lead shell of a running node in the world: its port, and who makes the blocks: three signed sets a slot, of nothing.
 
+mod blocks;
+
+pub use blocks::Producing;
+
 use {
     crate::{
         alpenglow::{block_of, key_of},
         chain::Chain,
-        node::Producing,
-        profile::Profile,
+        profile::{Fault, Profile},
         promise::Inbox,
         sight::Sight,
         wire::{ProducerInput, RoleInput},
         world::{MS, SLOT, What, World},
     },
+    blocks::SETS,
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{LeadPort, LeadShell, orders::PromiseInput},
-    tandem_identity::{BlockSigner, Refusal},
+    tandem_identity::BlockSigner,
     tandem_producer::{
         BlockParams, Event, Why,
         alpenglow::Ready,
@@ -37,6 +41,12 @@ pub struct Wires<'a> {
 enum Said {
     Post(Box<What>),
     Begun(Slot),
+    /// The block was begun before `ParentReady`.
+    BegunEarly(Slot),
+    /// The block has switched its parent, and its UpdateParent marker is due.
+    Updated(Slot),
+    /// A block that was begun before `ParentReady` was given up.
+    GivenUpEarly,
     End(Slot),
     Missed,
 }
@@ -101,9 +111,35 @@ impl LeadPort for Wires<'_> {
     fn begin(&mut self, _now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
         let slot = signer.slot();
         if let Some(parent) = self.chain.find(&key_of(parent)) {
-            *self.producing = Some(Producing { slot, parent, signer });
+            *self.producing = Some(Producing::new(parent, signer));
             self.said.push(Said::Begun(slot));
         }
+        Ok(())
+    }
+
+    fn allows_update_parent(&self, _parent: Block, _slot: Slot) -> bool {
+        self.profile.fast_handover
+    }
+
+    fn begin_early(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure> {
+        self.begin(now, parent, signer)?;
+        if let Some(producing) = self.producing {
+            (producing.began_early, producing.is_optimistic) = (true, true);
+            self.said.push(Said::BegunEarly(producing.slot));
+        }
+        Ok(())
+    }
+
+    fn confirm_parent(&mut self) -> Result<(), Failure> {
+        self.producing.iter_mut().for_each(|producing| producing.is_optimistic = false);
+        Ok(())
+    }
+
+    fn update_parent(&mut self, _now: Tick, parent: Block) -> Result<(), Failure> {
+        let Some(producing) = self.producing else { return Ok(()) };
+        producing.parent = self.chain.find(&key_of(parent)).expect("invariant: a frozen block is in the chain");
+        producing.is_optimistic = false;
+        self.said.push(Said::Updated(producing.slot));
         Ok(())
     }
 
@@ -113,7 +149,9 @@ impl LeadPort for Wires<'_> {
     }
 
     fn give_up(&mut self, _now: Tick, _why: Why) -> Result<(), Failure> {
-        *self.producing = None;
+        if self.producing.take().is_some_and(|producing| producing.began_early) {
+            self.said.push(Said::GivenUpEarly);
+        }
         Ok(())
     }
 
@@ -152,6 +190,18 @@ impl World {
                         self.node_after(10 * MS + u64::from(set) * 180 * MS, node, What::LeadSet { slot, set });
                     }
                 }
+                Said::BegunEarly(slot) => {
+                    self.count("early starts");
+                    self.note(node, "starts early", slot);
+                    self.fail_over_within_slot(node, 40);
+                }
+                Said::Updated(slot) => {
+                    self.count("parent updates");
+                    self.note(node, "updates its parent", slot);
+                    self.send_marker(node, slot);
+                    self.fail_over_within_slot(node, 250);
+                }
+                Said::GivenUpEarly => self.count("early blocks given up"),
                 Said::End(slot) => self.lead_set(node, slot, SETS - 1),
                 Said::Missed => self.count("leader slots missed"),
             }
@@ -160,6 +210,20 @@ impl World {
             self.oracle.violate("order", format!("node {node}: the lead shell failed: {failure}"));
         }
         self.arm_lead(node);
+    }
+
+    /// With this chance in a thousand, the identity moves while the node's block is open: an operator asks another
+    /// machine for it, and the node may have crashed before.
+    fn fail_over_within_slot(&mut self, node: usize, permille: u64) {
+        if self.healed_at.is_some() || !self.rng.permille(permille) {
+            return;
+        }
+        self.count("failovers within an early block");
+        if self.profile.has(Fault::Crash) && self.rng.permille(300) {
+            self.crash(node);
+        }
+        let (successor, delay) = ((node + 1) % self.hosts.len(), self.rng.below(100 * MS));
+        self.node_after(delay, successor, What::SetIdentity { contested: true, require_tower: false });
     }
 
     fn arm_lead(&mut self, node: usize) {
@@ -186,6 +250,10 @@ impl World {
         if let (ProducerInput::Reset { block, .. }, Some(life)) = (&input, self.life(node)) {
             life.lead_parent = Some(*block);
         }
+        if let (ProducerInput::ParentReady { first, parent }, Some(life)) = (&input, self.life(node)) {
+            life.ready_parents.insert((*first, *parent));
+        }
+        let is_halt = matches!(input, ProducerInput::Halt { .. });
         self.lead(node, |shell, now, port| match input {
             ProducerInput::Reset { propagated, .. } => shell.reset(now, propagated, port),
             ProducerInput::ParentReady { first, parent } => shell.parent_ready(now, first, parent, port),
@@ -194,6 +262,10 @@ impl World {
             ProducerInput::Allow { identity, permit } => shell.allow(now, identity, permit, port),
             ProducerInput::Halt { abandon } => shell.halt(now, abandon, port),
         });
+        if is_halt && self.life(node).and_then(|life| life.producing.as_ref()).is_some_and(|block| block.is_optimistic)
+        {
+            self.oracle.violate("handover", format!("node {node} holds a handover up for a block without ParentReady"));
+        }
     }
 
     /// The process did not run for a while, and is told so before anything else.
@@ -213,84 +285,8 @@ impl World {
     fn lead_event(&mut self, node: usize, event: Event) {
         self.lead(node, |shell, now, port| shell.event(now, event, port));
     }
-
-    /// The next set of a block is signed and released. Nothing: that block is not in production any more. `Ok`: what it is built on.
-    fn sign_set(&mut self, node: usize, slot: Slot, set: u32) -> Option<Result<usize, Refusal>> {
-        let salt = self.rng.next();
-        let now = self.now;
-        let life = self.hosts[node].life.as_mut()?;
-        let producing = life.producing.as_mut().filter(|producing| producing.slot == slot)?;
-        // No two blocks have the same content: their signatures tell them apart.
-        let mut root = [set as u8; 32];
-        root[8..16].copy_from_slice(&salt.to_le_bytes());
-        root[16..24].copy_from_slice(&now.to_le_bytes());
-        let signed = producing.signer.sign_shred_root(set, &Hash::new_from_array(root));
-        let (term, parent) = (producing.signer.term(), producing.parent);
-        if signed.is_ok() && !life.vault.is_unlocked() {
-            self.oracle.violate("locked first", format!("node {node} signed a block for {slot} with locked keys"));
-        }
-        let signature = match signed {
-            Ok(signature) => signature,
-            Err(refusal) => {
-                life.producing = None;
-                return Some(Err(refusal));
-            }
-        };
-        let bytes = shred(signature.as_ref(), slot, set, &root);
-        if let Some(life) = self.hosts[node].life.as_ref() {
-            let is_cut = self.hosts[node].cluster_cut;
-            self.oracle.shred_released(node, life, (slot, is_cut), term, bytes);
-        }
-        Some(Ok(parent))
-    }
-
-    /// A set of the block in production is signed and sent. With the last one the block is whole.
-    pub fn lead_set(&mut self, node: usize, slot: Slot, set: u32) {
-        let Some(signed) = self.sign_set(node, slot, set) else { return };
-        let Ok(parent) = signed else { return self.lead_event(node, Event::Broken { slot }) };
-        let is_cut = self.hosts[node].cluster_cut;
-        if let Some(cluster) = self.alpenglow.as_mut().filter(|_| !is_cut) {
-            cluster.parts.insert(slot);
-        }
-        if set + 1 < SETS {
-            return;
-        }
-        if let Some(life) = self.life(node) {
-            life.producing = None;
-        }
-        let block = match self.alpenglow {
-            Some(_) => self.chain.add_version(slot, parent, OWN_VERSIONS + node as u8),
-            None => self.chain.add_own(slot, parent, &mut self.rng),
-        };
-        match self.alpenglow {
-            _ if is_cut => {}
-            Some(_) => self.publish(&[block]),
-            None => self.spread(block, Some(node)),
-        }
-        self.lead_event(node, Event::Frozen(block_of(self.chain.blocks[block].key)));
-        self.block_arrives(node, block);
-    }
 }
 
-/// As much of a data shred as the witness reads: signature, variant (six proof nodes), slot, index, version, set, and
-/// content, from which it finds the root itself.
-fn shred(signature: &[u8], slot: Slot, set: u32, content: &[u8; 32]) -> Vec<u8> {
-    let mut bytes = signature.to_vec();
-    bytes.push(0x96);
-    bytes.extend_from_slice(&slot.to_le_bytes());
-    bytes.extend_from_slice(&set.to_le_bytes());
-    bytes.extend_from_slice(&[0; 2]);
-    bytes.extend_from_slice(&set.to_le_bytes());
-    bytes.resize(88, 0);
-    bytes.extend_from_slice(content);
-    bytes.resize(1203, 0);
-    bytes
-}
-
-/// FEC sets of a block.
-const SETS: u32 = 3;
-/// Blocks of two machines for one slot are two.
-const OWN_VERSIONS: u8 = 100;
 /// As far as the leader schedule is known.
 const RUNS_SEEN_SLOTS: u64 = 256;
 /// A slot is over before the next one of ours can begin.

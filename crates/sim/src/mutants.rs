@@ -20,6 +20,10 @@ pub const MUTANTS: &[&str] = &[
     "claim: the tower found is dropped",
     "claim: the watermark found is dropped",
     "claim: whoever has the term is taken for us",
+    "early start: a handover waits for ParentReady",
+    "early start: a parent update signs the first sets again",
+    "early start: the optimistic parent is taken for ready",
+    "early start: the slot is not claimed",
     "knowledge: a person's word is taken whatever was seen",
     "knowledge: a restart ends a quarantine",
     "knowledge: a restart forgets what was seen",
@@ -123,7 +127,7 @@ pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
     use tandem_types::mutant::{plant, reached};
     let run = match mutant.split_once(": ") {
         Some(("votor", _)) => run_votor_seed,
-        Some(("ballots", _)) => run_alpenglow_seed,
+        Some(("ballots" | "early start", _)) => run_alpenglow_seed,
         Some(_) | None => run_seed,
     };
     let mut passed = 0;

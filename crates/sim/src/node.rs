@@ -4,6 +4,7 @@ use {
     crate::{
         chain::{self, Chain},
         fiber::Fiber,
+        lead::Producing,
         promise::{self, Inbox, Memory},
         sight::Sight,
         world::Time,
@@ -17,10 +18,10 @@ use {
     tandem_failover::{AutoSetup, BallotShell, LeadShell, RoleShell, VoteShell},
     tandem_fence::records::Preference,
     tandem_follow::certified::Follower,
-    tandem_identity::{BlockSigner, Vault},
+    tandem_identity::Vault,
     tandem_producer::{Leader, tower::WindowConfig},
     tandem_role::{Config, Machine, auto::AutoConfig, event::RequestId},
-    tandem_types::{InstanceId, Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
+    tandem_types::{Block, InstanceId, Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
     tandem_vote::Now,
 };
 
@@ -101,12 +102,6 @@ pub enum FiberState {
     Dead,
 }
 
-pub struct Producing {
-    pub slot: Slot,
-    pub parent: usize,
-    pub signer: BlockSigner,
-}
-
 pub struct Life {
     pub instance: InstanceId,
     pub boot: Time,
@@ -134,6 +129,8 @@ pub struct Life {
     /// The block that the next one of ours is built on.
     pub lead_parent: Option<usize>,
     pub producing: Option<Producing>,
+    /// Every `ParentReady` that the lead shell was given: the window's first slot, and the parent.
+    pub ready_parents: BTreeSet<(Slot, Block)>,
     pub timers: [Option<Time>; 3],
     // What the oracles hold against it.
     pub seen: Seen,
@@ -269,6 +266,7 @@ impl Life {
             met: known,
             lead_parent: None,
             producing: None,
+            ready_parents: BTreeSet::new(),
             timers: [None; 3],
             seen: Seen { in_store: memory.newest_vote(), ..Seen::default() },
         }

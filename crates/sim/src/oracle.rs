@@ -1,6 +1,7 @@
 //! What must hold, whatever happens. Each finding names its oracle.
 
 mod judge;
+mod one_block;
 
 use {
     crate::{alpenglow::Ballots, node::Life, world::Time},
@@ -67,6 +68,7 @@ pub struct Oracle {
     /// Whoever recorded a vote for this block under a live term, the term, and the place in the order of records.
     recorded: BTreeMap<(Slot, Hash), Vec<Recording>>,
     claimed_slots: BTreeMap<Slot, Vec<(InstanceId, Term)>>,
+    pub signed_blocks: one_block::SignedBlocks,
     /// The last vote of the tower in the store.
     tower_last: Option<Slot>,
     /// What each machine released, by machine; last, what was voted with the identity's keys past their store.
@@ -117,6 +119,7 @@ impl Oracle {
             claimed_at: 0,
             recorded: BTreeMap::new(),
             claimed_slots: BTreeMap::new(),
+            signed_blocks: one_block::SignedBlocks::default(),
             tower_last: None,
             released: vec![Vec::new(); machines + 1],
             order: 0,

@@ -62,6 +62,8 @@ pub struct Profile {
     pub account: Account,
     /// Leaders who make two blocks for one slot: there is proof of it, and everybody has the block that the others vote for.
     pub duplicates: bool,
+    /// The cluster runs Alpenglow with fast leader handover (SIMD-0337).
+    pub fast_handover: bool,
     pub weight: Weight,
     /// Machines that know nothing, in a cluster of Alpenglow.
     pub blank: Option<Blank>,
@@ -145,6 +147,7 @@ impl Profile {
             account: Account { heir_from, voter_from: rng.permille(200).then(|| rng.between(45, 110)) },
             duplicates: rng.permille(200),
             weight: if rng.permille(150) { Weight::Third } else { Weight::Little },
+            fast_handover: false,
             blank: None,
             liar: rng.permille(300),
             stale_reads,
@@ -170,6 +173,7 @@ impl Profile {
         Self {
             weight,
             blank,
+            fast_handover: rng.permille(750),
             faults: self.faults.iter().copied().filter(is_told).collect(),
             account: if blank.is_some() { Account::default() } else { self.account.sooner(ROOT_SLOT) },
             history: false,

@@ -33,6 +33,8 @@ impl World {
         let is_healed = self.healed_at.is_some();
         let mut happens = |permille| !is_healed && self.rng.permille(permille);
         let (is_late, goes, is_double) = (happens(120), happens(100), self.profile.duplicates && happens(400));
+        // The machines start early on the window's last block, and the cluster skips it.
+        let withholds = self.profile.fast_handover && self.profile.leads(end) && happens(300);
         let mut at = self.now + if is_late { self.rng.below(1_500 * MS) } else { 0 };
         let blocks = if goes { self.rng.below(NUM_CONSECUTIVE_LEADER_SLOTS) } else { NUM_CONSECUTIVE_LEADER_SLOTS };
         let double = if is_double { Some(first + self.rng.below(NUM_CONSECUTIVE_LEADER_SLOTS)) } else { None };
@@ -49,7 +51,8 @@ impl World {
             }
             parent = versions[0];
             at += SLOT;
-            self.at(at - 50 * MS, Event::Other { other, news: News::Made(versions) });
+            let news = if withholds && slot + 1 == end { News::Withheld(parent) } else { News::Made(versions) };
+            self.at(at - 50 * MS, Event::Other { other, news });
         }
     }
 

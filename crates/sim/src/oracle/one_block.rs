@@ -1,0 +1,34 @@
+//! One slot claim covers one block, with or without an UpdateParent marker.
+
+use {
+    std::collections::BTreeMap,
+    tandem_types::{InstanceId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
+};
+
+/// What each process has signed of each slot. The witness compares the processes with each other.
+#[derive(Default)]
+pub struct SignedBlocks(BTreeMap<(InstanceId, Slot), Signed>);
+
+#[derive(Default)]
+struct Signed {
+    sets: u32,
+    has_marker: bool,
+}
+
+impl SignedBlocks {
+    /// Notes a signed set, and says why it cannot continue the block that this process has signed of the slot so far.
+    pub fn add(&mut self, (process, slot): (InstanceId, Slot), set: u32, is_marker: bool) -> Result<(), String> {
+        let signed = self.0.entry((process, slot)).or_default();
+        if set != signed.sets {
+            return Err(format!("set {set} was signed where set {} was next", signed.sets));
+        }
+        signed.sets += 1;
+        if is_marker && std::mem::replace(&mut signed.has_marker, true) {
+            return Err("a second UpdateParent marker was signed".into());
+        }
+        if is_marker && !slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) {
+            return Err("an UpdateParent marker was signed outside a window's first slot".into());
+        }
+        Ok(())
+    }
+}
