@@ -16,8 +16,8 @@ use {
     solana_rent::Rent,
     std::{collections::BTreeSet, sync::Arc},
     tandem_epoch::{
-        DOUBLE_DISINFLATION, EpochFeatures, SlotParamsTable, inflation_start_slot, inflation_years,
-        with_double_disinflation,
+        DOUBLE_DISINFLATION, EpochFeatures, SlotParamsTable, gate_ids::WITHDRAWN, inflation_start_slot,
+        inflation_years, with_double_disinflation,
     },
     tandem_types::Pubkey,
 };
@@ -34,7 +34,7 @@ impl Bank {
             };
             match feature.activated_at {
                 Some(slot) if slot <= self.slot => features.activate(id, slot),
-                None if with_pending => {
+                None if with_pending && !WITHDRAWN.contains(id) => {
                     pending.insert(*id);
                     features.activate(id, self.slot);
                 }
@@ -156,7 +156,23 @@ const RENT_FEATURES: [(Pubkey, u64); 6] = [
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use {
+        super::*,
+        crate::tests::{SLOTS_PER_EPOCH, world_with},
+    };
+
+    #[test]
+    fn a_withdrawn_gate_is_obeyed_if_active_and_stays_pending_otherwise() {
+        for id in WITHDRAWN {
+            for activated_at in [None, Some(0)] {
+                let account = feature::create_account(&feature::Feature { activated_at }, 1_000_000);
+                let next = Bank::child(&world_with(vec![(id, account)]).start, SLOTS_PER_EPOCH);
+                let stored = feature::state::from_account(&next.load(&id).unwrap().0).unwrap();
+                assert_eq!((next.features.is_active(&id), stored.activated_at), (activated_at.is_some(), activated_at));
+                assert_eq!((next.beyond_us(), next.ends_at()), (None, None));
+            }
+        }
+    }
 
     #[test]
     fn the_threshold_is_multiplied_into_the_rate() {
