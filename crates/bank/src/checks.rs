@@ -1,8 +1,9 @@
 //! Whether a prepared transaction may be processed at all (protocol.md 11.4; bank/check_transactions.rs).
 
 use {
-    crate::{Bank, BlockhashQueue, PreparedTx, Statuses},
+    crate::{Bank, BlockhashQueue, PreparedTx, Statuses, engine_shim::transaction::v1_accounts_max},
     solana_account::ReadableAccount,
+    solana_message::SanitizedMessage,
     solana_nonce::{
         NONCED_TX_MARKER_IX_INDEX,
         state::{Data as NonceData, DurableNonce, State as NonceState},
@@ -50,7 +51,7 @@ impl Bank {
         blockhashes: &BlockhashQueue,
         statuses: &Statuses,
     ) -> TransactionCheckResult {
-        self.check_locks(tx.account_keys().len())?;
+        self.check_locks(tx)?;
         let limits = self.limits(tx)?;
         let nonce = if blockhashes.is_valid(tx.recent_blockhash(), rules.age_max) {
             None
@@ -77,10 +78,18 @@ impl Bank {
         })
     }
 
-    /// solana-accounts-db: account_locks.rs. One that names an account twice cannot be prepared.
-    fn check_locks(&self, accounts: usize) -> Result<(), TransactionError> {
-        let locks_max =
-            if self.features.snapshot().increase_tx_account_lock_limit { LOCKS_MAX } else { LOCKS_MAX_BEFORE };
+    /// Applies the account lock limit (solana-accounts-db: account_locks.rs). Preparing has refused duplicate accounts.
+    fn check_locks(&self, tx: &PreparedTx) -> Result<(), TransactionError> {
+        let accounts = tx.account_keys().len();
+        if accounts <= LOCKS_MAX_BEFORE {
+            return Ok(());
+        }
+        let is_raised = self.features.snapshot().increase_tx_account_lock_limit;
+        let locks_max = match tx.message() {
+            SanitizedMessage::V1(_) => v1_accounts_max(&self.features),
+            SanitizedMessage::Legacy(_) | SanitizedMessage::V0(_) if is_raised => LOCKS_MAX,
+            SanitizedMessage::Legacy(_) | SanitizedMessage::V0(_) => LOCKS_MAX_BEFORE,
+        };
         if accounts > locks_max { Err(TransactionError::TooManyAccountLocks) } else { Ok(()) }
     }
 

@@ -3,7 +3,7 @@
 use {
     solana_transaction_error::TransactionError,
     tandem_epoch::ScheduleError,
-    tandem_types::{Pubkey, Signature},
+    tandem_types::{Pubkey, Signature, VersionedTransaction},
 };
 
 /// A genesis no bank can be made from.
@@ -26,10 +26,12 @@ pub enum DeadBlock {
     Transaction { signature: Signature, error: TransactionError },
     #[error("transaction {signature} takes the block over its limits: {error}")]
     Cost { signature: Signature, error: TransactionError },
-    /// The cluster may see that in another way. Agave 4.5 takes 96, once the lock limit is raised; the linked engine does not, whatever the gate says.
-    #[error(
-        "transaction {signature} names {accounts} accounts, and this version takes {} of one of version 1; agave 4.5 takes more",
-        crate::execute::V1_ACCOUNTS_MAX
-    )]
-    TooWide { signature: Signature, accounts: usize },
+}
+
+impl DeadBlock {
+    /// Returns a function that blames `tx` for an error. It does not borrow `tx`, which preparing consumes.
+    pub(crate) fn caused_by(tx: &VersionedTransaction) -> impl Fn(TransactionError) -> Self + use<> {
+        let signature = tx.signatures.first().copied().unwrap_or_default();
+        move |error| Self::Transaction { signature, error }
+    }
 }

@@ -7,7 +7,6 @@ use {
         engine_shim::batch_gates::BatchGates,
         program_data::Floored,
     },
-    solana_message::VersionedMessage,
     solana_program_runtime::loaded_programs::ProgramRuntimeEnvironments,
     solana_svm::{
         account_loader::TransactionCheckResult,
@@ -18,8 +17,7 @@ use {
         },
     },
     solana_transaction_error::TransactionError,
-    std::ops::RangeInclusive,
-    tandem_epoch::gate_ids::{PROGRAM_DATA_FLOOR, V1_ACCOUNT_LIMIT_96},
+    tandem_epoch::gate_ids::PROGRAM_DATA_FLOOR,
     tandem_types::VersionedTransaction,
 };
 
@@ -130,7 +128,7 @@ impl Bank {
     /// One entry of another's block: every transaction must be processed and fit, or the block is dead.
     pub fn execute_entry(&self, txs: Vec<VersionedTransaction>, verify: Verify) -> Result<Vec<CommitInfo>, DeadBlock> {
         let prepare = |tx| {
-            let dead = self.death_by(&tx);
+            let dead = DeadBlock::caused_by(&tx);
             self.prepare(tx, verify).map_err(dead)
         };
         self.execute_prepared(&txs.into_iter().map(prepare).collect::<Result<Vec<_>, _>>()?)
@@ -176,17 +174,7 @@ impl Bank {
 
     /// What it means for a block if this transaction cannot be prepared.
     pub(crate) fn death_by(&self, tx: &VersionedTransaction) -> impl Fn(TransactionError) -> DeadBlock + use<> {
-        let signature = tx.signatures.first().copied().unwrap_or_default();
-        let wide = match &tx.message {
-            VersionedMessage::V1(message) if self.features.is_active(&V1_ACCOUNT_LIMIT_96) => {
-                Some(message.account_keys.len()).filter(|count| WIDE.contains(count))
-            }
-            VersionedMessage::V1(_) | VersionedMessage::V0(_) | VersionedMessage::Legacy(_) => None,
-        };
-        move |error| match wide {
-            Some(accounts) => DeadBlock::TooWide { signature, accounts },
-            None => DeadBlock::Transaction { signature, error },
-        }
+        DeadBlock::caused_by(tx)
     }
 
     /// `AccountInUse`: that one must run without another one of the batch.
@@ -245,8 +233,3 @@ impl Bank {
         txs.iter().enumerate().zip(checks).map(reserve).collect()
     }
 }
-
-/// As many accounts as a transaction of version 1 may name in the linked engine (solana-runtime-transaction: transaction_limits.rs).
-pub(crate) const V1_ACCOUNTS_MAX: usize = 64;
-/// And in agave 4.5 from its first beta on.
-const WIDE: RangeInclusive<usize> = V1_ACCOUNTS_MAX + 1..=96;

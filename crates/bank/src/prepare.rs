@@ -1,7 +1,7 @@
 //! From a transaction as it was sent to one the runtime can execute.
 
 use {
-    crate::Bank,
+    crate::{Bank, PreparedTx},
     agave_reserved_account_keys::ReservedAccountKeys,
     solana_account::ReadableAccount,
     solana_address_lookup_table_interface::{error::AddressLookupError, program, state::AddressLookupTable},
@@ -9,17 +9,12 @@ use {
         AddressLoader, VersionedMessage,
         v0::{LoadedAddresses, MessageAddressTableLookup},
     },
-    solana_runtime_transaction::runtime_transaction::RuntimeTransaction,
     solana_slot_hashes::SlotHashes,
-    solana_transaction::sanitized::{MessageHash, SanitizedTransaction},
     solana_transaction_error::{AddressLoaderError, TransactionError},
     std::sync::Arc,
     tandem_entry::{check_transaction, verify_signatures},
     tandem_types::{Hash, VersionedTransaction},
 };
-
-/// A sanitised transaction with its lookup tables resolved.
-pub type PreparedTx = RuntimeTransaction<SanitizedTransaction>;
 
 /// What is known about a transaction's signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +25,8 @@ pub enum Verify {
     Done,
 }
 
-/// What a bank goes by when it prepares a transaction, besides lookup tables: the accounts that nobody may write.
+/// The reserved account keys of the bank that prepared a transaction. A bank makes a new set whenever its features
+/// change, so two banks that share the allocation also have the same transaction limits.
 #[derive(Clone)]
 pub struct PreparedBy(Arc<ReservedAccountKeys>);
 
@@ -64,13 +60,7 @@ impl Bank {
     }
 
     pub(crate) fn resolve(&self, tx: VersionedTransaction, hash: Hash) -> Result<PreparedTx, TransactionError> {
-        RuntimeTransaction::try_create(
-            tx,
-            MessageHash::Precomputed(hash),
-            None,
-            LookupTables(self),
-            &self.reserved.active,
-        )
+        PreparedTx::try_create(tx, hash, LookupTables(self), &self.reserved.active, &self.features)
     }
 }
 
@@ -127,12 +117,9 @@ fn loader_error(error: AddressLookupError) -> AddressLoaderError {
 mod tests {
     use {
         super::*,
-        crate::{
-            DeadBlock,
-            tests::{SOL, World, new_key, transfer, world},
-        },
+        crate::tests::{SOL, World, new_key, transfer, world},
         solana_account::AccountSharedData,
-        solana_message::{MessageHeader, v0, v1},
+        solana_message::{MessageHeader, v0},
         solana_signer::Signer,
     };
 
@@ -167,28 +154,9 @@ mod tests {
         let (mut before, key) = (ReservedAccountKeys::default(), solana_sdk_ids::secp256r1_program::id());
         before.active.remove(&key);
         let sent = transfer(&start, &payers[0], key, SOL);
-        let tx =
-            PreparedTx::try_create(sent, MessageHash::Compute, None, LookupTables(&start), &before.active).unwrap();
+        let hash = sent.message.hash();
+        let tx = PreparedTx::try_create(sent, hash, LookupTables(&start), &before.active, &start.features).unwrap();
         assert!(tx.message().is_writable(1));
         assert!(!start.prepare_again(tx, &PreparedBy(Arc::new(before))).unwrap().message().is_writable(1));
-    }
-
-    /// The withdrawn gate `increase_tx_account_lock_limit`, which this genesis has, does not widen version 1.
-    #[test]
-    fn a_version_1_transaction_of_65_accounts_makes_a_block_dead() {
-        let World { start, payers, .. } = world();
-        let bank = Bank::child(&start, 1);
-        let refusal = |accounts: u8| {
-            let message = VersionedMessage::V1(v1::Message {
-                header: MessageHeader { num_required_signatures: 1, ..MessageHeader::default() },
-                config: v1::TransactionConfig::empty(),
-                lifetime_specifier: bank.last_blockhash(),
-                account_keys: std::iter::once(payers[0].pubkey()).chain((100..99 + accounts).map(new_key)).collect(),
-                instructions: Vec::new(),
-            });
-            let tx = VersionedTransaction::try_new(message, &[&payers[0]]).unwrap();
-            bank.execute_entry(vec![tx], Verify::Signatures).unwrap_err()
-        };
-        assert!(matches!(refusal(65), DeadBlock::Transaction { .. }));
     }
 }

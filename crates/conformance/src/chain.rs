@@ -17,7 +17,7 @@ use {
     tandem_bank::{Bank, BankError, CommitInfo, DeadBlock, Verify},
     tandem_entry::Entry,
     tandem_genesis::Genesis,
-    tandem_types::{Epoch, Hash, Pubkey, Slot, TransactionError, VersionedTransaction},
+    tandem_types::{Epoch, Hash, Pubkey, Slot, VersionedTransaction},
 };
 
 /// A chain that grows by one block at a time.
@@ -261,12 +261,7 @@ impl Maker<'_> {
             Err(DeadBlock::Transaction { error, .. }) if txs.len() == 1 => {
                 self.steps.extend(txs.into_iter().map(|tx| Step::Refused(tx, error.clone())));
             }
-            Err(DeadBlock::TooWide { .. }) if txs.len() == 1 => {
-                self.steps.extend(txs.into_iter().map(|tx| Step::Refused(tx, TransactionError::SanitizeFailure)));
-            }
-            Err(DeadBlock::Transaction { .. } | DeadBlock::TooWide { .. }) => {
-                txs.into_iter().for_each(|tx| self.add(vec![tx]))
-            }
+            Err(DeadBlock::Transaction { .. }) => txs.into_iter().for_each(|tx| self.add(vec![tx])),
             Err(DeadBlock::Cost { error, .. }) => panic!("a block of this size is far below its limits: {error}"),
         }
     }

@@ -29,7 +29,7 @@ use {
         collections::{BTreeMap, VecDeque},
         sync::Arc,
     },
-    tandem_bank::{Bank, DeadBlock, Forks},
+    tandem_bank::{Bank, Forks},
     tandem_chain::{Arrived, BlockRecord, ChainEvent, TransactionRecord},
     tandem_env::{
         Rx,
@@ -275,8 +275,7 @@ impl ReplayStage {
             self.shared.views.counters.add("blocks_dead", 1);
             let _nobody_listens = self.shared.views.events.send(ChainEvent::Dead { slot, reason: reason.clone() });
         }
-        let lacks_rules = matches!(dead, Dead::Transactions(DeadBlock::TooWide { .. }));
-        self.rules.last_dead = Some(LastDead { slot, reason: reason.clone(), lacks_rules });
+        self.rules.last_dead = Some(LastDead { slot, reason: reason.clone() });
         reason
     }
 

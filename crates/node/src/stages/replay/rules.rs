@@ -26,8 +26,6 @@ pub(super) struct Rules {
 pub(super) struct LastDead {
     pub slot: Slot,
     pub reason: String,
-    /// A later version may find it good.
-    pub lacks_rules: bool,
 }
 
 impl ReplayStage {
@@ -63,8 +61,6 @@ impl ReplayStage {
         let names = gates.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         if !names.is_empty() {
             said += &format!("; a feature has waited that this version does not have ({names})");
-        }
-        if !names.is_empty() || died.is_some_and(|died| died.lacks_rules) {
             views.lacks_rules.store(true, Relaxed);
             return self.part(said + ": run a newer version");
         }
