@@ -17,7 +17,9 @@ mod tables;
 mod tokens;
 pub(crate) mod votes;
 
-pub(crate) use {junk::budget, limits::need_v1, nonces::use_nonce, tables::usable_table};
+pub(crate) use {
+    gates::create_feature_account, junk::budget, limits::need_v1, nonces::use_nonce, tables::usable_table,
+};
 
 type Act = fn(&mut World, &mut Dice, &Bank) -> Option<Vec<Instruction>>;
 

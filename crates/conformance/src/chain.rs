@@ -34,6 +34,8 @@ pub struct Chain {
     blockhashes: VecDeque<Hash>,
     /// How many validators vote, in percent; drawn anew for each epoch.
     turnout: (Epoch, u64),
+    /// The gates that `Chain::activate` was called for.
+    requested_gates: Vec<Pubkey>,
 }
 
 impl Chain {
@@ -64,6 +66,7 @@ impl Chain {
             sent: VecDeque::new(),
             blockhashes: VecDeque::new(),
             turnout: (0, 95),
+            requested_gates: Vec::new(),
         })
     }
 
@@ -77,6 +80,13 @@ impl Chain {
         self.tip
     }
 
+    /// Makes the next block of every fork create the feature account of `gate`, which then activates with the next
+    /// epoch. The random draws do not depend on which gate it is. Nobody here has a gate's key, so a chain made by
+    /// `Chain::signed` cannot do this.
+    pub fn activate(&mut self, gate: Pubkey) {
+        self.requested_gates.push(gate);
+    }
+
     /// None if the chain has come to its end, as nobody with stake may lead the epoch.
     pub fn next_block(&mut self) -> Option<Block> {
         let root = self.advance_root();
@@ -85,6 +95,7 @@ impl Chain {
         let bank = Bank::child(&parent, slot);
         self.highest = slot;
         let mut maker = Maker { bank: &bank, last_hash: parent.last_blockhash(), steps: Vec::new() };
+        self.create_feature_accounts(&mut maker);
         self.vote(&mut maker);
         for _ in 0..self.dice.below(TRANSACTIONS_MAX) {
             self.transact(&mut maker);
@@ -126,6 +137,15 @@ impl Chain {
         };
         let slot = self.highest + 1;
         (slot..=slot + skipped).rev().find(|slot| parent.leader_at(*slot).is_some())
+    }
+
+    fn create_feature_accounts(&mut self, maker: &mut Maker<'_>) {
+        let (bank, payer) = (maker.bank, self.world.payers[0]);
+        for gate in self.requested_gates.clone().iter().filter(|gate| bank.account(gate).is_none()) {
+            let instructions = acts::create_feature_account(&payer, gate, bank);
+            let message = Message::new_with_blockhash(&instructions, Some(&payer), &bank.last_blockhash());
+            maker.add(self.sign(VersionedMessage::Legacy(message)).into_iter().collect());
+        }
     }
 
     fn vote(&mut self, maker: &mut Maker<'_>) {

@@ -3,9 +3,10 @@
 use {
     crate::{
         dice::Dice,
+        gates::{can_be_pending, oracle_gates},
         world::{SOL, World},
     },
-    agave_feature_set::{self as gate, alpenglow, disable_sbpf_v0_v1_v2_deployment},
+    agave_feature_set::{self as gate, disable_sbpf_v0_v1_v2_deployment},
     solana_account::{Account, ReadableAccount},
     solana_feature_gate_interface::{self as feature, Feature},
     solana_loader_v3_interface::state::UpgradeableLoaderState,
@@ -17,7 +18,6 @@ use {
         state::{Authorized, Delegation, Meta, Stake, StakeStateV2},
     },
     solana_vote_interface::state::{VoteStateV4, VoteStateVersions},
-    tandem_epoch::{GATES_AHEAD, release_gates},
     tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec, standard_programs},
     tandem_types::{Epoch, EpochSchedule, Pubkey},
 };
@@ -28,8 +28,9 @@ pub(crate) fn random(world: &mut World, dice: &mut Dice) -> Genesis {
     let faucet = world.new_key();
     let mut description = DevelopmentGenesis::new(1_700_000_000, faucet, 1_000_000 * SOL, validators);
     description.programs = standard_programs(&rent);
-    description.deactivated_features = release_gates().into_iter().collect();
     let mut config = description.build().expect("invariant: the description is sound").config;
+    // A development genesis activates gates that the oracle does not know. `features` draws the chain's own.
+    config.accounts.retain(|_, account| !solana_sdk_ids::feature::check_id(&account.owner));
 
     let mut put = |key: Pubkey, account: Account| config.accounts.insert(key, account);
     for key in &world.payers {
@@ -71,30 +72,21 @@ fn validator(world: &mut World, dice: &mut Dice) -> ValidatorSpec {
     ValidatorSpec { identity, vote, stake, lamports: 500 * SOL, stake_lamports: 2 * SOL + staked, bls: None }
 }
 
-/// All that this version has a rule for, in an order that is the same everywhere.
-fn gates() -> Vec<Pubkey> {
-    release_gates().into_iter().chain(GATES_AHEAD).filter(|id| *id != alpenglow::id()).collect()
-}
-
-/// Gates that are off can be activated by a transaction (`acts/gates.rs`).
-pub(crate) fn absent_gates(is_there: impl Fn(&Pubkey) -> bool) -> Vec<Pubkey> {
-    gates().into_iter().filter(|id| !is_there(id)).collect()
-}
-
 fn features(dice: &mut Dice) -> Vec<(Pubkey, Account)> {
     let lamports = Rent::default().minimum_balance(Feature::size_of());
     let (active, pending) = dice.pick(&[(100, 0), (95, 3), (80, 12), (50, 30)]).expect("invariant: four rows");
     // While this gate is off, the programs that come with agave can be deployed again.
     let deploys = dice.percent(60);
     let mut accounts = Vec::new();
-    for id in gates() {
+    for id in oracle_gates() {
         if deploys && id == disable_sbpf_v0_v1_v2_deployment::id() {
             continue;
         }
         let roll = dice.below(100);
         let activated_at = match roll {
             _ if roll < active || SETTLED.contains(&id) => Some(0),
-            _ if roll < active + pending => None,
+            _ if roll < active + pending && can_be_pending(&id) => None,
+            _ if roll < active + pending => Some(0),
             _ => continue,
         };
         accounts.push((id, feature::create_account(&Feature { activated_at }, lamports).into()));

@@ -9,6 +9,7 @@ mod block;
 mod capture;
 mod chain;
 mod dice;
+mod gates;
 mod genesis;
 mod world;
 

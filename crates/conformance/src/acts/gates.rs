@@ -1,21 +1,32 @@
 //! Feature gates activated while the chain runs: on from the next epoch.
 
 use {
-    crate::{dice::Dice, genesis::absent_gates, world::World},
+    crate::{
+        dice::Dice,
+        gates::{can_be_pending, oracle_gates},
+        world::World,
+    },
     solana_feature_gate_interface::Feature,
     solana_instruction::Instruction,
     solana_sdk_ids::feature,
     solana_system_interface::instruction as system,
     tandem_bank::Bank,
+    tandem_types::Pubkey,
 };
 
-/// As `solana feature activate` does it, but for the signature of the gate's key.
+/// Activates a random gate that has no feature account yet.
 pub(crate) fn activate(world: &mut World, dice: &mut Dice, bank: &Bank) -> Option<Vec<Instruction>> {
-    let gate = dice.pick(&absent_gates(|id| bank.account(id).is_some()))?;
+    let absent: Vec<Pubkey> = oracle_gates().into_iter().filter(|id| bank.account(id).is_none()).collect();
+    let gate = dice.pick(&absent).filter(can_be_pending)?;
+    Some(create_feature_account(&world.payer(dice), &gate, bank))
+}
+
+/// Returns the instructions that `solana feature activate` sends.
+pub(crate) fn create_feature_account(payer: &Pubkey, gate: &Pubkey, bank: &Bank) -> Vec<Instruction> {
     let space = Feature::size_of();
-    Some(vec![
-        system::transfer(&world.payer(dice), &gate, bank.minimum_balance(space)),
-        system::allocate(&gate, space as u64),
-        system::assign(&gate, &feature::id()),
-    ])
+    vec![
+        system::transfer(payer, gate, bank.minimum_balance(space)),
+        system::allocate(gate, space as u64),
+        system::assign(gate, &feature::id()),
+    ]
 }

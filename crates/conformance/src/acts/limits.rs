@@ -49,7 +49,7 @@ pub(crate) fn full_trace(world: &mut World, dice: &mut Dice, _: &Bank) -> Option
     Some([create].into_iter().chain(others).collect())
 }
 
-/// Around the 64 accounts of version 1, and the 96 that later releases take. Whoever pays the fee may be one more.
+/// Names about 64 accounts, the limit of version 1, or about 96, its limit under SIMD-0596. The fee payer may add one.
 pub(crate) fn many_accounts(world: &mut World, dice: &mut Dice, _: &Bank) -> Option<Vec<Instruction>> {
     let payer = world.payer(dice);
     let mut transfer = system::transfer(&payer, &payer, 1);
