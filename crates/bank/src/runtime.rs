@@ -1,7 +1,11 @@
 //! The program runtime of a bank: environments, builtins, precompiles, and the upkeep of the program cache.
 
 use {
-    crate::{Bank, BankError, SlotTree, store::LAMPORTS_BEFORE_RENT},
+    crate::{
+        Bank, BankError, SlotTree,
+        engine_shim::{loader, syscalls},
+        store::LAMPORTS_BEFORE_RENT,
+    },
     agave_feature_set::FeatureSet,
     agave_precompiles::{get_precompile, get_precompiles, is_precompile},
     solana_account::{Account, AccountSharedData, ReadableAccount},
@@ -17,6 +21,7 @@ use {
     solana_svm_callback::{AccountLoadCallback, InvokeContextCallback, TransactionProcessingCallback},
     solana_svm_feature_set::SVMFeatureSet,
     solana_syscalls::create_program_runtime_environment,
+    tandem_epoch::gate_ids::SINGLE_RUNTIME_ENV,
     tandem_types::{Epoch, Pubkey},
 };
 
@@ -28,17 +33,19 @@ pub(crate) struct RuntimeCaches {
 
 impl RuntimeCaches {
     pub(crate) fn new(features: &FeatureSet) -> Self {
-        Self { svm_features: features.runtime_features() }
+        Self { svm_features: syscalls::svm_features(features) }
     }
 }
 
+/// Builds the VM configuration and the syscall registry for a feature set. Every environment of a bank is built here.
 pub(crate) fn environment(features: &FeatureSet) -> Result<ProgramRuntimeEnvironment, BankError> {
     create_program_runtime_environment(
-        &features.runtime_features(),
+        &syscalls::svm_features(features),
         &compute_budget(features).to_budget(),
         false, // The check for deployments is the loader's.
         false,
     )
+    .and_then(|environment| syscalls::extend(environment, features))
     .map_err(|error| BankError::Runtime(error.to_string()))
 }
 
@@ -55,7 +62,7 @@ impl Bank {
     }
 
     pub(crate) fn register_builtin(&self, builtin: &BuiltinPrototype) {
-        self.processor.add_builtin(builtin.program_id, ProgramCacheEntry::new_builtin(builtin.register_fn));
+        self.processor.add_builtin(builtin.program_id, ProgramCacheEntry::new_builtin(loader::register_fn(builtin)));
     }
 
     /// The accounts of builtins and precompiles, where they do not exist yet (bank.rs:add_builtin_program_accounts).
@@ -155,9 +162,12 @@ impl Bank {
         }
     }
 
-    /// What the last block of an epoch deploys runs from the next slot on, under that slot's features as this fork has them
-    /// (bank.rs: set_deployment_env_override).
+    /// Makes the last slot of an epoch verify deployments with the next epoch's environment, in which they first run
+    /// (bank.rs: set_deployment_env_override). With SIMD-0688 every slot verifies them with its own environment.
     fn deploy_under(&mut self, upcoming: ProgramRuntimeEnvironment, epoch: Epoch) {
+        if self.features.is_active(&SINGLE_RUNTIME_ENV) {
+            return;
+        }
         let prepared = self.processor.program_runtime_environment_for_epoch(epoch);
         let is_prepared = **prepared == **upcoming;
         self.processor.set_deployment_env_override(if is_prepared { prepared } else { upcoming });
@@ -228,3 +238,6 @@ fn native_account(data: Vec<u8>) -> AccountSharedData {
     }
     .into()
 }
+
+#[cfg(test)]
+mod tests;

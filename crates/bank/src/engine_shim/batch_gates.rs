@@ -1,13 +1,73 @@
 //! Tells builtins the feature gates of the bank that is executing a batch on this thread.
+//!
+//! `SVMFeatureSet` has no fields for gates that are newer than the engine. All forks share one entry point for each
+//! builtin, so an entry point cannot be replaced at an activation either. The engine runs a batch on the calling
+//! thread, which lets a thread-local value carry the gates.
 
-use agave_feature_set::FeatureSet;
+use {
+    agave_feature_set::FeatureSet,
+    std::{cell::Cell, marker::PhantomData},
+    tandem_epoch::gate_ids::{PREFUNDED_PROGRAM_DATA, REMOVE_EXTEND_PROGRAM},
+};
 
-/// Keeps the gates visible until it is dropped.
-pub(crate) struct BatchGates;
+/// The gates of loader v3 that `SVMFeatureSet` lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LoaderGates {
+    /// SIMD-0684.
+    pub(super) allow_prefunded_program_data: bool,
+    /// SIMD-0685.
+    pub(super) remove_extend_program: bool,
+}
+
+/// Keeps a bank's gates visible on this thread. Dropping it restores the gates that were visible before.
+#[must_use]
+pub(crate) struct BatchGates {
+    previous: Option<LoaderGates>,
+    /// The guard must be dropped on the thread that made it.
+    _not_send: PhantomData<*const ()>,
+}
+
+thread_local! {
+    static CURRENT: Cell<Option<LoaderGates>> = const { Cell::new(None) };
+}
 
 impl BatchGates {
     /// Makes the gates of `features` visible to the builtins that run on this thread.
-    pub(crate) fn enter(_features: &FeatureSet) -> Self {
-        Self
+    pub(crate) fn enter(features: &FeatureSet) -> Self {
+        let gates = LoaderGates {
+            allow_prefunded_program_data: features.is_active(&PREFUNDED_PROGRAM_DATA),
+            remove_extend_program: features.is_active(&REMOVE_EXTEND_PROGRAM),
+        };
+        Self { previous: CURRENT.replace(Some(gates)), _not_send: PhantomData }
+    }
+
+    /// Returns the gates of the batch that this thread is executing.
+    pub(super) fn current() -> LoaderGates {
+        CURRENT.get().expect("invariant: builtins run only inside Bank::run, which enters the bank's gates")
+    }
+}
+
+impl Drop for BatchGates {
+    fn drop(&mut self) {
+        CURRENT.set(self.previous);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropping_a_guard_restores_the_previous_gates() {
+        let mut features = FeatureSet::default();
+        let outer = BatchGates::enter(&features);
+        features.activate(&REMOVE_EXTEND_PROGRAM, 0);
+        let inner = BatchGates::enter(&features);
+        assert!(BatchGates::current().remove_extend_program);
+        assert_eq!(std::thread::spawn(|| CURRENT.get()).join().unwrap(), None);
+        drop(inner);
+        assert!(!BatchGates::current().remove_extend_program);
+        drop(outer);
+        assert_eq!(CURRENT.get(), None);
     }
 }
