@@ -9,7 +9,10 @@ use {
         time::{Duration, Instant},
     },
     tandem_entry::Poh,
-    tandem_shred::{Cursor, SET_DATA_BYTES, Shred, ShredHeader, Shredder, VerifiedRoots, recover},
+    tandem_shred::{
+        Cursor, SET_DATA_BYTES, SHREDS_PER_SLOT_MAX, Shred, ShredHeader, Shredder, VerifiedRoots, check_and_recover,
+        recover,
+    },
     tandem_types::{BlockId, Hash, Keypair, Signer},
 };
 
@@ -64,10 +67,47 @@ fn main() {
         });
     }
 
+    compare_strict_checks(&first, || {
+        black_box(shredder.make(sign, start, &batch(1), false).expect("fits a slot"));
+    });
+
     let mut poh = Poh::new(Hash::default(), None);
     rate("PoH hashes", 100_000, || {
         poh.hash(100_000);
     });
+}
+
+/// Prints the CPU time that the checks of SIMD-0504 take for one set and for a full block, beside that of shredding
+/// and of recovery. `set` holds 32 data shreds, then 32 coding shreds.
+fn compare_strict_checks(set: &[Shred], shred_one_set: impl Fn()) {
+    let half = &set[16..48];
+    let cases: [(&str, &dyn Fn()); 4] = [
+        ("recover from 16 data + 16 coding", &|| assert_eq!(recover(half).expect("enough").len(), 32)),
+        ("SIMD-0504 from 16 data + 16 coding", &|| assert_eq!(check_and_recover(half).expect("valid").len(), 32)),
+        ("SIMD-0504 from 32 data", &|| assert!(check_and_recover(&set[..32]).expect("valid").is_empty())),
+        ("shred", &shred_one_set),
+    ];
+    let sets = SHREDS_PER_SLOT_MAX / 32;
+    let mut totals = [Duration::ZERO; 4];
+    // The cases take turns, so that other load on the machine disturbs them alike.
+    for _ in 0..BLOCKS {
+        for ((_, work), total) in cases.iter().zip(&mut totals) {
+            let Some(begin) = thread_cpu_time() else { return println!("SKIPPED SIMD-0504: no CPU times in /proc") };
+            (0..sets).for_each(|_| work());
+            *total += thread_cpu_time().expect("it was readable above") - begin;
+        }
+    }
+    println!("CPU time for a set, for a full block of {sets} sets, and relative to recovery:");
+    for ((what, _), total) in cases.iter().zip(totals) {
+        let (block_ms, ratio) = (total.as_secs_f64() * 1e3 / f64::from(BLOCKS), total.div_duration_f64(totals[0]));
+        println!("{what:36} {:>8.1} us {block_ms:>8.1} ms {ratio:>6.2}", block_ms * 1e3 / f64::from(sets));
+    }
+}
+
+/// Returns how long this thread has run on a CPU, as Linux counts it.
+fn thread_cpu_time() -> Option<Duration> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    text.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }
 
 /// Repeats `work`, which handles `count` things, for a while and prints how many of them a second.
@@ -81,3 +121,6 @@ fn rate(what: &str, count: usize, mut work: impl FnMut()) {
     let each = begin.elapsed().as_secs_f64() / f64::from(rounds) / count as f64;
     println!("{what:36} {:>12.0} /s   {:>8.2} us each", 1.0 / each, each * 1e6);
 }
+
+/// The number of full blocks over which CPU times are averaged.
+const BLOCKS: u32 = 5;

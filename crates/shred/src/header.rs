@@ -123,6 +123,11 @@ impl ShredHeader {
         self.layout.proof_len == PROOF_LEN
     }
 
+    /// Returns false for a coding shred whose position is not its index less its set's index (SIMD-0504).
+    pub fn position_matches_index(&self) -> bool {
+        self.first_code_index().is_none_or(|first| first == self.fec_set_index)
+    }
+
     /// The leader's tick, within the slot, when it cut the batch up.
     pub fn reference_tick(&self) -> Option<u8> {
         match self.body {

@@ -9,6 +9,8 @@ mod block_tree;
 mod dedup;
 mod deshred;
 mod erasure;
+#[doc(hidden)]
+pub mod faults;
 mod header;
 mod id;
 mod layout;
@@ -17,6 +19,7 @@ mod policy;
 mod recover;
 mod shred;
 mod shredder;
+mod strict;
 #[cfg(test)]
 mod testing;
 mod verified;
@@ -36,6 +39,7 @@ pub use {
     recover::{RecoverError, recover},
     shred::Shred,
     shredder::{Cursor, MakeError, ParentError, Shredded, Shredder},
+    strict::{Violation, check_and_recover},
     verified::VerifiedRoots,
     version::shred_version,
 };

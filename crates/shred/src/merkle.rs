@@ -73,6 +73,14 @@ impl Tree {
     }
 }
 
+/// Returns the root of the subtree over these leaves, whose number is a power of two.
+pub(crate) fn subtree_root(mut nodes: Vec<Node>) -> Node {
+    while nodes.len() > 1 {
+        nodes = nodes.chunks_exact(2).map(|pair| join(&pair[0], &pair[1])).collect();
+    }
+    nodes[0]
+}
+
 pub(crate) fn join(left: &[u8], right: &[u8]) -> Node {
     Sha256::new()
         .chain_update(NODE_PREFIX)

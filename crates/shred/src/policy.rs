@@ -23,6 +23,8 @@ pub enum Discard {
     Index,
     #[error("merkle proof of a set with other than 64 leaves")]
     ProofLength,
+    #[error("coding shred whose position does not match its index")]
+    CodePosition,
 }
 
 /// What the protocol asks of shreds of a slot; changes with features, an epoch after their activation.
@@ -32,11 +34,18 @@ pub struct SlotRules {
     pub code_shreds_max: u32,
     /// Merkle proofs are those of sets with 64 leaves (SIMD-0317: enforce_correct_proof_size).
     pub enforce_proof_length: bool,
+    /// A coding shred's position must match its index, and each FEC set must pass `check_and_recover` (SIMD-0504).
+    pub strict: bool,
 }
 
 impl Default for SlotRules {
     fn default() -> Self {
-        Self { data_shreds_max: SHREDS_PER_SLOT_MAX, code_shreds_max: SHREDS_PER_SLOT_MAX, enforce_proof_length: false }
+        Self {
+            data_shreds_max: SHREDS_PER_SLOT_MAX,
+            code_shreds_max: SHREDS_PER_SLOT_MAX,
+            enforce_proof_length: false,
+            strict: false,
+        }
     }
 }
 
@@ -66,6 +75,9 @@ impl Policy {
                 if shred.index >= rules.code_shreds_max {
                     return Err(Discard::Index);
                 }
+                if rules.strict && !shred.position_matches_index() {
+                    return Err(Discard::CodePosition);
+                }
                 if shred.slot <= self.root {
                     return Err(Discard::SlotRooted);
                 }
@@ -82,6 +94,11 @@ impl Policy {
             }
         }
         Ok(())
+    }
+
+    /// Returns the first slot for which the rules of SIMD-0504 are known to hold.
+    pub fn strict_from(&self) -> Option<Slot> {
+        self.rules.iter().find(|(_, rules)| rules.strict).map(|(from, _)| *from)
     }
 
     pub fn rules_at(&self, slot: Slot) -> SlotRules {
@@ -134,7 +151,7 @@ mod tests {
 
     #[test]
     fn limits_change_at_a_slot() {
-        let narrow = SlotRules { data_shreds_max: 5, code_shreds_max: 0, enforce_proof_length: true };
+        let narrow = SlotRules { data_shreds_max: 5, code_shreds_max: 0, enforce_proof_length: true, strict: false };
         let policy = Policy { rules: vec![(0, SlotRules::default()), (200, narrow)], ..policy() };
         assert_eq!(policy.check(&data(199, 198, 5)), Ok(()));
         assert_eq!(policy.check(&data(200, 198, 4)), Ok(()));
@@ -155,6 +172,18 @@ mod tests {
                 assert_eq!(policy.check(&ShredHeader { slot: 149, ..header }), Ok(()));
             }
         }
+    }
+
+    #[test]
+    fn a_coding_shreds_position_must_match_its_index_once_the_rules_are_strict() {
+        assert_eq!(policy().strict_from(), None);
+        let strict = SlotRules { strict: true, ..SlotRules::default() };
+        let policy = Policy { rules: vec![(100, SlotRules::default()), (150, strict), (200, strict)], ..policy() };
+        assert_eq!(policy.strict_from(), Some(150));
+        assert_eq!(policy.check(&code(150)), Ok(()));
+        assert_eq!(policy.check(&data(150, 149, 3)), Ok(()));
+        assert_eq!(policy.check(&ShredHeader { index: 1, ..code(149) }), Ok(()));
+        assert_eq!(policy.check(&ShredHeader { index: 1, ..code(150) }), Err(Discard::CodePosition));
     }
 
     #[test]

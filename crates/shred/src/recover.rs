@@ -8,6 +8,7 @@ use {
         merkle::{self, Tree},
         shred::Shred,
         shredder::{SET_BYTES, split},
+        strict::Violation,
     },
     bytes::Bytes,
     tandem_types::{Hash, Signature},
@@ -27,6 +28,9 @@ pub enum RecoverError {
     /// The leader signed a root over code shreds that do not fit the data: nobody can recover this set.
     #[error("the set's code does not fit its data")]
     Inconsistent,
+    /// Only `check_and_recover` returns this.
+    #[error("the set breaks SIMD-0504: {0}")]
+    Invalid(#[from] Violation),
 }
 
 /// The missing shreds of the set that `present` belong to, data before code, each in order of its index.

@@ -16,8 +16,8 @@ use {
     },
     tandem_entry::{TickVerifier, check_transaction, decode_entries, encode_entries, verify_chain, verify_together},
     tandem_shred::{
-        Body, Cursor, Deshredder, Policy, SET_DATA_BYTES_LAST, Shred, ShredKind, Shredder, block_id, max_slot, recover,
-        shred_version,
+        Body, Cursor, Deshredder, Policy, SET_DATA_BYTES_LAST, Shred, ShredKind, Shredder, SlotRules, Violation,
+        block_id, check_and_recover, max_slot, recover, shred_version,
     },
     tandem_types::{BlockId, Hash, Pubkey, Slot},
 };
@@ -30,6 +30,45 @@ fn a_chain_of_today() {
 #[test]
 fn forks_and_a_real_hash_chain() {
     check_capture("captures/forks-real-poh", Tail::Before);
+}
+
+#[test]
+fn every_captured_set_obeys_simd_0504_but_for_the_tails_of_old_leaders() {
+    let captures = [
+        ("captures-4.4.0/tower-all-features", Tail::Today),
+        ("captures-4.4.0/alpenglow-2-epochs", Tail::Today),
+        ("captures/all-features-200ms", Tail::Before),
+        ("captures/forks-real-poh", Tail::Before),
+        ("captures/snapshots", Tail::Before),
+        ("captures/stakes-programs-12-epochs", Tail::Before),
+    ];
+    for (name, tail) in captures {
+        let Some(folder) = shared().map(|folder| folder.join(name)) else {
+            println!("SKIPPED {name}: no captures; set TANDEM_SHARED to the folder that holds them");
+            continue;
+        };
+        let (mut valid, mut old_tails) = (0, 0);
+        for_each_slot(&folder, |slot, payloads| {
+            let mut sets: BTreeMap<u32, Vec<Shred>> = BTreeMap::new();
+            for shred in payloads.into_iter().map(|payload| Shred::parse(payload).expect("a shred")) {
+                sets.entry(shred.fec_set_index()).or_default().push(shred);
+            }
+            for (index, set) in sets.iter().filter(|(_, set)| set.len() >= 32) {
+                let precedes_resigned = sets.get(&(index + 32)).is_some_and(|next| next[0].resigned());
+                let result = check_and_recover(set).map(|_| ());
+                // The data shreds come first. Without the first 16 the verdict must be the same.
+                assert!(set.len() < 48 || check_and_recover(&set[16..]).map(|_| ()) == result, "{name}, slot {slot}");
+                if tail == Tail::Before && precedes_resigned && result == Err(Violation::MissingDataComplete.into()) {
+                    old_tails += 1;
+                } else {
+                    assert_eq!(result, Ok(()), "{name}, slot {slot}, set {index}");
+                    valid += 1;
+                }
+            }
+        });
+        println!("{name}: {valid} valid sets, {old_tails} short sets before a slot's resigned one");
+        assert!(valid > 100, "{name} was not really read");
+    }
 }
 
 /// How a slot's last batch was cut up. What was too long for one resigned set had a short plain one before it until agave 4.4.0, and
@@ -123,7 +162,8 @@ impl Capture {
     }
 
     fn check_slot(&mut self, slot: Slot, payloads: &[Vec<u8>], seen: &mut Counts) {
-        let policy = Policy { root: 0, max_slot: max_slot(slot, 32), shred_version: self.version, rules: vec![] };
+        let rules = vec![(0, SlotRules { strict: true, ..SlotRules::default() })];
+        let policy = Policy { root: 0, max_slot: max_slot(slot, 32), shred_version: self.version, rules };
         let mut sets: BTreeMap<u32, Vec<Shred>> = BTreeMap::new();
         for payload in payloads {
             let shred = Shred::parse_slice(payload).unwrap_or_else(|reject| panic!("slot {slot}: {reject}"));
