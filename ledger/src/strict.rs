@@ -1,0 +1,54 @@
+//! Checks the FEC sets of a stored block by the rules of SIMD-0504.
+//!
+//! An insert checks each set as it completes, once the node knows that the rules hold for the slot. The result is kept
+//! in memory only, so the sets that were stored before a restart, or before the node knew, are checked here.
+
+use {
+    crate::{reader::LedgerReader, state::range_of_set},
+    rayon::prelude::*,
+    tandem_shred::{RecoverError, Violation, check_and_recover},
+    tandem_types::Slot,
+};
+
+/// A FEC set that breaks a rule of SIMD-0504, which makes its block dead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the FEC set at shred {index} is invalid: {violation}")]
+pub struct InvalidFecSet {
+    /// The index of the set's first data shred.
+    pub index: u32,
+    pub violation: Violation,
+}
+
+/// Why a stored block did not pass `LedgerReader::check_fec_sets`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FecCheckError {
+    #[error("{0}")]
+    Invalid(InvalidFecSet),
+    #[error("not all of its shreds are in the ledger")]
+    Incomplete,
+}
+
+impl LedgerReader {
+    /// Succeeds only if the slot is complete and each of its FEC sets obeys SIMD-0504. Sets that passed when they were
+    /// inserted are not encoded again.
+    pub fn check_fec_sets(&self, slot: Slot) -> Result<(), FecCheckError> {
+        let unchecked = self.shared.with(slot, |state| {
+            let end = state.last_index.filter(|_| state.is_complete())?;
+            let unchecked = state.sets.range(..=end).filter(|(_, set)| !set.is_checked);
+            Some(unchecked.map(|(index, _)| *index).collect::<Vec<u32>>())
+        });
+        let check = |index: u32| {
+            let data = self.shared.read(slot, range_of_set(index)).ok_or(FecCheckError::Incomplete)?;
+            match check_and_recover(&data) {
+                Ok(_) => Ok(()),
+                Err(RecoverError::Invalid(violation)) => {
+                    Err(FecCheckError::Invalid(InvalidFecSet { index, violation }))
+                }
+                // Data shreds of one stored set can fail in no other way, unless the slot was replaced meanwhile.
+                Err(_) => Err(FecCheckError::Incomplete),
+            }
+        };
+        let unchecked = unchecked.flatten().ok_or(FecCheckError::Incomplete)?;
+        unchecked.into_par_iter().find_map_first(|index| check(index).err()).map_or(Ok(()), Err)
+    }
+}
