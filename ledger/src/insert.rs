@@ -12,10 +12,13 @@ use {
         report::{ConflictKind, DuplicateEvidence, InsertReport, Rejection},
         source::Source,
         state::{SET, SlotState, range_of_set},
+        strict::InvalidFecSet,
     },
     rayon::{ThreadPool, prelude::*},
     std::collections::{BTreeMap, BTreeSet},
-    tandem_shred::{CODE_SHREDS_PER_SET, DATA_SHREDS_PER_SET, RecoverError, Shred, ShredKind, recover},
+    tandem_shred::{
+        CODE_SHREDS_PER_SET, DATA_SHREDS_PER_SET, RecoverError, Shred, ShredKind, Violation, check_and_recover, recover,
+    },
     tandem_types::Slot,
 };
 
@@ -23,12 +26,14 @@ use {
 pub(crate) struct SlotInsert<'a> {
     pub state: &'a mut SlotState,
     pub root: Slot,
+    /// Each set is checked by the rules of SIMD-0504 when it completes.
+    pub is_strict: bool,
     pub told: &'a mut BTreeSet<(Slot, ConflictKind)>,
     /// Data shreds of this slot that memory does not have any more.
     pub read: &'a dyn Fn(u32) -> Option<Shred>,
     pub report: &'a mut InsertReport,
     pub writes: BTreeMap<u32, (Shred, Source)>,
-    /// Sets that have enough shreds now to give the others.
+    /// Sets that now have enough shreds to be recovered or checked.
     pub due: BTreeSet<u32>,
 }
 
@@ -36,6 +41,8 @@ enum Refusal {
     Duplicate,
     Unneeded,
     Reject(Rejection),
+    /// The shred shows that its set breaks SIMD-0504.
+    Invalid(Violation),
     /// With a shred that the ledger holds, if it can still be found.
     Conflict(ConflictKind, Option<Shred>),
 }
@@ -102,6 +109,11 @@ impl SlotInsert<'_> {
             return Err(Refusal::Reject(Rejection::Rooted));
         }
         if state.parent.is_some_and(|known| known != parent) {
+            // The set's stored shreds have the same Merkle root and name the known parent. Without this shred the set
+            // never completes, so the violation must be reported here.
+            if self.is_strict && state.data_count(shred.fec_set_index()) > 0 {
+                return Err(Refusal::Invalid(Violation::ParentOffset));
+            }
             return Err(Refusal::Reject(Rejection::Parent));
         }
         Ok(())
@@ -142,6 +154,10 @@ impl SlotInsert<'_> {
             Refusal::Duplicate => self.report.duplicates += 1,
             Refusal::Unneeded => self.report.unneeded += 1,
             Refusal::Reject(why) => self.report.reject(why),
+            Refusal::Invalid(violation) => {
+                self.report.reject(Rejection::Parent);
+                self.report_invalid(shred.fec_set_index(), violation);
+            }
             Refusal::Conflict(kind, held) => {
                 self.report.reject(match kind {
                     ConflictKind::Root => Rejection::ConflictRoot,
@@ -157,22 +173,32 @@ impl SlotInsert<'_> {
         }
     }
 
+    fn report_invalid(&mut self, index: u32, violation: Violation) {
+        self.report.invalid_sets.entry(self.state.slot).or_insert(InvalidFecSet { index, violation });
+    }
+
     fn note_due(&mut self, first: u32) {
         let data = self.state.data_count(first);
         let Some(set) = self.state.sets.get_mut(&first) else { return };
         if data == DATA_SHREDS_PER_SET {
             set.code = Vec::new();
-            self.due.remove(&first);
+            if self.is_strict && !set.is_checked {
+                self.due.insert(first);
+            } else {
+                self.due.remove(&first);
+            }
         } else if !set.unrecoverable && !set.code.is_empty() && data + set.code.len() >= DATA_SHREDS_PER_SET {
             self.due.insert(first);
         }
     }
 
-    /// When all shreds are in: the more of a set came, the less is computed. Several sets side by side, if there are threads for that.
+    /// Recovers and checks the sets that are due. It runs after the whole batch is in, because the more shreds of a set
+    /// have arrived, the less is computed. Several sets run in parallel on the pool, if there is one.
     pub(crate) fn recover(&mut self, pool: Option<&ThreadPool>) {
         let sets: Vec<_> =
             std::mem::take(&mut self.due).into_iter().map(|first| (first, self.present(first))).collect();
-        let recover = |(_, present): &(u32, Vec<Shred>)| recover(present);
+        let rebuild = if self.is_strict { check_and_recover } else { recover };
+        let recover = |(_, present): &(u32, Vec<Shred>)| rebuild(present);
         let recovered: Vec<_> = match pool.filter(|_| sets.len() > 1) {
             Some(pool) => pool.install(|| sets.par_iter().map(recover).collect()),
             None => sets.iter().map(recover).collect(),
@@ -202,12 +228,17 @@ impl SlotInsert<'_> {
                 let whole = self.state.data_count(first) == DATA_SHREDS_PER_SET;
                 if let Some(set) = self.state.sets.get_mut(&first) {
                     set.unrecoverable = !whole;
+                    set.is_checked = self.is_strict;
                 }
             }
             Err(error) => {
                 let fatal = match error {
                     RecoverError::TooFew(_) | RecoverError::NoCode => false,
                     RecoverError::Mixed | RecoverError::ProofLength | RecoverError::Inconsistent => true,
+                    RecoverError::Invalid(violation) => {
+                        self.report_invalid(first, violation);
+                        true
+                    }
                 };
                 if fatal {
                     self.report.reject(Rejection::Unrecoverable);

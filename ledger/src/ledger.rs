@@ -2,6 +2,7 @@
 
 mod folder;
 mod purge;
+mod strict;
 
 use {
     crate::{
@@ -49,6 +50,7 @@ pub struct Ledger {
     /// With a limit: what counts towards it.
     kept: Option<Kept>,
     pool: Option<Arc<ThreadPool>>,
+    strict_from: Option<Slot>,
     _lock: File,
 }
 
@@ -87,6 +89,7 @@ impl Ledger {
             own_open: BTreeSet::new(),
             names_synced: BTreeSet::new(),
             pool: None,
+            strict_from: None,
             _lock: lock,
         };
         Ok((ledger, reader))
@@ -243,6 +246,7 @@ impl Ledger {
         let mut insert = SlotInsert {
             state,
             root,
+            is_strict: self.is_strict(slot, source),
             told: &mut self.told,
             read: &read,
             report: &mut *report,
@@ -254,6 +258,7 @@ impl Ledger {
         }
         insert.recover(self.pool.as_deref());
         let writes: Vec<(Shred, Source)> = insert.writes.into_values().collect();
+        self.mark_dead_if_invalid(slot, report).inspect_err(|_| *guard = None)?;
         let wrote = writes.len();
         if wrote > 0
             && let Err(error) = self.write(slot, &path, &writes, now)

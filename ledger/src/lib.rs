@@ -24,6 +24,7 @@ mod shared;
 mod slot_file;
 mod source;
 mod state;
+mod strict;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -39,5 +40,6 @@ pub use {
     report::{ConflictKind, DuplicateEvidence, InsertReport, Progress, Rejection},
     source::Source,
     state::SlotMeta,
+    strict::{FecCheckError, InvalidFecSet},
     update_parent::{ParentUpdate, UpdateParentError},
 };

@@ -16,7 +16,7 @@ use {
 
 #[derive(Clone)]
 pub struct LedgerReader {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl LedgerReader {

@@ -1,6 +1,7 @@
 //! What came of an insert.
 
 use {
+    crate::strict::InvalidFecSet,
     std::collections::{BTreeMap, BTreeSet},
     tandem_shred::Shred,
     tandem_types::Slot,
@@ -21,6 +22,8 @@ pub struct InsertReport {
     /// Slots with a set that is not chained to its neighbour. It is kept; where features say so, the block is dead (agave
     /// core/src/window_service.rs: run_check_duplicate, v4.4.0). Agave has no gossip proof for this either.
     pub chain_broken: BTreeSet<Slot>,
+    /// Slots that this insert marked dead, each with a FEC set that breaks SIMD-0504.
+    pub invalid_sets: BTreeMap<Slot, InvalidFecSet>,
     pub rejected: BTreeMap<Rejection, usize>,
 }
 

@@ -61,6 +61,8 @@ pub(crate) struct SetState {
     pub code: Vec<Shred>,
     /// The leader signed a set that does not fit together; trying again is useless.
     pub unrecoverable: bool,
+    /// The set has passed the checks of SIMD-0504 in this process.
+    pub is_checked: bool,
 }
 
 impl SlotState {
@@ -132,6 +134,7 @@ impl SlotState {
             chained: shred.chained_root(),
             code: Vec::new(),
             unrecoverable: false,
+            is_checked: false,
         })
     }
 

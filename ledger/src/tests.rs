@@ -13,6 +13,7 @@ use {
 
 mod losses;
 mod sets;
+mod strict;
 mod update_parent;
 
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
