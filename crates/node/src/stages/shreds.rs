@@ -136,6 +136,7 @@ impl ShredStage {
         counters.add("shreds_recovered", report.recovered.len() as u64);
         counters.add("shreds_repeated", report.duplicates as u64);
         counters.add("shreds_refused", report.rejected_count() as u64);
+        counters.add("shred_sets_invalid", report.invalid_sets.len() as u64);
         for evidence in report.conflicts {
             self.tell_duplicate(evidence)?;
         }
@@ -150,6 +151,11 @@ impl ShredStage {
             }
         }
         self.progress.extend(report.slots.into_iter().map(|progress| (progress.slot, progress)));
+        for (slot, invalid) in report.invalid_sets {
+            let reason = invalid.to_string();
+            tracing::warn!(slot, reason, "block is dead");
+            self.notify_replay_of_dead_slot(slot);
+        }
         for slot in report.chain_broken {
             self.judge_chain(slot)?;
         }
@@ -170,8 +176,13 @@ impl ShredStage {
         }
         tracing::warn!(slot, "the leader's shreds do not follow from each other: the block is dead");
         self.ledger.mark_dead(slot).map_err(broken)?;
-        // Replay sees the mark with the next word of the slot, and there may be none.
-        if let Some(parent) = views.ledger.slot_meta(slot).and_then(|meta| meta.parent) {
+        self.notify_replay_of_dead_slot(slot);
+        Ok(())
+    }
+
+    /// Makes replay look at the slot. It sees the dead mark with the next progress message, and no shred may follow.
+    fn notify_replay_of_dead_slot(&mut self, slot: Slot) {
+        if let Some(parent) = self.shared.views.ledger.slot_meta(slot).and_then(|meta| meta.parent) {
             self.progress.entry(slot).or_insert(tandem_ledger::Progress {
                 slot,
                 parent,
@@ -179,7 +190,6 @@ impl ShredStage {
                 complete: None,
             });
         }
-        Ok(())
     }
 
     fn tell_duplicate(&self, evidence: DuplicateEvidence) -> Result<(), Failure> {
@@ -311,6 +321,7 @@ impl Stage for ShredStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
         let bank = self.shared.views.chain.load().processed.clone();
         self.admission.look(&self.shared.views, &bank);
+        self.ledger.set_strict_from(self.admission.strict_from());
         self.turbine.look(&self.shared.views);
         let inputs = self.take_inbox(&bank)?;
         let packets = self.take_packets(&bank)?;

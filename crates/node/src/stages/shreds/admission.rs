@@ -5,6 +5,7 @@ use {
     rayon::{ThreadPool, prelude::*},
     std::sync::{Arc, PoisonError, RwLock, atomic::Ordering::Relaxed},
     tandem_bank::Bank,
+    tandem_epoch::gate_ids::STRICTER_SHREDS,
     tandem_shred::{Policy, Shred, ShredHeader, SlotRules, VerifiedRoots, max_slot, peek},
     tandem_types::{Pubkey, Slot},
     tandem_views::Views,
@@ -35,6 +36,11 @@ impl Admission {
             self.made_of = Some((root, bank.slot()));
             self.policy = policy(root, views.shred_version, bank);
         }
+    }
+
+    /// Returns the first slot for which the rules of SIMD-0504 are known to hold.
+    pub fn strict_from(&self) -> Option<Slot> {
+        self.policy.strict_from()
     }
 
     /// Packets from turbine.
@@ -97,6 +103,7 @@ fn policy(root: Slot, shred_version: u16, bank: &Bank) -> Policy {
                 data_shreds_max: params.data_shreds_max,
                 code_shreds_max: params.code_shreds_max,
                 enforce_proof_length: is_in_force(bank, &enforce_correct_proof_size::id(), first),
+                strict: is_in_force(bank, &STRICTER_SHREDS, first),
             };
             (first, rules)
         })

@@ -1,4 +1,5 @@
 mod crowd;
+mod strict;
 
 use {
     super::*,
@@ -26,7 +27,10 @@ struct Case {
 
 impl Case {
     fn new() -> Self {
-        let (world, readers, ledger) = world();
+        Self::of(world())
+    }
+
+    fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
         let peer = port();
         let mut contact = ContactInfo::new(Pubkey::new_from_array([41; 32]), 1, 1, Version::default());
         contact.set_socket(SocketTag::Tvu, peer.local_addr()).expect("a socket");

@@ -1,0 +1,95 @@
+//! The stage applies SIMD-0504 from the first slot of the epoch after the gate's activation.
+
+use {
+    super::*,
+    crate::stages::testing::world_of,
+    solana_feature_gate_interface::{self as feature, Feature},
+    tandem_accounts::{Batch, Version as AccountVersion},
+    tandem_chain::ChainView,
+    tandem_epoch::{gate_ids::STRICTER_SHREDS, release_gates},
+    tandem_shred::faults::Fault,
+};
+
+const SLOTS_PER_EPOCH: Slot = 32;
+/// The gate is activated at the start of epoch 1, so its rules hold from epoch 2.
+const STRICT_FROM: Slot = 2 * SLOTS_PER_EPOCH;
+
+/// Returns a follower whose newest bank has just activated the gate.
+fn after_activation() -> Case {
+    let case = Case::of(world_of(|genesis| {
+        genesis.slots_per_epoch = SLOTS_PER_EPOCH;
+        genesis.deactivated_features.extend(release_gates().get(&STRICTER_SHREDS));
+    }));
+    case.follow();
+    let root = case.world.root.clone();
+    let account = feature::create_account(&Feature { activated_at: None }, 1_000_000);
+    let pending = AccountVersion { key: STRICTER_SHREDS, account, slot: 0 };
+    root.forks().accounts().rooted().commit(&Batch { slot: 0, accounts: &[pending], notes: &[] }).expect("memory");
+    let processed = Bank::child(&root, SLOTS_PER_EPOCH);
+    assert_eq!(processed.feature_set().activated_slot(&STRICTER_SHREDS), Some(SLOTS_PER_EPOCH));
+    case.world.shared.views.chain.store(Arc::new(ChainView { processed, confirmed: root.clone(), finalized: root }));
+    case
+}
+
+/// Returns the 32 data and 32 coding shreds of a block that has one set.
+fn faulty_block(case: &Case, slot: Slot, fault: Fault) -> Vec<Shred> {
+    fault.apply(&case.world.block(slot), |root| leader().sign_message(root.as_ref()))
+}
+
+#[test]
+fn a_block_with_an_invalid_set_is_dead_from_the_epoch_after_the_activation() {
+    let mut case = after_activation();
+    for (slot, is_dead) in [(STRICT_FROM - 1, false), (STRICT_FROM, true)] {
+        let block = faulty_block(&case, slot, Fault::Parity(50));
+        case.turbine(&block[..32]);
+        assert!(case.is_complete(slot));
+        assert_eq!(case.world.shared.views.ledger.is_dead(slot), is_dead, "slot {slot}");
+        assert_eq!(case.world.count("shred_sets_invalid"), u64::from(is_dead), "slot {slot}");
+    }
+    assert!(case.vote.is_empty() && case.gossip.is_empty(), "an invalid set is no proof of a duplicate block");
+}
+
+#[test]
+fn sets_are_checked_on_every_path_into_the_ledger() {
+    let paths: [fn(&mut Case, Slot, Vec<Shred>); 4] = [
+        |case, _, set| case.turbine(&set[..32]),
+        |case, _, set| case.turbine(&set[16..]),
+        |case, _, set| set[..32].iter().rev().for_each(|shred| case.tell(ShredInput::Repaired(shred.clone()))),
+        |case, slot, set| case.tell(ShredInput::Replace { slot, shreds: set[..32].to_vec() }),
+    ];
+    let faults = [
+        Fault::Parity(50),
+        Fault::Variant(30),
+        Fault::ChainedRoot(40),
+        Fault::ParentOffset(30),
+        Fault::DataAfterPartialShred,
+        Fault::MissingDataComplete,
+    ];
+    let mut case = after_activation();
+    let ledger = case.world.shared.views.ledger.clone();
+    let mut slots = STRICT_FROM..;
+    for (path, deliver) in paths.into_iter().enumerate() {
+        for (fault, slot) in faults.into_iter().zip(&mut slots) {
+            let (counted, block) = (case.world.count("shred_sets_invalid"), faulty_block(&case, slot, fault));
+            deliver(&mut case, slot, block);
+            assert!(ledger.is_dead(slot), "{fault:?} on path {path}");
+            assert_eq!(case.world.count("shred_sets_invalid"), counted + 1, "{fault:?} on path {path}");
+            let told = std::iter::from_fn(|| case.replay.pop()).last();
+            assert!(matches!(told, Some(ReplayInput::Progress(progress)) if progress.slot == slot));
+        }
+        let slot = slots.next().expect("an endless range");
+        let valid = case.world.block(slot);
+        deliver(&mut case, slot, [valid.data, valid.code].concat());
+        assert!(ledger.is_complete(slot) && !ledger.is_dead(slot), "a valid block on path {path}");
+    }
+}
+
+#[test]
+fn a_coding_shred_whose_position_does_not_match_its_index_is_dropped() {
+    let mut case = after_activation();
+    for (slot, kept, discarded) in [(STRICT_FROM - 1, 1, 0), (STRICT_FROM, 1, 1)] {
+        let block = faulty_block(&case, slot, Fault::CodeIndex(40));
+        case.turbine(&block[40..41]);
+        assert_eq!((case.world.count("shreds_kept"), case.world.count("shreds_discarded")), (kept, discarded));
+    }
+}
