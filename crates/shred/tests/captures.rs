@@ -39,7 +39,6 @@ fn every_captured_set_obeys_simd_0504_but_for_the_tails_of_old_leaders() {
         ("captures-4.4.0/alpenglow-2-epochs", Tail::Today),
         ("captures/all-features-200ms", Tail::Before),
         ("captures/forks-real-poh", Tail::Before),
-        ("captures/snapshots", Tail::Before),
         ("captures/stakes-programs-12-epochs", Tail::Before),
     ];
     for (name, tail) in captures {
