@@ -9,9 +9,9 @@ use {
         sync::{Arc, Mutex, atomic::Ordering::Relaxed},
     },
     tandem_epoch::{
-        CommissionAccounts, EpochActivation, EpochRewards, EpochStakes, InflationInputs, MAX_EPOCH_STAKES_KEPT,
-        RewardDistribution, RewardInfo, RewardInputs, RewardsCalculation, StakesCache, VoteAccounts, calculate_rewards,
-        epoch_inflation_lamports, inflation_start_slot, partition_count, pay_commissions, take_delegator_rewards,
+        CommissionAccounts, EpochActivation, EpochRewards, EpochStakes, MAX_EPOCH_STAKES_KEPT, RewardDistribution,
+        RewardInfo, RewardInputs, RewardsCalculation, StakesCache, VoteAccounts, calculate_rewards, partition_count,
+        pay_commissions, take_delegator_rewards,
     },
     tandem_types::{Epoch, Pubkey},
 };
@@ -140,15 +140,7 @@ impl Bank {
         let votes_of = |epoch: Epoch| self.epoch_stakes.get(&epoch).map(|entry| entry.stakes.vote_accounts());
         let epoch_lamports = match self.ended_under_alpenglow(rewarded_epoch) {
             true => self.inflation_of(rewarded_epoch).map_or(0, |inflation| inflation.lamports),
-            false => epoch_inflation_lamports(&InflationInputs {
-                inflation: &self.inflation,
-                capitalization: self.capitalization.load(Relaxed),
-                epoch: self.epoch,
-                rewarded_epoch,
-                start_slot: inflation_start_slot(&self.features),
-                schedule: &self.chain.epoch_schedule,
-                slot_params: &self.slot_params,
-            }),
+            false => self.inflation_inputs().epoch_lamports(self.capitalization.load(Relaxed), rewarded_epoch),
         };
         let inputs = RewardInputs {
             rewarded_epoch,
@@ -283,6 +275,9 @@ fn epoch_rewards_data(sysvar: &EpochRewards) -> Vec<u8> {
 
 /// protocol.md 6.4.
 const EPOCH_REWARDS_BYTES: usize = 81;
+
+#[cfg(test)]
+mod inflation_tests;
 
 #[cfg(test)]
 mod tests {

@@ -3,9 +3,9 @@
 use {
     crate::{Bank, runtime},
     agave_feature_set::{
-        FeatureSet, deprecate_rent_exemption_threshold, pico_inflation, set_lamports_per_byte_to_696,
-        set_lamports_per_byte_to_1322, set_lamports_per_byte_to_2575, set_lamports_per_byte_to_5080,
-        set_lamports_per_byte_to_6333, set_lamports_per_byte_to_6960,
+        FeatureSet, deprecate_rent_exemption_threshold, double_disinflation_rate, pico_inflation,
+        set_lamports_per_byte_to_696, set_lamports_per_byte_to_1322, set_lamports_per_byte_to_2575,
+        set_lamports_per_byte_to_5080, set_lamports_per_byte_to_6333, set_lamports_per_byte_to_6960,
     },
     agave_precompiles::get_precompiles,
     agave_reserved_account_keys::ReservedAccountKeys,
@@ -16,7 +16,8 @@ use {
     solana_rent::Rent,
     std::{collections::BTreeSet, sync::Arc},
     tandem_epoch::{
-        DOUBLE_DISINFLATION, EpochFeatures, SlotParamsTable, gate_ids::WITHDRAWN, inflation_start_slot,
+        DOUBLE_DISINFLATION, EpochFeatures, SlotParamsTable,
+        gate_ids::{INTEGER_INFLATION, WITHDRAWN},
         inflation_years, with_double_disinflation,
     },
     tandem_types::Pubkey,
@@ -92,9 +93,7 @@ impl Bank {
             self.inflation = Inflation::full();
             self.fees.burn_percent = solana_fee_calculator::DEFAULT_BURN_PERCENT;
         }
-        if new.contains(&DOUBLE_DISINFLATION) {
-            self.double_disinflation();
-        }
+        self.update_inflation_parameters(|id| new.contains(id));
         if !self.features.snapshot().alpenglow {
             self.hashes_per_tick = self.slot_params.at(self.slot).hashes_per_tick_after(self.hashes_per_tick);
         }
@@ -102,10 +101,20 @@ impl Bank {
         self.migrate_programs(&new);
     }
 
-    /// SIMD-0550. Other forks, which may not have the feature, keep the rate they have.
-    pub(crate) fn double_disinflation(&mut self) {
-        let start = inflation_start_slot(&self.features);
-        let years = inflation_years(start, self.epoch, &self.chain.epoch_schedule, &self.slot_params);
+    /// Applies SIMD-0607 and SIMD-0550 to the stored inflation parameters, if `is_new` says that they activate now.
+    /// Under SIMD-0607 no reward depends on these parameters, but snapshots and `getInflationGovernor` show them.
+    pub(crate) fn update_inflation_parameters(&mut self, is_new: impl Fn(&Pubkey) -> bool) {
+        if is_new(&INTEGER_INFLATION) {
+            self.inflation.initial = Inflation::full().initial;
+        }
+        if !is_new(&DOUBLE_DISINFLATION) {
+            return;
+        }
+        if self.features.is_active(&INTEGER_INFLATION) {
+            self.inflation.taper = double_disinflation_rate::TAPER;
+            return;
+        }
+        let years = inflation_years(&self.inflation_inputs());
         self.inflation = with_double_disinflation(&self.inflation, years);
     }
 

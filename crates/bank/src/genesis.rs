@@ -24,7 +24,7 @@ use {
         },
     },
     tandem_accounts::{Accounts, Ancestors},
-    tandem_epoch::{DOUBLE_DISINFLATION, EpochFeatures, SlotParams, SlotParamsTable, StakeMath, StakesCache},
+    tandem_epoch::{EpochFeatures, SlotParams, SlotParamsTable, StakeMath, StakesCache},
     tandem_types::{Hash, Pubkey},
 };
 
@@ -165,9 +165,7 @@ impl Bank {
             self.rent = without_exemption_threshold(&self.rent);
         }
         self.features = Arc::new(features.clone());
-        if features.is_active(&DOUBLE_DISINFLATION) {
-            self.double_disinflation();
-        }
+        self.update_inflation_parameters(|id| features.is_active(id));
         self.write_builtin_accounts();
         self.apply_features(features);
         self.processor.set_execution_cost(runtime::compute_budget(&self.features).to_cost());

@@ -16,8 +16,7 @@ use {
     solana_transaction_error::TransactionError,
     std::sync::{Arc, atomic::Ordering::Relaxed},
     tandem_epoch::{
-        EpochStakes, LeaderSchedule, RewardInfo, SlotLeader, SlotParams, VoteAccounts, inflation_start_slot,
-        inflation_years,
+        EpochStakes, InflationInputs, InflationRates, LeaderSchedule, RewardInfo, SlotLeader, SlotParams, VoteAccounts,
     },
     tandem_types::{BlockId, BlockKey, Epoch, EpochSchedule, Hash, Pubkey, Signature, Slot, UnixTimestamp},
 };
@@ -256,11 +255,19 @@ impl Bank {
         &self.inflation
     }
 
-    /// How long inflation has been going on, from the epoch before it was switched on: the rate falls with it
-    /// (bank.rs: slot_in_year_for_inflation).
-    pub fn inflation_years(&self) -> f64 {
-        let start = inflation_start_slot(&self.features);
-        inflation_years(start, self.epoch, &self.chain.epoch_schedule, &self.slot_params)
+    /// Returns the annual inflation rates of this bank's epoch.
+    pub fn inflation_rates(&self) -> InflationRates {
+        self.inflation_inputs().rates()
+    }
+
+    pub(crate) fn inflation_inputs(&self) -> InflationInputs<'_> {
+        InflationInputs {
+            inflation: &self.inflation,
+            features: &self.features,
+            epoch: self.epoch,
+            schedule: &self.chain.epoch_schedule,
+            slot_params: &self.slot_params,
+        }
     }
 
     pub fn feature_set(&self) -> &Arc<FeatureSet> {

@@ -1,43 +1,83 @@
-//! How many lamports an epoch's validators are paid in all.
+//! The inflation rate, and how many lamports an epoch's validators and stakers are paid in all.
 
 use {
-    crate::slot_params::SlotParamsTable,
+    crate::{
+        DOUBLE_DISINFLATION,
+        gate_ids::INTEGER_INFLATION,
+        integer_inflation::{self, RATE_SCALE},
+        slot_params::SlotParamsTable,
+    },
     agave_feature_set::{FeatureSet, double_disinflation_rate, pico_inflation},
     solana_epoch_schedule::EpochSchedule,
     solana_inflation::Inflation,
+    std::ops::Range,
     tandem_types::{Epoch, Slot},
 };
 
-/// What the first bank of `epoch` knows.
+/// The parts of a bank on which its inflation rate depends.
 #[derive(Clone, Copy, Debug)]
 pub struct InflationInputs<'a> {
+    /// The parameters from the genesis or the snapshot. SIMD-0607 ignores them.
     pub inflation: &'a Inflation,
-    /// Of this bank, after feature activations (which may have created accounts).
-    pub capitalization: u64,
-    /// The epoch that begins.
+    pub features: &'a FeatureSet,
+    /// The bank's epoch. The rate is that of its first slot.
     pub epoch: Epoch,
-    /// The epoch that is paid for.
-    pub rewarded_epoch: Epoch,
-    /// From `inflation_start_slot`.
-    pub start_slot: Slot,
     pub schedule: &'a EpochSchedule,
     pub slot_params: &'a SlotParamsTable,
 }
 
-/// Lamports to split by points (bank.rs: calculate_epoch_inflation_rewards). Floating point is consensus here: agave uses
-/// the same `powf` of the same libm.
-pub fn epoch_inflation_lamports(inputs: &InflationInputs<'_>) -> u64 {
-    let InflationInputs { inflation, capitalization, epoch, rewarded_epoch, start_slot, schedule, slot_params } =
-        *inputs;
-    let years = inflation_years(start_slot, epoch, schedule, slot_params);
-    (inflation.validator(years) * capitalization as f64 * slot_params.epoch_years(rewarded_epoch, schedule)) as u64
+/// Annual inflation rates as fractions of the capitalization, as `getInflationRate` reports them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct InflationRates {
+    pub total: f64,
+    pub validator: f64,
+    pub foundation: f64,
 }
 
-/// How long inflation has been going on when `epoch` begins. It counts from the epoch before the one it was switched on in,
-/// because that epoch was paid first.
-pub fn inflation_years(start_slot: Slot, epoch: Epoch, schedule: &EpochSchedule, slot_params: &SlotParamsTable) -> f64 {
-    let first = schedule.get_first_slot_in_epoch(schedule.get_epoch(start_slot).saturating_sub(1));
-    slot_params.duration_years(first, schedule.get_first_slot_in_epoch(epoch))
+impl InflationInputs<'_> {
+    /// Returns the inflation rewards for `rewarded_epoch`, in lamports (bank.rs: calculate_epoch_inflation_rewards).
+    /// Before SIMD-0607 floating point is part of consensus here: agave uses the same `powf` of the same libm.
+    pub fn epoch_lamports(&self, capitalization: u64, rewarded_epoch: Epoch) -> u64 {
+        let Some(rate) = self.integer_rate() else {
+            let epoch_years = self.slot_params.epoch_years(rewarded_epoch, self.schedule);
+            return (self.inflation.validator(inflation_years(self)) * capitalization as f64 * epoch_years) as u64;
+        };
+        let ns_per_slot = self.slot_params.at(self.schedule.get_first_slot_in_epoch(rewarded_epoch)).ns_per_slot;
+        integer_inflation::rewards(capitalization, rate, self.schedule.get_slots_in_epoch(rewarded_epoch), ns_per_slot)
+    }
+
+    /// Returns the rates from which rewards are computed. Under SIMD-0607 the foundation has no share.
+    pub fn rates(&self) -> InflationRates {
+        if let Some(rate) = self.integer_rate() {
+            let total = rate as f64 / RATE_SCALE as f64;
+            return InflationRates { total, validator: total, foundation: 0.0 };
+        }
+        let (inflation, years) = (self.inflation, inflation_years(self));
+        InflationRates {
+            total: inflation.total(years),
+            validator: inflation.validator(years),
+            foundation: inflation.foundation(years),
+        }
+    }
+
+    /// Returns the rate in integers, or `None` while SIMD-0607 is inactive.
+    pub(crate) fn integer_rate(&self) -> Option<u128> {
+        let doubled_at = self.features.activated_slot(&DOUBLE_DISINFLATION);
+        let rate = || integer_inflation::rate(self.elapsed_slots(), doubled_at, self.slot_params);
+        self.features.is_active(&INTEGER_INFLATION).then(rate)
+    }
+
+    /// Inflation counts from the epoch before the one in which it was switched on, because that epoch was paid first.
+    fn elapsed_slots(&self) -> Range<Slot> {
+        let first_paid = self.schedule.get_epoch(inflation_start_slot(self.features)).saturating_sub(1);
+        self.schedule.get_first_slot_in_epoch(first_paid)..self.schedule.get_first_slot_in_epoch(self.epoch)
+    }
+}
+
+/// Returns how many years inflation has lasted when the bank's epoch begins (bank.rs: slot_in_year_for_inflation).
+pub fn inflation_years(inputs: &InflationInputs<'_>) -> f64 {
+    let slots = inputs.elapsed_slots();
+    inputs.slot_params.duration_years(slots.start, slots.end)
 }
 
 /// SIMD-0550: falls twice as fast from now on, and goes on from today's rate (bank.rs: apply_double_disinflation_rate).
@@ -49,7 +89,7 @@ pub fn with_double_disinflation(inflation: &Inflation, years: f64) -> Inflation 
 }
 
 /// The slot inflation was switched on: the first of the full-inflation features, else of pico inflation, else 0.
-pub fn inflation_start_slot(features: &FeatureSet) -> Slot {
+fn inflation_start_slot(features: &FeatureSet) -> Slot {
     features
         .full_inflation_features_enabled()
         .iter()
@@ -70,16 +110,11 @@ mod tests {
         let genesis = SlotParams::genesis(400_000_000, 78_892_314.984, None);
         let slot_params = SlotParamsTable::new(&FeatureSet::default(), &schedule, genesis);
         let inflation = Inflation::default();
+        let features = FeatureSet::default();
         let lamports = |epoch, rewarded_epoch| {
-            epoch_inflation_lamports(&InflationInputs {
-                inflation: &inflation,
-                capitalization: 500_000_000_000_000_000,
-                epoch,
-                rewarded_epoch,
-                start_slot: 0,
-                schedule: &schedule,
-                slot_params: &slot_params,
-            })
+            let (inflation, schedule, slot_params) = (&inflation, &schedule, &slot_params);
+            let inputs = InflationInputs { inflation, features: &features, epoch, schedule, slot_params };
+            inputs.epoch_lamports(500_000_000_000_000_000, rewarded_epoch)
         };
         let years = 64.0 / 78_892_314.984_f64;
         let rate = 0.08 * 0.85_f64.powf(years);

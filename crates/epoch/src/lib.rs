@@ -14,6 +14,7 @@ mod epoch_stakes;
 mod features;
 pub mod gate_ids;
 mod inflation;
+mod integer_inflation;
 mod leader_schedule;
 mod points;
 mod pubkey_map;
@@ -39,9 +40,7 @@ pub use distribution::{
 };
 pub use epoch_stakes::{EpochStakes, MAX_EPOCH_STAKES_KEPT, NodeVoteAccounts};
 pub use features::{CacheRules, EpochFeatures, InertStakes, StakeMath};
-pub use inflation::{
-    InflationInputs, epoch_inflation_lamports, inflation_start_slot, inflation_years, with_double_disinflation,
-};
+pub use inflation::{InflationInputs, InflationRates, inflation_years, with_double_disinflation};
 pub use leader_schedule::{LeaderSchedule, ScheduleError, SlotLeader};
 pub use points::{EarnedUnder, PointValue};
 pub use pubkey_map::PubkeyMap;

@@ -24,7 +24,7 @@ use {
 pub struct RewardInputs<'a> {
     /// The epoch that ended with the parent block.
     pub rewarded_epoch: Epoch,
-    /// From `epoch_inflation_lamports`.
+    /// From `InflationInputs::epoch_lamports`.
     pub epoch_lamports: u64,
     /// The cache before it enters the new epoch: all delegations.
     pub stakes: &'a StakesCache,

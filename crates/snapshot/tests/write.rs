@@ -4,6 +4,8 @@
 #![allow(clippy::unwrap_used)]
 
 use {
+    solana_account::Account,
+    solana_vote_interface::state::{VoteStateV4, VoteStateVersions},
     std::{
         collections::BTreeMap,
         fs, io,
@@ -13,11 +15,12 @@ use {
         sync::Arc,
     },
     tandem_bank::{Bank, RootView, SnapshotStatuses, Verify},
+    tandem_epoch::{DOUBLE_DISINFLATION, RewardType, gate_ids::INTEGER_INFLATION},
     tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec},
     tandem_snapshot::{
         Base, Compression, Loaded, Snapshot, Source, WriteError, Written, find_newest, load, remove_leftovers, write,
     },
-    tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
+    tandem_types::{EpochSchedule, Hash, Keypair, Pubkey, Signer, Slot},
 };
 
 fn testdata() -> PathBuf {
@@ -112,7 +115,10 @@ impl Chain {
         let (identity, vote, stake) = (key(2), key(3), key(4));
         let spec = ValidatorSpec { identity, vote, stake, lamports: SOL, stake_lamports: 10 * SOL, bls: None };
         let plan = DevelopmentGenesis::new(1_700_000_000, faucet.pubkey(), 100 * SOL, vec![spec]);
-        let genesis = plan.build().unwrap();
+        Self::of(plan.build().unwrap(), faucet)
+    }
+
+    fn of(genesis: Genesis, faucet: Keypair) -> Self {
         let tip = Bank::from_genesis(&genesis.config, genesis.hash).unwrap();
         genesis.slot_zero().entries.iter().for_each(|entry| tip.register_tick(&entry.hash));
         tip.freeze();
@@ -158,6 +164,42 @@ fn an_increment_says_what_is_gone() {
     check(&chain, &[guest.pubkey()]);
     chain.block(&faucet, &guest.pubkey(), SOL);
     check(&chain, &[]);
+}
+
+#[test]
+fn a_bank_loaded_from_a_snapshot_pays_the_same_integer_inflation() {
+    let Chain { genesis, faucet, .. } = Chain::new();
+    let mut config = genesis.config;
+    config.epoch_schedule = EpochSchedule::custom(32, 32, false);
+    // Nine zero bytes are a feature account that activates with the next epoch.
+    let active = config.accounts[&DOUBLE_DISINFLATION].clone();
+    config.accounts.insert(INTEGER_INFLATION, Account { data: vec![0; 9], ..active });
+    let vote = Pubkey::new_from_array([3; 32]);
+    let data = &mut config.accounts.get_mut(&vote).unwrap().data;
+    let state = VoteStateV4 {
+        epoch_credits: vec![(0, 1_000, 0)],
+        inflation_rewards_commission_bps: 0,
+        ..VoteStateV4::deserialize(data, &vote).unwrap()
+    };
+    bincode::serialize_into(&mut data[..], &VoteStateVersions::new_v4(state)).unwrap();
+    let mut steady = Chain::of(Genesis::new(config).unwrap(), faucet.insecure_clone());
+    let guest = Pubkey::new_from_array([9; 32]);
+    (0..32).for_each(|_| steady.block(&faucet, &guest, SOL));
+    assert!(steady.tip.feature_set().is_active(&INTEGER_INFLATION));
+
+    // The first block of the epoch has computed the rewards, and the next one pays them.
+    let folder = tempfile::tempdir().unwrap();
+    let written = write_to(folder.path(), &steady.tip, None);
+    let tip = load_one(&steady.genesis, &written.path, None).bank;
+    assert_same(&tip, &steady.tip);
+    let mut loaded = Chain { genesis: steady.genesis.clone(), faucet: faucet.insecure_clone(), tip };
+    for slot in 33..=64 {
+        [&mut steady, &mut loaded].into_iter().for_each(|chain| chain.block(&faucet, &guest, SOL));
+        let pays_stake = loaded.tip.rewards().iter().any(|(_, info)| info.reward_type == RewardType::Staking);
+        assert_eq!(pays_stake, slot == 33);
+        assert_eq!((loaded.tip.rewards(), loaded.tip.hash()), (steady.tip.rewards(), steady.tip.hash()));
+        assert_eq!(loaded.tip.inflation_rates(), steady.tip.inflation_rates());
+    }
 }
 
 /// Minutes pass while an archive is written, and the chain does not wait.

@@ -22,7 +22,7 @@ use {
         },
     },
     std::collections::{HashMap, hash_map::Entry},
-    tandem_epoch::{RewardInfo, RewardType, VoteAccount, reward_partition},
+    tandem_epoch::{InflationRates, RewardInfo, RewardType, VoteAccount, reward_partition},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -79,13 +79,8 @@ pub fn register(table: &mut Table) {
     table.quick("getInflationRate", |params, context| {
         params.none()?;
         let bank = context.bank(None);
-        let (years, inflation) = (bank.inflation_years(), bank.inflation());
-        Ok(RpcInflationRate {
-            total: inflation.total(years),
-            validator: inflation.validator(years),
-            foundation: inflation.foundation(years),
-            epoch: bank.epoch(),
-        })
+        let InflationRates { total, validator, foundation } = bank.inflation_rates();
+        Ok(RpcInflationRate { total, validator, foundation, epoch: bank.epoch() })
     });
     table.slow("getInflationReward", |params, context| {
         let (addresses, config): (Vec<String>, Option<RpcEpochConfig>) = params.read(1..=2)?;

@@ -6,10 +6,7 @@ use {
     solana_account::{ReadableAccount, WritableAccount},
     solana_sdk_ids::incinerator,
     std::collections::{BTreeMap, HashMap},
-    tandem_epoch::{
-        EarnedUnder, EpochStakes, InflationInputs, MAX_ADMITTED_VOTE_ACCOUNTS, RewardInfo, RewardType, VoteAccounts,
-        epoch_inflation_lamports, inflation_start_slot,
-    },
+    tandem_epoch::{EarnedUnder, EpochStakes, MAX_ADMITTED_VOTE_ACCOUNTS, RewardInfo, RewardType, VoteAccounts},
     tandem_types::{Epoch, Pubkey},
 };
 
@@ -47,15 +44,7 @@ impl Bank {
 
     /// `capitalization`: at the end of the epoch before, with all that is still paid for it, so that an early vote earns no less than a late one.
     pub(crate) fn write_inflation(&self, capitalization: u64) {
-        let lamports = epoch_inflation_lamports(&InflationInputs {
-            inflation: &self.inflation,
-            capitalization,
-            epoch: self.epoch,
-            rewarded_epoch: self.epoch,
-            start_slot: inflation_start_slot(&self.features),
-            schedule: &self.chain.epoch_schedule,
-            slot_params: &self.slot_params,
-        });
+        let lamports = self.inflation_inputs().epoch_lamports(capitalization, self.epoch);
         let current = Inflation { lamports, slots: self.chain.epoch_schedule.slots_per_epoch, epoch: self.epoch };
         let before =
             self.load(&INFLATION).and_then(|(account, _)| Inflation::read(account.data()).map(|(last, _)| last));
