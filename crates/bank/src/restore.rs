@@ -61,8 +61,9 @@ pub struct RestoredBank {
     pub statuses: SnapshotStatuses,
 }
 
+/// The copy of the stakes cache in a snapshot's manifest. No hash covers it, and agave 5.0 leaves it empty.
+#[derive(Default)]
 pub struct RestoredStakes {
-    pub epoch: Epoch,
     pub history: StakeHistory,
     /// Stake and account by vote account.
     pub vote_stakes: HashMap<Pubkey, (u64, AccountSharedData)>,
@@ -88,6 +89,8 @@ pub enum RestoreError {
     NoAccount(Pubkey),
     #[error("the snapshot's stakes do not match its {what} {key}; fetch another one")]
     Stakes { what: &'static str, key: Pubkey },
+    #[error("the snapshot's stake history sysvar {0}; fetch another one")]
+    StakeHistory(&'static str),
     #[error("the snapshot has no stakes of epoch {0}, or nobody may lead in it; fetch another one")]
     EpochStakes(Epoch),
     #[error(
@@ -171,15 +174,18 @@ impl Bank {
         said: Said,
         check: impl FnOnce(&Self, &Said) -> Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
-        self.load_stakes(&said.stakes)?;
+        let history = self.restored_stake_history(&said.stakes)?;
+        // The hashes are verified first, so that stakes and rewards are never computed from damaged accounts.
+        check(self, &said)?;
+        differs("bank hash", hash, self.bank_hash(&said.lt_hash))?;
+        self.load_stakes(history);
+        self.compare_stakes(&said.stakes);
         self.resume_rewards()?;
         self.check_epoch_stakes()?;
         self.check_leader(leader)?;
-        check(self, &said)?;
         self.forks.accounts.check().map_err(|error| StoreError::Unreadable(error.to_string()))?;
         let Said { statuses, lt_hash, .. } = said;
         self.forks.statuses.write().expect("invariant: the forks are new").restore(statuses);
-        differs("bank hash", hash, self.bank_hash(&lt_hash))?;
         let lattice = Lattice { sum: lt_hash, elements: HashMap::new() };
         assert!(self.lattice.set(lattice).is_ok() && self.frozen.set(hash).is_ok(), "a bank is frozen once");
         self.processor.fill_missing_sysvar_cache_entries(self);

@@ -15,14 +15,13 @@ use {
         bank::EpochEntry, deletions::Deletions, statuses::Ended,
     },
     serde::{Deserialize, Serialize, de::DeserializeOwned},
-    solana_account::{AccountSharedData, ReadableAccount},
+    solana_account::AccountSharedData,
     solana_fee_calculator::FeeRateGovernor,
     solana_genesis_config::GenesisConfig,
     solana_hard_forks::HardForks,
     solana_inflation::Inflation,
-    solana_sdk_ids::sysvar,
     std::{
-        collections::{BTreeMap, BTreeSet, HashMap},
+        collections::{BTreeMap, BTreeSet},
         sync::{Arc, atomic::Ordering::Relaxed},
     },
     tandem_accounts::{Accounts, Batch, LtHash, Note, RootedStore, StoreError},
@@ -201,8 +200,6 @@ impl Bank {
         }
         let store = accounts.rooted();
         let deletions = Deletions::read(store)?;
-        let history = store.load(&sysvar::stake_history::id());
-        let history = history.and_then(|(account, _)| bincode::deserialize(account.data()).ok());
         let note = |name: &str| store.note(name)?.ok_or_else(|| RestoreError::Saved(name.to_owned()));
         let mut epoch_stakes = BTreeMap::new();
         for epoch in &saved.epochs {
@@ -245,12 +242,7 @@ impl Bank {
             epoch_schedule: genesis.epoch_schedule.clone(),
             inflation: saved.inflation,
             blockhashes: saved.blockhashes,
-            stakes: RestoredStakes {
-                epoch: genesis.epoch_schedule.get_epoch(saved.slot),
-                history: history.ok_or(RestoreError::NoAccount(sysvar::stake_history::id()))?,
-                vote_stakes: HashMap::new(),
-                delegations: HashMap::new(),
-            },
+            stakes: RestoredStakes::default(),
             epoch_stakes,
             lt_hash: LtHash::from_bytes(lt_hash),
             statuses,

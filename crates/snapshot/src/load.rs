@@ -295,7 +295,6 @@ fn into_restored(archive: ArchiveState) -> RestoredBank {
         inflation: bank.inflation,
         blockhashes: blockhashes(bank.blockhash_queue),
         stakes: RestoredStakes {
-            epoch: stakes.epoch,
             history: stakes.stake_history,
             vote_stakes: stakes
                 .vote_accounts

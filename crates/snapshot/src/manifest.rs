@@ -99,7 +99,7 @@ pub(crate) struct StakesFields<T> {
     pub(crate) vote_accounts: Vec<(Pubkey, (u64, Account))>,
     pub(crate) stake_delegations: Vec<(Pubkey, T)>,
     _unused: u64,
-    pub(crate) epoch: Epoch,
+    _epoch: Epoch,
     pub(crate) stake_history: StakeHistory,
 }
 

@@ -6,10 +6,10 @@ use {
     solana_account::{AccountSharedData, ReadableAccount},
     solana_genesis_config::GenesisConfig,
     solana_sdk_ids::{stake, sysvar, vote},
-    solana_stake_interface::state::Delegation,
+    solana_stake_interface::{stake_history::MAX_ENTRIES, state::Delegation},
     std::sync::{Arc, RwLock, atomic::Ordering::Relaxed},
     tandem_accounts::{Accounts, LtHash, Totals},
-    tandem_epoch::{CacheRules, EpochRewards, StakesCache},
+    tandem_epoch::{CacheRules, EpochRewards, StakeHistory, StakesCache},
     tandem_types::{Epoch, Hash, Pubkey},
 };
 
@@ -22,28 +22,44 @@ impl Bank {
         restored: RestoredBank,
         accounts: Accounts,
     ) -> Result<Arc<Bank>, RestoreError> {
-        Self::assemble(genesis, genesis_hash, restored, accounts, |bank, said| {
-            bank.compare_stakes(&said.stakes);
-            bank.check_statuses(&said.statuses)
-        })
+        Self::assemble(genesis, genesis_hash, restored, accounts, |bank, said| bank.check_statuses(&said.statuses))
     }
 
     pub(super) fn check_all(&self, said: &Said, totals: &Totals) -> Result<(), RestoreError> {
-        self.compare_stakes(&said.stakes);
         self.check_statuses(&said.statuses)?;
         self.check_accounts(&said.lt_hash, totals)
     }
 
-    /// From the accounts alone.
-    pub(super) fn load_stakes(&mut self, said: &RestoredStakes) -> Result<(), RestoreError> {
+    /// Reads the stake history from its sysvar, which the bank hash covers, and checks its form.
+    pub(super) fn restored_stake_history(&self, said: &RestoredStakes) -> Result<StakeHistory, RestoreError> {
+        let id = sysvar::stake_history::id();
+        let history: StakeHistory = match self.load(&id) {
+            Some((account, _)) => {
+                bincode::deserialize(account.data()).map_err(|_| RestoreError::StakeHistory("cannot be decoded"))?
+            }
+            // A partial archive (`restore_part`) may leave the sysvar out. A whole one then fails its lattice hash.
+            None if self.epoch == 0 || !said.history.is_empty() => said.history.clone(),
+            None => return Err(RestoreError::NoAccount(id)),
+        };
+        if history.len() > MAX_ENTRIES {
+            return Err(RestoreError::StakeHistory("has too many entries"));
+        }
+        // Gaps are valid: an epoch without a block has no entry.
+        if !history.is_sorted_by(|newer, older| newer.epoch > older.epoch) {
+            return Err(RestoreError::StakeHistory("is not ordered by epoch"));
+        }
+        if history.first().is_some_and(|newest| newest.epoch >= self.epoch) {
+            return Err(RestoreError::StakeHistory("has an entry for an epoch that has not ended"));
+        }
+        Ok(history)
+    }
+
+    /// Builds the stakes cache from the vote and stake accounts.
+    pub(super) fn load_stakes(&mut self, history: StakeHistory) {
         let mut accounts = self.rooted_accounts_of(&vote::id());
         accounts.extend(self.rooted_accounts_of(&stake::id()));
         let pairs = accounts.iter().map(|(key, account)| (key, account));
-        let rules = self.restored_cache_rules();
-        let cache = StakesCache::restored(pairs, said.epoch, said.history.clone(), &rules);
-        differs("epoch of its stakes", cache.epoch(), self.epoch)?;
-        self.stakes = RwLock::new(cache);
-        Ok(())
+        self.stakes = RwLock::new(StakesCache::restored(pairs, self.epoch, history, &self.restored_cache_rules()));
     }
 
     /// As `cache_rules`, before what is left of the rewards is known.
@@ -52,17 +68,24 @@ impl Bank {
         self.epoch_features.cache_rules(rewards.is_some_and(|rewards| rewards.active))
     }
 
-    /// What a snapshot says of stakes decides nothing: they are read from the accounts, which the bank hash vouches for. But a difference would explain another
-    /// result at the epoch's end, so it is told.
+    /// Logs a warning if the manifest's stakes differ from the accounts. Only the accounts count, but a difference can
+    /// explain why another node computes other rewards at the end of the epoch.
     pub(super) fn compare_stakes(&self, said: &RestoredStakes) {
         if let Some((what, key)) = self.first_difference(said) {
             tracing::warn!(what, %key, "the snapshot's list of stakes differs from its accounts, which count");
         }
     }
 
-    /// It may name inert delegations that we forget.
+    /// Returns the first account that the manifest describes wrongly. An empty history or list is no difference, and
+    /// neither is an inert delegation that the cache has dropped.
     fn first_difference(&self, said: &RestoredStakes) -> Option<(&'static str, Pubkey)> {
         let cache = self.stakes.read().expect("invariant: no panic while the stakes are held");
+        if !said.history.is_empty() && said.history != *cache.history() {
+            return Some(("stake history", sysvar::stake_history::id()));
+        }
+        if said.vote_stakes.is_empty() && said.delegations.is_empty() {
+            return None;
+        }
         let votes = cache.vote_accounts();
         let is_said = |key: &Pubkey, stake: u64, account: &AccountSharedData| {
             said.vote_stakes.get(key).is_some_and(|said| said.0 == stake && said.1 == *account)
@@ -124,5 +147,24 @@ impl Bank {
 
     fn rooted_accounts_of(&self, owner: &Pubkey) -> Vec<(Pubkey, AccountSharedData)> {
         self.forks.accounts.owned_by(owner, &self.ancestors, |_, _| true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::tests::{new_key, world},
+    };
+
+    #[test]
+    fn empty_manifest_stakes_cause_no_warning_and_wrong_ones_do() {
+        let bank = world().start;
+        let mut said = RestoredStakes::default();
+        assert_eq!(bank.first_difference(&said), None);
+        said.delegations.insert(new_key(7), Delegation::default());
+        assert_eq!(bank.first_difference(&said), Some(("vote account", bank.leader.vote)));
+        said.history.add(0, Default::default());
+        assert_eq!(bank.first_difference(&said), Some(("stake history", sysvar::stake_history::id())));
     }
 }
