@@ -104,8 +104,7 @@ impl Bank {
             sysvar.distribute(block.accounted_lamports());
             self.write_epoch_rewards(&sysvar);
             self.move_revenue(|waiting| waiting.saturating_sub(block.revenue.saturating_add(block.burned_revenue)));
-            // Rewards of zero move credits on; they are not part of the record.
-            self.record_rewards(block.accounts.iter().filter(|(_, info, _)| info.lamports > 0));
+            self.record_rewards(block.entries.iter().copied());
         }
         if block.is_last {
             self.distribution = None;
@@ -191,7 +190,7 @@ impl Bank {
     fn begin_rewards(&mut self, calculation: &RewardsCalculation, revenue: u64) -> u64 {
         let payments = pay_commissions(calculation, &self.epoch_features, &self.rent, Collectors(self));
         self.store_rewards(&payments.accounts);
-        self.record_rewards(payments.accounts.iter());
+        self.record_rewards(payments.accounts.iter().map(|(pubkey, info, _)| (*pubkey, *info)));
         self.capitalization.fetch_add(payments.minted_lamports(), Relaxed);
         let stores_per_block = self.slot_params.at(self.slot).reward_stores_per_block;
         let (distribution, sysvar) = RewardDistribution::begin(
@@ -251,9 +250,9 @@ impl Bank {
         self.store(&accounts);
     }
 
-    fn record_rewards<'a>(&self, rewards: impl Iterator<Item = &'a (Pubkey, RewardInfo, AccountSharedData)>) {
+    fn record_rewards(&self, rewards: impl Iterator<Item = (Pubkey, RewardInfo)>) {
         let mut record = self.rewards.lock().expect("invariant: no panic while the rewards are held");
-        record.extend(rewards.map(|(pubkey, info, _)| (*pubkey, *info)));
+        record.extend(rewards);
     }
 }
 

@@ -31,8 +31,10 @@ pub struct RewardDistribution {
 /// What one block writes.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct BlockRewards {
-    /// Accounts to store. Rewards of zero are stored too (credits moved on) but are not part of the record.
+    /// The accounts to store, each with its inflation reward. A reward of zero is stored too, as its credits changed.
     pub accounts: Vec<(Pubkey, RewardInfo, AccountSharedData)>,
+    /// The block's reward entries. An account has one for inflation and one for block revenue, each unless it is zero.
+    pub entries: Vec<(Pubkey, RewardInfo)>,
     pub minted_lamports: u64,
     pub burned_lamports: u64,
     /// Of blocks' fees, out of the sysvar's account: what the accounts got, and what nobody could get.
@@ -133,6 +135,14 @@ impl RewardDistribution {
                 Some((info, account)) => {
                     block.minted_lamports = block.minted_lamports.saturating_add(reward.lamports);
                     block.revenue = block.revenue.saturating_add(reward.revenue);
+                    let revenue = RewardInfo {
+                        reward_type: RewardType::BlockRevenueSharing,
+                        lamports: i64::try_from(reward.revenue).unwrap_or(i64::MAX),
+                        post_balance: info.post_balance,
+                        commission_bps: None,
+                    };
+                    let entries = [info, revenue].into_iter().filter(|entry| entry.lamports > 0);
+                    block.entries.extend(entries.map(|entry| (reward.stake_account, entry)));
                     block.accounts.push((reward.stake_account, info, account));
                 }
                 None => {
@@ -199,7 +209,7 @@ fn pay(
     let effective = features.stake_math.effective(&stake.delegation, epoch, stakes.history());
     let info = RewardInfo {
         reward_type: if effective == 0 { RewardType::DeactivatedStake } else { RewardType::Staking },
-        lamports: i64::try_from(lamports).ok()?,
+        lamports: i64::try_from(reward.lamports).ok()?,
         post_balance: account.lamports(),
         commission_bps: reward.commission_bps,
     };

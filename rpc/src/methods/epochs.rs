@@ -11,7 +11,8 @@ use {
         params::{at_least_confirmed, bank, bank_of, parse, with_context},
         table::Table,
     },
-    agave_feature_set::{commission_rate_in_basis_points, upgrade_bpf_stake_program_to_v5},
+    agave_feature_set::{block_revenue_sharing, commission_rate_in_basis_points, upgrade_bpf_stake_program_to_v5},
+    serde::Serialize,
     solana_commitment_config::CommitmentConfig,
     solana_epoch_info::EpochInfo,
     solana_rpc_client_types::{
@@ -173,12 +174,31 @@ fn vote_account(
     }
 }
 
+/// An element of the answer to `getInflationReward`, with the field that agave 4.5 adds.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct InflationReward {
+    #[serde(flatten)]
+    reward: RpcInflationReward,
+    /// The part of `amount` that is block revenue. It is null for an epoch without block revenue sharing.
+    block_reward_amount: Option<u64>,
+}
+
+/// What one block paid to one account for an epoch.
+struct Payment {
+    slot: Slot,
+    /// The entry of the inflation reward, or else that of the block revenue.
+    entry: RewardInfo,
+    inflation: u64,
+    revenue: u64,
+}
+
 /// Rewards for an epoch are in the first blocks of the next one: commissions in the first, stakes' in those after it.
 fn inflation_rewards(
     context: &Context,
     addresses: &[Pubkey],
     config: RpcEpochConfig,
-) -> Reply<Vec<Option<RpcInflationReward>>> {
+) -> Reply<Vec<Option<InflationReward>>> {
     let bank = bank(context, config.commitment, config.min_context_slot)?;
     let schedule = bank.epoch_schedule();
     let epoch = config.epoch.unwrap_or_else(|| schedule.get_epoch(bank.slot()).saturating_sub(1));
@@ -200,9 +220,9 @@ fn inflation_rewards(
     let paying = blocks(boundary.slot.saturating_add(1), partitions);
     // Many addresses are paid in one block, which may have to be read from disk.
     let mut read: HashMap<Slot, Vec<(Pubkey, RewardInfo)>> = HashMap::new();
-    let mut reward = |address: &Pubkey| -> Reply<Option<(Slot, RewardInfo)>> {
-        if let Some(commission) = paid_in(&boundary.rewards, address, |kind| kind == RewardType::Voting) {
-            return Ok(Some((boundary.slot, commission)));
+    let mut reward = |address: &Pubkey| -> Reply<Option<Payment>> {
+        if let Some(commission) = payment(boundary.slot, &boundary.rewards, address, &[RewardType::Voting]) {
+            return Ok(Some(commission));
         }
         if partitions == 0 {
             return Ok(None);
@@ -211,7 +231,6 @@ fn inflation_rewards(
             let complete = boundary.block_height.saturating_add(partitions as u64).saturating_add(1);
             return Err(rewards_are_paid(bank.slot(), bank.block_height(), complete));
         };
-        let of_stake = |kind| matches!(kind, RewardType::Staking | RewardType::DeactivatedStake);
         let rewards = match read.entry(*slot) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
@@ -219,26 +238,33 @@ fn inflation_rewards(
                 place.insert(rewards)
             }
         };
-        Ok(paid_in(rewards, address, of_stake).map(|info| (*slot, info)))
+        Ok(payment(*slot, rewards, address, &[RewardType::Staking, RewardType::DeactivatedStake]))
     };
-    let shown = |(effective_slot, info): (Slot, RewardInfo)| RpcInflationReward {
-        epoch,
-        effective_slot,
-        amount: info.lamports.unsigned_abs(),
-        post_balance: info.post_balance,
-        commission: info.commission_bps.map(|bps| u8::try_from(bps / 100).unwrap_or(u8::MAX)),
-        commission_bps: info.commission_bps,
+    let shares_revenue =
+        bank.feature_set().activated_slot(&block_revenue_sharing::id()).is_some_and(|slot| slot < first_slot);
+    let shown = |Payment { slot, entry, inflation, revenue }| InflationReward {
+        reward: RpcInflationReward {
+            epoch,
+            effective_slot: slot,
+            amount: inflation.saturating_add(revenue),
+            post_balance: entry.post_balance,
+            commission: entry.commission_bps.map(|bps| u8::try_from(bps / 100).unwrap_or(u8::MAX)),
+            commission_bps: entry.commission_bps,
+        },
+        block_reward_amount: shares_revenue.then_some(revenue),
     };
     addresses.iter().map(|address| Ok(reward(address)?.map(shown))).collect()
 }
 
-fn paid_in(
-    rewards: &[(Pubkey, RewardInfo)],
-    address: &Pubkey,
-    is_wanted: impl Fn(RewardType) -> bool,
-) -> Option<RewardInfo> {
-    let found = rewards.iter().rfind(|(key, info)| key == address && is_wanted(info.reward_type));
-    found.map(|(_, info)| *info)
+/// Finds the block revenue of `address`, and its inflation reward of one of `types`, among the rewards of a block.
+fn payment(slot: Slot, rewards: &[(Pubkey, RewardInfo)], address: &Pubkey, types: &[RewardType]) -> Option<Payment> {
+    let find = |types: &[RewardType]| {
+        let found = rewards.iter().rfind(|(key, entry)| key == address && types.contains(&entry.reward_type));
+        found.map(|(_, entry)| *entry)
+    };
+    let (inflation, revenue) = (find(types), find(&[RewardType::BlockRevenueSharing]));
+    let lamports = |entry: Option<RewardInfo>| entry.map_or(0, |entry| entry.lamports.unsigned_abs());
+    Some(Payment { slot, entry: inflation.or(revenue)?, inflation: lamports(inflation), revenue: lamports(revenue) })
 }
 
 /// Agave request.rs: DELINQUENT_VALIDATOR_SLOT_DISTANCE, MAX_GET_SLOT_LEADERS, MAX_GET_INFLATION_REWARD_ADDRESSES,

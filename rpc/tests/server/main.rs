@@ -6,5 +6,6 @@ mod files;
 mod http;
 mod node;
 mod prices;
+mod rewards;
 mod websocket;
 mod whole;

@@ -13,7 +13,7 @@ use {
     },
     tandem_bank::{Bank, Verify},
     tandem_chain::{Arrived, BlockRecord, ChainEvent, ChainView, History, TransactionRecord, VoteSeen},
-    tandem_genesis::{DevelopmentGenesis, ValidatorSpec, bls_pubkey},
+    tandem_genesis::{DevelopmentGenesis, GenesisConfig, ValidatorSpec, bls_pubkey},
     tandem_rpc::{AccountIndex, Context, Files, Health, PubsubConfig, RpcServer, Scans, Submission, SubmitError},
     tandem_types::{Hash, Keypair, Pubkey, Signer, VersionedTransaction},
     tempfile::TempDir,
@@ -48,6 +48,20 @@ impl Node {
     }
 
     pub fn start_with(pubsub: PubsubConfig, account_index: AccountIndex) -> Self {
+        Self::start_from(pubsub, account_index, false, |_| {})
+    }
+
+    /// Starts a chain under Alpenglow, from the usual genesis after `change`.
+    pub fn start_alpenglow(change: impl FnOnce(&mut GenesisConfig)) -> Self {
+        Self::start_from(PubsubConfig { blocks: false, votes: false }, AccountIndex::default(), true, change)
+    }
+
+    fn start_from(
+        pubsub: PubsubConfig,
+        account_index: AccountIndex,
+        alpenglow: bool,
+        change: impl FnOnce(&mut GenesisConfig),
+    ) -> Self {
         let (faucet, identity, vote, stake) = (Keypair::new_from_array([1; 32]), key(10), key(11), key(12));
         let spec = ValidatorSpec {
             identity,
@@ -59,10 +73,12 @@ impl Node {
         };
         let genesis = DevelopmentGenesis {
             slots_per_epoch: 64,
+            alpenglow,
             ..DevelopmentGenesis::new(1_700_000_000, faucet.pubkey(), 1_000_000 * SOL, vec![spec])
         };
         let mut genesis = genesis.build().unwrap();
         genesis.config.accounts.insert(key(13), placed_vote_account());
+        change(&mut genesis.config);
         let start = Bank::from_genesis(&genesis.config, genesis.hash).unwrap();
         start.forks().record_transactions(true);
         finish(&start);
