@@ -79,6 +79,7 @@ function judge(name, question, theirs, ours) {
   asked += 1;
   if (isEqual(theirs, ours)) { equal += 1; return; }
   for (const entry of explained.filter(({ of }) => of.includes(name))) {
+    if (entry.theirsIsNull && theirs.answer?.result?.value !== null) continue;
     const [one, other] = [theirs, ours].map((value) => structuredClone(value));
     (entry.without ?? []).forEach((path) => { without(one, path.split('.')); without(other, path.split('.')); });
     if (entry.once) for (const side of [one, other]) { side.told = [...new Set(side.told.map((told) => JSON.stringify(told)))]; side.count = side.told.length; }

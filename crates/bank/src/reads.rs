@@ -12,7 +12,6 @@ use {
     solana_runtime_transaction::transaction_meta::TransactionMeta,
     solana_sdk_ids::sysvar,
     solana_slot_hashes::SlotHashes,
-    solana_svm_transaction::svm_message::SVMStaticMessage,
     solana_transaction_error::TransactionError,
     std::sync::{Arc, atomic::Ordering::Relaxed},
     tandem_epoch::{
@@ -192,12 +191,8 @@ impl Bank {
         Some((self.block_height + crate::checks::AGE_MAX).saturating_sub(age))
     }
 
-    /// What the transaction would pay; `None` if its blockhash or nonce is unknown, or its limits cannot be read.
+    /// Returns the fee that the transaction would pay, whatever its blockhash; `None` if its compute budget is invalid.
     pub fn fee_for_message(&self, tx: &PreparedTx) -> Option<u64> {
-        let is_known = self.with_blockhashes(|queue| queue.age(tx.recent_blockhash()).is_some());
-        if !is_known {
-            self.nonce_of(tx, false)?;
-        }
         let config = tx.transaction_configuration(&self.features).ok()?;
         Some(self.fee_details(tx, &config).total_fee())
     }

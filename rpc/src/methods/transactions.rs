@@ -21,7 +21,6 @@ use {
         },
         response::{Response, RpcBlockhash, RpcSimulateTransactionResult, UiLoadedAddresses},
     },
-    solana_transaction_error::AddressLoaderError,
     solana_transaction_status::{
         UiInnerInstructions, UiTransactionEncoding, map_inner_instructions, parse_ui_inner_instructions,
     },
@@ -67,21 +66,18 @@ pub fn register(table: &mut Table) {
     });
 }
 
-/// `None`: nothing is known of its blockhash.
+/// Computes the fee from the message alone, as agave 4.5 does: its blockhash, nonce and lookup tables need not exist.
 fn fee(bank: &Bank, message: VersionedMessage) -> Reply<Option<u64>> {
     let unfit = |reason: String| invalid(format!("invalid transaction message: {reason}"));
-    let message = SanitizedVersionedMessage::try_from(message).map_err(|error| unfit(error.to_string()))?.message;
+    let mut message = SanitizedVersionedMessage::try_from(message).map_err(|error| unfit(error.to_string()))?.message;
+    // The fee does not depend on the accounts of an instruction, and program ids never come from a lookup table.
+    if let VersionedMessage::V0(message) = &mut message {
+        message.address_table_lookups.clear();
+        message.instructions.iter_mut().for_each(|instruction| instruction.accounts.clear());
+    }
     let signatures = vec![Signature::default(); usize::from(message.header().num_required_signatures)];
-    let prepared = bank.prepare(VersionedTransaction { signatures, message }, Verify::Done).map_err(|error| {
-        // Of a message alone agave says this in other words than of a transaction.
-        unfit(match error {
-            TransactionError::AddressLookupTableNotFound => AddressLoaderError::LookupTableAccountNotFound.to_string(),
-            TransactionError::InvalidAddressLookupTableOwner => AddressLoaderError::InvalidAccountOwner.to_string(),
-            TransactionError::InvalidAddressLookupTableData => AddressLoaderError::InvalidAccountData.to_string(),
-            TransactionError::InvalidAddressLookupTableIndex => AddressLoaderError::InvalidLookupIndex.to_string(),
-            other => other.to_string(),
-        })
-    })?;
+    let transaction = VersionedTransaction { signatures, message };
+    let prepared = bank.prepare(transaction, Verify::Done).map_err(|error| unfit(error.to_string()))?;
     Ok(bank.fee_for_message(&prepared))
 }
 

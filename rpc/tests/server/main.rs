@@ -4,6 +4,7 @@
 mod epochs;
 mod files;
 mod http;
+mod messages;
 mod node;
 mod prices;
 mod rewards;
