@@ -19,6 +19,7 @@ use {
         filter::RpcFilterType,
         response::{OptionalContext, Response, RpcKeyedAccount},
     },
+    solana_sdk_ids::bpf_loader_upgradeable,
     tandem_bank::Bank,
     tandem_epoch::VoteAccount,
     tandem_types::Pubkey,
@@ -193,11 +194,10 @@ pub fn show(
     if tokens::is_token_program(account.owner()) && encoding == UiAccountEncoding::JsonParsed {
         return tokens::show(bank, key, account);
     }
-    // What writes accounts out in JSON knows vote accounts up to the fourth layout.
     if encoding == UiAccountEncoding::JsonParsed
-        && let Some(older) = VoteAccount::parse(account).ok().and_then(|account| account.in_v4())
+        && let Some(substitute) = substitute_for_parsing(account)
     {
-        let mut shown = encode_ui_account(key, &older, encoding, None, None);
+        let mut shown = encode_ui_account(key, &substitute, encoding, None, None);
         let space = account.data().len() as u64;
         if let UiAccountData::Json(parsed) = &mut shown.data {
             parsed.space = space;
@@ -205,6 +205,20 @@ pub fn show(
         return UiAccount { space: Some(space), ..shown };
     }
     encode_ui_account(key, account, encoding, None, slice)
+}
+
+/// Returns the account in a form that the linked account decoder parses correctly, or `None` if it has that form.
+fn substitute_for_parsing(account: &AccountSharedData) -> Option<AccountSharedData> {
+    // ProgramData (tag 3) without an upgrade authority. Its code begins at byte 45, and the decoder looks at byte 13.
+    if bpf_loader_upgradeable::check_id(account.owner())
+        && let Some(header @ [3, 0, 0, 0, .., 0]) = account.data().first_chunk::<13>()
+    {
+        let mut substitute = account.clone();
+        substitute.set_data_from_slice(&[&header[..], account.data().get(45..).unwrap_or_default()].concat());
+        return Some(substitute);
+    }
+    // The decoder knows vote accounts up to version 4.
+    VoteAccount::parse(account).ok()?.in_v4()
 }
 
 /// Agave request.rs: MAX_MULTIPLE_ACCOUNTS, MAX_GET_PROGRAM_ACCOUNT_FILTERS; system-interface:

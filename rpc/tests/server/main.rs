@@ -7,6 +7,7 @@ mod http;
 mod messages;
 mod node;
 mod prices;
+mod program_data;
 mod rewards;
 mod websocket;
 mod whole;
