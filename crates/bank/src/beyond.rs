@@ -10,6 +10,7 @@ use {
     solana_account::ReadableAccount,
     solana_feature_gate_interface as feature,
     std::fmt,
+    tandem_epoch::gate_ids::TEST_GATE,
     tandem_types::{Pubkey, Slot},
 };
 
@@ -51,7 +52,8 @@ impl GateAccount {
     /// From an account of the feature program; `None` if it is no feature account.
     pub fn of(id: &Pubkey, data: &[u8]) -> Option<Self> {
         let activated_at = bincode::deserialize::<feature::Feature>(data).ok()?.activated_at;
-        Some(Self { id: *id, gate: Gate::find(id), activated_at })
+        let gate = if *id == TEST_GATE { Some(ANNOUNCED_TEST_GATE) } else { Gate::find(id) };
+        Some(Self { id: *id, gate, activated_at })
     }
 
     /// Nobody here can execute a block once it is active.
@@ -138,6 +140,10 @@ fn list(gates: &[GateAccount]) -> String {
     gates.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
+/// This row keeps the exit ahead of an announced gate under test while every real gate has its rules.
+const ANNOUNCED_TEST_GATE: Gate =
+    Gate { id: TEST_GATE, name: "test_gate_without_rules", simd: None, release: "unreleased", rules: Rules::Announced };
+
 #[cfg(test)]
 mod tests {
     use {
@@ -153,7 +159,6 @@ mod tests {
     };
 
     const KEY: Pubkey = Pubkey::new_from_array([77; 32]);
-    const NO_FLOATS: Pubkey = Pubkey::from_str_const("7AzqUCKQjoCKhWDDHgEYkTY8iRwWtuuxHogcmx1UJzR8");
 
     fn feature_account(activated_at: Option<Slot>) -> AccountSharedData {
         feature::create_account(&Feature { activated_at }, 1_000_000)
@@ -200,10 +205,10 @@ mod tests {
 
     #[test]
     fn a_gate_that_was_heard_of_is_named() {
-        let start = world_with(vec![(KEY, feature_account(Some(0))), (NO_FLOATS, feature_account(Some(0)))]).start;
+        let start = world_with(vec![(KEY, feature_account(Some(0))), (TEST_GATE, feature_account(Some(0)))]).start;
         let said = start.beyond_us().unwrap().to_string();
         assert!(said.starts_with("2 active feature(s) are unknown to this version, the first "), "{said}");
-        let named = format!("{NO_FLOATS} remove_runtime_float_ops (SIMD-0607, agave 4.5)");
+        let named = format!("{TEST_GATE} test_gate_without_rules (agave unreleased)");
         assert!(start.foreign_gates().iter().any(|gate| gate.to_string() == named), "{:?}", start.foreign_gates());
     }
 
@@ -263,13 +268,10 @@ mod tests {
 
     #[test]
     fn a_gate_that_is_real_and_lacks_its_rules_here_ends_the_node_with_the_epoch() {
-        let start = world_with(vec![(NO_FLOATS, feature_account(None)), (KEY, feature_account(None))]).start;
+        let start = world_with(vec![(TEST_GATE, feature_account(None)), (KEY, feature_account(None))]).start;
         assert_eq!((start.beyond_us(), start.beyond_us_at(SLOTS_PER_EPOCH - 1)), (None, None));
         assert_eq!(start.ends_at(), Some(SLOTS_PER_EPOCH));
         let said = start.beyond_us_at(SLOTS_PER_EPOCH).unwrap().to_string();
-        assert!(
-            said.starts_with(&format!("{NO_FLOATS} remove_runtime_float_ops (SIMD-0607, agave 4.5) begins")),
-            "{said}"
-        );
+        assert!(said.starts_with(&format!("{TEST_GATE} test_gate_without_rules (agave unreleased) begins")), "{said}");
     }
 }

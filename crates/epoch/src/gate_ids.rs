@@ -36,3 +36,7 @@ pub const STRICTER_SHREDS: Pubkey = Pubkey::from_str_const("s5o4YoA9zUrw9j4v335n
 /// hold. A pending one is never activated, because the cluster's validators do not activate it either.
 pub const WITHDRAWN: [Pubkey; 3] =
     [increase_tx_account_lock_limit::ID, alpenglow_fast_leader_handover::ID, enable_big_mod_exp_syscall::ID];
+
+/// A gate that is announced and never gets rules, with which tests make a node exit ahead of an epoch boundary.
+/// Nobody has the key of this address, so only a genesis can create its feature account.
+pub const TEST_GATE: Pubkey = Pubkey::from_str_const("TandemTestGate11111111111111111111111111111");

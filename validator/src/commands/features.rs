@@ -104,28 +104,32 @@ fn who(account: &GateAccount) -> &'static str {
 mod tests {
     use {
         super::*,
-        crate::commands::gates::tests::{ALPENGLOW, REAL, UNHEARD_OF, gates},
+        crate::commands::gates::tests::{ALPENGLOW, ANNOUNCED, UNHEARD_OF, gates},
+        tandem_epoch::gate_ids::INTEGER_INFLATION,
         tandem_types::Pubkey,
     };
 
     #[test]
     fn a_gate_is_shown_with_who_has_it_and_since_when() {
-        let all = gates(&[(ALPENGLOW, Some(40)), (REAL, None), (UNHEARD_OF, None)]);
+        let all = gates(&[(ALPENGLOW, Some(40)), (ANNOUNCED, None), (UNHEARD_OF, None)]);
         let lines: Vec<String> = all.accounts.iter().map(|account| line(&all, account)).collect();
         assert!(lines[0].starts_with("known      active since slot 40, epoch 1 "), "{}", lines[0]);
-        assert!(lines[1].starts_with("announced  waiting for epoch 1 ") && lines[1].contains("SIMD-0607"));
+        assert!(
+            lines[1].starts_with("announced  waiting for epoch 1 ") && lines[1].contains("test_gate_without_rules")
+        );
         assert!(lines[2].starts_with("foreign ") && lines[2].ends_with(&UNHEARD_OF.to_string()));
     }
 
     #[test]
     fn it_fails_where_this_version_cannot_follow() {
         assert!(judge(&gates(&[(ALPENGLOW, Some(1)), (UNHEARD_OF, None)])).is_ok());
-        let waits = gates(&[(REAL, None)]);
+        let waits = gates(&[(ANNOUNCED, None)]);
         let failure = judge(&waits).unwrap_err();
         assert!(failure.what.contains("from slot 32 on"), "{failure}");
         let shown = to_json(&waits, Some(&failure));
         assert_eq!((&shown["can_follow"], &shown["ends_at"]), (&json!(false), &json!(32)));
-        assert_eq!(shown["features"][0]["simd"], 607);
+        assert_eq!(shown["features"][0]["rules"], "announced");
+        assert_eq!(to_json(&gates(&[(INTEGER_INFLATION, None)]), None)["features"][0]["simd"], 607);
         let given_up = Pubkey::from_str_const("7411E6gFQLDhQkdRjmpXwM1hzHMMoYQUjHicmvGPC1Nf");
         assert!(judge(&gates(&[(given_up, Some(9))])).is_ok(), "a public cluster's");
         let older = judge(&gates(&[(given_up, Some(0))])).unwrap_err();

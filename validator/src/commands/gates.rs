@@ -79,8 +79,8 @@ const SHOWN: usize = 4;
 pub mod tests {
     use super::*;
 
-    /// One that this version lacks.
-    pub const REAL: Pubkey = Pubkey::from_str_const("7AzqUCKQjoCKhWDDHgEYkTY8iRwWtuuxHogcmx1UJzR8");
+    /// A gate that this version knows by name, and whose rules it lacks.
+    pub const ANNOUNCED: Pubkey = tandem_epoch::gate_ids::TEST_GATE;
     pub const ALPENGLOW: Pubkey = Pubkey::from_str_const("A1pengvuM6JEcyNuTnMqepBKhwHE3N6PmUrdATGawhJS");
     pub const UNHEARD_OF: Pubkey = Pubkey::new_from_array([7; 32]);
 
@@ -99,18 +99,18 @@ pub mod tests {
     #[test]
     fn what_is_no_gate_is_left_out() {
         assert!(read(&json!({ "pubkey": "x" })).is_none());
-        let zeros = json!({ "pubkey": REAL.to_string(), "account": { "data": ["", "base64"] } });
+        let zeros = json!({ "pubkey": ANNOUNCED.to_string(), "account": { "data": ["", "base64"] } });
         assert!(read(&zeros).is_none());
     }
 
     #[test]
     fn only_what_the_cluster_means_ends_this_version() {
-        let all = gates(&[(ALPENGLOW, Some(3)), (REAL, None), (UNHEARD_OF, None)]);
+        let all = gates(&[(ALPENGLOW, Some(3)), (ANNOUNCED, None), (UNHEARD_OF, None)]);
         assert_eq!(all.foreign().count(), 0);
         let (slot, ending) = all.end().unwrap();
-        assert_eq!((slot, names(ending)), (32, format!("{REAL} remove_runtime_float_ops (SIMD-0607, agave 4.5)")));
+        assert_eq!((slot, names(ending)), (32, format!("{ANNOUNCED} test_gate_without_rules (agave unreleased)")));
         assert_eq!(names(all.unheard_of()), UNHEARD_OF.to_string());
-        let active = gates(&[(REAL, Some(3)), (UNHEARD_OF, Some(4))]);
+        let active = gates(&[(ANNOUNCED, Some(3)), (UNHEARD_OF, Some(4))]);
         assert!(active.end().is_none() && active.foreign().count() == 2);
         assert!(gates(&[(ALPENGLOW, None)]).end().is_some());
     }

@@ -6,14 +6,13 @@ use {
     solana_account::{Account, AccountSharedData},
     solana_feature_gate_interface::{self as feature, Feature},
     std::collections::BTreeSet,
+    tandem_epoch::gate_ids::TEST_GATE,
     tandem_genesis::{ALPENGLOW, Genesis},
     tandem_lab::harness::etcd::{self, Etcd},
     tandem_types::Pubkey,
     tandem_witness::{Judge, RecordKind, Vote, read_log},
 };
 
-/// One of agave 4.5.
-pub const NO_FLOATS: Pubkey = Pubkey::from_str_const("7AzqUCKQjoCKhWDDHgEYkTY8iRwWtuuxHogcmx1UJzR8");
 /// As a message says it.
 pub const NOTARIZE: u8 = 1;
 /// As short as they may be.
@@ -37,10 +36,14 @@ fn a_node_ends_where_rules_begin_that_this_version_lacks() {
     }
     for consensus in ["--tower-bft", "--alpenglow"] {
         let told = "whose rules this version does not have: it will end there";
-        let last = ended_with_the_epoch(consensus, NO_FLOATS, told, CANNOT_FOLLOW);
-        for part in
-            ["error: ", &format!("slot {SLOTS_PER_EPOCH} "), &NO_FLOATS.to_string(), "SIMD-0607", "run a newer version"]
-        {
+        let last = ended_with_the_epoch(consensus, TEST_GATE, told, CANNOT_FOLLOW);
+        for part in [
+            "error: ",
+            &format!("slot {SLOTS_PER_EPOCH} "),
+            &TEST_GATE.to_string(),
+            "test_gate_without_rules",
+            "run a newer version",
+        ] {
             assert!(last.contains(part), "{last:?} lacks {part:?}");
         }
     }

@@ -5,6 +5,7 @@ use {
     solana_account::{Account, AccountSharedData},
     solana_feature_gate_interface::{self as feature, Feature},
     std::os::unix::fs::PermissionsExt,
+    tandem_epoch::gate_ids::TEST_GATE,
     tandem_genesis::Genesis,
     tandem_lab::harness::{
         self, Ports, active,
@@ -25,7 +26,7 @@ const IDLE_GATE: Pubkey = Pubkey::from_str_const("FCsQnd4V52NESBhVURWYSWBbmLFzgx
 #[test]
 fn a_pair_ends_before_an_announced_gate_and_the_cluster_goes_on() {
     if etcd::is_installed("a_pair_ends_before_an_announced_gate_and_the_cluster_goes_on") {
-        pair_ends(alpenglow::NO_FLOATS, "whose rules this version does not have: it will end there");
+        pair_ends(TEST_GATE, "whose rules this version does not have: it will end there");
     }
 }
 

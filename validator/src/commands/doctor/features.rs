@@ -50,7 +50,7 @@ mod tests {
         super::*,
         crate::commands::{
             finding::Verdict,
-            gates::tests::{ALPENGLOW, REAL, UNHEARD_OF, gates},
+            gates::tests::{ALPENGLOW, ANNOUNCED, UNHEARD_OF, gates},
         },
     };
 
@@ -59,12 +59,12 @@ mod tests {
         let judge = |accounts: &[_]| judge(&gates(accounts));
         assert_eq!(judge(&[(ALPENGLOW, Some(1))]).verdict, Verdict::Ok);
         assert_eq!(judge(&[(UNHEARD_OF, None)]).verdict, Verdict::Warn);
-        let waits = judge(&[(UNHEARD_OF, None), (REAL, None)]);
+        let waits = judge(&[(UNHEARD_OF, None), (ANNOUNCED, None)]);
         assert_eq!(waits.verdict, Verdict::Fail);
-        assert!(waits.fact.contains("SIMD-0607") && waits.reason.unwrap().contains("ends at slot 32"));
+        assert!(waits.fact.contains("test_gate_without_rules") && waits.reason.unwrap().contains("ends at slot 32"));
         assert!(judge(&[(ALPENGLOW, None)]).remedy.unwrap().starts_with("let agave vote"));
-        assert_eq!(judge(&[(ALPENGLOW, None), (REAL, None)]).remedy.as_deref(), Some(UPGRADE));
-        let active = judge(&[(REAL, Some(500)), (UNHEARD_OF, Some(700)), (ALPENGLOW, Some(1))]);
+        assert_eq!(judge(&[(ALPENGLOW, None), (ANNOUNCED, None)]).remedy.as_deref(), Some(UPGRADE));
+        let active = judge(&[(ANNOUNCED, Some(500)), (UNHEARD_OF, Some(700)), (ALPENGLOW, Some(1))]);
         assert_eq!(active.verdict, Verdict::Fail);
         assert!(active.fact.starts_with("2 active") && active.fact.contains("since slot 500:"), "{}", active.fact);
         let many = judge(&[(UNHEARD_OF, Some(1)); 9]);

@@ -5,10 +5,8 @@ use {
     crate::topology::Disagreed,
     solana_feature_gate_interface::{self as feature, Feature},
     tandem_accounts::{Batch, Version},
+    tandem_epoch::gate_ids::TEST_GATE,
 };
-
-/// A gate whose rules this version is known to lack.
-const NO_FLOATS: Pubkey = Pubkey::from_str_const("7AzqUCKQjoCKhWDDHgEYkTY8iRwWtuuxHogcmx1UJzR8");
 
 impl Case {
     /// For the next epoch.
@@ -49,11 +47,13 @@ fn nothing_is_executed_by_rules_that_this_version_lacks() {
 fn a_gate_that_is_known_to_come_ends_the_node_before_its_epoch() {
     let mut case = Case::of(world_of(|genesis| genesis.slots_per_epoch = 32));
     case.insert_line(&[31, 32]);
-    case.gate_waits(NO_FLOATS);
+    case.gate_waits(TEST_GATE);
     case.run();
     assert_eq!(case.frozen().iter().map(|bank| bank.slot()).collect::<Vec<_>>(), [31]);
     let reason = case.cannot_follow();
-    assert!(reason.contains("slot 32") && reason.contains("SIMD-0607") && reason.contains("newer version"), "{reason}");
+    for part in ["slot 32", "test_gate_without_rules", "newer version"] {
+        assert!(reason.contains(part), "{reason}");
+    }
     assert!(case.world.shared.views.lacks_rules.load(Relaxed), "the exit status says so");
 }
 
