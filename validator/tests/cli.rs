@@ -4,7 +4,7 @@
 use {
     serde_json::Value,
     std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command},
-    tandem_genesis::{ALPENGLOW, FEATURES_ALWAYS_OBEYED, Genesis},
+    tandem_genesis::{ALPENGLOW, AgaveRelease, FEATURES_ALWAYS_OBEYED, Genesis},
     tandem_lab::harness::Bench,
     tandem_types::Pubkey,
 };
@@ -63,6 +63,25 @@ fn a_cluster_begins_with_alpenglow_unless_told_otherwise() {
     let addresses = format!("genesis -l @g --bootstrap-validator {i} {v} {s}");
     bench.fails(&format!("{addresses} --alpenglow"), USAGE, &[&i.to_string(), "BLS key", "--tower-bft"]);
     assert_eq!(bench.json(&addresses)["consensus"], "tower-bft");
+}
+
+#[test]
+fn a_genesis_has_the_gates_of_agave_4_5_unless_another_release_is_named() {
+    let bench = bench();
+    let with = "--bootstrap-validator @i.json @v.json @s.json --all-features";
+    for (folder, flag, release) in [
+        ("a", "", AgaveRelease::V4_5),
+        ("b", "--agave-release 4.4", AgaveRelease::V4_4),
+        ("c", "--agave-release 4.4.0", AgaveRelease::V4_4),
+    ] {
+        bench.text(&format!("genesis -l @{folder} {with} {flag}"));
+        let accounts = Genesis::load(&bench.path(folder)).unwrap().config.accounts;
+        let gates = accounts.iter().filter(|(_, account)| solana_feature_gate_interface::check_id(&account.owner));
+        assert!(gates.map(|(id, _)| *id).eq(release.gates()), "{flag:?}");
+    }
+    bench.fails(&format!("genesis -l @d {with} --agave-release 4.2"), USAGE, &["--agave-release", "4.4, 4.5"]);
+    let version = bench.text("--version");
+    assert!(version.contains("follows agave 4.5.0"), "{version}");
 }
 
 #[test]

@@ -78,6 +78,12 @@ const different = [];
 function judge(name, question, theirs, ours) {
   asked += 1;
   if (isEqual(theirs, ours)) { equal += 1; return; }
+  // The values of these keys may differ in any answer, beside one of the other differences. Both sides must have them.
+  for (const entry of explained.filter(({ everywhere }) => everywhere)) {
+    const mask = (key, value) => (entry.everywhere.includes(key) ? typeof value : value);
+    [theirs, ours] = [theirs, ours].map((value) => JSON.parse(JSON.stringify(value), mask));
+    if (isEqual(theirs, ours)) { entry.count += 1; return; }
+  }
   for (const entry of explained.filter(({ of }) => of.includes(name))) {
     if (entry.theirsIsNull && theirs.answer?.result?.value !== null) continue;
     const [one, other] = [theirs, ours].map((value) => structuredClone(value));

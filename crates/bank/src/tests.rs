@@ -38,7 +38,7 @@ pub(crate) struct World {
     identity: Pubkey,
 }
 
-/// Slot 0, frozen, every feature on but Alpenglow.
+/// Returns a frozen slot 0 with every gate of agave 4.4.0 active but Alpenglow. A test adds the later gates it needs.
 pub(crate) fn world() -> World {
     world_with(Vec::new())
 }
@@ -71,7 +71,7 @@ pub(crate) fn genesis_with(accounts: Vec<(Pubkey, AccountSharedData)>) -> Genesi
     }
     put(Pubkey::new_from_array([101; 32]), vote_account(identity));
     put(Pubkey::new_from_array([102; 32]), stake_account(Pubkey::new_from_array([101; 32])));
-    for id in tandem_epoch::release_gates().iter().filter(|id| **id != agave_feature_set::alpenglow::id()) {
+    for id in tandem_epoch::AgaveRelease::V4_4.gates().iter().filter(|id| **id != agave_feature_set::alpenglow::id()) {
         put(*id, feature::create_account(&Feature { activated_at: Some(0) }, 1_000_000));
     }
     accounts.into_iter().for_each(|(pubkey, account)| put(pubkey, account));

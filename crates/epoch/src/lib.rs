@@ -45,7 +45,7 @@ pub use leader_schedule::{LeaderSchedule, ScheduleError, SlotLeader};
 pub use points::{EarnedUnder, PointValue};
 pub use pubkey_map::PubkeyMap;
 pub use ranks::{Ranks, Voter};
-pub use release::{DOUBLE_DISINFLATION, GATES_AHEAD, GIVEN_UP_GATE, release_feature_set, release_gates};
+pub use release::{AgaveRelease, DOUBLE_DISINFLATION, GATES_AHEAD, GIVEN_UP_GATE, release_feature_set, release_gates};
 pub use rewards::{
     Commission, CommissionAccounts, CommissionPayments, RewardInfo, RewardInputs, RewardsCalculation, StakeReward,
     calculate_rewards, pay_commissions, recalculate_stake_rewards,

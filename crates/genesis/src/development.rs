@@ -33,7 +33,7 @@ use {
         collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
-    tandem_epoch::release_gates,
+    tandem_epoch::AgaveRelease,
     tandem_types::{Epoch, Keypair, Pubkey, UnixTimestamp},
 };
 
@@ -65,7 +65,9 @@ pub struct DevelopmentGenesis {
     pub hashes_per_tick: Option<u64>,
     /// Whether the cluster votes by Alpenglow, and not by Tower BFT. Its validators need BLS keys, and there is no hash count.
     pub alpenglow: bool,
-    /// Every other feature agave 4.4.0 knows is active from slot 0, except these.
+    /// The release whose feature gates are active from slot 0. Every validator of the cluster must know them all.
+    pub release: AgaveRelease,
+    /// The gates that stay inactive. Each may be named by its id in either release.
     pub deactivated_features: Vec<Pubkey>,
     /// See `standard_programs`.
     pub programs: Vec<Program>,
@@ -92,7 +94,7 @@ pub enum DevelopmentError {
     TooLittleStake { identity: Pubkey, lamports: u64, needed: u64 },
     #[error("the faucet has no lamports; give it some, nothing else can pay for transactions")]
     EmptyFaucet,
-    #[error("{0} is no feature of agave 4.4.0; check the id")]
+    #[error("{0} is no feature of agave 4.4 or 4.5; check the id")]
     UnknownFeature(Pubkey),
     #[error("all accounts together have more lamports than fit in 64 bits; give less to validators and faucet")]
     TooManyLamports,
@@ -148,6 +150,7 @@ impl DevelopmentGenesis {
             slot_duration: Duration::from_millis(solana_clock::DEFAULT_MS_PER_SLOT_400_MS),
             hashes_per_tick: None,
             alpenglow: false,
+            release: AgaveRelease::default(),
             deactivated_features: Vec::new(),
             programs: Vec::new(),
             rent: Rent::default(),
@@ -197,7 +200,7 @@ impl DevelopmentGenesis {
         if let Some(spec) = self.validators.iter().find(|spec| self.alpenglow && spec.bls.is_none()) {
             return Err(DevelopmentError::NoBlsKey(spec.identity));
         }
-        let known = release_gates();
+        let known = &AgaveRelease::V4_4.gates() | &AgaveRelease::V4_5.gates();
         match self.deactivated_features.iter().find(|id| !known.contains(*id)) {
             Some(unknown) => Err(DevelopmentError::UnknownFeature(*unknown)),
             None => Ok(()),
@@ -242,9 +245,9 @@ impl DevelopmentGenesis {
     fn active_features(&self) -> impl Iterator<Item = Pubkey> {
         let is_active = |id: &Pubkey| match *id == ALPENGLOW {
             true => self.alpenglow,
-            false => !self.deactivated_features.contains(id),
+            false => !self.deactivated_features.iter().any(|off| self.release.gate_id(*off) == *id),
         };
-        release_gates().into_iter().filter(is_active)
+        self.release.gates().into_iter().filter(is_active)
     }
 
     fn feature_account(&self) -> Account {

@@ -23,3 +23,4 @@ pub use genesis::{ARCHIVE_FILE, GENESIS_BYTES_MAX, GENESIS_FILE, Genesis};
 pub use programs::{Program, standard_programs};
 pub use slot_zero::SlotZero;
 pub use solana_genesis_config::GenesisConfig;
+pub use tandem_epoch::{AgaveRelease, gate_ids};

@@ -11,6 +11,7 @@ use {
         sync::OnceLock,
         time::Duration,
     },
+    tandem_epoch::AgaveRelease,
     tandem_genesis::{
         DevelopmentGenesis, Genesis, ValidatorSpec, bls_pubkey, features_for_steady_slots, standard_programs,
     },
@@ -140,6 +141,7 @@ impl Keys {
             slots_per_epoch: case.slots_per_epoch,
             hashes_per_tick: case.hashes_per_tick,
             alpenglow: case.alpenglow,
+            release: AgaveRelease::V4_4,
             deactivated_features: if case.all_features { Vec::new() } else { features_for_steady_slots() },
             programs: standard_programs(&genesis.rent),
             ..genesis

@@ -22,9 +22,9 @@ pub use solana_transaction_error::{TransactionError, TransactionResult};
 pub use term::{InstanceId, Term};
 pub use time::{Tick, UnixMillis};
 
-/// The release of agave that this version follows. Clients and peers, who choose by it, are told it. The execution engine that is linked is
-/// this release's, or of a pre-release after it (`crates/epoch/src/release.rs`).
-pub const AGAVE_RELEASE: &str = "4.4.0";
+/// The release of agave that this version follows, as gossip, RPC and `--version` report it. The linked execution
+/// engine may be a pre-release of it; `crates/epoch/src/release.rs` lists the differences in their feature gates.
+pub const AGAVE_RELEASE: &str = "4.5.0";
 
 /// A leader gets this many slots in a row (solana-leader-schedule 4.4.0: NUM_CONSECUTIVE_LEADER_SLOTS).
 pub const NUM_CONSECUTIVE_LEADER_SLOTS: u64 = 4;

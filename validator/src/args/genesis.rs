@@ -1,6 +1,13 @@
 //! Flags of `validator genesis`.
 
-use {super::OutputFormat, clap::Args};
+use {
+    super::OutputFormat,
+    clap::{
+        Args,
+        builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
+    },
+    tandem_genesis::AgaveRelease,
+};
 
 #[derive(Args, Debug)]
 #[command(
@@ -44,6 +51,10 @@ pub struct GenesisArgs {
     #[arg(long, conflicts_with = "hashes_per_tick")]
     pub alpenglow: bool,
 
+    /// Activate the feature gates of this agave release. A cluster that an agave 4.4 validator is to join needs 4.4
+    #[arg(long, value_name = "RELEASE", default_value = "4.5", value_parser = agave_release())]
+    pub agave_release: AgaveRelease,
+
     /// Feature to leave inactive; may be given several times. Without Alpenglow's the cluster votes by Tower BFT. The four that
     /// shorten slots and the one that refuses deploys below SBPF v3 are left inactive unless --all-features
     #[arg(long, value_name = "PUBKEY")]
@@ -59,4 +70,10 @@ pub struct GenesisArgs {
 
     #[command(flatten)]
     pub format: OutputFormat,
+}
+
+fn agave_release() -> impl TypedValueParser<Value = AgaveRelease> {
+    let names = [PossibleValue::new("4.4").alias("4.4.0"), PossibleValue::new("4.5").alias("4.5.0")];
+    PossibleValuesParser::new(names)
+        .map(|name| if name.starts_with("4.4") { AgaveRelease::V4_4 } else { AgaveRelease::V4_5 })
 }

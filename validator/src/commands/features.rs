@@ -105,7 +105,7 @@ mod tests {
     use {
         super::*,
         crate::commands::gates::tests::{ALPENGLOW, ANNOUNCED, UNHEARD_OF, gates},
-        tandem_epoch::gate_ids::INTEGER_INFLATION,
+        tandem_genesis::{AgaveRelease, gate_ids::INTEGER_INFLATION},
         tandem_types::Pubkey,
     };
 
@@ -118,6 +118,20 @@ mod tests {
             lines[1].starts_with("announced  waiting for epoch 1 ") && lines[1].contains("test_gate_without_rules")
         );
         assert!(lines[2].starts_with("foreign ") && lines[2].ends_with(&UNHEARD_OF.to_string()));
+    }
+
+    #[test]
+    fn every_gate_of_the_followed_release_is_supported() {
+        // The change to Alpenglow is the one activation that this version cannot take part in.
+        for activated_at in [Some(0), Some(3), None] {
+            let state = |id| (id, if id == ALPENGLOW { Some(0) } else { activated_at });
+            let all = gates(&AgaveRelease::default().gates().into_iter().map(state).collect::<Vec<_>>());
+            assert_eq!(all.accounts.len(), 302);
+            for account in &all.accounts {
+                assert!(["known", "ours"].contains(&who(account)), "{}", line(&all, account));
+            }
+            assert!(judge(&all).is_ok() && all.end().is_none(), "activated at {activated_at:?}");
+        }
     }
 
     #[test]

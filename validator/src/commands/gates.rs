@@ -80,7 +80,7 @@ pub mod tests {
     use super::*;
 
     /// A gate that this version knows by name, and whose rules it lacks.
-    pub const ANNOUNCED: Pubkey = tandem_epoch::gate_ids::TEST_GATE;
+    pub const ANNOUNCED: Pubkey = tandem_genesis::gate_ids::TEST_GATE;
     pub const ALPENGLOW: Pubkey = Pubkey::from_str_const("A1pengvuM6JEcyNuTnMqepBKhwHE3N6PmUrdATGawhJS");
     pub const UNHEARD_OF: Pubkey = Pubkey::new_from_array([7; 32]);
 

@@ -77,6 +77,7 @@ fn describe(ledger: &Path, args: &GenesisArgs, keys: &mut KeyFiles) -> Result<De
     let default_faucet = ledger.join("faucet-keypair.json").display().to_string();
     let faucet = keys.open(args.faucet_pubkey.as_ref().unwrap_or(&default_faucet))?.address();
     let mut genesis = DevelopmentGenesis::new(creation_time(args), faucet, args.faucet_lamports, specs);
+    genesis.release = args.agave_release;
     genesis.slots_per_epoch = args.slots_per_epoch;
     genesis.hashes_per_tick = hashes_per_tick(&args.hashes_per_tick)?;
     genesis.programs = standard_programs(&genesis.rent);

@@ -5,8 +5,7 @@ use {
     solana_account::{Account, AccountSharedData},
     solana_feature_gate_interface::{self as feature, Feature},
     std::os::unix::fs::PermissionsExt,
-    tandem_epoch::gate_ids::TEST_GATE,
-    tandem_genesis::Genesis,
+    tandem_genesis::{Genesis, gate_ids::TEST_GATE},
     tandem_lab::harness::{
         self, Ports, active,
         cluster::{Cluster, PRIMARY, Plan, SECONDARY, VOTER_A, VOTER_B},

@@ -1,4 +1,9 @@
-use {super::*, crate::programs::standard_programs, tandem_types::Signer};
+use {
+    super::*,
+    crate::programs::standard_programs,
+    tandem_epoch::{gate_ids, release_gates},
+    tandem_types::Signer,
+};
 
 fn key(byte: u8) -> Pubkey {
     Pubkey::new_from_array([byte; 32])
@@ -41,6 +46,29 @@ fn features_and_programs_are_accounts() {
     assert!(!accounts.contains_key(&alpenglow_feature::id()) && !off.iter().any(|id| accounts.contains_key(id)));
     assert!(accounts[&stake::id()].executable);
     assert!(accounts.values().all(|account| account.lamports > 0));
+}
+
+#[test]
+fn a_gate_of_either_release_can_be_deactivated_in_a_genesis_of_either() {
+    let active = |release, deactivated_features| -> BTreeSet<Pubkey> {
+        let accounts = DevelopmentGenesis { release, deactivated_features, ..spec() }.build().unwrap().config.accounts;
+        accounts.into_iter().filter(|(_, account)| account.owner == feature::id()).map(|(id, _)| id).collect()
+    };
+    let [lock_limit, old_handover, _] = gate_ids::WITHDRAWN;
+    let (handover, inflation) = (gate_ids::FAST_LEADER_HANDOVER, gate_ids::INTEGER_INFLATION);
+    for (release, given, inactive) in [
+        (AgaveRelease::V4_5, inflation, Some(inflation)),
+        (AgaveRelease::V4_5, handover, Some(handover)),
+        (AgaveRelease::V4_5, old_handover, Some(handover)),
+        (AgaveRelease::V4_5, lock_limit, None),
+        (AgaveRelease::V4_4, lock_limit, Some(lock_limit)),
+        (AgaveRelease::V4_4, old_handover, Some(old_handover)),
+        (AgaveRelease::V4_4, handover, Some(old_handover)),
+        (AgaveRelease::V4_4, inflation, None),
+    ] {
+        let missing = &release.gates() - &active(release, vec![given]);
+        assert_eq!(missing, inactive.into_iter().chain([ALPENGLOW]).collect(), "{release:?} without {given}");
+    }
 }
 
 #[test]
