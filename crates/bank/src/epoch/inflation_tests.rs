@@ -66,6 +66,11 @@ fn next_epoch(parent: &Arc<Bank>) -> Arc<Bank> {
     block(&bank, (epoch + 1) * SLOTS_PER_EPOCH)
 }
 
+/// Returns the capitalization at the end of the epoch that `first_of_epoch` pays.
+fn closing_capitalization(first_of_epoch: &Bank) -> u64 {
+    first_of_epoch.parent().unwrap().capitalization()
+}
+
 fn total_rewards(bank: &Bank) -> u64 {
     bank.epoch_rewards().unwrap().total_rewards
 }
@@ -98,15 +103,14 @@ fn tower_pays_integer_rewards_from_the_bank_that_activates_the_gate() {
     assert!(start.inflation_rates().foundation > 0.0);
 
     let first = next_epoch(&start);
-    assert_eq!(total_rewards(&first), epoch_lamports(start.capitalization(), DOUBLED_RATE_1, 400));
+    assert_eq!(total_rewards(&first), epoch_lamports(closing_capitalization(&first), DOUBLED_RATE_1, 400));
     let (rates, rate) = (first.inflation_rates(), DOUBLED_RATE_1 as f64 / 1e15);
     assert_eq!((rates.total, rates.validator, rates.foundation), (rate, rate, 0.0));
     assert_eq!((first.inflation().initial, first.inflation().taper), (0.08, 0.30));
 
     let second = next_epoch(&first);
-    let capitalization = second.parent().unwrap().capitalization();
-    assert_eq!(capitalization, start.capitalization() + total_rewards(&first));
-    assert_eq!(total_rewards(&second), epoch_lamports(capitalization, DOUBLED_RATE_2, 200));
+    assert_eq!(closing_capitalization(&second), first.capitalization() + total_rewards(&first));
+    assert_eq!(total_rewards(&second), epoch_lamports(closing_capitalization(&second), DOUBLED_RATE_2, 200));
     assert_sum(&second);
 }
 
@@ -118,7 +122,7 @@ fn double_disinflation_only_sets_the_taper_when_it_activates_with_or_after_the_g
         assert_eq!(start.inflation().taper, 0.15);
         let first = next_epoch(&start);
         assert_eq!((first.inflation().initial, first.inflation().taper), (0.08, 0.30));
-        assert_eq!(total_rewards(&first), epoch_lamports(start.capitalization(), SINGLE_RATE_1, 400));
+        assert_eq!(total_rewards(&first), epoch_lamports(closing_capitalization(&first), SINGLE_RATE_1, 400));
         let fall = next_epoch(&first).inflation_rates().total / first.inflation_rates().total;
         let years = 32.0 * 0.2 / 31_556_925.993_6;
         assert!((fall - 0.7_f64.powf(years)).abs() < 1e-12, "the rate falls by 30 % a year from here on: {fall}");
