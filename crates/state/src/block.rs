@@ -202,6 +202,11 @@ impl Building {
         Ok(())
     }
 
+    /// Returns the bank that the block is being executed in.
+    pub fn bank(&self) -> &Arc<Bank> {
+        &self.bank
+    }
+
     fn verify(&self) -> Verify {
         if self.checked_before.is_some() { Verify::Done } else { Verify::Signatures }
     }
