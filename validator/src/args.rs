@@ -3,6 +3,7 @@
 mod agave;
 mod audit;
 mod certs;
+mod cluster;
 mod config;
 mod doctor;
 mod failover;
@@ -13,6 +14,7 @@ mod ledger;
 mod operate;
 mod pair;
 mod run;
+mod shadow;
 mod snapshots;
 mod store;
 mod tower;
@@ -30,6 +32,7 @@ pub use {
     agave::{AgaveArgs, Fate},
     audit::AuditArgs,
     certs::{CertsCommand, CertsInitArgs, CertsRenewArgs, CertsShowArgs},
+    cluster::PublicCluster,
     config::{ConfigCommand, ConvertArgs},
     doctor::DoctorArgs,
     failover::{
@@ -46,6 +49,7 @@ pub use {
     operate::{AuthorizedVoterCommand, ExitArgs, MonitorArgs, Monitoring, OutputFormat, SetIdentityArgs, WaitArgs},
     pair::{PairCommand, PairInitArgs},
     run::{Failback, FailoverMode, FetchArgs, OnLoss, PublicArgs, RunArgs, UseArchives},
+    shadow::ShadowArgs,
     snapshots::{ArchiveFormat, SnapshotArgs},
     store::{StoreArgs, TowerStorageKind},
     tower::{
@@ -55,7 +59,7 @@ pub use {
 };
 
 /// The version of this program, its commit, and the release of agave whose rules it has.
-fn version() -> &'static str {
+pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         format!("{} (commit {}, follows agave {AGAVE_RELEASE})", env!("CARGO_PKG_VERSION"), env!("TANDEM_COMMIT"))
     });
@@ -162,6 +166,12 @@ pub enum Command {
     Doctor(Box<DoctorArgs>),
     /// The features of a cluster, active and waiting, and whether this version can follow it
     Features(FeaturesArgs),
+    /// Follow a cluster without voting, and compare every bank hash with the one that the cluster finalized
+    ///
+    /// Runs a node under a throwaway key in a folder of its own. It checks feature gates, disk and memory, downloads a
+    /// snapshot and replays the cluster's blocks. It ends with a report after --slots or --duration, on Ctrl-C, or at
+    /// the first difference. It never reads or writes another validator's ledger, keys or etcd, and ignores --ledger.
+    Shadow(Box<ShadowArgs>),
     /// Judge what was released for conflicting votes, lockout violations and duplicate blocks
     Audit(AuditArgs),
     /// Break a cluster on this machine again and again, and report what stayed SAFE and LIVE (ci/faults)

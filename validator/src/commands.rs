@@ -27,6 +27,7 @@ mod replay;
 mod restart_window;
 mod set_identity;
 mod set_log_filter;
+mod shadow;
 mod slots;
 mod tower;
 mod unsupported;
@@ -60,6 +61,7 @@ pub use {
     restart_window::wait_for_restart_window,
     set_identity::set_identity,
     set_log_filter::set_log_filter,
+    shadow::shadow,
     tower::{inherit_vote_history, tower},
     unsupported::{init, unsupported},
 };

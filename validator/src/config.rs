@@ -20,6 +20,20 @@ use {
 
 /// Reads the key files, asks DNS for the entrypoints, looks at the certificate files. Changes nothing.
 pub fn read(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
+    read_with_keys(ledger, args, keys_of)
+}
+
+/// Like [`read`], but for a node under a new random identity that exists only in memory.
+pub fn read_with_throwaway_key(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
+    read_with_keys(ledger, args, |_| Ok(Keys { identity: Keypair::new(), authorized_voters: Vec::new(), faucet: None }))
+}
+
+fn read_with_keys(
+    ledger: &Path,
+    args: &RunArgs,
+    keys_of: fn(&RunArgs) -> Result<Keys, Failure>,
+) -> Result<Config, Failure> {
+    let args = &args.with_cluster_defaults();
     refuse_what_is_missing(args)?;
     let ledger = std::path::absolute(ledger)
         .map_err(|error| Failure::usage(format!("--ledger {}: {error}", ledger.display())))?;
@@ -70,6 +84,7 @@ pub fn read(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
         leave_etcd: args.leave_etcd,
         auto: auto(args)?,
         roles,
+        portable_crypto: args.portable_crypto,
         log: args.log.clone().filter(|path| path != Path::new("-")),
         release_log: args.release_log.clone(),
         influx: Target::from_environment().map_err(|error| {

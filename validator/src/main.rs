@@ -28,10 +28,14 @@ fn main() -> ExitCode {
     signals::hold();
     // First: what systemd has made of a slip may be no command line at all.
     let words = flags_file::check_environment_file().and_then(|()| flags_file::expand(std::env::args_os().collect()));
-    let ended = words.and_then(|words| dispatch(&Cli::parse_from(words)));
+    let ended = words.map(Cli::parse_from).and_then(|cli| match &cli.command {
+        // This command has exit statuses of its own, and handles signals itself.
+        Some(Command::Shadow(args)) => commands::shadow(&cli.ledger, args),
+        _other => dispatch(&cli).map(|()| Status::Done.into()),
+    });
     logging::flush();
     match ended {
-        Ok(()) => Status::Done.into(),
+        Ok(status) => status,
         Err(failure) => {
             eprintln!("error: {failure}");
             failure.status.into()
@@ -51,7 +55,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
     signals::let_go();
     let ledger = &cli.ledger;
     match &cli.command {
-        None | Some(Command::Run(_)) => Ok(()),
+        None | Some(Command::Run(_) | Command::Shadow(_)) => Ok(()),
         Some(Command::Genesis(args)) => commands::genesis(ledger, args),
         Some(Command::Dev(args)) => commands::lab("dev", args),
         Some(Command::SetIdentity(args)) => commands::set_identity(ledger, args),

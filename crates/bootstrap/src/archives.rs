@@ -123,7 +123,7 @@ impl Fetcher<'_> {
 }
 
 /// What the full archive may be called, and the one on top of it.
-fn names(offer: &Offer) -> Vec<[String; 2]> {
+pub(crate) fn names(offer: &Offer) -> Vec<[String; 2]> {
     let names = |kind, (slot, hash): (Slot, Hash)| {
         [Compression::Zstd, Compression::Lz4]
             .map(|compression| ArchiveName { kind, slot, hash, compression }.to_string())

@@ -185,6 +185,12 @@ pub async fn location(from: &Server, name: &str) -> Result<Option<String>, Downl
     Ok(header(&response, "location").filter(|_| response.status().is_redirection()).map(str::to_owned))
 }
 
+/// Returns the size that the server reports for `name`. The connection is closed without reading the content.
+pub async fn length(from: &Server, name: &str) -> Option<u64> {
+    let response = ask(from, name, None).await.ok().filter(|response| response.status() == StatusCode::OK)?;
+    header(&response, "content-length")?.parse().ok()
+}
+
 /// `first`: what is wanted begins with this byte.
 async fn ask(from: &Server, name: &str, first: Option<u64>) -> Result<Response<Incoming>, DownloadError> {
     let unreachable = |reason: &dyn fmt::Display| DownloadError::Unreachable(reason.to_string());

@@ -12,8 +12,12 @@ mod listen;
 mod offers;
 mod pair;
 mod part;
+mod survey;
 
-pub use download::Server;
+pub use {
+    download::Server,
+    survey::{Survey, survey},
+};
 
 use {
     download::{Download, get},

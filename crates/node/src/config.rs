@@ -3,7 +3,7 @@
 pub use {
     crate::stages::replay::snapshots::Intervals,
     tandem_accounts::OwnerFilter,
-    tandem_bootstrap::Fetch,
+    tandem_bootstrap::{Fetch, Survey},
     tandem_rpc::{AccountIndex, IndexedBy, PubsubConfig},
     tandem_snapshot::{Compression, Retention},
 };
@@ -62,6 +62,8 @@ pub struct Config {
     pub roles: Roles,
     /// `--failover auto`, with its priority.
     pub auto: Option<u8>,
+    /// Use the portable implementations of all cryptography instead of the hand-written SIMD code.
+    pub portable_crypto: bool,
     pub log: Option<PathBuf>,
     pub release_log: Option<PathBuf>,
     /// Where points go, as agave's do.

@@ -11,6 +11,7 @@ mod parting;
 mod priority;
 mod reasons;
 pub mod release;
+pub mod shadow;
 pub mod signals;
 pub mod stage;
 pub mod stages;
@@ -18,4 +19,4 @@ pub mod topology;
 mod wiring;
 mod workers;
 
-pub use wiring::run;
+pub use wiring::{run, run_with_probe, survey_cluster};

@@ -47,6 +47,8 @@ const IGNORED: [libc::c_int; 8] = [
 
 /// Where the wish to end goes once there is somebody to release the identity.
 static ROLE: OnceLock<Waits<RoleInput>> = OnceLock::new();
+/// Replaces the usual response to a signal that ends the process.
+static ON_END: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
 /// Reads the etcd certificates again.
 static RELOAD: Mutex<Option<Box<dyn Fn() + Send>>> = Mutex::new(None);
 
@@ -82,6 +84,11 @@ pub fn forward(role: Waits<RoleInput>) {
     let _set_before_by_nobody = ROLE.set(role);
 }
 
+/// Calls `handler` instead of exiting on SIGINT, SIGTERM and the like. Only for a node that never claims an identity.
+pub fn on_end(handler: Box<dyn Fn() + Send + Sync>) {
+    let _the_first_handler_stays = ON_END.set(handler);
+}
+
 pub fn on_reload(reload: Box<dyn Fn() + Send>) {
     *RELOAD.lock().unwrap_or_else(PoisonError::into_inner) = Some(reload);
 }
@@ -100,6 +107,9 @@ fn act(signal: libc::c_int) {
 }
 
 fn end(signal: libc::c_int) {
+    if let Some(handler) = ON_END.get() {
+        return handler();
+    }
     let name = ENDING.iter().find(|(number, _)| *number == signal).map_or("a signal", |(_, name)| name);
     match ROLE.get() {
         Some(role) => {

@@ -231,4 +231,5 @@ pub struct Shared {
     pub views: Arc<Views>,
     pub release: Arc<ReleaseRecorder>,
     pub clock: tandem_env::MonotonicClock,
+    pub probe: crate::shadow::Probe,
 }

@@ -20,11 +20,14 @@ mod start;
 mod store;
 mod watch;
 
+pub use chain::survey_cluster;
+
 use {
     crate::{
         config::Config,
         parting,
         release::ReleaseRecorder,
+        shadow::Probe,
         signals,
         stage::ExitLatch,
         topology::{self, Bells, RoleInput, Shared},
@@ -58,6 +61,11 @@ const EVENTS_BEHIND_MAX: usize = 1_024;
 
 /// Runs until the node is asked to end, or must. `Ok` when it was asked.
 pub fn run(config: Config) -> Result<(), Failure> {
+    run_with_probe(config, Probe::default())
+}
+
+/// Runs the node like [`run`], and reports each replayed block to `probe`.
+pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let clock = MonotonicClock::start();
     let runtime = runtime::start()?;
 
@@ -136,7 +144,8 @@ pub fn run(config: Config) -> Result<(), Failure> {
         standing: Default::default(),
         lacks_rules: Default::default(),
     });
-    let shared = Shared { views: views.clone(), release: Arc::new(release), clock };
+    probe.started(&views, &exit, &root);
+    let shared = Shared { views: views.clone(), release: Arc::new(release), clock, probe };
     let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
     let desk = kv.desk(genesis.hash, whose.clone(), &config).map(Arc::new);
     views.history.root(&[(root.slot(), root.clock().unix_timestamp)]);

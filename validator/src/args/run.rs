@@ -1,10 +1,13 @@
 //! Flags of `validator [run]`.
 
 use {
-    super::{AgaveArgs, IndexArgs, SnapshotArgs, StoreArgs},
-    clap::{Args, ValueEnum},
+    super::{AgaveArgs, IndexArgs, PublicCluster, SnapshotArgs, StoreArgs},
+    clap::{ArgGroup, Args, ValueEnum},
     std::path::PathBuf,
 };
+
+/// The group of the flags that name known validators.
+pub(super) const KNOWN_VALIDATORS: &str = "known_validators";
 
 #[derive(Args, Debug, Clone, PartialEq)]
 pub struct RunArgs {
@@ -31,6 +34,11 @@ pub struct RunArgs {
     /// A secondary: --identity is not the one that --vote-account names, and is not claimed without `set-identity`
     #[arg(long)]
     pub no_check_vote_account: bool,
+
+    /// Join a public cluster: sets --entrypoint, --expected-genesis-hash and --known-validator to its published values.
+    /// Each of those flags that you give replaces the cluster's value for that flag
+    #[arg(long, value_enum, value_name = "NAME", group = KNOWN_VALIDATORS)]
+    pub cluster: Option<PublicCluster>,
 
     /// Gossip address of a node to join the cluster through; may be given several times
     #[arg(short = 'n', long, value_name = "HOST:PORT")]
@@ -154,6 +162,10 @@ pub struct RunArgs {
     #[arg(long)]
     pub no_voting: bool,
 
+    /// Turn the hand-written SIMD code off and use the portable cryptography, which is slower
+    #[arg(long)]
+    pub portable_crypto: bool,
+
     /// Keypair of a development faucet: answers requestAirdrop
     #[arg(long, value_name = "KEYPAIR")]
     pub faucet_keypair: Option<PathBuf>,
@@ -238,6 +250,7 @@ pub struct PublicArgs {
 /// What is fetched from the cluster before the start, as agave has it.
 #[derive(Args, Debug, Clone, PartialEq)]
 #[command(next_help_heading = "Fetching genesis and snapshots (needs --entrypoint)")]
+#[command(group(ArgGroup::new(KNOWN_VALIDATORS).multiple(true)))]
 pub struct FetchArgs {
     /// Do not fetch the genesis when the ledger folder has none
     #[arg(long)]
@@ -248,11 +261,11 @@ pub struct FetchArgs {
     pub no_snapshot_fetch: bool,
 
     /// Take only snapshots that this validator has too. May be given more than once
-    #[arg(long, value_name = "IDENTITY", alias = "trusted-validator")]
+    #[arg(long, value_name = "IDENTITY", alias = "trusted-validator", group = KNOWN_VALIDATORS)]
     pub known_validator: Vec<String>,
 
     /// Fetch only from known validators
-    #[arg(long, alias = "no-untrusted-rpc", requires = "known_validator")]
+    #[arg(long, alias = "no-untrusted-rpc", requires = KNOWN_VALIDATORS)]
     pub only_known_rpc: bool,
 
     /// Fetch a newer snapshot when what is here is so many slots behind the cluster's newest

@@ -1,11 +1,11 @@
 //! The chain this node is of: its ledger folder, its genesis.
 
 use {
-    super::{pair, store::Store},
+    super::{pair, runtime, store::Store},
     crate::config::Config,
     std::{path::PathBuf, time::Duration},
     tandem_bank::Bank,
-    tandem_bootstrap::{Here, Network, fetch},
+    tandem_bootstrap::{Here, Network, Server, Survey, fetch, survey},
     tandem_chain::{DiskError, DiskWriter},
     tandem_env::{
         disk_remedy,
@@ -62,16 +62,25 @@ pub fn fetch_missing(
         genesis_hash: config.expected_genesis_hash,
     };
     let here_now = Genesis::load(&config.ledger).ok().map(|genesis| genesis.hash);
-    let network = Network {
+    let pair = pair::others(config, store, config.expected_genesis_hash.or(here_now));
+    fetch(&here, &config.fetch, &bootstrap_network(config, pair), runtime)
+}
+
+/// Asks gossip what the cluster's nodes offer, for `patience` at most. Writes nothing to disk.
+pub fn survey_cluster(config: &Config, patience: Duration) -> Result<Survey, Failure> {
+    survey(&bootstrap_network(config, Vec::new()), &config.fetch, patience, &runtime::start()?)
+}
+
+fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
+    Network {
         bind: config.network.bind,
         announce: config.network.announce,
         ports: config.network.ports.first..=config.network.ports.last,
         entrypoints: config.network.entrypoints.clone(),
-        pair: pair::others(config, store, config.expected_genesis_hash.or(here_now)),
+        pair,
         allow_private_addresses: config.network.allow_private_addresses,
         shred_version: config.expected_shred_version,
-    };
-    fetch(&here, &config.fetch, &network, runtime)
+    }
 }
 
 /// Of an archive that came in several pieces and cannot be loaded: they may be pieces of different ones, because not every node writes the same bytes

@@ -16,7 +16,7 @@ use {
 
 /// What is on record, if there is anything, and it can be trusted.
 pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>) -> Option<StoreSnapshot> {
-    let run = &patient.run;
+    let run = &patient.run.with_cluster_defaults();
     let args =
         TowerPlaceArgs { identity: None, genesis_hash: run.expected_genesis_hash.clone(), store: run.store.clone() };
     // What is wrong with the flag is said where the keys are looked at.

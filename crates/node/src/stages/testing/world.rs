@@ -105,7 +105,12 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
         lacks_rules: Default::default(),
     };
     let release = ReleaseRecorder::open(Some(&folder.path().join("released")), Beginning::default()).expect("a log");
-    Shared { views: Arc::new(views), release: Arc::new(release), clock: MonotonicClock::start() }
+    Shared {
+        views: Arc::new(views),
+        release: Arc::new(release),
+        clock: MonotonicClock::start(),
+        probe: Default::default(),
+    }
 }
 
 pub fn port() -> UdpPort {

@@ -58,6 +58,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         },
         tower_storage,
         leave_etcd: false,
+        portable_crypto: false,
         roles: Roles {
             host: "machine:ledger".into(),
             failback: Failback::Preferred,

@@ -1,0 +1,79 @@
+//! The cluster's results under Alpenglow: the bank hash in the footer of each finalized block.
+//!
+//! A node without stake receives no votes, so the finalization certificates come from the footers of later blocks.
+//! A certificate names a block id. That id covers the block's footer and its parent's id, and so all its ancestors.
+
+use {
+    super::compare::{ClusterBlock, Evidence},
+    std::collections::BTreeMap,
+    tandem_bank::Bank,
+    tandem_entry::Footer,
+    tandem_ledger::LedgerReader,
+    tandem_state::block_tree,
+    tandem_types::{BlockId, Slot},
+};
+
+pub(super) struct Certificates {
+    /// The results up to this slot have been returned.
+    resolved: Slot,
+    /// Blocks with a verified certificate whose chain is not yet complete in the blockstore.
+    finalized: BTreeMap<Slot, BlockId>,
+}
+
+impl Certificates {
+    pub(super) fn new(root: Slot) -> Self {
+        Self { resolved: root, finalized: BTreeMap::new() }
+    }
+
+    /// Verifies and records the certificate in the footer of `slot`. `bank` supplies the stakes.
+    pub(super) fn scan(&mut self, ledger: &LedgerReader, slot: Slot, bank: &Bank, shred_version: u16) {
+        let Some(certificate) = footer(ledger, slot).and_then(|footer| footer.finalized) else { return };
+        let is_new = certificate.slot > self.resolved && !self.finalized.contains_key(&certificate.slot);
+        if is_new && bank.finalizers_of(&certificate, shred_version).is_ok() {
+            self.finalized.insert(certificate.slot, certificate.block);
+        }
+    }
+
+    /// Returns the results of all finalized blocks that have become available, in ascending order.
+    pub(super) fn take_results(&mut self, ledger: &LedgerReader) -> Vec<ClusterBlock> {
+        let mut results = Vec::new();
+        while let Some((&slot, &id)) = self.finalized.first_key_value() {
+            if slot > self.resolved {
+                let Some(chain) = self.chain_to(ledger, slot, id) else { break };
+                results.extend(chain.into_iter().rev());
+                self.resolved = slot;
+            }
+            self.finalized.remove(&slot);
+        }
+        results
+    }
+
+    /// Stops waiting for blocks up to `slot`, which have been compared.
+    pub(super) fn forget_through(&mut self, slot: Slot) {
+        self.resolved = self.resolved.max(slot);
+    }
+
+    /// Walks from a finalized block down to the last resolved one. Returns `None` while the blockstore lacks one of
+    /// the blocks or holds another version of it.
+    fn chain_to(&self, ledger: &LedgerReader, certified: Slot, id: BlockId) -> Option<Vec<ClusterBlock>> {
+        let (mut slot, mut id, mut chain) = (certified, id, Vec::new());
+        while slot > self.resolved {
+            let bank_hash = footer(ledger, slot).map(|footer| footer.bank_hash);
+            // The footer is read before and after the id, because repair may replace the block at any moment.
+            let tree = block_tree(ledger, slot).filter(|tree| tree.id() == id && tree.parent().0 < slot)?;
+            if footer(ledger, slot).map(|footer| footer.bank_hash) != bank_hash {
+                return None;
+            }
+            let evidence = Evidence::Certificate { slot: certified };
+            chain.push(ClusterBlock { slot, block_id: Some(id), bank_hash, evidence });
+            (slot, id) = tree.parent();
+        }
+        Some(chain)
+    }
+}
+
+/// Returns the footer of a complete block. Only the final tick comes after it.
+pub(super) fn footer(ledger: &LedgerReader, slot: Slot) -> Option<Footer> {
+    let meta = ledger.slot_meta(slot).filter(|meta| meta.is_complete())?;
+    Footer::find(&ledger.components(slot, meta.components.len().checked_sub(2)?).first()?.bytes)
+}

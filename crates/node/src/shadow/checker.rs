@@ -1,0 +1,296 @@
+//! Collects the results of replay and of the cluster, and keeps the numbers for the report.
+
+use {
+    super::{
+        certificates::{Certificates, footer},
+        compare::{ClusterBlock, Comparator, Evidence, LocalBlock},
+        probe::{BankDetails, Observation, Probe, stored_block_id},
+        votes::Votes,
+    },
+    crate::stage::ExitLatch,
+    crossbeam_channel::Receiver,
+    std::{
+        collections::BTreeMap,
+        ops::Range,
+        sync::{Arc, atomic::Ordering::Relaxed},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::{Failure, Status},
+    tandem_types::{BlockId, BlockKey, Hash, Signature, Slot},
+    tandem_views::Views,
+};
+
+/// Compares each block that a node replays with the cluster's result. Its owner calls `poll` in a loop.
+pub struct Checker {
+    observations: Receiver<Observation>,
+    /// `None` until the node has loaded its first bank.
+    session: Option<Session>,
+}
+
+/// What has been measured since the node loaded its first bank.
+#[derive(Clone, Debug)]
+pub struct Stats {
+    pub is_alpenglow: bool,
+    pub genesis_hash: Hash,
+    /// The bank that the node started from. It is not counted as followed or compared.
+    pub start: BlockKey,
+    /// Blocks that replay froze, on any fork.
+    pub slots_followed: u64,
+    /// Blocks whose bank hash is known to equal the cluster's.
+    pub slots_matched: u64,
+    /// Blocks that replay marked dead, on any fork.
+    pub dead_blocks: u64,
+    pub last_match: Option<Slot>,
+    pub newest_replayed: Slot,
+    /// Slots between the newest replayed block and the newest slot known of the cluster. `None` until one is known.
+    pub lag: Option<u64>,
+    pub lag_max: Option<u64>,
+    /// How many matched blocks took how long to replay, in steps of 10 microseconds.
+    pub replay_times: BTreeMap<Duration, u64>,
+}
+
+/// A block for which our result is not the cluster's, with everything that a bug report needs.
+#[derive(Clone, Debug)]
+pub struct Difference {
+    pub cluster: ClusterBlock,
+    /// `None` if the blockstore rejected the block's shreds, so that replay never executed it.
+    pub local: Option<LocalBlock>,
+    pub details: Option<BankDetails>,
+    /// Empty if the blockstore no longer holds the block.
+    pub components: Vec<BlockComponent>,
+    /// The feature gates on chain that this version lacks. They are the most likely cause.
+    pub unsupported_gates: Vec<String>,
+}
+
+/// One entry batch or block marker, as its leader serialized it.
+#[derive(Clone, Debug)]
+pub struct BlockComponent {
+    pub shreds: Range<u32>,
+    pub bytes: Vec<u8>,
+    /// The first signature of each transaction in it.
+    pub signatures: Vec<Signature>,
+}
+
+struct Session {
+    views: Arc<Views>,
+    exit: ExitLatch,
+    stats: Stats,
+    comparator: Comparator,
+    certificates: Certificates,
+    votes: Votes,
+    details: BTreeMap<Slot, BankDetails>,
+    replay_times: BTreeMap<Slot, Duration>,
+    /// The blocks whose certificate or votes were read ahead of replay, with the version that was read.
+    read_ahead: BTreeMap<Slot, BlockId>,
+    next_read_ahead: Instant,
+    gave_up: Option<ClusterBlock>,
+}
+
+impl Checker {
+    /// Returns a checker and the probe to pass to `run_with_probe`.
+    pub fn with_probe() -> (Self, Probe) {
+        let (sender, observations) = crossbeam_channel::bounded(OBSERVATIONS_MAX);
+        (Self { observations, session: None }, Probe(Some(sender)))
+    }
+
+    /// Handles what the node has reported since the last call, and returns the first difference if there is one.
+    pub fn poll(&mut self) -> Option<Difference> {
+        for observation in self.observations.try_iter().take(OBSERVATIONS_MAX) {
+            match (&mut self.session, observation) {
+                (_, Observation::Started { views, exit, root, is_alpenglow }) => {
+                    self.session = Some(Session::new(views, exit, root, is_alpenglow));
+                }
+                (Some(session), Observation::Replayed(replayed)) => session.handle_replayed(replayed.0, replayed.1),
+                (Some(session), Observation::Worked { slot, time }) => {
+                    *session.replay_times.entry(slot).or_default() += time;
+                }
+                (Some(session), Observation::GaveUp { slot, wanted }) => session.handle_gave_up(slot, &wanted),
+                (None, _) => unreachable!("the node announces its first bank before it replays a block"),
+            }
+        }
+        let session = self.session.as_mut()?;
+        session.measure_lag();
+        let different = session.compare()?;
+        Some(self.describe(different))
+    }
+
+    /// Returns `None` until the node has loaded its first bank.
+    pub fn stats(&self) -> Option<&Stats> {
+        self.session.as_ref().map(|session| &session.stats)
+    }
+
+    /// Asks the node to exit. Returns false if the node is still starting and cannot be asked yet.
+    pub fn stop_node(self) -> bool {
+        let Some(session) = self.session else { return false };
+        session.exit.request(Failure::new(Status::Done, "the shadow run is complete"));
+        true
+    }
+
+    fn describe(&mut self, cluster: ClusterBlock) -> Difference {
+        let session = self.session.as_mut().expect("invariant: only a session finds a difference");
+        // The node may be fetching the block again right now, and it must not wait for room in the link meanwhile.
+        let deadline = Instant::now() + BLOCK_WAIT;
+        let components = loop {
+            self.observations.try_iter().take(OBSERVATIONS_MAX).for_each(drop);
+            match session.read_block(&cluster) {
+                None if Instant::now() < deadline => thread::sleep(Duration::from_millis(5)),
+                components => break components.unwrap_or_default(),
+            }
+        };
+        let gates = session.views.chain.load().processed.foreign_gates();
+        Difference {
+            cluster,
+            local: session.comparator.local(cluster.slot).cloned(),
+            details: session.details.remove(&cluster.slot),
+            components,
+            unsupported_gates: gates.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl Session {
+    fn new(views: Arc<Views>, exit: ExitLatch, start: BlockKey, is_alpenglow: bool) -> Self {
+        let stats = Stats {
+            is_alpenglow,
+            genesis_hash: views.genesis_hash,
+            start,
+            slots_followed: 0,
+            slots_matched: 0,
+            dead_blocks: 0,
+            last_match: None,
+            newest_replayed: start.slot,
+            lag: None,
+            lag_max: None,
+            replay_times: BTreeMap::new(),
+        };
+        Self {
+            views,
+            exit,
+            stats,
+            comparator: Comparator::new(start.slot),
+            certificates: Certificates::new(start.slot),
+            votes: Votes::default(),
+            details: BTreeMap::new(),
+            replay_times: BTreeMap::new(),
+            read_ahead: BTreeMap::new(),
+            next_read_ahead: Instant::now() + READ_AHEAD_AFTER,
+            gave_up: None,
+        }
+    }
+
+    fn handle_replayed(&mut self, block: LocalBlock, details: BankDetails) {
+        let (slot, is_dead) = (block.slot, block.dead_reason.is_some());
+        // A slot that the node fetches and replays again counts once.
+        let is_new = self.comparator.local(slot).is_none_or(|before| before.dead_reason.is_some() != is_dead);
+        if is_dead {
+            self.stats.dead_blocks += u64::from(is_new);
+        } else {
+            self.stats.slots_followed += u64::from(is_new);
+            self.stats.newest_replayed = self.stats.newest_replayed.max(slot);
+            self.scan(slot, block.block_id.is_some() && block.block_id == self.views.ledger.block_id(slot));
+        }
+        self.details.insert(slot, details);
+        self.comparator.add_local(block);
+    }
+
+    fn handle_gave_up(&mut self, slot: Slot, wanted: &str) {
+        let wanted: Option<Hash> = wanted.parse().ok();
+        let (block_id, bank_hash) = if self.stats.is_alpenglow {
+            let (ledger, id) = (&self.views.ledger, wanted.map(BlockId));
+            let footer = footer(ledger, slot).filter(|_| stored_block_id(ledger, slot, true) == id);
+            (id, footer.map(|footer| footer.bank_hash))
+        } else {
+            (None, wanted)
+        };
+        self.gave_up.get_or_insert(ClusterBlock { slot, block_id, bank_hash, evidence: Evidence::GaveUp });
+    }
+
+    /// Reads the certificate or the votes in a block. `is_verified` says that replay has checked its signatures.
+    fn scan(&mut self, slot: Slot, is_verified: bool) {
+        let (ledger, bank) = (&self.views.ledger, self.views.chain.load().processed.clone());
+        if self.stats.is_alpenglow {
+            self.certificates.scan(ledger, slot, &bank, self.views.shred_version);
+        } else {
+            self.votes.scan(ledger, slot, &bank, is_verified);
+        }
+    }
+
+    /// Replay stops at a block that differs, so the evidence against that block is in blocks that are never replayed.
+    fn scan_ahead_of_replay(&mut self) {
+        let ledger = self.views.ledger.clone();
+        for slot in ledger.slots_from(self.comparator.last_match() + 1).take(READ_AHEAD_SLOTS) {
+            let Some(version) = ledger.block_id(slot) else { continue };
+            if self.read_ahead.insert(slot, version) != Some(version) {
+                self.scan(slot, false);
+            }
+        }
+    }
+
+    /// Returns the cluster's result for the first block that differs.
+    fn compare(&mut self) -> Option<ClusterBlock> {
+        if Instant::now() >= self.next_read_ahead || self.gave_up.is_some() {
+            self.scan_ahead_of_replay();
+            self.next_read_ahead = Instant::now() + READ_AHEAD_AFTER;
+        }
+        let results = self.certificates.take_results(&self.views.ledger).into_iter().chain(self.votes.take_results());
+        results.for_each(|block| self.comparator.add_cluster(block));
+        let mut matched = Vec::new();
+        let different = self.comparator.advance(&mut matched);
+        for slot in matched {
+            let micros = self.replay_times.remove(&slot).unwrap_or_default().as_micros();
+            let rounded = Duration::from_micros(u64::try_from(micros / 10 * 10).unwrap_or(u64::MAX));
+            *self.stats.replay_times.entry(rounded).or_default() += 1;
+            self.stats.slots_matched += 1;
+            self.stats.last_match = Some(slot);
+            self.next_read_ahead = Instant::now() + READ_AHEAD_AFTER;
+        }
+        let different = different.or(self.gave_up);
+        if different.is_none() {
+            self.forget_compared();
+        }
+        different
+    }
+
+    fn forget_compared(&mut self) {
+        let compared = self.comparator.last_match();
+        self.certificates.forget_through(compared);
+        self.votes.forget_through(compared);
+        self.read_ahead = self.read_ahead.split_off(&(compared + 1));
+        // The accounts of a rooted block are released even if its evidence is late, so that memory stays bounded.
+        let root = self.views.root.load(Relaxed);
+        self.details = self.details.split_off(&(compared.max(root) + 1));
+        self.replay_times = self.replay_times.split_off(&(compared.max(root.saturating_sub(TIMES_KEPT_SLOTS)) + 1));
+    }
+
+    fn measure_lag(&mut self) {
+        let voted = self.views.cluster_tip.load(Relaxed);
+        if voted > 0 {
+            let tip = voted.max(self.views.ledger.highest_slot().unwrap_or_default());
+            self.stats.lag = Some(tip.saturating_sub(self.stats.newest_replayed));
+            self.stats.lag_max = self.stats.lag_max.max(self.stats.lag);
+        }
+    }
+
+    /// Returns `None` unless the blockstore holds the cluster's version of the block completely.
+    fn read_block(&self, cluster: &ClusterBlock) -> Option<Vec<BlockComponent>> {
+        let ledger = &self.views.ledger;
+        let stored = stored_block_id(ledger, cluster.slot, self.stats.is_alpenglow)?;
+        let components = ledger.components(cluster.slot, 0);
+        if cluster.block_id.is_some_and(|id| id != stored) || !components.last()?.last_in_slot {
+            return None;
+        }
+        let described = components.into_iter().map(|component| {
+            let signatures = tandem_state::signatures_of(&component.entries().unwrap_or_default());
+            BlockComponent { shreds: component.shreds, bytes: component.bytes, signatures }
+        });
+        Some(described.collect())
+    }
+}
+
+const OBSERVATIONS_MAX: usize = 4_096;
+/// Reading ahead repeats signature checks that replay would do, so it waits until comparisons have stopped.
+const READ_AHEAD_AFTER: Duration = Duration::from_secs(1);
+const READ_AHEAD_SLOTS: usize = 256;
+const TIMES_KEPT_SLOTS: Slot = super::compare::PENDING_SLOTS_MAX as Slot;
+const BLOCK_WAIT: Duration = Duration::from_secs(10);

@@ -1,0 +1,113 @@
+//! Decides whether our result for a block equals the cluster's. This module does no I/O.
+
+#[cfg(test)]
+mod tests;
+
+use {
+    std::{collections::BTreeMap, iter::successors},
+    tandem_types::{BlockId, BlockKey, Hash, Slot},
+};
+
+/// What replay made of one version of a slot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LocalBlock {
+    pub slot: Slot,
+    pub parent: BlockKey,
+    /// `None` if the result cannot be attributed to one version of the slot, for example because it was incomplete.
+    pub block_id: Option<BlockId>,
+    /// `None` if the block was marked dead before its bank was frozen.
+    pub bank_hash: Option<Hash>,
+    pub dead_reason: Option<String>,
+}
+
+/// The cluster's result for a slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClusterBlock {
+    pub slot: Slot,
+    pub block_id: Option<BlockId>,
+    /// `None` if the block has no footer that we can read.
+    pub bank_hash: Option<Hash>,
+    pub evidence: Evidence,
+}
+
+/// Why we know that a result is the cluster's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Evidence {
+    /// A verified finalization certificate exists for `slot`, which is this block or one of its descendants.
+    Certificate { slot: Slot },
+    /// More than two thirds of the stake signed votes for this bank hash.
+    Votes { stake: u64, total_stake: u64 },
+    /// The node's own consensus code saw the cluster agree on the block, fetched it repeatedly and gave up.
+    GaveUp,
+}
+
+/// Holds the results of both sides until they can be compared.
+pub(super) struct Comparator {
+    last_match: Slot,
+    local: BTreeMap<Slot, LocalBlock>,
+    cluster: BTreeMap<Slot, ClusterBlock>,
+}
+
+impl Comparator {
+    pub(super) fn new(root: Slot) -> Self {
+        Self { last_match: root, local: BTreeMap::new(), cluster: BTreeMap::new() }
+    }
+
+    /// Returns the newest slot whose bank hash was equal, or the slot that the node started from.
+    pub(super) fn last_match(&self) -> Slot {
+        self.last_match
+    }
+
+    pub(super) fn local(&self, slot: Slot) -> Option<&LocalBlock> {
+        self.local.get(&slot)
+    }
+
+    /// Records a result of replay, which replaces an earlier result for the same slot.
+    pub(super) fn add_local(&mut self, block: LocalBlock) {
+        insert_bounded(&mut self.local, self.last_match, block.slot, block);
+    }
+
+    pub(super) fn add_cluster(&mut self, block: ClusterBlock) {
+        insert_bounded(&mut self.cluster, self.last_match, block.slot, block);
+    }
+
+    /// Appends the slots that are now known to be equal to `matched`, and returns the first block that differs.
+    pub(super) fn advance(&mut self, matched: &mut Vec<Slot>) -> Option<ClusterBlock> {
+        let mut next = self.last_match + 1;
+        while let Some((&slot, &cluster)) = self.cluster.range(next..).next() {
+            next = slot + 1;
+            let Some(local) = self.local.get(&slot) else { continue };
+            if local.dead_reason.is_none() && local.bank_hash.is_some() && local.bank_hash == cluster.bank_hash {
+                self.accept(slot, matched);
+            } else if local.block_id.is_some() && local.block_id == cluster.block_id {
+                return Some(cluster);
+            }
+            // Otherwise we replayed another version of the slot, and the node will fetch the cluster's.
+        }
+        None
+    }
+
+    /// A bank hash covers the parent's bank hash, so an equal hash proves the block's ancestors equal too.
+    fn accept(&mut self, slot: Slot, matched: &mut Vec<Slot>) {
+        let parent = |block: &&LocalBlock| {
+            self.local.get(&block.parent.slot).filter(|parent| parent.bank_hash == Some(block.parent.hash))
+        };
+        let chain: Vec<Slot> = successors(self.local.get(&slot), parent).map(|block| block.slot).collect();
+        matched.extend(chain.into_iter().rev());
+        self.last_match = slot;
+        self.local = self.local.split_off(&(slot + 1));
+        self.cluster = self.cluster.split_off(&(slot + 1));
+    }
+}
+
+fn insert_bounded<T>(map: &mut BTreeMap<Slot, T>, last_match: Slot, slot: Slot, value: T) {
+    if slot > last_match {
+        map.insert(slot, value);
+    }
+    if map.len() > PENDING_SLOTS_MAX {
+        map.pop_first();
+    }
+}
+
+/// Slots that may wait for a comparison. Replay itself keeps no more than half as many unrooted blocks.
+pub(super) const PENDING_SLOTS_MAX: usize = 8_192;

@@ -1,0 +1,140 @@
+//! The hooks through which a running node reports to the shadow checker.
+
+use {
+    super::compare::LocalBlock,
+    crate::stage::ExitLatch,
+    crossbeam_channel::Sender,
+    solana_account::AccountSharedData,
+    std::{
+        fmt::Display,
+        sync::Arc,
+        time::{Duration, Instant},
+    },
+    tandem_bank::Bank,
+    tandem_ledger::LedgerReader,
+    tandem_replay::Effect,
+    tandem_state::{Building, Dead, block_tree},
+    tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
+    tandem_views::Views,
+};
+
+/// The node's end of the link to a checker. The default has no checker, and its hooks return at once.
+#[derive(Clone, Default)]
+pub struct Probe(pub(super) Option<Sender<Observation>>);
+
+pub(super) enum Observation {
+    /// The first bank is loaded, and no block has been replayed yet.
+    Started {
+        views: Arc<Views>,
+        exit: ExitLatch,
+        root: BlockKey,
+        is_alpenglow: bool,
+    },
+    Replayed(Box<(LocalBlock, BankDetails)>),
+    /// Replay has spent this much more time on the slot.
+    Worked {
+        slot: Slot,
+        time: Duration,
+    },
+    /// Replay gave up on a block that the cluster agreed on. `wanted` is its block id under Alpenglow, and its bank
+    /// hash under Tower BFT.
+    GaveUp {
+        slot: Slot,
+        wanted: String,
+    },
+}
+
+/// The inputs of a bank hash, copied before replay can drop the bank.
+#[derive(Clone, Debug)]
+pub struct BankDetails {
+    pub epoch: u64,
+    pub leader: Pubkey,
+    pub signature_count: u64,
+    pub last_blockhash: Hash,
+    pub capitalization: u64,
+    /// `None` if the block was marked dead before its bank was frozen.
+    pub lt_hash_checksum: Option<Hash>,
+    /// Every account that the block wrote. The data is shared with the accounts database, not copied.
+    pub accounts: Vec<(Pubkey, AccountSharedData)>,
+}
+
+/// Reports the time until it is dropped as replay time of one slot.
+pub(crate) struct ReplayTimer {
+    probe: Probe,
+    slot: Slot,
+    started: Instant,
+}
+
+impl Probe {
+    /// Announces the bank that the node starts from. Must be called before the replay stage runs.
+    pub(crate) fn started(&self, views: &Arc<Views>, exit: &ExitLatch, root: &Bank) {
+        let (key, is_alpenglow) = (BlockKey::new(root.slot(), root.hash()), root.is_alpenglow());
+        self.send(|| Observation::Started { views: views.clone(), exit: exit.clone(), root: key, is_alpenglow });
+    }
+
+    /// Reports a block that replay has frozen.
+    pub(crate) fn frozen(&self, bank: &Bank) {
+        // A hard fork changes the bank hash after the leader has written its footer, so the two differ by design.
+        self.send(|| replayed(bank, bank.block_id().filter(|_| !bank.is_at_fork()), None));
+    }
+
+    /// Reports a block that replay has marked dead.
+    pub(crate) fn dead(&self, building: Option<&Building>, dead: &Dead, ledger: &LedgerReader) {
+        let Some(bank) = building.map(Building::bank) else { return };
+        self.send(|| {
+            // These errors say that we hold another version of the block or its parent, not that the block is invalid.
+            let is_verdict = !matches!(dead, Dead::Gone | Dead::OtherParent { .. } | Dead::Header { .. });
+            let block_id = stored_block_id(ledger, bank.slot(), bank.is_alpenglow()).filter(|_| is_verdict);
+            replayed(bank, block_id, Some(dead.to_string()))
+        });
+    }
+
+    /// Reports that replay cannot reproduce a block that the cluster agreed on, however often it fetches the block.
+    pub(crate) fn gave_up(&self, slot: Slot, wanted: &impl Display) {
+        self.send(|| Observation::GaveUp { slot, wanted: wanted.to_string() });
+    }
+
+    /// Starts a timer if `effect` is work on a block and a checker listens.
+    pub(crate) fn time(&self, effect: &Effect) -> Option<ReplayTimer> {
+        self.0.as_ref()?;
+        let (Effect::Begin { slot, .. } | Effect::Execute { slot, .. } | Effect::Finish { slot }) = effect else {
+            return None;
+        };
+        Some(ReplayTimer { probe: self.clone(), slot: *slot, started: Instant::now() })
+    }
+
+    /// Waits while the link is full, so that the checker misses no block.
+    fn send(&self, observation: impl FnOnce() -> Observation) {
+        if let Some(sender) = &self.0 {
+            let _checker_has_finished = sender.send(observation());
+        }
+    }
+}
+
+impl Drop for ReplayTimer {
+    fn drop(&mut self) {
+        self.probe.send(|| Observation::Worked { slot: self.slot, time: self.started.elapsed() });
+    }
+}
+
+/// Returns the id of the block that the blockstore holds for `slot`, if that block is complete.
+pub(super) fn stored_block_id(ledger: &LedgerReader, slot: Slot, is_alpenglow: bool) -> Option<BlockId> {
+    if is_alpenglow { block_tree(ledger, slot).map(|tree| tree.id()) } else { ledger.block_id(slot) }
+}
+
+fn replayed(bank: &Bank, block_id: Option<BlockId>, dead_reason: Option<String>) -> Observation {
+    let slot = bank.slot();
+    let parent = BlockKey::new(bank.parent_slot(), bank.parent_hash());
+    let block = LocalBlock { slot, parent, block_id, bank_hash: bank.key().map(|key| key.hash), dead_reason };
+    let written = |key| Some((key, bank.forks().accounts().written_in(&key, slot)?));
+    let details = BankDetails {
+        epoch: bank.epoch(),
+        leader: bank.leader().identity,
+        signature_count: bank.signature_count(),
+        last_blockhash: bank.last_blockhash(),
+        capitalization: bank.capitalization(),
+        lt_hash_checksum: bank.lt_hash_checksum(),
+        accounts: bank.written_accounts().into_iter().filter_map(written).collect(),
+    };
+    Observation::Replayed(Box::new((block, details)))
+}

@@ -1,0 +1,153 @@
+//! The checks before anything is downloaded: that the cluster answers, its feature gates, disk and memory.
+
+use {
+    super::resources::{self, Needs, gib},
+    crate::{
+        args::{PublicCluster, ShadowArgs},
+        commands::{
+            finding::{Finding, Verdict},
+            gates::{Gates, names},
+        },
+    },
+    serde_json::json,
+    std::{
+        path::{Path, PathBuf},
+        time::Duration,
+    },
+    tandem_admin::rpc_client::RpcClient,
+    tandem_env::exit::{Failure, Status},
+    tandem_node::config::{Config, Survey},
+};
+
+/// What the checks need from the command line.
+pub struct Preflight {
+    folder: PathBuf,
+    rpc: Option<RpcClient>,
+    patience: Duration,
+    /// The size to assume if no node reports the size of its snapshot.
+    assumed_snapshot_bytes: Option<u64>,
+    ignore_resources: bool,
+}
+
+impl Preflight {
+    /// Validates `--url`. Contacts nobody.
+    pub fn new(args: &ShadowArgs, folder: &Path) -> Result<Self, Failure> {
+        let client = |url| RpcClient::at(url).map_err(|reason| Failure::usage(format!("--url {url}: {reason}")));
+        Ok(Self {
+            folder: folder.to_owned(),
+            rpc: args.rpc_url().map(client).transpose()?,
+            patience: args.stall_timeout.min(GOSSIP_PATIENCE),
+            assumed_snapshot_bytes: (args.cluster == Some(PublicCluster::MainnetBeta)).then_some(MAINNET_ARCHIVE_BYTES),
+            ignore_resources: args.ignore_resource_checks,
+        })
+    }
+
+    /// Passes each result to `show`, and returns an error at the first one that rules the run out.
+    pub fn run(&self, config: &Config, show: &mut dyn FnMut(Finding)) -> Result<(), Failure> {
+        let mut require = |finding: Finding, status: Status| {
+            let failure = (finding.verdict == Verdict::Fail).then(|| Failure {
+                status,
+                what: format!("{}: {}; {}", finding.subject, finding.fact, finding.reason.as_deref().unwrap_or("")),
+                remedy: finding.remedy.clone(),
+            });
+            show(finding);
+            failure.map_or(Ok(()), Err)
+        };
+        tracing::info!("looking for the cluster in gossip");
+        let survey = tandem_node::survey_cluster(config, self.patience)?;
+        require(self.check_gossip(&survey), Status::TimedOut)?;
+        tracing::info!("asking for the cluster's feature gates");
+        require(self.check_gates(config, &survey), Status::CannotFollow)?;
+
+        let snapshot_bytes = survey.snapshot_bytes.or(self.assumed_snapshot_bytes);
+        let needs = Needs::for_snapshot(snapshot_bytes.unwrap_or(0));
+        for (subject, available, needed) in [
+            ("disk", resources::available_disk(&self.folder), needs.disk_bytes),
+            ("memory", resources::available_memory(), needs.memory_bytes),
+        ] {
+            let finding = resources::check(subject, available, needed, snapshot_bytes.is_some());
+            let verdict = if self.ignore_resources { finding.verdict.min(Verdict::Warn) } else { finding.verdict };
+            require(Finding { verdict, ..finding }, Status::Refused)?;
+        }
+        Ok(())
+    }
+
+    fn check_gossip(&self, survey: &Survey) -> Finding {
+        if survey.nodes == 0 {
+            let fact = format!("no node answered within {} s", self.patience.as_secs());
+            let remedy = "check --entrypoint, and that the firewall lets UDP reach --dynamic-port-range";
+            return Finding::fail("gossip", fact, "there is no cluster to follow", remedy);
+        }
+        let snapshot = survey.snapshot_bytes.map(|bytes| format!(", a snapshot of {} on offer", gib(bytes)));
+        Finding::ok("gossip", format!("{} nodes seen{}", survey.nodes, snapshot.unwrap_or_default()))
+    }
+
+    /// Many nodes do not serve `getProgramAccounts`, so several are tried.
+    fn check_gates(&self, config: &Config, survey: &Survey) -> Finding {
+        let from_gossip = survey.rpc_addresses.iter().take(RPC_NODES_MAX).map(|address| RpcClient::new(*address));
+        let mut reason = "no node has a public JSON-RPC port".to_owned();
+        for rpc in self.rpc.iter().cloned().chain(from_gossip) {
+            match ask_gates(&rpc, config) {
+                Ok(gates) => return judge_gates(&gates),
+                Err(error) => {
+                    tracing::warn!("asking for the feature gates: {error}");
+                    reason = error;
+                }
+            }
+        }
+        let remedy = "they are checked when the snapshot is loaded; give --url to check them before the download";
+        Finding::warn(GATES, "not checked yet", reason, remedy)
+    }
+}
+
+fn ask_gates(rpc: &RpcClient, config: &Config) -> Result<Gates, String> {
+    if let Some(expected) = config.expected_genesis_hash {
+        let hash: String = rpc.call("getGenesisHash", json!([])).map_err(|error| error.to_string())?;
+        if hash != expected.to_string() {
+            return Err(format!("the node that was asked has genesis hash {hash}, not {expected}"));
+        }
+    }
+    let gates = Gates::ask(rpc).map_err(|error| error.to_string())?;
+    if gates.accounts.is_empty() { Err("the node that was asked shows no feature accounts".into()) } else { Ok(gates) }
+}
+
+fn judge_gates(gates: &Gates) -> Finding {
+    if gates.foreign().next().is_some() {
+        let fact = format!("this version lacks the active {}", names(gates.foreign()));
+        return Finding::fail(GATES, fact, "it would compute wrong bank hashes", "run a newer version");
+    }
+    if let Some((slot, pending)) = gates.end() {
+        let fact = format!("this version cannot follow the activation of {}", names(pending));
+        let remedy = gates.remedy_for_alpenglow().unwrap_or("run a newer version to follow beyond that slot");
+        return Finding::warn(GATES, fact, format!("the run will end at slot {slot}"), remedy);
+    }
+    if gates.unheard_of().next().is_some() {
+        let fact = format!("this version does not know the pending {}", names(gates.unheard_of()));
+        let reason = format!("bank hashes may differ from epoch {} on", gates.next_epoch());
+        return Finding::warn(GATES, fact, reason, "compare with `solana feature status` of the newest release");
+    }
+    Finding::ok(GATES, format!("all {} on chain at slot {} are supported", gates.accounts.len(), gates.slot))
+}
+
+const GATES: &str = "feature gates";
+const GOSSIP_PATIENCE: Duration = Duration::from_secs(60);
+const RPC_NODES_MAX: usize = 5;
+/// The size of a full snapshot archive of mainnet-beta according to agave's pull request 12372.
+const MAINNET_ARCHIVE_BYTES: u64 = 109_000_000_000;
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::commands::gates::tests::{ALPENGLOW, UNHEARD_OF, gates},
+    };
+
+    #[test]
+    fn an_unknown_gate_fails_when_active_and_warns_when_pending() {
+        let verdict = |accounts: &[_]| judge_gates(&gates(accounts)).verdict;
+        assert_eq!(verdict(&[(ALPENGLOW, Some(0))]), Verdict::Ok);
+        assert_eq!(verdict(&[(ALPENGLOW, None)]), Verdict::Warn);
+        assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (UNHEARD_OF, None)]), Verdict::Warn);
+        assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (UNHEARD_OF, Some(3))]), Verdict::Fail);
+    }
+}
