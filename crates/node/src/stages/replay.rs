@@ -260,6 +260,7 @@ impl ReplayStage {
         }
         let event = Event::Frozen { slot: bank.slot(), hash: bank.hash() };
         self.note_own_votes(&bank, &own_votes);
+        self.shared.probe.frozen(&bank);
         // Published before the machine speaks of it: a dump has to come after.
         self.publish(bank, records)?;
         self.handle(event);
@@ -269,6 +270,7 @@ impl ReplayStage {
     /// Logs, counts and publishes that a block is dead, and returns the reason.
     fn report_dead(&mut self, slot: Slot, dead: &Dead) -> String {
         let reason = dead.to_string();
+        self.shared.probe.dead(self.building.get(&slot), dead, &self.shared.views.ledger);
         // A block that was dropped in the meantime is nobody's concern.
         if self.machine.is_unfinished(slot) {
             tracing::warn!(slot, reason, "block is dead");
@@ -350,6 +352,7 @@ impl Stage for ReplayStage {
         let effect = self.todo.pop_front_if(|_| !self.roots.is_far_behind());
         let is_busy = taken > 0 || effect.is_some();
         if let Some(effect) = effect {
+            let _timer = self.shared.probe.time(&effect);
             self.perform(effect)?;
         }
         Ok(if is_busy { Progress::Busy } else { Progress::Idle(None) })

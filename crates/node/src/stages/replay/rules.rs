@@ -50,6 +50,7 @@ impl ReplayStage {
 
     /// The cluster agreed on a block, and what comes out here is another one, or none, whatever is fetched.
     pub(super) fn disagree(&mut self, slot: Slot, wanted: impl Display) {
+        self.shared.probe.gave_up(slot, &wanted);
         let views = self.shared.views.clone();
         let died = self.rules.last_dead.take().filter(|died| died.slot == slot);
         let mut said =
