@@ -7,7 +7,7 @@ mod agave;
 mod cluster;
 
 use {
-    cluster::{Cluster, GOSSIP_PORT, RPC_PORT},
+    cluster::{Cluster, Fault, GOSSIP_PORT, RPC_PORT},
     std::fs,
     tandem_lab::harness::{Bench, Signal},
 };
@@ -42,11 +42,12 @@ fn under_alpenglow_equal_hashes_pass_and_a_planted_difference_or_a_stall_does_no
     let report = cluster.report("first", &mut shadow, 0);
     assert_eq!((&report["result"], &report["ended_by"]), (&"match".into(), &"interrupt".into()));
 
-    let difference = cluster.find_planted_difference("first");
+    let difference = cluster.find_planted_difference("first", Fault::FeeRates);
     assert!(difference["evidence"].as_str().unwrap().contains("finalization certificate"), "{difference}");
+    cluster.find_planted_difference("first", Fault::Blockhashes);
 
     // The slots that matched before the cluster stopped do not make the run a success.
-    let mut shadow = cluster.start_shadow("stall", "--stall-timeout 10s");
+    let mut shadow = cluster.start_shadow("stall", "--stall-timeout 15s");
     shadow.wait_until("a slot has matched", || cluster.shadow_has_matched("stall"));
     cluster.node.kill();
     let report = cluster.report("stall", &mut shadow, STALLED);
@@ -57,8 +58,9 @@ fn under_alpenglow_equal_hashes_pass_and_a_planted_difference_or_a_stall_does_no
 fn under_tower_bft_equal_hashes_pass_and_a_planted_difference_does_not() {
     let mut cluster = tandem_cluster("--tower-bft");
     assert_eq!(cluster.follow("first", 10)["consensus"], "tower-bft");
-    let difference = cluster.find_planted_difference("first");
+    let difference = cluster.find_planted_difference("first", Fault::FeeRates);
     assert!(difference["evidence"].as_str().unwrap().starts_with("votes of"), "{difference}");
+    cluster.find_planted_difference("first", Fault::Blockhashes);
 }
 
 #[test]

@@ -144,7 +144,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         standing: Default::default(),
         lacks_rules: Default::default(),
     });
-    probe.started(&views, &exit, &root);
+    probe.started(&views, &exit, &writers, &root);
     let shared = Shared { views: views.clone(), release: Arc::new(release), clock, probe };
     let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
     let desk = kv.desk(genesis.hash, whose.clone(), &config).map(Arc::new);

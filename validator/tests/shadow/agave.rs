@@ -4,7 +4,7 @@
 //! `TANDEM_SHADOW_SLOTS` is the number of slots to compare, 1,000 by default.
 
 use {
-    super::cluster::{Cluster, GOSSIP_PORT, PATIENCE, RPC_PORT},
+    super::cluster::{Cluster, Fault, GOSSIP_PORT, PATIENCE, RPC_PORT},
     std::{env, path::Path, process::Command},
     tandem_lab::harness::{Bench, Process, process},
 };
@@ -23,7 +23,7 @@ fn agave_is_followed_without_a_difference_and_a_planted_one_is_reported() {
 
     // The check of the planted difference needs a snapshot that is less than 512 slots old.
     cluster.follow("planted", 1);
-    cluster.find_planted_difference("planted");
+    cluster.find_planted_difference("planted", Fault::FeeRates);
 }
 
 fn start_agave(bench: &Bench, peer: &Path) -> Process {

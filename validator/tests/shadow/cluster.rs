@@ -17,6 +17,16 @@ const DIFFERENCE: i32 = 12;
 const RECENT_BLOCKHASHES: &str = "SysvarRecentB1ockHashes11111111111111111111";
 const SLOT_HASHES: &str = "SysvarS1otHashes111111111111111111111111111";
 
+/// A change to the recent blockhashes in a snapshot's manifest. No hash in the snapshot covers them, so it still loads.
+/// The number is the offset in an entry, which is a hash (32 bytes), a fee rate (8), an index (8) and a time (8).
+#[derive(Clone, Copy, PartialEq)]
+pub enum Fault {
+    /// The next block's transactions name unknown blockhashes, so the block is dead.
+    Blockhashes = 0,
+    /// The next block copies the fee rates into a sysvar, and so gets another bank hash.
+    FeeRates = 32,
+}
+
 pub struct Cluster {
     pub node: Process,
     bench: Bench,
@@ -89,9 +99,9 @@ impl Cluster {
 
     /// Alters the snapshot that an earlier run downloaded into `folder`, runs again from it, and expects the first
     /// block after the snapshot to be reported. Returns the report's description of the difference.
-    pub fn find_planted_difference(&self, folder: &str) -> Value {
+    pub fn find_planted_difference(&self, folder: &str, fault: Fault) -> Value {
         let ledger = self.bench.path(folder).join("ledger");
-        let snapshot_slot = plant_difference(&ledger);
+        let snapshot_slot = plant_difference(&ledger, fault);
         let mut shadow = self.start_shadow(folder, "--no-snapshot-fetch --slots 50");
         let report = self.report(folder, &mut shadow, DIFFERENCE);
         let difference = &report["difference"];
@@ -101,15 +111,22 @@ impl Cluster {
         let (slot, hash) = hashes.iter().filter(|(slot, _)| *slot > snapshot_slot).min().unwrap();
         assert_eq!((&difference["slot"], &difference["parent_slot"]), (&json!(slot), &json!(snapshot_slot)));
         assert_eq!(difference["cluster_bank_hash"], hash.to_string());
-        assert_ne!(difference["our_bank_hash"].as_str().unwrap(), hash.to_string());
-        assert!(shadow.log().contains(&format!("error: the bank hash of slot {slot} is ")));
+        assert_ne!(difference["our_bank_hash"], hash.to_string());
+        assert!(shadow.log().lines().any(|line| line.starts_with("error: ") && line.contains(&format!("slot {slot}"))));
 
         let files = self.bench.path(folder).join(format!("difference-{slot}"));
         assert_eq!(read_json(&files.join("difference.json")), *difference);
         assert!(difference["version"].as_str().unwrap().contains("follows agave"));
         assert!(!read_json(&files.join("block.json")).as_array().unwrap().is_empty());
         let accounts = read_json(&files.join("accounts.json"));
-        assert!(accounts.as_array().unwrap().iter().any(|account| account["pubkey"] == RECENT_BLOCKHASHES));
+        if fault == Fault::FeeRates {
+            assert!(difference["our_bank_hash"].is_string(), "{difference}");
+            assert!(accounts.as_array().unwrap().iter().any(|account| account["pubkey"] == RECENT_BLOCKHASHES));
+        }
+
+        // The marks that the first run left in the ledger must not hide the difference from the next run.
+        let mut again = self.start_shadow(folder, "--no-snapshot-fetch --slots 50");
+        assert_eq!(self.report(folder, &mut again, DIFFERENCE)["difference"]["slot"], *slot);
         difference.clone()
     }
 
@@ -122,7 +139,7 @@ impl Cluster {
 }
 
 /// Removes the state of the last run, plants the fault in the newest archive, and returns that archive's slot.
-fn plant_difference(ledger: &Path) -> Slot {
+fn plant_difference(ledger: &Path, fault: Fault) -> Slot {
     for path in fs::read_dir(ledger).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
             fs::remove_dir_all(path).unwrap();
@@ -133,13 +150,11 @@ fn plant_difference(ledger: &Path) -> Slot {
     let (full, incremental) = find_newest(ledger).unwrap().unwrap();
     let archive = incremental.unwrap_or(full);
     let slot = ArchiveName::of(&archive).unwrap().slot;
-    alter_blockhash_fees(&archive, slot);
+    alter_manifest(&archive, slot, fault);
     slot
 }
 
-/// Changes the fee rate of each recent blockhash in the snapshot's manifest. No hash in the snapshot covers these
-/// rates, so it still loads. The next block copies them into a sysvar, and so gets another bank hash.
-fn alter_blockhash_fees(archive: &Path, slot: Slot) {
+fn alter_manifest(archive: &Path, slot: Slot, fault: Fault) {
     let mut bytes = zstd::decode_all(fs::File::open(archive).unwrap()).unwrap();
     let name = format!("snapshots/{slot}/{slot}");
     let mut tar = tar::Archive::new(&bytes[..]);
@@ -148,8 +163,7 @@ fn alter_blockhash_fees(archive: &Path, slot: Slot) {
     let count_at = usize::try_from(manifest.unwrap().raw_file_position()).unwrap() + 41;
     let count = usize::from_le_bytes(*bytes[count_at..].first_chunk().unwrap());
     assert!((1..=301).contains(&count), "{count} blockhashes");
-    // An entry is a hash (32 bytes), the fee rate (8), an index (8) and a time (8).
-    bytes[count_at + 8..].chunks_mut(56).take(count).for_each(|entry| entry[32] ^= 1);
+    bytes[count_at + 8..].chunks_mut(56).take(count).for_each(|entry| entry[fault as usize] ^= 1);
     fs::write(archive, zstd::encode_all(&bytes[..], 1).unwrap()).unwrap();
 }
 

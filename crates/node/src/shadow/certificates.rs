@@ -10,7 +10,7 @@ use {
     tandem_entry::Footer,
     tandem_ledger::LedgerReader,
     tandem_state::block_tree,
-    tandem_types::{BlockId, Slot},
+    tandem_types::{Block, BlockId, Slot},
 };
 
 pub(super) struct Certificates {
@@ -46,6 +46,11 @@ impl Certificates {
             self.finalized.remove(&slot);
         }
         results
+    }
+
+    /// Returns the oldest finalized block that is missing from the blockstore, or has an ancestor that is.
+    pub(super) fn first_unresolved(&self) -> Option<Block> {
+        self.finalized.first_key_value().map(|(&slot, &id)| Block { slot, id })
     }
 
     /// Stops waiting for blocks up to `slot`, which have been compared.

@@ -4,10 +4,13 @@ use {
     super::{
         certificates::{Certificates, footer},
         compare::{ClusterBlock, Comparator, Evidence, LocalBlock},
-        probe::{BankDetails, Observation, Probe, stored_block_id},
+        probe::{BankDetails, Observation, Probe, StartedNode, stored_block_id},
         votes::Votes,
     },
-    crate::stage::ExitLatch,
+    crate::{
+        stage::ExitLatch,
+        topology::{RepairInput, ReplayInput},
+    },
     crossbeam_channel::Receiver,
     std::{
         collections::BTreeMap,
@@ -16,7 +19,10 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_env::exit::{Failure, Status},
+    tandem_env::{
+        Drops,
+        exit::{Failure, Status},
+    },
     tandem_types::{BlockId, BlockKey, Hash, Signature, Slot},
     tandem_views::Views,
 };
@@ -57,7 +63,7 @@ pub struct Difference {
     /// `None` if the blockstore rejected the block's shreds, so that replay never executed it.
     pub local: Option<LocalBlock>,
     pub details: Option<BankDetails>,
-    /// Empty if the blockstore no longer holds the block.
+    /// Only the beginning if the block was marked dead before all of it had arrived.
     pub components: Vec<BlockComponent>,
     /// The feature gates on chain that this version lacks. They are the most likely cause.
     pub unsupported_gates: Vec<String>,
@@ -75,6 +81,8 @@ pub struct BlockComponent {
 struct Session {
     views: Arc<Views>,
     exit: ExitLatch,
+    replay: Drops<ReplayInput>,
+    repair: Drops<RepairInput>,
     stats: Stats,
     comparator: Comparator,
     certificates: Certificates,
@@ -98,9 +106,7 @@ impl Checker {
     pub fn poll(&mut self) -> Option<Difference> {
         for observation in self.observations.try_iter().take(OBSERVATIONS_MAX) {
             match (&mut self.session, observation) {
-                (_, Observation::Started { views, exit, root, is_alpenglow }) => {
-                    self.session = Some(Session::new(views, exit, root, is_alpenglow));
-                }
+                (_, Observation::Started(node)) => self.session = Some(Session::new(*node)),
                 (Some(session), Observation::Replayed(replayed)) => session.handle_replayed(replayed.0, replayed.1),
                 (Some(session), Observation::Worked { slot, time }) => {
                     *session.replay_times.entry(slot).or_default() += time;
@@ -133,8 +139,9 @@ impl Checker {
         let deadline = Instant::now() + BLOCK_WAIT;
         let components = loop {
             self.observations.try_iter().take(OBSERVATIONS_MAX).for_each(drop);
-            match session.read_block(&cluster) {
-                None if Instant::now() < deadline => thread::sleep(Duration::from_millis(5)),
+            let is_late = Instant::now() >= deadline;
+            match session.read_block(&cluster, is_late) {
+                None if !is_late => thread::sleep(Duration::from_millis(5)),
                 components => break components.unwrap_or_default(),
             }
         };
@@ -150,7 +157,8 @@ impl Checker {
 }
 
 impl Session {
-    fn new(views: Arc<Views>, exit: ExitLatch, start: BlockKey, is_alpenglow: bool) -> Self {
+    fn new(node: StartedNode) -> Self {
+        let StartedNode { views, exit, replay, repair, root: start, is_alpenglow } = node;
         let stats = Stats {
             is_alpenglow,
             genesis_hash: views.genesis_hash,
@@ -167,6 +175,8 @@ impl Session {
         Self {
             views,
             exit,
+            replay,
+            repair,
             stats,
             comparator: Comparator::new(start.slot),
             certificates: Certificates::new(start.slot),
@@ -227,9 +237,27 @@ impl Session {
         }
     }
 
+    /// Tells the node which blocks the cluster finalized, so that it fetches those that are dead or different here.
+    /// A node that is catching up hears only of the newest ones, and repair does not complete a dead block by itself.
+    fn request_finalized_versions(&self) {
+        if let Some(block) = self.certificates.first_unresolved() {
+            self.repair.offer(RepairInput::Certified { block, is_final: true });
+        }
+        if self.stats.is_alpenglow {
+            return;
+        }
+        for block in self.comparator.pending().take(READ_AHEAD_SLOTS) {
+            let has_result = self.comparator.local(block.slot).is_some() || self.views.ledger.is_dead(block.slot);
+            if let Some(hash) = block.bank_hash.filter(|_| has_result) {
+                self.replay.offer(ReplayInput::DuplicateConfirmed(BlockKey::new(block.slot, hash)));
+            }
+        }
+    }
+
     /// Returns the cluster's result for the first block that differs.
     fn compare(&mut self) -> Option<ClusterBlock> {
         if Instant::now() >= self.next_read_ahead || self.gave_up.is_some() {
+            self.request_finalized_versions();
             self.scan_ahead_of_replay();
             self.next_read_ahead = Instant::now() + READ_AHEAD_AFTER;
         }
@@ -245,7 +273,8 @@ impl Session {
             self.stats.last_match = Some(slot);
             self.next_read_ahead = Instant::now() + READ_AHEAD_AFTER;
         }
-        let different = different.or(self.gave_up);
+        let gave_up = self.gave_up.map(|block| self.comparator.cluster(block.slot).copied().unwrap_or(block));
+        let different = different.or(gave_up);
         if different.is_none() {
             self.forget_compared();
         }
@@ -272,12 +301,13 @@ impl Session {
         }
     }
 
-    /// Returns `None` unless the blockstore holds the cluster's version of the block completely.
-    fn read_block(&self, cluster: &ClusterBlock) -> Option<Vec<BlockComponent>> {
+    /// Returns the cluster's version of the block. With `accept_partial`, the beginning of a dead block will do.
+    fn read_block(&self, cluster: &ClusterBlock, accept_partial: bool) -> Option<Vec<BlockComponent>> {
         let ledger = &self.views.ledger;
-        let stored = stored_block_id(ledger, cluster.slot, self.stats.is_alpenglow)?;
+        let stored = stored_block_id(ledger, cluster.slot, self.stats.is_alpenglow);
         let components = ledger.components(cluster.slot, 0);
-        if cluster.block_id.is_some_and(|id| id != stored) || !components.last()?.last_in_slot {
+        let is_other_version = cluster.block_id.zip(stored).is_some_and(|(wanted, stored)| wanted != stored);
+        if is_other_version || !(accept_partial || components.last()?.last_in_slot) {
             return None;
         }
         let described = components.into_iter().map(|component| {
@@ -293,4 +323,4 @@ const OBSERVATIONS_MAX: usize = 4_096;
 const READ_AHEAD_AFTER: Duration = Duration::from_secs(1);
 const READ_AHEAD_SLOTS: usize = 256;
 const TIMES_KEPT_SLOTS: Slot = super::compare::PENDING_SLOTS_MAX as Slot;
-const BLOCK_WAIT: Duration = Duration::from_secs(10);
+const BLOCK_WAIT: Duration = Duration::from_secs(5);

@@ -62,6 +62,15 @@ impl Comparator {
         self.local.get(&slot)
     }
 
+    pub(super) fn cluster(&self, slot: Slot) -> Option<&ClusterBlock> {
+        self.cluster.get(&slot)
+    }
+
+    /// Returns the cluster's results that have not been matched yet, in ascending order.
+    pub(super) fn pending(&self) -> impl Iterator<Item = &ClusterBlock> {
+        self.cluster.values()
+    }
+
     /// Records a result of replay, which replaces an earlier result for the same slot.
     pub(super) fn add_local(&mut self, block: LocalBlock) {
         insert_bounded(&mut self.local, self.last_match, block.slot, block);

@@ -2,7 +2,10 @@
 
 use {
     super::compare::LocalBlock,
-    crate::stage::ExitLatch,
+    crate::{
+        stage::ExitLatch,
+        topology::{RepairInput, ReplayInput, Writers},
+    },
     crossbeam_channel::Sender,
     solana_account::AccountSharedData,
     std::{
@@ -11,6 +14,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Bank,
+    tandem_env::Drops,
     tandem_ledger::LedgerReader,
     tandem_replay::Effect,
     tandem_state::{Building, Dead, block_tree},
@@ -24,12 +28,7 @@ pub struct Probe(pub(super) Option<Sender<Observation>>);
 
 pub(super) enum Observation {
     /// The first bank is loaded, and no block has been replayed yet.
-    Started {
-        views: Arc<Views>,
-        exit: ExitLatch,
-        root: BlockKey,
-        is_alpenglow: bool,
-    },
+    Started(Box<StartedNode>),
     Replayed(Box<(LocalBlock, BankDetails)>),
     /// Replay has spent this much more time on the slot.
     Worked {
@@ -42,6 +41,16 @@ pub(super) enum Observation {
         slot: Slot,
         wanted: String,
     },
+}
+
+/// The checker's handles on the node. Its links never wait, because replay may be waiting for the checker.
+pub(super) struct StartedNode {
+    pub views: Arc<Views>,
+    pub exit: ExitLatch,
+    pub replay: Drops<ReplayInput>,
+    pub repair: Drops<RepairInput>,
+    pub root: BlockKey,
+    pub is_alpenglow: bool,
 }
 
 /// The inputs of a bank hash, copied before replay can drop the bank.
@@ -67,9 +76,17 @@ pub(crate) struct ReplayTimer {
 
 impl Probe {
     /// Announces the bank that the node starts from. Must be called before the replay stage runs.
-    pub(crate) fn started(&self, views: &Arc<Views>, exit: &ExitLatch, root: &Bank) {
-        let (key, is_alpenglow) = (BlockKey::new(root.slot(), root.hash()), root.is_alpenglow());
-        self.send(|| Observation::Started { views: views.clone(), exit: exit.clone(), root: key, is_alpenglow });
+    pub(crate) fn started(&self, views: &Arc<Views>, exit: &ExitLatch, writers: &Writers, root: &Bank) {
+        self.send(|| {
+            Observation::Started(Box::new(StartedNode {
+                views: views.clone(),
+                exit: exit.clone(),
+                replay: writers.replay.drops(),
+                repair: writers.repair.drops(),
+                root: BlockKey::new(root.slot(), root.hash()),
+                is_alpenglow: root.is_alpenglow(),
+            }))
+        });
     }
 
     /// Reports a block that replay has frozen.

@@ -1,7 +1,7 @@
 //! The checks before anything is downloaded: that the cluster answers, its feature gates, disk and memory.
 
 use {
-    super::resources::{self, Needs, gib},
+    super::resources::{self, Needs, format_size},
     crate::{
         args::{PublicCluster, ShadowArgs},
         commands::{
@@ -78,8 +78,8 @@ impl Preflight {
             let remedy = "check --entrypoint, and that the firewall lets UDP reach --dynamic-port-range";
             return Finding::fail("gossip", fact, "there is no cluster to follow", remedy);
         }
-        let snapshot = survey.snapshot_bytes.map(|bytes| format!(", a snapshot of {} on offer", gib(bytes)));
-        Finding::ok("gossip", format!("{} nodes seen{}", survey.nodes, snapshot.unwrap_or_default()))
+        let snapshot = survey.snapshot_bytes.map(|bytes| format!(", a snapshot of {} on offer", format_size(bytes)));
+        Finding::ok("gossip", format!("nodes seen: {}{}", survey.nodes, snapshot.unwrap_or_default()))
     }
 
     /// Many nodes do not serve `getProgramAccounts`, so several are tried.

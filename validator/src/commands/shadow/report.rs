@@ -4,7 +4,7 @@ use {
     super::{
         bug_report::DifferenceSummary,
         folder::{Folder, REPORT_JSON, REPORT_TEXT},
-        resources::{gib, resident_memory},
+        resources::{format_size, resident_memory},
         verdict::{Outcome, Verdict},
     },
     crate::{
@@ -144,7 +144,10 @@ impl Report {
             ("Dead blocks", Some(self.dead_blocks.to_string())),
             ("Replay time", replay),
             ("Lag", lag.map(|(last, max)| format!("{last} slots at the end, {max} at most"))),
-            ("Memory", memory.map(|(last, peak)| format!("{} at the end, {} at most", gib(last), gib(peak)))),
+            (
+                "Memory",
+                memory.map(|(last, peak)| format!("{} at the end, {} at most", format_size(last), format_size(peak))),
+            ),
             ("Time", Some(format!("{:.0} s, of which {following:.0} s following", self.total_seconds))),
         ];
         if let Some(difference) = &self.difference {
@@ -197,7 +200,7 @@ pub fn finding_line(finding: &Finding) -> String {
 pub fn progress_line(stats: &Stats, wanted: Option<NonZeroU64>) -> String {
     let wanted = wanted.map(|wanted| format!(" of {wanted}")).unwrap_or_default();
     let lag = stats.lag.map_or("unknown".to_owned(), |lag| format!("{lag} slots"));
-    let memory = resident_memory().0.map_or("unknown".to_owned(), gib);
+    let memory = resident_memory().0.map_or("unknown".to_owned(), format_size);
     let Stats { newest_replayed, slots_followed, slots_matched, .. } = stats;
     format!(
         "slot {newest_replayed}: {slots_followed} followed, {slots_matched}{wanted} matched, lag {lag}, memory {memory}"

@@ -32,9 +32,9 @@ pub fn check(subject: &str, available: Option<u64>, needed: u64, is_estimated: b
     };
     let fact = format!(
         "{} available, {} {} needed",
-        gib(available),
+        format_size(available),
         if is_estimated { "about" } else { "at least" },
-        gib(needed)
+        format_size(needed)
     );
     if available < needed {
         let remedy = "use a larger machine or another --dir, or add --ignore-resource-checks to try anyway";
@@ -70,8 +70,9 @@ pub fn resident_memory() -> (Option<u64>, Option<u64>) {
 }
 
 /// Formats a size for people.
-pub fn gib(bytes: u64) -> String {
-    format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30))
+pub fn format_size(bytes: u64) -> String {
+    let (unit, name) = if bytes < 1 << 30 { (1 << 20, "MiB") } else { (1 << 30, "GiB") };
+    format!("{:.1} {name}", bytes as f64 / f64::from(unit))
 }
 
 fn size_of_folder(folder: &Path) -> u64 {

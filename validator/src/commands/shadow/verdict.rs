@@ -75,7 +75,8 @@ impl Verdict {
         let (outcome, summary) = if let End::NodeFailed(failure) = end {
             (outcome_of(failure), failure.to_string())
         } else if let Some(idle) = stall {
-            let advice = "check that the cluster finalizes blocks and that its nodes can reach this one";
+            let advice =
+                "check that the cluster finalizes blocks and can reach this node, and look for dead blocks in the log";
             let seconds = idle.as_secs();
             (
                 Outcome::Stalled,
