@@ -1,6 +1,7 @@
 //! Real processes on this machine, for the playground, the fault tests and the tests of every crate: each has a log, dies with its owner, and
 //! is waited for with a limit. What goes wrong is a `Failure` with the end of the log; only `bench`, which is for tests, panics.
 
+pub mod agave;
 mod bench;
 pub mod cluster;
 pub mod etcd;

@@ -1,0 +1,302 @@
+//! Builds the lab validator's blocks. A broken block differs from a valid one only in the rule that it breaks: its
+//! transactions, clock and bank hash are right for the parent that its last marker names.
+
+use {
+    crate::{
+        chain::{Chain, Replayed, write_marker},
+        cluster::{Cluster, transfer},
+    },
+    sha2::{Digest, Sha256},
+    tandem_bank::Bank,
+    tandem_entry::{Entry, Footer, Header, encode_entries},
+    tandem_env::wall_clock,
+    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, SET_DATA_BYTES, Shred, Shredded, Shredder, marked_block_id},
+    tandem_state::signatures_of,
+    tandem_types::{Block, BlockId, Hash, Keypair, Signer, Slot},
+};
+
+/// The shape of a block with a marker. The prefix is everything between the header and the marker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    Valid,
+    EmptyPrefix,
+    /// A transaction in the prefix has a fee payer that does not exist.
+    PrefixFails,
+    PrefixDoesNotDecode,
+    /// The prefix ends with a footer, and a second footer follows the marker. agave discards the first one.
+    FooterInPrefix,
+    /// The header names a block id that nobody has seen, in a later slot than the new parent.
+    UnknownOldParent,
+    /// The header names the new parent's slot with another block id.
+    OldParentInSameSlot,
+
+    NotFirstSlotOfWindow,
+    /// The marker starts the second shred of a FEC set, and the first shred has the data-complete flag.
+    MarkerInsideSet,
+    /// The marker takes the place of the header.
+    MarkerInFirstSet,
+    /// The marker starts a FEC set, but the shred before it lacks the data-complete flag.
+    NoDataCompleteBefore,
+    TwoMarkers,
+    SameMarkerTwice,
+    /// The marker stands between the only footer and the tick.
+    MarkerAfterFooter,
+    SameParentAsHeader,
+    NewParentAboveHeader,
+    NewParentBelowRoot,
+    /// The block is built like `Valid`, but is sent to a cluster without the gate.
+    GateInactive,
+}
+
+/// The order in which the FEC sets of a block are sent, in two parts with a pause between them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Delivery {
+    /// The prefix comes first, so the clients replay it before they see the marker.
+    InOrder,
+    /// The marker and all that follows it come before the header.
+    MarkerFirst,
+    /// The marker's FEC set comes after all others.
+    MarkerLast,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Case {
+    pub kind: Kind,
+    pub delivery: Delivery,
+}
+
+impl Kind {
+    pub const WITH_ACTIVE_GATE: [Self; 17] = [
+        Self::Valid,
+        Self::EmptyPrefix,
+        Self::PrefixFails,
+        Self::PrefixDoesNotDecode,
+        Self::FooterInPrefix,
+        Self::UnknownOldParent,
+        Self::OldParentInSameSlot,
+        Self::NotFirstSlotOfWindow,
+        Self::MarkerInsideSet,
+        Self::MarkerInFirstSet,
+        Self::NoDataCompleteBefore,
+        Self::TwoMarkers,
+        Self::SameMarkerTwice,
+        Self::MarkerAfterFooter,
+        Self::SameParentAsHeader,
+        Self::NewParentAboveHeader,
+        Self::NewParentBelowRoot,
+    ];
+
+    pub fn is_valid(self) -> bool {
+        use Kind::*;
+        matches!(
+            self,
+            Valid
+                | EmptyPrefix
+                | PrefixFails
+                | PrefixDoesNotDecode
+                | FooterInPrefix
+                | UnknownOldParent
+                | OldParentInSameSlot
+        )
+    }
+}
+
+impl Delivery {
+    pub const ALL: [Self; 3] = [Self::InOrder, Self::MarkerFirst, Self::MarkerLast];
+}
+
+/// The blocks that a block with a marker can name.
+pub struct Parents<'a> {
+    /// The newest notarized block, which ParentReady names.
+    pub ready: &'a Replayed,
+    /// A child of `ready` that both clients replayed before its slot was skipped.
+    pub skipped: &'a Replayed,
+    /// A finalized block that is well below the root of both clients.
+    pub below_root: &'a Replayed,
+}
+
+pub struct Built {
+    pub replayed: Replayed,
+    /// The data shreds of each FEC set. Coding shreds are left out, so that recovery does not change the order.
+    sets: Vec<Vec<Vec<u8>>>,
+    marker_set: usize,
+}
+
+impl Built {
+    /// Returns the shreds to send before the pause and those to send after it.
+    pub fn split(&self, delivery: Delivery) -> [Vec<Vec<u8>>; 2] {
+        let (before, rest) = self.sets.split_at(self.marker_set);
+        match delivery {
+            Delivery::InOrder => [before.concat(), rest.concat()],
+            Delivery::MarkerFirst => [rest.concat(), before.concat()],
+            Delivery::MarkerLast => [[before, &rest[1..]].concat().concat(), rest[0].clone()],
+        }
+    }
+}
+
+pub struct Builder<'a> {
+    pub cluster: &'a Cluster,
+    pub chain: &'a Chain,
+    pub slot: Slot,
+}
+
+/// The part of a block that counts, and its frozen bank.
+struct Body {
+    replayed: Replayed,
+    entries: Vec<Entry>,
+    footer: Footer,
+    tick: Entry,
+}
+
+impl Builder<'_> {
+    /// Builds a block without a marker.
+    pub fn plain(&self, parent: &Replayed) -> Built {
+        let body = self.execute(parent);
+        let components = [header(parent.block), encode(&body.entries), body.footer.to_component()];
+        self.shred(body, &components, (parent.block.slot, parent.last_root), 0, None)
+    }
+
+    pub fn with_marker(&self, kind: Kind, Parents { ready, skipped, below_root }: &Parents<'_>) -> Built {
+        use Kind::*;
+        let unknown = |slot| Block { slot, id: BlockId(Hash::new_from_array(Keypair::new().pubkey().to_bytes())) };
+        let (old, old_block) = match kind {
+            UnknownOldParent => (skipped, unknown(skipped.block.slot)),
+            OldParentInSameSlot | NotFirstSlotOfWindow => (ready, unknown(ready.block.slot)),
+            MarkerInFirstSet | SameParentAsHeader | NewParentAboveHeader => (ready, ready.block),
+            _ => (skipped, skipped.block),
+        };
+        let new = match kind {
+            NewParentAboveHeader => skipped,
+            NewParentBelowRoot => below_root,
+            _ => ready,
+        };
+        let mut body = self.execute(new);
+
+        // One transaction of the prefix comes again after the marker, which fails if the status cache remembers it.
+        // The other one is only in the prefix, and changes the bank hash if its effects remain.
+        let payer = if kind == PrefixFails { Keypair::new() } else { self.cluster.faucet.insecure_clone() };
+        let repeated = Entry::after(&old.bank.last_blockhash(), 1, body.entries[0].transactions.clone());
+        let dropped = Entry::after(&repeated.hash, 1, vec![transfer(&payer, old.bank.last_blockhash())]);
+        let prefix = encode(&[repeated, dropped]);
+        body.replayed.discarded = Some(if matches!(kind, EmptyPrefix | PrefixDoesNotDecode) { 0 } else { 2 });
+
+        let (header, marker) = (header(old_block), write_marker(new.block));
+        let (entries, footer) = (encode(&body.entries), body.footer.to_component());
+        let marker_at = |offset: usize| [&prefix[..], &vec![0; offset - prefix.len()], &marker].concat();
+        let (components, marker_set) = match kind {
+            EmptyPrefix => (vec![header, marker, entries, footer], 1),
+            PrefixDoesNotDecode => (vec![header, prefix[..prefix.len() / 2].to_vec(), marker, entries, footer], 2),
+            FooterInPrefix => {
+                let first_footer = Footer { time_ns: old.time_ns + 1, ..Footer::default() }.to_component();
+                (vec![header, prefix, first_footer, marker, entries, footer], 3)
+            }
+            MarkerInsideSet => (vec![header, marker_at(SET_DATA_BYTES / DATA_SHREDS_PER_SET), entries, footer], 1),
+            MarkerInFirstSet => (vec![marker, entries, footer], 0),
+            NoDataCompleteBefore => (vec![header, marker_at(SET_DATA_BYTES), entries, footer], 2),
+            TwoMarkers => (vec![header, prefix, write_marker(unknown(new.block.slot)), marker, entries, footer], 3),
+            SameMarkerTwice => (vec![header, prefix, marker.clone(), marker, entries, footer], 3),
+            MarkerAfterFooter => (vec![header, entries, footer, marker], 3),
+            _ => (vec![header, prefix, marker, entries, footer], 2),
+        };
+        let flagged = (kind == MarkerInsideSet).then_some(1);
+        self.shred(body, &components, (old_block.slot, old.last_root), marker_set, flagged)
+    }
+
+    /// Executes two transfers on `parent`. The block id and the last root are filled in by `shred`.
+    fn execute(&self, parent: &Replayed) -> Body {
+        let blockhash = parent.bank.last_blockhash();
+        let first = Entry::after(&blockhash, 1, vec![transfer(&self.cluster.faucet, blockhash)]);
+        let second = Entry::after(&first.hash, 1, vec![transfer(&self.cluster.faucet, blockhash)]);
+        let entries = vec![first, second];
+        let bank = Bank::child(&parent.bank, self.slot);
+        let time_ns = bank.nearest_time(wall_clock().0 * 1_000_000);
+        let mut footer = Footer { time_ns, agent: b"tandem-lab".to_vec(), ..Footer::default() };
+        let tick = self.chain.execute(&bank, entries.clone(), &footer);
+        footer.bank_hash = bank.hash();
+        let replayed = Replayed {
+            block: Block { slot: self.slot, id: BlockId(Hash::default()) },
+            bank,
+            parent: parent.block,
+            last_root: Hash::default(),
+            time_ns,
+            signatures: signatures_of(&entries),
+            discarded: None,
+        };
+        Body { replayed, entries, footer, tick }
+    }
+
+    /// Shreds `components` and the tick. The component at index `flagged` gets the data-complete flag on its first
+    /// shred as well.
+    fn shred(
+        &self,
+        Body { mut replayed, tick, .. }: Body,
+        components: &[Vec<u8>],
+        (shred_parent, chained_root): (Slot, Hash),
+        marker_set: usize,
+        flagged: Option<usize>,
+    ) -> Built {
+        let leader = &self.cluster.lab_identity;
+        let sign = |root: &Hash| Ok::<_, ()>(leader.sign_message(root.as_ref()));
+        let shredder = Shredder::new(self.slot, shred_parent, self.chain.shred_version, 0).unwrap();
+        let mut cursor = Cursor::start(BlockId(chained_root));
+        let (mut sets, mut roots) = (Vec::new(), Vec::new());
+        for (index, component) in components.iter().chain([&encode(&[tick])]).enumerate() {
+            let shredded = shredder.make(sign, cursor, component, index == components.len()).unwrap();
+            cursor = shredded.next;
+            if flagged == Some(index) {
+                let (set, root) = flag_first_shred(&shredded, leader);
+                cursor.chained_root = root;
+                sets.push(set);
+                roots.push(root);
+                continue;
+            }
+            for set in shredded.data.chunks(DATA_SHREDS_PER_SET) {
+                sets.push(set.iter().map(|shred| shred.payload().to_vec()).collect());
+                roots.push(set[0].merkle_root());
+            }
+        }
+        replayed.block.id = marked_block_id(&roots, replayed.parent.slot, replayed.parent.id);
+        replayed.last_root = cursor.chained_root;
+        replayed.bank.set_block_id(replayed.block.id);
+        Built { replayed, sets, marker_set }
+    }
+}
+
+/// Sets the data-complete flag on the first shred of a single FEC set, which the shredder never does, and signs the
+/// set again. Returns its data shreds and its new Merkle root.
+fn flag_first_shred(set: &Shredded, leader: &Keypair) -> (Vec<Vec<u8>>, Hash) {
+    const SIGNATURE_BYTES: usize = 64;
+    const FLAGS_OFFSET: usize = 85;
+    const DATA_COMPLETE: u8 = 0x40;
+    const NODE_BYTES: usize = 20;
+    const PROOF_BYTES: usize = 6 * NODE_BYTES;
+    let hash = |parts: &[&[u8]]| -> [u8; 32] { Sha256::digest(parts.concat()).into() };
+
+    let mut payloads: Vec<Vec<u8>> = set.data.iter().chain(&set.code).map(|shred| shred.payload().to_vec()).collect();
+    payloads[0][FLAGS_OFFSET] |= DATA_COMPLETE;
+    payloads.iter_mut().for_each(|payload| payload.truncate(payload.len() - PROOF_BYTES));
+    let leaf = |payload: &Vec<u8>| hash(&[b"\x00SOLANA_MERKLE_SHREDS_LEAF", &payload[SIGNATURE_BYTES..]]);
+    let mut level: Vec<[u8; 32]> = payloads.iter().map(leaf).collect();
+    for height in 0..PROOF_BYTES / NODE_BYTES {
+        for (index, payload) in payloads.iter_mut().enumerate() {
+            payload.extend_from_slice(&level[(index >> height) ^ 1][..NODE_BYTES]);
+        }
+        let join = |pair: &[[u8; 32]]| {
+            hash(&[b"\x01SOLANA_MERKLE_SHREDS_NODE", &pair[0][..NODE_BYTES], &pair[1][..NODE_BYTES]])
+        };
+        level = level.chunks(2).map(join).collect();
+    }
+    let signature = leader.sign_message(&level[0]);
+    payloads.truncate(DATA_SHREDS_PER_SET);
+    payloads.iter_mut().for_each(|payload| payload[..SIGNATURE_BYTES].copy_from_slice(signature.as_ref()));
+    assert!(Shred::parse_slice(&payloads[1]).unwrap().verify(&leader.pubkey()), "the set is signed correctly");
+    (payloads, Hash::new_from_array(level[0]))
+}
+
+fn header(parent: Block) -> Vec<u8> {
+    Header { parent: parent.slot, parent_id: parent.id }.to_component()
+}
+
+fn encode(entries: &[Entry]) -> Vec<u8> {
+    encode_entries(entries).unwrap()
+}
