@@ -111,6 +111,7 @@ pub fn loopback(port: u16) -> SocketAddr {
 fn tandem_command(keys: &Path, ledger: &Path, ports: NodePorts, entrypoint: SocketAddr) -> Command {
     let beside_lab = || Path::new(env!("CARGO_BIN_EXE_tandem-lab")).with_file_name("validator");
     let mut command = Command::new(std::env::var_os("TANDEM_VALIDATOR").map_or_else(beside_lab, PathBuf::from));
+    command.env("RUST_LOG", "info,tandem_bank::freeze=debug");
     command.arg("--ledger").arg(ledger).args(["--log", "-"]);
     command.arg("--identity").arg(keys.join("tandem-identity.json"));
     command.arg("--vote-account").arg(keys.join("tandem-vote.json"));
