@@ -58,7 +58,7 @@ impl Chain {
         if set.iter().all(|known| known.id() != shred.id()) {
             set.push(shred);
         }
-        if set.len() == DATA_SHREDS_PER_SET {
+        if set.len() == DATA_SHREDS_PER_SET && !set.iter().all(Shred::is_data) {
             let recovered = recover(set).unwrap();
             set.extend(recovered);
         }
@@ -70,7 +70,7 @@ impl Chain {
     }
 
     /// Replays the block in `slot` once it is complete and its parent is replayed. The caller asks only for blocks
-    /// that both clients have voted for, so a block that fails here fails the test.
+    /// that a client has voted for, so a block that fails here fails the test.
     pub fn replay(&mut self, slot: Slot) -> Option<Arc<Replayed>> {
         if !self.blocks.contains_key(&slot) {
             let replayed = self.replay_pending(slot)?;

@@ -36,7 +36,7 @@ pub struct Driver {
     pub cluster: Cluster,
     pub network: Network,
     pub chain: Chain,
-    /// The blocks that all three validators voted to notarize, in order. Each is the parent of the next.
+    /// The blocks that have a notarization certificate, in order. Each is the parent of the next.
     pub notarized: Vec<Arc<Replayed>>,
     pub attempts: Vec<Attempt>,
     /// The cases that are still to be sent.
@@ -58,6 +58,7 @@ impl Driver {
     pub fn run(&mut self, wanted: usize) -> Result<(), String> {
         let mut windows = (0..WINDOWS_MAX).map(|window| window * WINDOW);
         let mut next_window = || windows.next().ok_or(format!("the test is not done after {WINDOWS_MAX} windows"));
+        while !self.join_window(next_window()?)? {}
         loop {
             let first = next_window()?;
             let made = [0, 1].map(|client| self.finalized_with_marker(client).len());
@@ -81,6 +82,23 @@ impl Driver {
 
     pub fn is_fast_finalized(&self, Block { slot, id }: Block) -> bool {
         self.network.certificates.contains(&Certified::FinalizedFast { slot, block: id })
+    }
+
+    /// Finalizes agave's blocks with agave alone, because Tandem starts to vote only when it sees the root advance.
+    /// Returns whether Tandem has voted in the window.
+    fn join_window(&mut self, first: Slot) -> Result<bool, String> {
+        let mut is_skipping = false;
+        for slot in first.max(1)..first + WINDOW {
+            self.wait(VOTE_TIMEOUT, |driver| is_skipping || driver.network.votes(slot)[0].is_some())?;
+            let is_voted = !is_skipping && matches!(self.network.votes(slot)[0], Some(Vote::Notarize(_)));
+            is_skipping = !is_voted || !self.wait(REPLAY_TIMEOUT, |driver| driver.chain.replay(slot).is_some())?;
+            self.certify(slot, self.chain.blocks.get(&slot).cloned())?;
+            if !is_skipping {
+                self.network.send_vote(Ballot::Finalize { slot });
+            }
+        }
+        let has_voted = (first..first + WINDOW).any(|slot| self.network.votes(slot)[1].is_some());
+        Ok(has_voted && self.notarized.len() > 1)
     }
 
     /// `provoke` says whether to make the next leader send a marker, if that is another client.
@@ -118,7 +136,7 @@ impl Driver {
         if agave != tandem {
             return Err(format!("slot {slot}: agave votes for block {agave}, tandem for {tandem}"));
         }
-        self.wait(Duration::from_secs(1), |driver| driver.chain.replay(slot).is_some())?;
+        self.wait(REPLAY_TIMEOUT, |driver| driver.chain.replay(slot).is_some())?;
         match self.chain.replay(slot) {
             Some(replayed) if replayed.block.id != agave => {
                 Err(format!("slot {slot}: the clients vote for block {agave}, not for {}", replayed.block.id))
@@ -130,10 +148,6 @@ impl Driver {
     /// Sends the lab validator's block for `slot`. Returns it if it is valid and both clients vote for it.
     fn lead(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, String> {
         let ready = self.notarized.last().unwrap().clone();
-        if ready.block.slot == 0 {
-            // The first block is left to a client, because the genesis block has no id that all agree on.
-            return Ok(None);
-        }
         let builder = Builder { cluster: &self.cluster, chain: &self.chain, slot };
         let (case, built) = match self.case_for(slot, &ready) {
             Some((case, parents)) => (Some(case), builder.with_marker(case.kind, &parents)),
@@ -256,4 +270,5 @@ const BELOW_ROOT_DEPTH: usize = 12;
 const DELIVERY_PAUSE: Duration = Duration::from_millis(150);
 /// The lab validator skips a slot in which a client has not voted after this time.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(60);
