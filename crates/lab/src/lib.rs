@@ -12,13 +12,13 @@ extern crate tandem_env;
 pub mod args;
 
 mod by_hand;
-mod evidence;
+pub mod evidence;
 pub mod faults;
 pub mod harness;
 mod interrupt;
 mod kills;
 mod kills_report;
-mod load;
+pub mod load;
 mod measure;
 mod program;
 mod report;
