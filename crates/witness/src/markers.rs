@@ -1,4 +1,4 @@
-//! UpdateParent markers (SIMD-0337), with which a leader moves its block to another parent without starting a second one.
+//! UpdateParent markers (SIMD-0337), with which a leader moves its block to another parent in the middle of the slot.
 //!
 //! ```text
 //! u64 0 (no entries) | u16 version 1 | u8 kind 2 | u16 length | u8 version 1 | u64 parent slot | parent's block id

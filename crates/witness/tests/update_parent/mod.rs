@@ -24,7 +24,7 @@ fn marker(parent: u64) -> Vec<u8> {
 /// Returns the shreds of a block that has these components between its header and its last batch.
 fn block(middle: &[Vec<u8>]) -> Vec<Shred> {
     let header = Header { parent: SLOT - 1, parent_id: id(SLOT - 1) }.to_component();
-    block_of_components(SLOT, &[&[header], middle, &[vec![5; 100]]].concat())
+    block_of_components(SLOT, &[&[header][..], middle, &[vec![5; 100]]].concat())
 }
 
 fn notarize(shreds: &[Shred], parent: u64) -> Vec<u8> {

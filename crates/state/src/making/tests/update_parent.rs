@@ -10,7 +10,7 @@ fn empty_block(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
 }
 
 fn update(making: &mut Making, parent: &Arc<Bank>) -> Result<Vec<Shredded>, UpdateError<Infallible>> {
-    making.update_parent(parent, &mut Vec::new(), &mut sign)
+    making.update_parent(parent, &mut Vec::<TransactionRecord>::new(), &mut sign)
 }
 
 #[test]
