@@ -19,6 +19,7 @@ pub use solana_signature::Signature;
 pub use solana_signer::Signer;
 pub use solana_transaction::versioned::VersionedTransaction;
 pub use solana_transaction_error::{TransactionError, TransactionResult};
+pub use tandem_ed25519::{is_portable_crypto, use_portable_crypto};
 pub use term::{InstanceId, Term};
 pub use time::{Tick, UnixMillis};
 

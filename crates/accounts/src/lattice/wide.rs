@@ -54,8 +54,12 @@ macro_rules! turn {
     }};
 }
 
-/// What `LtHash::from_hasher` gives for these bytes one after another; none if this processor has nothing to gain.
+/// Returns what `LtHash::from_hasher` returns for the concatenated parts. Returns `None` if the portable code is
+/// selected, or if this backend would not be faster on this processor.
 pub(super) fn hash(parts: [&[u8]; 3]) -> Option<LtHash> {
+    if tandem_types::is_portable_crypto() {
+        return None;
+    }
     let pays = is_x86_feature_detected!("avx2") && !is_x86_feature_detected!("avx512vl");
     // SAFETY: the processor has what the function is compiled for.
     pays.then(|| unsafe { hash_eight_wide(parts) })
@@ -222,6 +226,15 @@ const ORDER: [[u8; 16]; 7] = {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_portable_switch_turns_this_backend_off_and_changes_no_hash() {
+        let parts: [&[u8]; 3] = [b"lamports", b"data", b"owner"];
+        let before = LtHash::of(parts);
+        tandem_types::use_portable_crypto();
+        assert_eq!(hash(parts), None);
+        assert_eq!(LtHash::of(parts), before);
+    }
 
     #[test]
     fn simd_backend_avx2_matches_blake3_at_every_length_and_split() {

@@ -9,7 +9,7 @@ use {
 
 /// Returns true if the shuffle should use this backend.
 pub(super) fn is_selected() -> bool {
-    is_available()
+    !tandem_types::is_portable_crypto() && is_available()
 }
 
 fn is_available() -> bool {
@@ -87,6 +87,13 @@ mod tests {
             shuffle::WeightedShuffle,
         },
     };
+
+    #[test]
+    fn the_portable_switch_turns_this_backend_off() {
+        assert_eq!(is_selected(), is_available());
+        tandem_types::use_portable_crypto();
+        assert!(!is_selected());
+    }
 
     #[test]
     fn simd_backend_avx512_draws_what_the_portable_code_draws() {
