@@ -1,7 +1,7 @@
 //! One block being replayed: its entries are checked, executed and frozen. The running node does it as shreds come, the others with whole blocks.
 
 use {
-    crate::marked::Marked,
+    crate::{marked::Marked, strict_shreds::check_fec_sets},
     std::sync::Arc,
     tandem_bank::{Bank, DeadBlock, FooterError, Verify},
     tandem_chain::TransactionRecord,
@@ -88,6 +88,8 @@ pub enum Dead {
     BankHash { ours: Hash, said: Hash },
     #[error("{0}")]
     Transactions(#[from] DeadBlock),
+    #[error("{0}")]
+    FecSet(tandem_ledger::InvalidFecSet),
     #[error("its shreds are not in the ledger any more")]
     Gone,
 }
@@ -225,6 +227,9 @@ impl Building {
             Rules::Alpenglow(marked) => marked.block_id(ledger, bank.slot()),
         };
         let id = id.ok_or(Dead::Gone)?;
+        if self.checked_before.is_none() {
+            check_fec_sets(&bank, ledger)?;
+        }
         bank.freeze();
         if let Rules::Alpenglow(marked) = &self.rules {
             marked.check_hash(bank.hash())?;

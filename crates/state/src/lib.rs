@@ -14,6 +14,7 @@ mod making;
 mod marked;
 mod replay_blocks;
 mod replay_ledger;
+mod strict_shreds;
 #[cfg(test)]
 mod testing;
 

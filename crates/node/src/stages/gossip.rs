@@ -18,6 +18,7 @@ use {
     std::{net::SocketAddr, sync::Arc, time::Duration},
     tandem_entry::verify_signatures,
     tandem_env::{Rx, exit::Failure, wall_clock},
+    tandem_epoch::gate_ids::STRICTER_SHREDS,
     tandem_gossip::{Effect, Event, Gossip, GossipVote, Publication},
     tandem_net::{Packet, UdpPort},
     tandem_shred::Shred,
@@ -227,7 +228,9 @@ impl GossipStage {
         let bank = views.chain.load().processed.clone();
         let leader = bank.leader_at(slot).map(|leader| leader.identity);
         let want_full_proofs = is_in_force(&bank, &enforce_correct_proof_size::id(), slot);
-        if leader.is_some_and(|leader| proves(proof, slot, views.shred_version, &leader, want_full_proofs)) {
+        let is_usable = !is_in_force(&bank, &STRICTER_SHREDS, slot) || is_usable_under_strict_rules(proof);
+        if is_usable && leader.is_some_and(|leader| proves(proof, slot, views.shred_version, &leader, want_full_proofs))
+        {
             views.counters.add("duplicate_proofs_seen", 1);
             return self.out.duplicates.send(VoteInput::DuplicateSlot(slot));
         }
@@ -297,6 +300,16 @@ pub(super) fn proves(
     one.is_data() && (beyond(&one, &two) || beyond(&two, &one))
 }
 
+/// Returns false for what proves no duplicate block under SIMD-0504: a coding shred whose position does not match its
+/// index, and two copies of one shred that differ only in the leader's signature.
+fn is_usable_under_strict_rules(proof: &DuplicateProof) -> bool {
+    let (Ok(one), Ok(two)) = (Shred::parse_slice(&proof.shred1), Shred::parse_slice(&proof.shred2)) else {
+        return false;
+    };
+    let is_same_shred = one.id() == two.id() && one.merkle_root() == two.merkle_root();
+    one.header().position_matches_index() && two.header().position_matches_index() && !is_same_shred
+}
+
 /// But for the time it was last renewed.
 fn is_same(one: &ContactInfo, two: &ContactInfo) -> bool {
     one.pubkey == two.pubkey
@@ -320,6 +333,18 @@ mod tests {
         crate::stages::testing::{leader, world},
         tandem_types::{Keypair, Signer},
     };
+
+    #[test]
+    fn strict_rules_take_no_misplaced_coding_shred_and_no_second_signature_as_proof() {
+        let block = world().0.block(1);
+        let faulty =
+            tandem_shred::faults::Fault::CodeIndex(40).apply(&block, |root| leader().sign_message(root.as_ref()));
+        let shred1 = block.code[9].payload().to_vec();
+        let is_usable = |shred2| is_usable_under_strict_rules(&DuplicateProof { shred1: shred1.clone(), shred2 });
+        assert!(is_usable(faulty[41].payload().to_vec()));
+        assert!(!is_usable(faulty[40].payload().to_vec()));
+        assert!(!is_usable([&[7; 64], &shred1[64..]].concat()));
+    }
 
     #[test]
     fn only_two_versions_signed_by_the_leader_prove_anything() {

@@ -1,5 +1,6 @@
 mod roots;
 mod rules;
+mod strict_shreds;
 mod update_parent;
 
 use {
