@@ -172,11 +172,6 @@ impl Bank {
         charged.collect()
     }
 
-    /// What it means for a block if this transaction cannot be prepared.
-    pub(crate) fn death_by(&self, tx: &VersionedTransaction) -> impl Fn(TransactionError) -> DeadBlock + use<> {
-        DeadBlock::caused_by(tx)
-    }
-
     /// `AccountInUse`: that one must run without another one of the batch.
     pub(crate) fn run(
         &self,

@@ -55,7 +55,7 @@ impl Bank {
 
     /// Its form first: a message is written out again for its signatures, and a leader can send anything.
     fn open(&self, tx: VersionedTransaction) -> Result<(PreparedTx, Signed), DeadBlock> {
-        let dead = self.death_by(&tx);
+        let dead = DeadBlock::caused_by(&tx);
         let signed = check_transaction(&tx).and_then(|()| Signed::of(&tx)).map_err(&dead)?;
         Ok((self.resolve(tx, signed.message_hash()).map_err(dead)?, signed))
     }

@@ -74,7 +74,7 @@ fn version_1_messages_have_the_account_limit_of_the_bank_and_no_other() {
             let sent =
                 json!([BASE64_STANDARD.encode(wincode::serialize(&transaction).unwrap()), { "encoding": "base64" }]);
             let is_valid = bank.prepare(transaction.clone(), Verify::Signatures).is_ok();
-            assert!(is_valid || accounts > 64);
+            assert_eq!(is_valid, accounts <= if is_gate_active { 96 } else { 64 });
             if is_valid {
                 assert_eq!(node.result("getFeeForMessage", params(&message))["value"], 5_000);
                 assert_eq!(node.result("simulateTransaction", sent.clone())["value"]["err"], Value::Null);
