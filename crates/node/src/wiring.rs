@@ -66,6 +66,10 @@ pub fn run(config: Config) -> Result<(), Failure> {
 
 /// Runs the node like [`run`], and reports each replayed block to `probe`.
 pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
+    if config.portable_crypto {
+        tandem_types::use_portable_crypto();
+        tracing::info!("--portable-crypto: the hand-written SIMD code is off");
+    }
     let clock = MonotonicClock::start();
     let runtime = runtime::start()?;
 

@@ -68,6 +68,9 @@ pub fn fetch_missing(
 
 /// Asks gossip what the cluster's nodes offer, for `patience` at most. Writes nothing to disk.
 pub fn survey_cluster(config: &Config, patience: Duration) -> Result<Survey, Failure> {
+    if config.portable_crypto {
+        tandem_types::use_portable_crypto();
+    }
     survey(&bootstrap_network(config, Vec::new()), &config.fetch, patience, &runtime::start()?)
 }
 
