@@ -61,7 +61,9 @@ pub use {
 /// The version of this program, its commit, and the release of agave whose rules it has.
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
-        format!("{} (commit {}, follows agave {AGAVE_RELEASE})", env!("CARGO_PKG_VERSION"), env!("TANDEM_COMMIT"))
+        let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("TANDEM_COMMIT"));
+        let feature_set = tandem_genesis::AgaveRelease::default().feature_set();
+        format!("{version} (commit {commit}, follows agave {AGAVE_RELEASE}, feature set {feature_set})")
     });
     &VERSION
 }

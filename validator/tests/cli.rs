@@ -81,7 +81,7 @@ fn a_genesis_has_the_gates_of_agave_4_5_unless_another_release_is_named() {
     }
     bench.fails(&format!("genesis -l @d {with} --agave-release 4.2"), USAGE, &["--agave-release", "4.4, 4.5"]);
     let version = bench.text("--version");
-    assert!(version.contains("follows agave 4.5.0"), "{version}");
+    assert!(version.contains("follows agave 4.5.0, feature set 1591744305"), "{version}");
 }
 
 #[test]

@@ -57,7 +57,8 @@ impl Gate {
     fn of_engine(id: &Pubkey) -> Option<Self> {
         let (id, text) = FEATURE_NAMES.get_key_value(id)?;
         let (simd, name) = split(text);
-        Some(Self { id: *id, name, simd, release: AGAVE_RELEASE, rules: Rules::Engine })
+        let release = if ids::WITHDRAWN.contains(id) { "4.4.0" } else { AGAVE_RELEASE };
+        Some(Self { id: *id, name, simd, release, rules: Rules::Engine })
     }
 }
 
@@ -186,18 +187,13 @@ mod tests {
     }
 
     #[test]
-    fn the_readme_says_which_clusters_this_version_works_on() {
+    fn the_readme_names_the_release_and_each_gate_whose_rules_are_missing() {
         let readme = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../README.md")).unwrap();
-        let of = |rules| LATER.iter().filter(move |gate| gate.rules == rules);
-        // Of which nothing is missing.
-        let is_whole = |release: &&str| of(Rules::Announced).all(|gate| gate.release != *release);
-        let newest = of(Rules::Ours).map(|gate| gate.release).filter(is_whole).max().unwrap_or(AGAVE_RELEASE);
-        assert!(readme.contains(&format!("Compatible means agave {newest}:")), "{newest}");
-        let mut missing: Vec<u16> = of(Rules::Announced).filter_map(|gate| gate.simd).collect();
-        missing.sort_unstable();
-        let missing: Vec<String> = missing.iter().map(|simd| format!("{simd:04}")).collect();
-        let missing = format!("features begins there: SIMD-{}.", missing.join(", "));
-        assert!(readme.contains(&missing), "{missing}");
+        let gates = tandem_epoch::release_gates();
+        assert!(readme.contains(&format!("follows agave {AGAVE_RELEASE}, with all {} feature gates", gates.len())));
+        for gate in LATER.iter().filter(|gate| gate.rules == Rules::Announced) {
+            assert!(!gates.contains(&gate.id) && readme.contains(gate.name), "{gate}");
+        }
     }
 
     #[test]
