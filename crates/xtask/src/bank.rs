@@ -1,9 +1,10 @@
-//! `cargo xtask bank`: whether the chains that agave's bank agreed with (`crates/conformance`) tell each bug planted in ours.
+//! `cargo xtask bank`: checks that each bug planted in the bank is seen, by the chains that agave's bank agreed with
+//! (`crates/conformance`), or by the unit test that `crates/bank/planted.toml` names.
 
 use {
     crate::{
         planted,
-        sim::{cargo, target},
+        sim::{cargo, is_seen, target},
         tidy,
     },
     anyhow::{Context, ensure},
@@ -11,6 +12,9 @@ use {
 
 #[derive(clap::Args)]
 pub struct Args {
+    /// Only the bugs that unit tests are to see, those of the newest feature gates
+    #[arg(long)]
+    gates: bool,
     /// Only those whose name contains this
     #[arg(long, default_value = "")]
     only: String,
@@ -32,13 +36,21 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         ensure!(has_run, "the test does not build: {}", String::from_utf8_lossy(&ran.stderr));
         anyhow::Ok(ran.status.success())
     };
-    ensure!(holds_with("")?, "the chains differ without any planted bug");
     let mut survivors = Vec::new();
-    for bug in planted::of_the_bank(&root)?.into_iter().filter(|bug| bug.contains(&args.only)) {
+    for tested in planted::of_the_gates(&root)?.into_iter().filter(|tested| tested.bug.contains(&args.only)) {
+        // The validator has no library. Selecting it only gives the dependencies the features of a whole build.
+        if !is_seen(&tested, &scratch, &target, &["-p", "tandem-validator"])? {
+            survivors.push(tested.bug);
+        }
+    }
+    let for_chains: Vec<_> =
+        planted::of_the_bank(&root)?.into_iter().filter(|bug| !args.gates && bug.contains(&args.only)).collect();
+    ensure!(for_chains.is_empty() || holds_with("")?, "the chains differ without any planted bug");
+    for bug in for_chains {
         let is_seen = !holds_with(&bug)?;
         println!("{bug}: {}", if is_seen { "seen" } else { "NOT SEEN" });
         survivors.extend((!is_seen).then_some(bug));
     }
-    ensure!(survivors.is_empty(), "the chains are the same with these planted bugs: {survivors:?}");
+    ensure!(survivors.is_empty(), "no test fails with these planted bugs: {survivors:?}");
     Ok(())
 }

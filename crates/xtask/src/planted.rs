@@ -1,5 +1,5 @@
-//! Planted bugs are data (`crates/sim/planted`, `crates/conformance/planted.toml`): held against the product by tidy, and put into a scratch copy of
-//! the tree to be seen.
+//! Planted bugs are data (`crates/sim/planted`, `crates/conformance/planted.toml`, `crates/bank/planted.toml`). Tidy
+//! checks that they still fit the product, and they are put into a scratch copy of the tree to be seen.
 
 use {
     anyhow::{Context, Result, bail, ensure},
@@ -41,6 +41,8 @@ struct Bug {
 const BUGS: &str = "crates/sim/planted/bugs.toml";
 /// All of these are for one test: the chains that agave agreed with.
 const BUGS_OF_THE_BANK: &str = "crates/conformance/planted.toml";
+/// Each of these has a unit test that must fail with it.
+const BUGS_OF_THE_GATES: &str = "crates/bank/planted.toml";
 const NAMES: &str = "crates/sim/src/mutants.rs";
 const TYPES: &str = "crates/types/src/lib.rs";
 const MANIFEST: &str = "Cargo.toml";
@@ -51,7 +53,12 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
     let Planted { bug: bugs, tested } = load(root, BUGS)?;
     let mut breaches = Vec::new();
     let planted: BTreeSet<String> = bugs.iter().flat_map(|bug| asked_for(&bug.after)).collect();
-    for bug in bugs.iter().chain(&load(root, BUGS_OF_THE_BANK)?.bug) {
+    let gates = load(root, BUGS_OF_THE_GATES)?;
+    let in_gates: BTreeSet<String> = gates.bug.iter().flat_map(|bug| asked_for(&bug.after)).collect();
+    for name in in_gates.symmetric_difference(&gates.tested.into_iter().map(|tested| tested.bug).collect()) {
+        breaches.push(format!("{BUGS_OF_THE_GATES}: {name:?} needs both a [[bug]] and a [[tested]]"));
+    }
+    for bug in bugs.iter().chain(&load(root, BUGS_OF_THE_BANK)?.bug).chain(&gates.bug) {
         let text = fs::read_to_string(root.join(&bug.file)).unwrap_or_default();
         if let Err(error) = place(&text, bug) {
             breaches.push(error.to_string());
@@ -72,7 +79,7 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
 /// Copies the workspace to a folder below `target` and plants all bugs there, each behind its name.
 pub fn scratch(root: &Path, target: &Path) -> Result<PathBuf> {
     let copy = target.join("planted");
-    let bugs = [load(root, BUGS)?.bug, load(root, BUGS_OF_THE_BANK)?.bug].concat();
+    let bugs = [load(root, BUGS)?.bug, load(root, BUGS_OF_THE_BANK)?.bug, load(root, BUGS_OF_THE_GATES)?.bug].concat();
     let files = files(root)?;
     for name in &files {
         let mut bytes = fs::read(root.join(name)).with_context(|| format!("reading {}", name.display()))?;
@@ -121,6 +128,11 @@ fn renumber(text: &str) -> Result<String> {
 fn load(root: &Path, path: &str) -> Result<Planted> {
     let text = fs::read_to_string(root.join(path)).with_context(|| format!("reading {path}"))?;
     toml::from_str(&text).with_context(|| format!("parsing {path}"))
+}
+
+/// Returns the bugs in the rules of feature gates, with their tests.
+pub fn of_the_gates(root: &Path) -> Result<Vec<Tested>> {
+    Ok(load(root, BUGS_OF_THE_GATES)?.tested)
 }
 
 /// The bugs that tests are to see.

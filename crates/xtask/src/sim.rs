@@ -58,7 +58,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         let tested = planted::tested(&root)?;
         let is_wanted = |bug: &str| args.only.as_ref().is_none_or(|only| bug.contains(only));
         for tested in tested.into_iter().filter(|tested| is_wanted(&tested.bug)) {
-            if !is_seen(&tested, &scratch, &target)? {
+            if !is_seen(&tested, &scratch, &target, &[])? {
                 survivors.push(tested.bug);
             }
         }
@@ -92,10 +92,13 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// Whether the test that is to see a planted bug holds without it, and fails with it.
-fn is_seen(Tested { bug, package, test }: &Tested, scratch: &Path, target: &Path) -> anyhow::Result<bool> {
+/// `cargo_args` are added to `cargo test`.
+pub(crate) fn is_seen(tested: &Tested, scratch: &Path, target: &Path, cargo_args: &[&str]) -> anyhow::Result<bool> {
+    let Tested { bug, package, test } = tested;
     let holds_with = |planted: &str| {
         let mut command = cargo("test");
-        command.args(["--quiet", "--lib", "-p", package, "--", "--exact", test]).current_dir(scratch);
+        command.args(["--quiet", "--lib", "-p", package]).args(cargo_args).args(["--", "--exact", test]);
+        command.current_dir(scratch);
         let ran = command.env("CARGO_TARGET_DIR", target).env("PLANTED", planted).output().context("starting cargo")?;
         let said = String::from_utf8_lossy(&ran.stdout);
         let has_run = said.contains("1 passed") || said.contains("1 failed");
