@@ -195,7 +195,11 @@ impl Builder<'_> {
             NoDataCompleteBefore => (vec![header, marker_at(SET_DATA_BYTES), entries, footer], 2),
             TwoMarkers => (vec![header, prefix, write_marker(unknown(new.block.slot)), marker, entries, footer], 3),
             SameMarkerTwice => (vec![header, prefix, marker.clone(), marker, entries, footer], 3),
-            MarkerAfterFooter => (vec![header, entries, footer, marker], 3),
+            MarkerAfterFooter => {
+                // The tick follows from the new parent, so the block lacks only a footer after the marker.
+                body.tick = Entry::after(&new.bank.last_blockhash(), 1, Vec::new());
+                (vec![header, prefix, footer, marker], 3)
+            }
             _ => (vec![header, prefix, marker, entries, footer], 2),
         };
         let flagged = (kind == MarkerInsideSet).then_some(1);

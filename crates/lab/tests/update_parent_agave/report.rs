@@ -36,6 +36,8 @@ pub fn check(driver: &Driver, wanted: usize) -> Vec<String> {
         }
     }
 
+    failures.extend(check_split_votes(driver, &logs));
+
     for attempt in &driver.attempts {
         print_attempt(attempt, clients, &logs);
         let Attempt { case, block, votes } = attempt;
@@ -72,6 +74,30 @@ pub fn check(driver: &Driver, wanted: usize) -> Vec<String> {
     failures
 }
 
+/// A client may skip the other's block because it came late. It must not mark the block dead or get another bank hash.
+fn check_split_votes(driver: &Driver, logs: &[Log; 2]) -> Vec<String> {
+    let mut failures = Vec::new();
+    let last = driver.notarized.last().map_or(0, |replayed| replayed.block.slot);
+    for slot in (1..=last).filter(|slot| driver.attempts.iter().all(|attempt| attempt.block.slot != *slot)) {
+        let skipper = match driver.network.votes(slot) {
+            [Some(Vote::Skip), Some(Vote::Notarize(_))] => 0,
+            [Some(Vote::Notarize(_)), Some(Vote::Skip)] => 1,
+            _ => continue,
+        };
+        let (name, log) = (driver.cluster.clients[skipper].name, &logs[skipper]);
+        let dead = log.warnings(slot).find(|line| DEAD_SLOT_WORDS.iter().any(|words| line.contains(words)));
+        match (dead, log.frozen.get(&slot)) {
+            (Some(line), _) => failures.push(format!("slot {slot}: only {name} refused the block: {line}")),
+            (None, None) => println!("slot {slot}: only {name} voted Skip, and it did not finish the block"),
+            (None, hash) if hash == logs[1 - skipper].frozen.get(&slot) => {
+                println!("slot {slot}: only {name} voted Skip, but it froze the same bank");
+            }
+            (None, Some(_)) => failures.push(format!("slot {slot}: the clients froze different banks")),
+        }
+    }
+    failures
+}
+
 /// Checks that the client's finalized block has the new parent and exactly the transactions after the marker.
 fn check_get_block(client: &Client, replayed: &Replayed) -> Result<(), String> {
     let slot = replayed.block.slot;
@@ -99,7 +125,7 @@ fn print_attempt(Attempt { case, block, votes }: &Attempt, clients: &[Client; 2]
             None => "no vote",
         };
         let frozen = if log.frozen.contains_key(&block.slot) { "frozen" } else { "not frozen" };
-        println!("    {}: {vote}, {frozen}; {}", client.name, log.warning(block.slot).unwrap_or("no warning"));
+        println!("    {}: {vote}, {frozen}; {}", client.name, log.warnings(block.slot).next().unwrap_or("no warning"));
     }
 }
 
@@ -121,14 +147,15 @@ impl Log {
         Self { frozen: text.lines().filter_map(parse).collect(), text }
     }
 
-    /// Returns the first warning or error that names `slot`, without its time.
-    fn warning(&self, slot: Slot) -> Option<&str> {
-        let number = slot.to_string();
-        let names_slot = |line: &&str| {
-            let mut rests = ["slot ", "slot=", "slot: "].into_iter().flat_map(|label| line.split(label).skip(1));
-            rests.any(|rest| rest.split(|c: char| !c.is_ascii_digit()).next() == Some(&number))
+    /// Returns the warnings and errors whose first slot number is `slot`, without their time.
+    fn warnings(&self, slot: Slot) -> impl Iterator<Item = &str> {
+        let number = |rest: &str| {
+            rest.trim_start_matches([' ', ':', '=']).split(|c: char| !c.is_ascii_digit()).next()?.parse::<Slot>().ok()
         };
         let warnings = self.text.lines().filter_map(|line| Some(&line[line.find("WARN").or(line.find("ERROR"))?..]));
-        warnings.into_iter().find(names_slot)
+        warnings.filter(move |line| line.split("slot").skip(1).find_map(number) == Some(slot))
     }
 }
+
+/// One of these is in the line that agave or Tandem logs when it marks a slot dead.
+const DEAD_SLOT_WORDS: [&str; 3] = ["mark_dead_slot", "Marking slot as dead", "block is dead"];
