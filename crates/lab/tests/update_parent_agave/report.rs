@@ -22,7 +22,7 @@ pub fn check(driver: &Driver, wanted: usize) -> Vec<String> {
     for client in clients {
         failures.extend(finalized.iter().find_map(|replayed| check_get_block(client, replayed).err()));
     }
-    let logs = clients.each_ref().map(|client| Log::read(client));
+    let logs = clients.each_ref().map(Log::read);
     for (client, log) in clients.iter().zip(&logs) {
         for replayed in finalized {
             let (slot, expected) = (replayed.block.slot, replayed.bank.hash());
