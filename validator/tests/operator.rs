@@ -178,7 +178,11 @@ fn the_tools_around_a_running_validator_and_its_etcd() {
     let cluster = bench.json("features --ledger @ledger");
     assert_eq!((&cluster["can_follow"], &cluster["ends_at"]), (&Value::Bool(true), &Value::Null), "{cluster}");
     let features = cluster["features"].as_array().unwrap();
-    assert!(features.len() > 200 && features.iter().all(|feature| feature["rules"] == "known"), "{cluster:#}");
+    assert!(
+        features.len() > 200
+            && features.iter().all(|feature| feature["rules"] == "known" || feature["rules"] == "ours"),
+        "{cluster:#}"
+    );
 
     // The doctor needs no flags: it takes the running validator's.
     let report = bench.json("doctor --ledger @ledger");

@@ -95,8 +95,10 @@ fn simd_0596_changes_only_version_1_transactions_of_65_to_96_accounts() {
 /// Integer inflation changes rewards, and so balances, from the block that activates it.
 #[test]
 fn simd_0607_changes_nothing_before_it_activates_and_rewards_are_still_paid() {
-    for seed in seeds().take(2) {
-        let (run, control) = (Run::of(seed, gate_ids::INTEGER_INFLATION), Run::of(seed, CONTROL));
+    // The gate ignores the stored parameters, so the rewards are comparable only where those are the usual ones.
+    let controls = seeds().map(|seed| Run::of(seed, CONTROL));
+    for control in controls.filter(|run| run.blocks.iter().all(|block| block.has_usual_inflation)).take(2) {
+        let (seed, run) = (control.seed, Run::of(control.seed, gate_ids::INTEGER_INFLATION));
         assert!(run.differences(&control).all(|(sent, _)| sent.is_gate_active), "seed {seed}");
         let (mut paid, mut paid_without_gate) = (0, 0);
         for (block, control) in run.blocks.iter().zip(&control.blocks) {
@@ -143,6 +145,8 @@ struct Sent {
 
 struct BlockSummary {
     is_gate_active: bool,
+    /// False under pico inflation.
+    has_usual_inflation: bool,
     state: BlockState,
 }
 
@@ -191,7 +195,7 @@ impl Run {
         let stake_rewards = result.rewards.iter().filter(|reward| reward.1 != "Fee").map(|reward| reward.2).sum();
         let (capitalization, cost) = (result.capitalization, result.cost);
         let state = BlockState { slot, capitalization, cost, stake_rewards, loader_accounts };
-        self.blocks.push(BlockSummary { is_gate_active, state });
+        self.blocks.push(BlockSummary { is_gate_active, has_usual_inflation: bank.inflation().terminal > 0.01, state });
     }
 
     /// Returns the transactions that ended differently in `control`, each with its counterpart there.

@@ -12,7 +12,7 @@ use {
     solana_account_decoder::{UiAccount, UiAccountEncoding},
     solana_commitment_config::CommitmentConfig,
     solana_message::{
-        AccountKeys, SanitizedVersionedMessage, VersionedMessage, inner_instruction::InnerInstructionsList,
+        AccountKeys, Message, SanitizedVersionedMessage, VersionedMessage, inner_instruction::InnerInstructionsList, v0,
     },
     solana_rpc_client_types::{
         config::{
@@ -69,12 +69,15 @@ pub fn register(table: &mut Table) {
 /// Computes the fee from the message alone, as agave 4.5 does: its blockhash, nonce and lookup tables need not exist.
 fn fee(bank: &Bank, message: VersionedMessage) -> Reply<Option<u64>> {
     let unfit = |reason: String| invalid(format!("invalid transaction message: {reason}"));
-    let mut message = SanitizedVersionedMessage::try_from(message).map_err(|error| unfit(error.to_string()))?.message;
-    // The fee does not depend on the accounts of an instruction, and program ids never come from a lookup table.
-    if let VersionedMessage::V0(message) = &mut message {
-        message.address_table_lookups.clear();
-        message.instructions.iter_mut().for_each(|instruction| instruction.accounts.clear());
-    }
+    let message = match SanitizedVersionedMessage::try_from(message).map_err(|error| unfit(error.to_string()))?.message
+    {
+        // The fee does not depend on the accounts of an instruction, and program ids never come from a lookup table.
+        VersionedMessage::V0(v0::Message { header, account_keys, recent_blockhash, mut instructions, .. }) => {
+            instructions.iter_mut().for_each(|instruction| instruction.accounts.clear());
+            VersionedMessage::Legacy(Message { header, account_keys, recent_blockhash, instructions })
+        }
+        other @ (VersionedMessage::Legacy(_) | VersionedMessage::V1(_)) => other,
+    };
     let signatures = vec![Signature::default(); usize::from(message.header().num_required_signatures)];
     let transaction = VersionedTransaction { signatures, message };
     let prepared = bank.prepare(transaction, Verify::Done).map_err(|error| unfit(error.to_string()))?;

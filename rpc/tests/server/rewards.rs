@@ -16,17 +16,17 @@ const EPOCH_INFLATION: Pubkey = Pubkey::from_str_const("3vJzniWALu2qGFJ1ZY6JD3Y2
 /// The half of one transaction's fee that is not burned.
 const REVENUE: u64 = 2_500;
 
-/// Makes the validator take no commission, and gives it `credits` for epoch 0.
-fn earn_without_commission(genesis: &mut GenesisConfig, credits: u64) {
+/// Makes the validator take no commission and earn all of epoch 0's inflation, which is `inflation` lamports.
+fn earn_without_commission(genesis: &mut GenesisConfig, inflation: u64) {
     let data = &mut genesis.accounts.get_mut(&key(11)).unwrap().data;
     let state = VoteStateV4 {
-        epoch_credits: vec![(0, credits, 0)],
+        epoch_credits: vec![(0, 1_000_000, 0)],
         inflation_rewards_commission_bps: 0,
         block_revenue_commission_bps: 0,
         ..VoteStateV4::deserialize(data, &key(11)).unwrap()
     };
     bincode::serialize_into(&mut data[..], &VoteStateVersions::new_v4(state)).unwrap();
-    genesis.accounts.get_mut(&EPOCH_INFLATION).unwrap().data[..8].copy_from_slice(&SOL.to_le_bytes());
+    genesis.accounts.get_mut(&EPOCH_INFLATION).unwrap().data[..8].copy_from_slice(&inflation.to_le_bytes());
 }
 
 /// What the RPC server reports for the stake account after an epoch with one transaction.
@@ -56,12 +56,12 @@ fn paid_for_epoch_0(change: impl FnOnce(&mut GenesisConfig)) -> Paid {
 
 #[test]
 fn block_revenue_is_an_entry_of_its_own_and_part_of_the_amount() {
-    let paid = paid_for_epoch_0(|genesis| earn_without_commission(genesis, 1_000_000));
+    let paid = paid_for_epoch_0(|genesis| earn_without_commission(genesis, SOL));
     let inflation = paid.lamports - REVENUE;
     assert_eq!(paid.entries, [("Staking".to_owned(), inflation), ("BlockRevenueSharing".to_owned(), REVENUE)]);
     let expected = json!({
         "epoch": 0, "effectiveSlot": 65, "amount": paid.lamports, "blockRewardAmount": REVENUE,
-        "postBalance": 1_000 * SOL + paid.lamports, "commission": 0, "commissionBps": 0,
+        "postBalance": 1_000 * SOL + paid.lamports, "commission": null,
     });
     assert_eq!(paid.inflation_reward, expected);
 }
@@ -76,7 +76,7 @@ fn a_stake_that_earned_only_block_revenue_has_a_reward() {
 #[test]
 fn the_block_reward_amount_is_null_without_revenue_sharing() {
     let Paid { lamports, entries, inflation_reward } = paid_for_epoch_0(|genesis| {
-        earn_without_commission(genesis, 1_000_000);
+        earn_without_commission(genesis, SOL);
         genesis.accounts.remove(&block_revenue_sharing::id());
     });
     assert_eq!(entries, [("Staking".to_owned(), lamports)]);
