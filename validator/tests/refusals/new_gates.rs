@@ -96,6 +96,8 @@ fn let_wait(cluster: &Cluster, gate: Pubkey) {
     let mut config = Genesis::load(&cluster.nodes[VOTER_A].ledger).unwrap().config;
     let waiting: AccountSharedData = feature::create_account(&Feature { activated_at: None }, 1_000_000);
     config.accounts.insert(gate, Account::from(waiting));
+    // The newer version knows `gate` in the place of this one.
+    config.accounts.remove(&IDLE_GATE);
     config.epoch_schedule = EpochSchedule::custom(BOUNDARY, BOUNDARY, false);
     let genesis = Genesis::new(config).unwrap();
     for node in &cluster.nodes {
