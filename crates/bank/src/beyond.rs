@@ -52,7 +52,7 @@ impl GateAccount {
     /// From an account of the feature program; `None` if it is no feature account.
     pub fn of(id: &Pubkey, data: &[u8]) -> Option<Self> {
         let activated_at = bincode::deserialize::<feature::Feature>(data).ok()?.activated_at;
-        let gate = if *id == TEST_GATE { Some(ANNOUNCED_TEST_GATE) } else { Gate::find(id) };
+        let gate = Gate::find(id).or((*id == TEST_GATE).then_some(ANNOUNCED_TEST_GATE));
         Some(Self { id: *id, gate, activated_at })
     }
 

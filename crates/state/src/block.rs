@@ -76,7 +76,7 @@ pub enum Dead {
     Marked(#[from] MarkedError),
     #[error("its footer is not true: {0}")]
     Footer(#[from] FooterError),
-    #[error("its header names block {said} of slot {slot}, but it stands on {parent}")]
+    #[error("its header or UpdateParent marker names block {said} of slot {slot}, but it stands on {parent}")]
     Header { said: BlockId, slot: Slot, parent: BlockKey },
     #[error("{0}")]
     UpdateParent(#[from] UpdateParentError),
