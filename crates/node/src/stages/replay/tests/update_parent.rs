@@ -10,6 +10,9 @@ use {
     tandem_state::{block_tree, replay_block},
 };
 
+/// Makes the components that a block begins with.
+type Start = fn(&Chain) -> Vec<Vec<u8>>;
+
 const RECEIVER: Pubkey = Pubkey::new_from_array([9; 32]);
 
 fn alpenglow_world(has_gate: bool) -> (World, Readers, Ledger) {
@@ -162,7 +165,7 @@ fn the_block_is_the_same_whether_its_marker_comes_in_order_first_last_or_by_repa
 
 #[test]
 fn a_prefix_that_fails_is_discarded_by_the_marker() {
-    let prefixes: [fn(&Chain) -> Vec<Vec<u8>>; 5] = [
+    let prefixes: [Start; 5] = [
         |chain| vec![header(&chain.two), entries(&chain.two, &[chain.transfer(1), chain.transfer(1)])],
         |chain| vec![header(&chain.two), vec![0xff; 100]],
         |_| vec![Header { parent: 2, parent_id: BlockId::default() }.to_component()],
@@ -232,7 +235,6 @@ fn a_failure_is_final_only_when_the_first_slot_of_a_window_ends_without_a_marker
 
 #[test]
 fn each_broken_marker_makes_the_block_dead_with_its_reason() {
-    type Start = fn(&Chain) -> Vec<Vec<u8>>;
     let valid: Start = |chain| vec![header(&chain.two), marker(&chain.one)];
     let kinds: [(Slot, bool, Start, &str); 9] = [
         (4, false, valid, "is not active"),
