@@ -177,7 +177,9 @@ fn asked_for(after: &str) -> impl Iterator<Item = String> {
 fn files(root: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut found: BTreeSet<PathBuf> = [MANIFEST, LOCK, "rust-toolchain.toml"].map(PathBuf::from).into();
     let mut open: Vec<PathBuf> =
-        ["crates", "ledger", "patches", "rpc", "tower-storage", "validator", "vote"].map(PathBuf::from).into();
+        ["crates", "ledger", "packaging", "patches", "rpc", "tower-storage", "validator", "vote"]
+            .map(PathBuf::from)
+            .into();
     while let Some(folder) = open.pop() {
         for entry in fs::read_dir(root.join(&folder)).with_context(|| format!("reading {}", folder.display()))? {
             let entry = entry?;
