@@ -16,7 +16,7 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// What the nodes of a cluster advertise.
+/// A summary of what the nodes of a cluster advertise in gossip.
 #[derive(Clone, Debug)]
 pub struct Survey {
     /// How many nodes were seen in gossip.

@@ -124,7 +124,7 @@ fn seeds() -> impl Iterator<Item = u64> {
     })
 }
 
-/// What happened in one chain.
+/// The transactions and blocks of one chain.
 struct Run {
     seed: u64,
     gate: Pubkey,

@@ -90,7 +90,7 @@ impl Signed {
     }
 }
 
-/// For each whether all its signatures hold.
+/// Returns for each transaction whether all its signatures are valid.
 pub fn are_signed<'a>(all: impl Iterator<Item = &'a Signed> + Clone) -> Vec<bool> {
     let claims = all.clone().flat_map(Signed::claims);
     let mut answers = verify_each(&claims.collect::<Vec<_>>()).into_iter();

@@ -59,7 +59,7 @@ pub enum News {
     Block(usize),
     /// It has made a block, or two for one slot.
     Made(Vec<usize>),
-    /// It has made a block that reaches only the machines, unless others repair it.
+    /// This leader has made a block that reaches only the pair, unless others repair it.
     Withheld(usize),
 }
 

@@ -184,7 +184,7 @@ struct InflationReward {
     block_reward_amount: Option<u64>,
 }
 
-/// What one block paid to one account for an epoch.
+/// The rewards that one block paid to one account for an epoch.
 struct Payment {
     slot: Slot,
     /// The entry of the inflation reward, or else that of the block revenue.

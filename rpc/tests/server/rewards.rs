@@ -29,7 +29,7 @@ fn earn_without_commission(genesis: &mut GenesisConfig, inflation: u64) {
     genesis.accounts.get_mut(&EPOCH_INFLATION).unwrap().data[..8].copy_from_slice(&inflation.to_le_bytes());
 }
 
-/// What the RPC server reports for the stake account after an epoch with one transaction.
+/// The rewards that the RPC server reports for the stake account after an epoch with one transaction.
 struct Paid {
     /// By how much the account's balance grew.
     lamports: u64,

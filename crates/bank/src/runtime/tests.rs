@@ -62,7 +62,7 @@ const UNITS_MAX: u64 = 1_400_000 - COMPUTE_BUDGET_UNITS;
 /// Funded accounts that can sign. The first pays all fees.
 static WALLETS: LazyLock<Vec<Keypair>> = LazyLock::new(payers);
 
-/// What a transaction did, without the compute budget instruction that `transaction` adds.
+/// The outcome of a transaction, without the compute budget instruction that `transaction` adds.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     status: Result<(), InstructionError>,

@@ -34,7 +34,7 @@ pub struct Checker {
     session: Option<Session>,
 }
 
-/// What has been measured since the node loaded its first bank.
+/// The measurements since the node loaded its first bank.
 #[derive(Clone, Debug)]
 pub struct Stats {
     pub is_alpenglow: bool,

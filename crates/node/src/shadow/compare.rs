@@ -8,7 +8,7 @@ use {
     tandem_types::{BlockId, BlockKey, Hash, Slot},
 };
 
-/// What replay made of one version of a slot.
+/// The result of replaying one version of a slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LocalBlock {
     pub slot: Slot,

@@ -5,7 +5,7 @@ use {
     tandem_types::{InstanceId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// What each process has signed of each slot. The witness compares the processes with each other.
+/// Tracks what each process has signed of each slot. The witness compares the processes with each other.
 #[derive(Default)]
 pub struct SignedBlocks(BTreeMap<(InstanceId, Slot), Signed>);
 

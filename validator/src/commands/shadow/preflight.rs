@@ -19,7 +19,7 @@ use {
     tandem_node::config::{Config, Survey},
 };
 
-/// What the checks need from the command line.
+/// The command line options that the checks before the download need.
 pub struct Preflight {
     folder: PathBuf,
     rpc: Option<RpcClient>,

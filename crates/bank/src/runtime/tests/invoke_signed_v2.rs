@@ -26,7 +26,7 @@ const INVOKE_V2: &str = "sol_invoke_signed_v2";
 const CPI_UNITS: u64 = 946;
 const SEED: &[u8] = b"vault";
 
-/// Who owns an account of a test case.
+/// The owner of an account in a test case.
 #[derive(Clone, Copy)]
 enum Owner {
     System,
@@ -45,7 +45,7 @@ struct Case {
     before: fn(&mut Program, Record),
     /// The data length that the caller sets before the CPI.
     new_len: Option<u64>,
-    /// What the callee does to its first account, or `None` if the callee is the system program.
+    /// The callee's change to its first account, or `None` if the callee is the system program.
     callee: Option<fn(&mut Program, Record)>,
     data: Vec<u8>,
     /// The index in the caller's instruction, and the writable and signer flags.

@@ -216,7 +216,7 @@ pub(super) enum Arg<'a> {
     Output,
 }
 
-/// What a program saw of one syscall.
+/// The result of one syscall, as the program saw it.
 #[derive(Debug, PartialEq)]
 pub(super) struct SyscallOutcome {
     /// The return value and the 64 bytes at `Arg::Output`, or the error that ended the program.

@@ -1,4 +1,4 @@
-//! What the replay stage does once a second: it prefers the tip's fork, and logs its progress while it catches up.
+//! Once a second the replay stage prefers the tip's fork, and logs its progress while it catches up.
 
 use {
     super::ReplayStage,
