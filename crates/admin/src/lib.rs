@@ -14,6 +14,7 @@ mod framing;
 mod methods;
 pub mod pair;
 mod places;
+pub mod problem;
 pub mod rpc_client;
 mod running;
 mod secret;

@@ -2,6 +2,7 @@
 //! health and `monitor`.
 
 use {
+    crate::problem::Problem,
     serde::{Deserialize, Serialize},
     serde_json::{Value, json},
     std::collections::BTreeMap,
@@ -57,6 +58,9 @@ pub struct NodeStatus {
     pub counters: BTreeMap<String, u64>,
     #[serde(default)]
     pub failover: FailoverStatus,
+    /// Lists what this node has found wrong with itself.
+    #[serde(default)]
+    pub problems: Vec<Problem>,
 }
 
 impl NodeStatus {
@@ -87,6 +91,7 @@ impl NodeStatus {
             vote_path: Default::default(),
             counters: Default::default(),
             failover: Default::default(),
+            problems: Vec::new(),
         }
     }
 

@@ -140,6 +140,7 @@ fn status() -> NodeStatus {
         vote_path: VotePathReport::default(),
         counters: BTreeMap::new(),
         failover: Default::default(),
+        problems: Vec::new(),
     }
 }
 

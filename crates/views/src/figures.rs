@@ -2,7 +2,7 @@
 //! without locks and without allocation; `GET /metrics` reads it.
 
 use {
-    crate::{fates::Fates, strip::Strip},
+    crate::{fates::Fates, problems::Problems, strip::Strip},
     arc_swap::ArcSwap,
     tandem_telemetry::{Histogram, Tally},
     tandem_types::{Epoch, Pubkey},
@@ -33,6 +33,8 @@ pub struct Figures {
     pub strip: Strip,
     /// Written by the replay stage with each root.
     pub production: ArcSwap<Production>,
+    /// Holds the lasting conditions that an operator should fix.
+    pub problems: Problems,
 }
 
 impl Default for Figures {
@@ -102,6 +104,7 @@ impl Default for Figures {
             ]),
             strip: Strip::default(),
             production: Default::default(),
+            problems: Problems::default(),
         }
     }
 }

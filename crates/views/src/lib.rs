@@ -11,6 +11,7 @@ pub mod influx;
 pub mod metrics;
 mod own_ballots;
 mod own_votes;
+mod problems;
 mod rooted;
 mod strip;
 mod views;
@@ -20,6 +21,7 @@ pub use {
     figures::{Figures, Production, Slots},
     own_ballots::OwnBallots,
     own_votes::OwnVotes,
+    problems::Problems,
     rooted::note_rooted,
     strip::Strip,
     views::{Counters, Views},

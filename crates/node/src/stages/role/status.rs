@@ -51,6 +51,7 @@ impl RoleStage {
             vote_path: views.vote_path.report(),
             counters: views.counters.all(),
             failover: self.failover_status(now),
+            problems: views.figures.problems.all(),
         }));
     }
 

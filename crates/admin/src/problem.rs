@@ -1,0 +1,75 @@
+//! Problems that a running node has found with itself. They are part of its status, so that the log, `doctor`,
+//! `pair check`, `failover plan` and the metrics all report the same thing.
+
+use serde::{Deserialize, Serialize};
+
+/// One lasting condition that an operator should fix.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Problem {
+    /// The name of a [`ProblemKind`]. It is text, so that a client can show the kinds of later versions.
+    pub kind: String,
+    /// Describes what is wrong, with the port, address or figure concerned.
+    pub what: String,
+    /// Describes how to fix it.
+    pub remedy: String,
+    /// Is true if this machine would lose votes or blocks as the owner.
+    pub prevents_duty: bool,
+}
+
+/// The conditions that a node watches for. A node has at most one problem of each kind.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ProblemKind {
+    /// Other nodes cannot reach a port that this node announces.
+    PortUnreachable,
+    /// The address that this node announces is not the one at which others reach it.
+    WrongAddress,
+    /// The kernel gave the sockets smaller buffers than the node asked for.
+    SmallSocketBuffers,
+    /// Writes to the promise store take too long for votes to be rewarded.
+    StoreSlow,
+    /// The owner's votes do not reach the chain.
+    VotesNotLanding,
+    /// The owner's latest leader windows have no finalized block.
+    LeaderSlotsLost,
+    /// An operator has put automatic failover on hold.
+    FailoverHeld,
+    /// The standby has used up its automatic promotions for this hour.
+    PromotionBudgetSpent,
+}
+
+impl ProblemKind {
+    /// Lists every kind, for the metric that has one series for each.
+    pub const ALL: [Self; 8] = [
+        Self::PortUnreachable,
+        Self::WrongAddress,
+        Self::SmallSocketBuffers,
+        Self::StoreSlow,
+        Self::VotesNotLanding,
+        Self::LeaderSlotsLost,
+        Self::FailoverHeld,
+        Self::PromotionBudgetSpent,
+    ];
+
+    /// Returns the name used in JSON and as a metric label.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::PortUnreachable => "port_unreachable",
+            Self::WrongAddress => "wrong_address",
+            Self::SmallSocketBuffers => "small_socket_buffers",
+            Self::StoreSlow => "store_slow",
+            Self::VotesNotLanding => "votes_not_landing",
+            Self::LeaderSlotsLost => "leader_slots_lost",
+            Self::FailoverHeld => "failover_held",
+            Self::PromotionBudgetSpent => "promotion_budget_spent",
+        }
+    }
+
+    /// Returns true if a machine with this problem would lose votes or blocks as the owner.
+    pub fn prevents_duty(self) -> bool {
+        match self {
+            Self::PortUnreachable | Self::WrongAddress | Self::StoreSlow => true,
+            Self::VotesNotLanding | Self::LeaderSlotsLost => true,
+            Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
+        }
+    }
+}
