@@ -1,5 +1,7 @@
 //! What the machine does, as histories (see `harness.rs`).
 
+mod handover;
+
 use crate::harness::{check, check_with};
 
 #[test]

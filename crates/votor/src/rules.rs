@@ -91,6 +91,24 @@ impl Mandate {
         }
     }
 
+    /// Votes for the blocks that were rooted during the handover, when no machine could. Such a vote changes nothing in
+    /// consensus and is still rewarded. `rooted` maps each block to its parent.
+    pub fn notarize_rooted(&mut self, rooted: &BTreeMap<Block, Block>, root: Slot) {
+        // After a longer pause the identity may have voted through other software, of which the history knows nothing.
+        if self.floor + HANDOVER_SLOTS_MAX < root {
+            return;
+        }
+        let floor = self.floor;
+        for (block, parent) in rooted.iter().filter(|(block, _)| block.slot > floor) {
+            let Block { slot, id } = *block;
+            let proposal = Proposal { ballot: Ballot::Notarize { slot, block: id }, parent: Some(*parent) };
+            let continues_own = parent.slot + 1 == slot && self.cast(parent.slot).notarize == Some(parent.id);
+            if !self.cast(slot).has_voted() && (begins_window(slot) || continues_own) {
+                self.propose(proposal);
+            }
+        }
+    }
+
     /// What was decided since the last call.
     pub fn take_decided(&mut self, id: RecordId) -> Option<Vec<Proposal>> {
         let ballots = std::mem::take(&mut self.decided);
@@ -210,6 +228,9 @@ impl<S: Signatures> Sight<'_, S> {
         parent.is_some_and(|parent| self.pool.proofs.of(parent.slot).is_certified(parent.id))
     }
 }
+
+/// The vote history counts as that of a handover if it was written at most this many slots ago.
+const HANDOVER_SLOTS_MAX: Slot = 32;
 
 const NOTHING: &Cast =
     &Cast { notarize: None, skip: false, notarize_fallback: Vec::new(), skip_fallback: false, finalize: false };

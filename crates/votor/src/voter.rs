@@ -8,7 +8,7 @@
 
 use {
     crate::{
-        Block, Certificate, Effect, Epoch, Event, Fault, Ignored, Record, RecordId, Signatures,
+        Block, Certificate, Effect, Epoch, Event, Fault, Ignored, PAID_AFTER, Record, RecordId, Signatures,
         block::{begins_window, window},
         blocks::Blocks,
         event::News,
@@ -17,7 +17,7 @@ use {
         standstill::Standstill,
         timers::Timers,
     },
-    std::collections::BTreeSet,
+    std::collections::{BTreeMap, BTreeSet},
     tandem_bls::Ballot,
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
@@ -31,6 +31,8 @@ pub struct Voter<S> {
     blocks: Blocks,
     timers: Timers,
     standstill: Standstill,
+    /// Holds the newest rooted blocks with their parents. A vote for them can still be rewarded.
+    rooted: BTreeMap<Block, Block>,
     mandate: Option<Mandate>,
     next_id: RecordId,
 }
@@ -54,6 +56,7 @@ impl<S: Signatures> Voter<S> {
             blocks: Blocks::default(),
             timers: Timers::default(),
             standstill: Standstill::new(now, root.slot),
+            rooted: BTreeMap::new(),
             mandate: None,
             next_id: RecordId::default(),
         };
@@ -184,7 +187,12 @@ impl<S: Signatures> Voter<S> {
     /// Whoever had the record before may have died between record and send, so all of it goes out again.
     fn handle_adopt(&mut self, now: Tick, record: Record, touched: &mut BTreeSet<Slot>, out: &mut Vec<Effect<S>>) {
         match Mandate::new(record) {
-            Ok(mandate) => {
+            Ok(mut mandate) => {
+                mandate.notarize_rooted(&self.rooted, self.root.slot);
+                if let Some(ballots) = mandate.take_decided(self.next_id) {
+                    out.push(Effect::Record { id: self.next_id, ballots, root: self.root.slot });
+                    self.next_id.0 += 1;
+                }
                 let slots = mandate.slots_after(self.spoken_for(self.root.slot));
                 out.extend(slots.iter().flat_map(|slot| mandate.recorded(*slot)).map(|ballot| Effect::Repeat(*ballot)));
                 touched.extend(self.blocks.slots().chain(self.timers.slots()).chain(slots));
@@ -250,6 +258,12 @@ impl<S: Signatures> Voter<S> {
             out.push(Effect::Fault(Fault::Fork(root.slot)));
             return;
         }
+        let mut block = root;
+        while let Some(parent) = self.blocks.parent(block).filter(|_| block.slot + PAID_AFTER > root.slot) {
+            self.rooted.insert(block, parent);
+            block = parent;
+        }
+        self.rooted.retain(|block, _| block.slot + PAID_AFTER > root.slot);
         self.root = root;
         self.pool.set_root(root.slot);
         self.blocks.prune(root.slot);
