@@ -186,6 +186,16 @@ pub struct ChainStatus {
     pub candidate: Candidate,
     /// What the owner has beaten in the store within the last moments, if somebody does.
     pub owner: Option<OwnerSign>,
+    /// Says when the contested identity leads next.
+    pub schedule: LeaderSchedule,
+}
+
+/// The contested identity's leader slots after the tip.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LeaderSchedule {
+    /// Has bit `n` set if the identity leads slot `tip + 1 + n`.
+    pub own_slots: u64,
+    pub slot_time: std::time::Duration,
 }
 
 /// Where an owner is, by its own word: a hint. It can hold off a claim, and makes none.

@@ -23,6 +23,7 @@
 mod account;
 mod fitness;
 mod join;
+mod leader_gap;
 mod owner;
 mod plan;
 mod pursuit;

@@ -108,6 +108,7 @@ impl Sight {
             },
         );
         ChainStatus {
+            schedule: Default::default(),
             tip,
             slots_behind: judgement.slots_behind,
             is_silent: judgement.is_silent,

@@ -168,17 +168,6 @@ impl Machine {
         }
     }
 
-    /// Asks the owner once its last vote, as we read it, is on a block we have, or patience ends.
-    fn catch_up_then_ask(&mut self, now: Tick, out: &mut Vec<Effect>) {
-        let tip = self.chain.tip;
-        let State::Standby(Some(pursuit)) = &self.state else { return };
-        let Step::CatchingUp { facts, until } = &pursuit.step else { return };
-        if now >= *until || facts.builds_on <= Some(tip) {
-            let facts = facts.clone();
-            self.ask(&facts, out);
-        }
-    }
-
     pub(super) fn standby_chain(&mut self, now: Tick, out: &mut Vec<Effect>) {
         self.catch_up_then_ask(now, out);
         let State::Standby(None) = self.state else { return };
@@ -480,7 +469,7 @@ impl Machine {
         }
     }
 
-    fn ask(&mut self, facts: &StoreFacts, out: &mut Vec<Effect>) {
+    pub(super) fn ask(&mut self, facts: &StoreFacts, out: &mut Vec<Effect>) {
         let deadline_ms = u64::try_from(self.config.intent_deadline.as_millis()).unwrap_or(u64::MAX);
         let State::Standby(Some(pursuit)) = &mut self.state else { return };
         let owner = facts.owner.as_ref().expect("invariant: only an owner is asked");

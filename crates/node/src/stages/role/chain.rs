@@ -8,7 +8,7 @@ use {
     tandem_bls::BallotSecret,
     tandem_identity::Vault,
     tandem_role::{
-        event::{Candidate, ChainStatus, OwnerSign},
+        event::{Candidate, ChainStatus, LeaderSchedule, OwnerSign},
         joining::{Cluster, Joining, Sight, Start},
     },
     tandem_types::{BlockKey, Hash, Keypair, Pubkey, Signer, Slot, Tick},
@@ -80,6 +80,10 @@ impl ChainWatch {
         let own_block = || views.ledger.slots_from(self.first).filter(is_own).last();
         let status = ChainStatus {
             own_block: judgement.begins.then(own_block).flatten(),
+            schedule: LeaderSchedule {
+                own_slots: (0..64).filter(|bit| is_own(&(bank.slot() + 1 + bit))).map(|bit| 1 << bit).sum(),
+                slot_time: Duration::from_nanos(u64::try_from(bank.ns_per_slot()).unwrap_or(u64::MAX)),
+            },
             candidate,
             owner,
             tip: sight.tip,

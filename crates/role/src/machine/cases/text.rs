@@ -216,6 +216,7 @@ impl Harness {
                 Event::Timer
             }
             "chain" => Event::Chain(ChainStatus {
+                schedule: Default::default(),
                 tip: words.number("tip").unwrap_or(0),
                 slots_behind: if words.has("silent") { u64::MAX } else { words.number("behind").unwrap_or(0) },
                 is_silent: words.has("silent"),
