@@ -85,12 +85,14 @@ impl Book {
         Ok(changed)
     }
 
-    /// Takes out some of the windows that lie below, and says which: the store is to forget them too.
-    pub fn close(&mut self, root: Slot) -> Vec<u64> {
+    /// Closes the slots up to `root`. Removes some of the windows below it, but none in `keep`, and returns their
+    /// numbers so that the store deletes them too.
+    pub fn close(&mut self, root: Slot, keep: &BTreeSet<u64>) -> Vec<u64> {
         self.closed = self.closed.max(root);
         // What was said of the closed slot decides about the next, and may be said again.
         let open = window_of(self.closed);
-        let below: Vec<u64> = self.windows.range(..open).map(|(number, _)| *number).take(CLOSED_AT_ONCE_MAX).collect();
+        let below = self.windows.range(..open).map(|(number, _)| *number).filter(|number| !keep.contains(number));
+        let below: Vec<u64> = below.take(CLOSED_AT_ONCE_MAX).collect();
         below.iter().for_each(|number| drop(self.windows.remove(number)));
         below
     }

@@ -31,8 +31,9 @@ pub use {
     known::Known,
     pace::{Pace, SystemPace},
     store::{
-        Beater, ChainFork, Claim, ClaimRequest, LeaderSlotClaim, Limits, Opening, PromiseStore, Promised, PromisedAt,
-        PromisedBallots, Record, Recorded, SignOfLife, Skipped, StoreSnapshot, announce, look,
+        BATCH_DECISIONS_MAX, Batch, Beater, ChainFork, Claim, ClaimRequest, LeaderSlotClaim, Limits, Opening,
+        PromiseStore, Promised, PromisedAt, PromisedBallots, Record, Recorded, RecordedBatch, SignOfLife, Skipped,
+        StoreSnapshot, announce, look,
     },
     tower::{BadTower, LastVote, StoredTower, TowerSigner},
 };

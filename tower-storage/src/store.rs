@@ -9,6 +9,9 @@ mod account_tests;
 #[cfg(test)]
 mod ballot_tests;
 mod ballots;
+mod batch;
+#[cfg(test)]
+mod batch_tests;
 #[cfg(test)]
 mod fork_tests;
 mod forks;
@@ -16,6 +19,7 @@ mod given_up;
 #[cfg(test)]
 mod given_up_tests;
 mod hints;
+mod leader_slots;
 #[cfg(test)]
 mod memory_tests;
 #[cfg(test)]
@@ -36,6 +40,7 @@ mod tests;
 
 pub use {
     ballots::{PromisedBallots, Recorded},
+    batch::{BATCH_DECISIONS_MAX, Batch, RecordedBatch},
     forks::ChainFork,
     hints::{Beater, SignOfLife, Skipped, announce, look},
     promise::{LeaderSlotClaim, Promised, PromisedAt},
@@ -51,6 +56,7 @@ use {
         pace::Pace,
         tower::StoredTower,
     },
+    leader_slots::LeaderSlots,
     patience::Patience,
     snapshot::last_vote,
     std::time::Duration,
@@ -127,6 +133,7 @@ struct Tenure {
     base: Tower,
     /// Under Alpenglow, once they were read.
     ballots: Option<ballots::Ballots>,
+    leader_slots: LeaderSlots,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -255,8 +262,9 @@ impl PromiseStore {
         self.tenure.as_ref().ok()?.tower.as_ref()
     }
 
+    /// Returns the highest leader slot that this owner cannot claim any more.
     pub fn watermark(&self) -> Option<Slot> {
-        self.tenure.as_ref().ok()?.held.watermark
+        self.tenure.as_ref().ok()?.leader_slots.highest()
     }
 
     pub fn read(&mut self) -> Result<StoreSnapshot, StoreError> {
@@ -346,7 +354,9 @@ impl PromiseStore {
             }
         };
         let StoreSnapshot { tower, window, ballots, .. } = snapshot;
-        let tenure = Tenure { held, owner, log, tower: tower.clone(), base: Tower::default(), ballots: None };
+        let leader_slots = LeaderSlots::new(window.as_ref(), fence.term);
+        let tenure =
+            Tenure { held, owner, log, tower: tower.clone(), base: Tower::default(), ballots: None, leader_slots };
         let beater = Beater::of(&self.keys, &tenure);
         self.tenure = Ok(tenure);
         if let Some(tower) = &tower
@@ -416,10 +426,12 @@ impl PromiseStore {
         let log = LogRecord {
             released_at: Some(at),
             last_vote_slot: tenure.last_vote(),
-            watermark: tenure.held.watermark,
+            watermark: tenure.held.watermark.max(tenure.leader_slots.highest()),
             ..tenure.log
         };
+        let highest_used = tenure.leader_slots.highest().unwrap_or(0);
         let release = Release::new(&self.keys, tenure.held.fence, &tenure.owner, &log);
+        let release = release.giving_back(&self.keys, &tenure.held, highest_used, self.pace.nonce());
         self.drive(release).map_err(|ended| self.store_error(ended))
     }
 

@@ -23,7 +23,7 @@ use {
         time::{Duration, SystemTime, UNIX_EPOCH},
     },
     tandem_env::exit::{Failure, Status},
-    tandem_identity::Vault,
+    tandem_identity::AuthorizedVoters,
     tandem_types::{Keypair, Pubkey, Signer},
     tandem_wire::contact_info::ContactInfo,
     tokio::sync::oneshot,
@@ -55,7 +55,7 @@ pub struct AdminContext {
     pub role: Box<dyn Fn(RoleRequest) -> Result<(), Failure> + Send + Sync>,
     pub contact: Arc<ArcSwap<ContactInfo>>,
     pub status: Arc<ArcSwap<NodeStatus>>,
-    pub vault: Arc<Vault>,
+    pub voters: AuthorizedVoters,
     pub set_log_filter: SetLogFilter,
     pub is_writing_snapshot: Arc<AtomicBool>,
     /// Nothing when the store is no etcd, or there is no identity to hand over.
@@ -103,7 +103,7 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
         add_voter(context, keypair_from(&params.sequence().next()?)?)
     })?;
     module.register_method("removeAllAuthorizedVoters", |_, context, _| -> Reply<()> {
-        context.vault.remove_voters();
+        context.voters.remove_all();
         tracing::info!("all authorized voters were removed");
         Ok(())
     })?;
@@ -138,7 +138,7 @@ fn ticket_status(context: &AdminContext) -> Reply<Value> {
     Ok(json!({
         // As serde writes an address, which is what agave sends.
         "vote_account": vote_account.to_bytes(),
-        "voting_enabled": !context.vault.voters().is_empty(),
+        "voting_enabled": !context.voters.list().is_empty(),
         "current_epoch": standing.epoch,
         "in_current_epoch_vat": standing.counts,
         "current_epoch_vote_account_stake": standing.stake_lamports,
@@ -182,12 +182,12 @@ async fn set_identity(context: &AdminContext, keypair: Keypair, require_tower: b
 
 fn add_voter(context: &AdminContext, keypair: Keypair) -> Reply<()> {
     let voter = keypair.pubkey();
-    if context.vault.voters().contains(&voter) {
+    if context.voters.list().contains(&voter) {
         // Agave's words: tools look for them.
         return Err(ErrorObjectOwned::owned(REFUSED, "Authorized voter already present", None::<()>));
     }
     tracing::info!("authorized voter {voter} was added");
-    context.vault.add_voter(keypair);
+    context.voters.add(keypair);
     Ok(())
 }
 

@@ -17,7 +17,7 @@ pub use {
     batch::{verify_each, verify_sum},
     history::{HistoryError, VoteHistory, history_file_name},
     message::{Certificate, Message, MessageError},
-    secret::BallotSecret,
+    secret::{BallotSecret, HashedVote},
     solana_bls_signatures::signature::AsSignatureAffine,
     sum::{SignatureSum, bitmap},
 };

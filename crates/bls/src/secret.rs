@@ -3,27 +3,64 @@
 
 use {
     crate::Ballot,
-    solana_bls_signatures::{Keypair, PubkeyCompressed, Signature},
+    blst::{blst_hash_to_g2, blst_p2, blst_p2_serialize, blst_scalar, blst_sign_pk_in_g1},
+    solana_bls_signatures::{Keypair, PubkeyCompressed, SecretBytes, hash::HASH_TO_POINT_DST},
+    std::ptr,
     tandem_types::Signer,
 };
 
-/// Wiped when dropped.
-pub struct BallotSecret(Keypair);
+/// The BLS secret key of a voter. blst wipes the scalar when it is dropped.
+pub struct BallotSecret {
+    scalar: blst_scalar,
+    public: [u8; 48],
+}
 
 impl BallotSecret {
     /// From the authorized voter's key (agave-votor-messages 4.4.0: BLS_KEYPAIR_DERIVE_SEED). `None`: the signer did not sign.
     pub fn derive(voter: &dyn Signer) -> Option<Self> {
-        Keypair::derive_from_signer(voter, SEED).ok().map(Self)
+        let keypair = Keypair::derive_from_signer(voter, SEED).ok()?;
+        let mut scalar = blst_scalar::default();
+        // Both libraries keep the scalar as little-endian bytes.
+        scalar.b.copy_from_slice(SecretBytes::<32>::from(&keypair.secret).as_ref());
+        Some(Self { scalar, public: PubkeyCompressed::from(*keypair.public).0 })
     }
 
     /// Compressed, as a vote account has it.
     pub fn public_key(&self) -> [u8; 48] {
-        PubkeyCompressed::from(*self.0.public).0
+        self.public
     }
 
-    /// The same ballot has the same signature, whoever makes it: two machines with one key say the same thing in the same bytes.
+    /// Signs a vote. BLS is deterministic, so two machines with one key make the same bytes for the same vote.
     pub fn sign(&self, ballot: Ballot, shred_version: u16) -> [u8; 192] {
-        Signature::from(self.0.sign(&ballot.signed_bytes(shred_version))).0
+        self.sign_hashed(&HashedVote::new(ballot, shred_version))
+    }
+
+    /// Signs a vote whose hash has been computed before.
+    pub fn sign_hashed(&self, hashed: &HashedVote) -> [u8; 192] {
+        let (mut point, mut signature) = (blst_p2::default(), [0; 192]);
+        // SAFETY: the pointers are to live values of the types that blst expects, and `signature` has the 192 bytes of
+        // an uncompressed point.
+        unsafe {
+            blst_sign_pk_in_g1(&mut point, &hashed.0, &self.scalar);
+            blst_p2_serialize(signature.as_mut_ptr(), &point);
+        }
+        signature
+    }
+}
+
+/// The point on the curve that a vote's bytes hash to. Computing it is the part of signing that needs no key.
+pub struct HashedVote(blst_p2);
+
+impl HashedVote {
+    /// Hashes the bytes that are signed for `vote` in the cluster with this shred version.
+    pub fn new(vote: Ballot, shred_version: u16) -> Self {
+        let (message, tag) = (vote.signed_bytes(shred_version), HASH_TO_POINT_DST);
+        let mut point = blst_p2::default();
+        // SAFETY: each pointer comes with the length of its slice, and the unused augmentation is null with length 0.
+        unsafe {
+            blst_hash_to_g2(&mut point, message.as_ptr(), message.len(), tag.as_ptr(), tag.len(), ptr::null(), 0)
+        };
+        Self(point)
     }
 }
 
@@ -47,5 +84,16 @@ mod tests {
         let ballot = Ballot::Skip { slot: 9 };
         let votes = Aggregate { signature: &secret.sign(ballot, 3), signers: &[] };
         assert_eq!(votes.verify(&[(ballot, key)], 3), Ok(()));
+    }
+
+    #[test]
+    fn signing_in_two_steps_gives_the_signature_of_solanas_library() {
+        for seed in 0..8 {
+            let voter = VoterKey::new_from_array([seed; 32]);
+            let vote = Ballot::Finalize { slot: u64::from(seed) << 30 };
+            let expected = Keypair::derive_from_signer(&voter, SEED).unwrap().sign(&vote.signed_bytes(7));
+            let signature = BallotSecret::derive(&voter).unwrap().sign_hashed(&HashedVote::new(vote, 7));
+            assert_eq!(signature, solana_bls_signatures::Signature::from(expected).0);
+        }
     }
 }

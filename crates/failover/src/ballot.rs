@@ -1,8 +1,11 @@
-//! The ballot shell, for clusters of Alpenglow: brings blocks, ballots and certificates to the voter, its ballots to the promise shell, and the record
-//! of what was said before into use when the role shell says so.
+//! The Votor shell runs the Alpenglow voter. It feeds blocks, votes and certificates to Votor, passes Votor's decisions
+//! to the promise shell, and loads the vote history when this machine takes over.
 
 use {
-    crate::orders::{BallotOrder, Prepared},
+    crate::{
+        orders::{BallotOrder, Prepared, PromiseInput},
+        voter::{VoteRequestId, VoterInput},
+    },
     tandem_bls::{Ballot, SignatureSum},
     tandem_env::exit::Failure,
     tandem_role::event::Event as RoleEvent,
@@ -11,71 +14,73 @@ use {
     tandem_votor::{Block, Certificate, Effect, Event, Fault, Ignored, Proposal, Record, RecordId, Start, Voter},
 };
 
-/// What the ballot shell needs of the node, or of the world, around it. An error ends the node.
+/// Performs the effects of the Votor shell. An error ends the node.
 pub trait BallotPort {
-    /// To the promise shell, which answers by `BallotShell::opened`. `floor`: if there is no record, no slot up to this one is ever voted in.
-    fn open_record(&mut self, term: Term, floor: Slot) -> Result<(), Failure>;
-    /// To the promise shell, which answers by `BallotShell::answered`, and gives the signed ballots back as events.
-    fn record(&mut self, order: BallotOrder) -> Result<(), Failure>;
+    /// Sends an input to the promise shell, which answers with a `VoterInput`.
+    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure>;
+    /// Tells the role shell that the vote history is loaded.
     fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure>;
+    /// Sends an event to the role shell.
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
-    /// To all other voters.
+    /// Sends a certificate to all other voters.
     fn pass_on(&mut self, certificate: &Certificate<SignatureSum>) -> Result<(), Failure>;
-    /// In the whole cluster, executed here or not.
+    /// Reports a finalized block, which may not have been replayed here yet.
     fn finalized(&mut self, block: Block) -> Result<(), Failure>;
-    /// The window that begins with `first` may be built on this block, whoever leads it.
+    /// Reports that the window beginning with `first` may be built on `parent`, whoever leads it.
     fn parent_ready(&mut self, first: Slot, parent: Block) -> Result<(), Failure>;
-    /// Others hold this block for good, and it is not here.
+    /// Asks repair for a certified block that is missing.
     fn fetch(&mut self, block: Block) -> Result<(), Failure>;
+    /// Counts an event that Votor has ignored.
     fn ignored(&mut self, what: &Ignored);
 }
 
+/// Drives Votor for one node.
 pub struct BallotShell {
     voter: Voter<SignatureSum>,
     effects: Vec<Effect<SignatureSum>>,
-    /// Whose record is being read.
+    /// The term whose vote history is being loaded.
     term: Option<Term>,
-    /// Read, in use from `activate` on.
+    /// The loaded vote history, which Votor adopts when it is activated.
     prepared: Option<Record>,
-    /// The block that is told of just now, and when it was frozen.
+    /// The slot of the block that is being handled, and when it was frozen.
     frozen: Option<(Slot, Tick)>,
 }
 
 impl BallotShell {
-    /// Follows, and says nothing yet.
+    /// Creates a shell that follows the cluster and does not vote yet.
     pub fn new(now: Tick, start: Start) -> Self {
         let mut effects = vec![];
         let voter = Voter::new(now, start, &mut effects);
         Self { voter, effects, term: None, prepared: None, frozen: None }
     }
 
-    /// When `Event::Timer` is wanted, if nothing else happens before.
+    /// Returns when `Event::Timer` is due.
     pub fn next_deadline(&self) -> Tick {
         self.voter.next_deadline()
     }
 
-    /// Why the last final block is so: for the footer of our own next one.
+    /// Returns the certificates that finalize the newest finalized block, for our next block's footer.
     pub fn finality(&self) -> Vec<&Certificate<SignatureSum>> {
         self.voter.finality()
     }
 
-    /// The last final slot.
+    /// Returns the newest finalized slot.
     pub fn finalized(&self) -> Slot {
         self.voter.finalized()
     }
 
-    /// Whether these voters can be counted as one: see `Event::Ballots`.
+    /// Returns true if the pool can count this vote of all these voters as one aggregate.
     pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
         self.voter.admits(ranks, ballot)
     }
 
-    /// What is heard and seen: blocks, ballots, certificates, epochs, the time.
+    /// Handles a vote, a certificate, a new epoch or a timeout.
     pub fn event(&mut self, now: Tick, event: Event<SignatureSum>, port: &mut impl BallotPort) -> Result<(), Failure> {
         self.voter.handle(now, event, &mut self.effects);
         self.perform(port)
     }
 
-    /// All of a block is here, and it was executed; frozen at that time.
+    /// Handles a block that replay has frozen at the time `at`.
     pub fn frozen(
         &mut self,
         now: Tick,
@@ -90,21 +95,38 @@ impl BallotShell {
         told
     }
 
-    /// The identity was claimed. `outlives`: without a record, owners before us may have voted up to here. `None`: nobody can have.
-    pub fn prepare(&mut self, term: Term, outlives: Option<Slot>, port: &mut impl BallotPort) -> Result<(), Failure> {
+    /// Handles an input of the role shell or the promise shell. The caller counts `VoterInput::Signed` itself, because
+    /// that takes our rank in the epoch.
+    pub fn take(&mut self, now: Tick, input: VoterInput, port: &mut impl BallotPort) -> Result<(), Failure> {
+        match input {
+            VoterInput::Prepare(takeover) => self.prepare(takeover.term, takeover.outlives, port),
+            VoterInput::HistoryOpened { term, recorded } => self.opened(term, recorded, port),
+            VoterInput::Activate => match self.prepared.take() {
+                Some(record) => self.event(now, Event::Adopt(record), port),
+                None => Ok(()),
+            },
+            VoterInput::StandDown => {
+                (self.term, self.prepared) = (None, None);
+                self.event(now, Event::StandDown, port)
+            }
+            VoterInput::Answered { id, recorded } => self.answered(now, RecordId(id.0), recorded, port),
+            VoterInput::Signed(_) => Ok(()),
+        }
+    }
+
+    fn prepare(&mut self, term: Term, outlives: Option<Slot>, port: &mut impl BallotPort) -> Result<(), Failure> {
         (self.term, self.prepared) = (Some(term), None);
-        // Whatever has become final since then was not final when the cluster began.
+        // Nothing is finalized yet when a cluster begins.
         let begins = outlives.is_none() && self.voter.finality().is_empty();
-        // The voters of a new cluster have said nothing after the block that they begin with, and would wait for each other for ever.
+        // The voters of a new cluster have cast no vote yet. With a higher floor they would wait for each other.
         let floor = match begins {
             true => self.voter.root().slot,
             false => self.voter.floor_without_record().max(outlives.unwrap_or(0)),
         };
-        port.open_record(term, floor)
+        port.tell_promise(PromiseInput::OpenBallots { term, floor })
     }
 
-    /// The promise shell's answer: what binds us.
-    pub fn opened(&mut self, term: Term, recorded: Recorded, port: &mut impl BallotPort) -> Result<(), Failure> {
+    fn opened(&mut self, term: Term, recorded: Recorded, port: &mut impl BallotPort) -> Result<(), Failure> {
         if self.term != Some(term) {
             return Ok(());
         }
@@ -114,33 +136,14 @@ impl BallotShell {
         port.prepared(Prepared { term, last_vote, block: None, last_vote_replayed: true, free_from: 0 })
     }
 
-    /// May vote from now on, bound by the record that was read.
-    pub fn activate(&mut self, now: Tick, port: &mut impl BallotPort) -> Result<(), Failure> {
-        let Some(record) = self.prepared.take() else { return Ok(()) };
-        self.event(now, Event::Adopt(record), port)
-    }
-
-    /// Votes no more until the next `activate`.
-    pub fn stand_down(&mut self, now: Tick, port: &mut impl BallotPort) -> Result<(), Failure> {
-        (self.term, self.prepared) = (None, None);
-        self.event(now, Event::StandDown, port)
-    }
-
-    /// The promise shell's answer to an order with a number.
-    pub fn answered(
-        &mut self,
-        now: Tick,
-        id: RecordId,
-        recorded: bool,
-        port: &mut impl BallotPort,
-    ) -> Result<(), Failure> {
+    fn answered(&mut self, now: Tick, id: RecordId, recorded: bool, port: &mut impl BallotPort) -> Result<(), Failure> {
         self.voter.handle(now, if recorded { Event::Recorded(id) } else { Event::Refused(id) }, &mut self.effects);
         let is_late = self.effects.iter().any(|effect| matches!(effect, Effect::Ignored(Ignored::StaleAnswer(_))));
         self.perform(port)?;
         if recorded || is_late {
             return Ok(());
         }
-        // The voter says nothing more under this record. An owner that stayed would look alive, and never vote again.
+        // Votor decides nothing more in this term. An owner that stayed would look alive and never vote again.
         let reason = "the store refused a vote of Alpenglow".to_owned();
         port.tell_role(RoleEvent::TowerQuarantined { reason, safe_from: None })
     }
@@ -157,15 +160,16 @@ impl BallotShell {
                             .any(|cast| matches!(cast.ballot, Ballot::Notarize { slot: of, .. } if of == slot))
                     };
                     let frozen_at = self.frozen.filter(|(slot, _)| notarizes(*slot)).map(|(_, at)| at);
-                    port.record(BallotOrder { id: Some(id), ballots, root, frozen_at })?;
+                    let id = Some(VoteRequestId(id.0));
+                    port.tell_promise(PromiseInput::Ballots(BallotOrder { id, ballots, root, frozen_at }))?;
                 }
-                // It is in the record: what it was built on is not asked for again.
+                // The store does not check the parent of a vote that it has already recorded.
                 Effect::Repeat(ballot) => repeated.push(Cast { ballot, parent: None }),
                 Effect::Certificate(certificate) => port.pass_on(&certificate)?,
                 Effect::Fetch(block) => port.fetch(block)?,
                 Effect::Finalized(block) => port.finalized(block)?,
                 Effect::ParentReady { slot, parent } => port.parent_ready(slot, parent)?,
-                // The follower says what is rooted here: it has the word of footers too.
+                // The follower sets the root, because it also sees the certificates in block footers.
                 Effect::Root(_) => {}
                 Effect::Fault(fault @ Fault::Record(_)) => {
                     port.tell_role(RoleEvent::TowerQuarantined { reason: fault.to_string(), safe_from: None })?;
@@ -177,7 +181,8 @@ impl BallotShell {
         if repeated.is_empty() {
             return Ok(());
         }
-        port.record(BallotOrder { id: None, ballots: repeated, root: self.voter.root().slot, frozen_at: None })
+        let root = self.voter.root().slot;
+        port.tell_promise(PromiseInput::Ballots(BallotOrder { id: None, ballots: repeated, root, frozen_at: None }))
     }
 }
 

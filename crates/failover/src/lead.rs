@@ -1,7 +1,13 @@
-//! The lead shell: claims the identity's leader slots, one by one, and lets a block be made only with a signer that such a claim has given.
+//! The lead shell drives block production. It reports the identity's upcoming leader slots so that they are claimed
+//! ahead, lets a block begin only with the signer that its slot's claim yields, and gives unused claims back.
 
 use {
-    crate::rights::Rights,
+    crate::{
+        orders::PromiseInput,
+        rights::Rights,
+        upcoming::{CLAIM_AHEAD_SLOTS_MAX, UpcomingSlots},
+    },
+    std::time::Duration,
     tandem_env::exit::Failure,
     tandem_identity::{BlockKeys, BlockSigner, Permit},
     tandem_producer::{
@@ -15,15 +21,16 @@ use {
 
 /// What the lead shell needs of the node, or of the world, around it: who makes the blocks. An error ends the node.
 pub trait LeadPort {
-    /// To the promise shell; answered by `LeadShell::claimed` or `Event::SlotRefused`.
-    fn claim(&mut self, slot: Slot) -> Result<(), Failure>;
+    /// Sends an input to the promise shell. `ClaimSlot` is answered by `LeadShell::claimed` or `Event::SlotRefused`.
+    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure>;
     /// Whether nothing of this slot is here.
     fn is_free(&self, slot: Slot) -> bool;
     /// Begin the block, and take transactions. Its end is told by `Event::Frozen` or `Event::Broken`.
     fn begin(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure>;
     /// Make it no further.
     fn give_up(&mut self, now: Tick, why: Why) -> Result<(), Failure>;
-    fn missed(&mut self, why: Why);
+    /// Counts a leader slot that stays without a block.
+    fn missed(&mut self, slot: Slot, why: Why);
     /// No slot is in production, and none will be until the role machine lets us lead again.
     fn halted(&mut self) -> Result<(), Failure>;
 
@@ -57,13 +64,15 @@ pub struct LeadShell {
     leader: Leader,
     /// What the newest window may be built on, for who becomes its leader while it runs.
     parents: Vec<(Slot, Block)>,
+    /// No further slot will begin, so none is claimed ahead.
+    is_halting: bool,
     effects: Vec<Effect>,
 }
 
 impl LeadShell {
     /// Makes nothing before `allow`.
     pub fn new(keys: BlockKeys, leader: Leader) -> Self {
-        Self { rights: Rights::new(keys), leader, parents: Vec::new(), effects: Vec::new() }
+        Self { rights: Rights::new(keys), leader, parents: Vec::new(), is_halting: false, effects: Vec::new() }
     }
 
     /// When `Event::Timer` is wanted, if nothing else happens before.
@@ -97,6 +106,9 @@ impl LeadShell {
         if self.parents.first().is_some_and(|(known, _)| *known > first) {
             return Ok(());
         }
+        if self.parents.first().is_none_or(|(known, _)| *known < first) {
+            self.report_windows(first, parent, port)?;
+        }
         self.parents.retain(|(known, block)| *known == first && *block != parent);
         self.parents.push((first, parent));
         self.tell_ready(now, first, parent, port)?;
@@ -107,11 +119,20 @@ impl LeadShell {
     /// The voter has named a block to build on, and the port has it. `propagated`: enough of the cluster has seen the last block of ours below it.
     pub fn reset(&mut self, now: Tick, propagated: bool, port: &mut impl LeadPort) -> Result<(), Failure> {
         let Some(reset) = port.reset(self.rights.identity(), propagated) else { return Ok(()) };
+        if let Some((first, last)) = reset.mine {
+            let current = reset.parent + 1;
+            let slots: Vec<Slot> = (first..=last.min(current + CLAIM_AHEAD_SLOTS_MAX)).collect();
+            let slot_time = Duration::from_nanos(reset.params.ns_per_slot);
+            self.report_upcoming(UpcomingSlots { slots, current, step: 1, slot_time }, port)?;
+        }
         self.event(now, Event::Reset(reset), port)
     }
 
     /// The promise shell's answer: the watermark stands at this slot, in our term.
     pub fn claimed(&mut self, now: Tick, claim: LeaderSlotClaim, port: &mut impl LeadPort) -> Result<(), Failure> {
+        if self.rights.identity().is_none() {
+            return port.tell_promise(PromiseInput::ReturnClaims(vec![claim]));
+        }
         let slot = self.rights.keep(claim);
         self.event(now, Event::SlotClaimed { slot }, port)
     }
@@ -125,6 +146,10 @@ impl LeadShell {
         port: &mut impl LeadPort,
     ) -> Result<(), Failure> {
         self.rights.give(identity, permit);
+        self.is_halting = false;
+        if let Some((first, parent)) = self.parents.first().copied() {
+            self.report_windows(first, parent, port)?;
+        }
         for (first, parent) in self.parents.clone() {
             self.tell_ready(now, first, parent, port)?;
         }
@@ -134,14 +159,36 @@ impl LeadShell {
 
     /// Answered by `LeadPort::halted`.
     pub fn halt(&mut self, now: Tick, abandon: bool, port: &mut impl LeadPort) -> Result<(), Failure> {
+        self.is_halting = true;
         self.event(now, Event::Halt(if abandon { Halt::Now } else { Halt::AfterSlot }), port)
     }
 
     /// This process did not run for a while. To be told before anything is signed: the role machine may hear only later that another
     /// machine has taken over.
     pub fn slept(&mut self, now: Tick, port: &mut impl LeadPort) -> Result<(), Failure> {
-        self.rights.forget_claims();
+        self.return_claims(port)?;
         self.event(now, Event::Slept, port)
+    }
+
+    /// Reports the identity's slots in the window that begins with `first` and in the windows after it.
+    fn report_windows(&self, first: Slot, parent: Block, port: &mut impl LeadPort) -> Result<(), Failure> {
+        let step = NUM_CONSECUTIVE_LEADER_SLOTS;
+        let ready = |slot| port.ready(self.rights.identity(), slot, parent);
+        let later = ((first + 1).next_multiple_of(step)..).step_by(step as usize);
+        let windows = [first].into_iter().chain(later.take((CLAIM_AHEAD_SLOTS_MAX / step) as usize));
+        let slots = windows.filter(|slot| ready(*slot).is_mine).flat_map(|slot| slot..=slot | (step - 1)).collect();
+        self.report_upcoming(UpcomingSlots { slots, current: first, step, slot_time: ready(first).slot_time }, port)
+    }
+
+    fn report_upcoming(&self, upcoming: UpcomingSlots, port: &mut impl LeadPort) -> Result<(), Failure> {
+        if upcoming.slots.is_empty() || self.is_halting {
+            return Ok(());
+        }
+        port.tell_promise(PromiseInput::UpcomingSlots(upcoming))
+    }
+
+    fn return_claims(&mut self, port: &mut impl LeadPort) -> Result<(), Failure> {
+        port.tell_promise(PromiseInput::ReturnClaims(self.rights.take_unused()))
     }
 
     fn tell_ready(&mut self, now: Tick, first: Slot, parent: Block, port: &mut impl LeadPort) -> Result<(), Failure> {
@@ -160,7 +207,7 @@ impl LeadShell {
     fn take_signer(&mut self, now: Tick, slot: Slot, port: &mut impl LeadPort) -> Option<BlockSigner> {
         let signer = self.rights.signer(slot, port.is_free(slot));
         if let Err(why) = signer {
-            port.missed(why);
+            port.missed(slot, why);
             self.leader.handle(now, Event::Broken { slot }, &mut self.effects);
         }
         signer.ok()
@@ -169,7 +216,7 @@ impl LeadShell {
     fn perform(&mut self, now: Tick, effect: Effect, port: &mut impl LeadPort) -> Result<(), Failure> {
         match effect {
             Effect::Anchor { at, blockhash, tick_height, params } => port.anchor(at, blockhash, tick_height, params),
-            Effect::ClaimSlot { slot } => port.claim(slot)?,
+            Effect::ClaimSlot { slot } => port.tell_promise(PromiseInput::ClaimSlot(slot))?,
             Effect::WantRun { parent, from } => {
                 let run = port.run(self.rights.identity(), parent, from);
                 self.leader.handle(now, Event::Run(run), &mut self.effects);
@@ -196,9 +243,11 @@ impl LeadShell {
             }
             Effect::Missed { slot, why } => {
                 tracing::debug!(slot, ?why, "own leader slot missed");
-                port.missed(why);
+                port.missed(slot, why);
             }
             Effect::Halted => {
+                // The claims must reach the promise shell before the role shell releases the identity.
+                self.return_claims(port)?;
                 self.rights.end();
                 port.halted()?;
             }

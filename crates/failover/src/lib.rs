@@ -1,8 +1,8 @@
-//! The shells of the heart: what performs the decisions of the role machine and the voter, in the order that makes them safe.
-//! Owns: record, then sign, then send; which answer follows which question.   Never knows: banks, sockets, etcd's wire, JSON-RPC.
-//! In: orders (`orders.rs`).  Out: calls of a port, which a running node implements over its links and the simulator over its world.
-//! Invariant: a vote is released only with the store's word for it, under the permit of the present term.
-//! Read first: `orders.rs`, then `role.rs`, `vote.rs` (Tower BFT) or `ballot.rs` (Alpenglow), `promise.rs`, `lead.rs`.
+//! The shells that perform the decisions of the role machine, the voter and the producer, in the order that is safe.
+//! Owns: record, then sign, then send.   Never knows: banks, sockets, etcd's wire format, JSON-RPC.
+//! In: `orders.rs`, `voter.rs`.  Out: calls of a port, which the node and the simulator each implement.
+//! Invariant: a vote is signed only after the store has recorded it, under the permit of the present term.
+//! Read first: `promise.rs`, then `store_worker.rs`, `role.rs`, `lead.rs`, and `ballot.rs` or `vote.rs`.
 //! Must match: docs/failover.md, sections 1-5.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -14,15 +14,23 @@ pub mod orders;
 mod promise;
 mod rights;
 mod role;
+mod store_worker;
+mod upcoming;
 mod vote;
+mod voter;
 mod watch;
 
 pub use {
     ballot::{BallotPort, BallotShell},
     errand::Errand,
     lead::{LeadPort, LeadShell},
-    promise::{Keeper, OpenStore, PromisePort, PromiseSetup, PromiseShell, Signature, When, first_look},
+    promise::{MissedVote, PromisePort, PromiseSetup, PromiseShell},
     role::{AutoSetup, Outlook, RolePort, RoleShell},
+    store_worker::{
+        Keeper, OpenStore, OwnerInfo, StoreRequest, StoreResult, StoreSetup, StoreWorker, When, first_look,
+    },
+    upcoming::UpcomingSlots,
     vote::{VotePort, VoteShell},
+    voter::{Consensus, Takeover, VoteRequestId, VoterInput},
     watch::{Hint, Watched},
 };

@@ -1,41 +1,44 @@
 //! What the shells are told: the same orders in a running node and in the simulator.
 
 use {
+    crate::{store_worker::StoreResult, upcoming::UpcomingSlots, voter::VoteRequestId},
     tandem_fence::{hints::HoldRecord, kv::Revision, protocol::Pulse},
     tandem_identity::Permit,
     tandem_role::event::{OwnerSign, ReadId},
-    tandem_tower_storage::{Cast, NotForgotten, StoreError, Tower},
+    tandem_tower_storage::{Cast, LeaderSlotClaim, NotForgotten, StoreError, Tower},
     tandem_types::{BlockKey, Pubkey, Slot, Term, Tick},
     tandem_vote::Decision,
-    tandem_votor::RecordId,
 };
 
-/// To the promise shell, the only one that talks to the promise store.
+/// An input for the promise shell.
 pub enum PromiseInput {
-    /// With the moment its bank was frozen; `None` for a refreshed vote.
-    Vote {
-        decision: Box<Decision>,
-        frozen_at: Option<Tick>,
-    },
-    ClaimSlot(Slot),
-    /// Under Alpenglow, what was said before; once after a claim. `floor`: where there is no record, no slot up to this one is ever voted in.
-    OpenBallots {
-        term: Term,
-        floor: Slot,
-    },
+    /// Asks to record and send a Tower vote. `frozen_at` is when its bank was frozen, and `None` for a refreshed vote.
+    Vote { decision: Box<Decision>, frozen_at: Option<Tick> },
+    /// Asks to record and send Alpenglow votes.
     Ballots(BallotOrder),
+    /// Asks for the Alpenglow vote history after a claim. If there is none, no slot up to `floor` is ever voted in.
+    OpenBallots { term: Term, floor: Slot },
+    /// Tells which leader slots come soon, so that they can be claimed ahead.
+    UpcomingSlots(UpcomingSlots),
+    /// Asks for the claim of a slot that is about to begin. A slot that was claimed ahead is answered at once.
+    ClaimSlot(Slot),
+    /// The producer will not use these claims, nor any that were made ahead. They are given back to the store.
+    ReturnClaims(Vec<LeaderSlotClaim>),
+    /// Holds a command of the role shell.
     Store(StoreCommand),
+    /// Holds the store worker's result for the request in flight.
+    Completed(Box<StoreResult>),
 }
 
-/// Ballots of one event, to be recorded together, then signed and sent.
+/// The Alpenglow votes of one decision. They are recorded together, then signed and sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BallotOrder {
-    /// Whom the answer is for. Nobody waits for that of ballots which were recorded before, and are to be sent again.
-    pub id: Option<RecordId>,
+    /// Is `None` for votes that are already recorded and are only sent again. Nobody waits for an answer to those.
+    pub id: Option<VoteRequestId>,
     pub ballots: Vec<Cast>,
-    /// Slots up to this one need no ballot any more.
+    /// The voter will decide no new vote up to this slot.
     pub root: Slot,
-    /// When the block was frozen that is notarized here for the first time, if nothing but its execution was waited for.
+    /// When the block was frozen, if this is its Notarize vote and it has waited for nothing else.
     pub frozen_at: Option<Tick>,
 }
 

@@ -1,426 +1,272 @@
-//! The promise shell: the only one that talks to the promise store, and the only one that releases votes.
+//! The promise shell turns the voter's decisions and the producer's leader slots into store requests, and the results
+//! into signed votes and slot claims. It never waits for the store.
 //!
-//! A decision is recorded (durable, under our term), then signed, then logged, then sent. Each step needs the value the step
-//! before returned, so none can be left out.
+//! ```text
+//!   voter, producer, role ──► queue ──► one request at a time ──► StoreWorker (blocks on the store)
+//!   wire ◄── log ◄── sign ◄───────────── result ◄──────────────────┘
+//! ```
+//!
+//! Whatever queues up during one request shares the next transaction. A vote is signed only from the value that the
+//! store returns for a durable write, so no step can be left out.
 
-mod ballots;
+mod claims;
+mod latency;
 mod port;
+mod queue;
 #[cfg(test)]
 mod tests;
+mod votes;
 
-pub use port::PromisePort;
+pub use port::{MissedVote, PromisePort};
 
 use {
-    crate::orders::{NotVouched, PromiseInput, Reply, StoreCommand, Vouch},
-    tandem_env::exit::{Failure, Status},
-    tandem_fence::{
-        hints::NoteRecord,
-        records::{IntentRecord, Preference},
+    crate::{
+        orders::{PromiseInput, StoreCommand},
+        store_worker::{StoreRequest, StoreResult, Task, VoteCasts},
+        voter::{VoteRequestId, VoterInput},
     },
-    tandem_identity::{Permit, VoteKeys},
-    tandem_role::event::{Event as RoleEvent, RefusedKind, StoreCall},
-    tandem_tower_storage::{
-        ClaimError, ClaimRequest, Known, PromiseStore, RecordError, StoreError, Tower, VoteDecision, VoteKind,
-    },
-    tandem_types::{InstanceId, Pubkey, Slot, Tick},
-    tandem_vote::{Decision, DecisionKind},
+    claims::Claims,
+    latency::StoreLatency,
+    queue::{Next, Queue, QueuedTowerVote, QueuedVotes, Write},
+    std::time::Duration,
+    tandem_env::exit::Failure,
+    tandem_identity::{HashedVotes, Permit, VoteKeys},
+    tandem_role::event::Event as RoleEvent,
+    tandem_tower_storage::{RecordError, RecordedBatch},
+    tandem_types::{Pubkey, Slot, Tick},
 };
 
-/// Opens the store of an identity.
-pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(PromiseStore, Box<dyn Keeper>), Failure> + Send>;
-
-/// Keeps what was seen of a store for the next run.
-pub trait Keeper: Send {
-    fn keep(&mut self, known: &Known, when: When) -> Result<(), Failure>;
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum When {
-    /// Durable when the call returns.
-    Now,
-    /// Without waiting.
-    Soon,
-}
-
-/// How this machine signs its records in the store.
-pub struct Signature {
-    pub instance: InstanceId,
-    pub host: String,
-    pub version: String,
-    pub preference: Preference,
-    pub require_tower: bool,
-}
-
+/// Sequences record, sign and send for one identity.
 pub struct PromiseShell<P> {
     port: P,
     keys: VoteKeys,
-    open: OpenStore,
-    signature: Signature,
     vote_account: Option<Pubkey>,
     shred_version: u16,
-    store: Option<PromiseStore>,
-    memory: Option<Box<dyn Keeper>>,
-    /// What the memory was told last.
-    kept: Option<Known>,
-    identity: Option<Pubkey>,
+    /// Is present while the role machine lets this node vote and lead, and the store has not refused it.
     permit: Option<Permit>,
+    queue: Queue,
+    /// The one request that the store worker has not answered yet, and when it was submitted.
+    in_flight: Option<(InFlight, Tick)>,
+    claims: Claims,
+    latency: StoreLatency,
 }
 
-/// What the shell starts with.
+/// What the shell remembers of a request until its result arrives.
+enum InFlight {
+    Write { slots: Vec<Slot>, votes: Vec<QueuedVotes>, hashed: HashedVotes },
+    TowerVote { id: VoteRequestId, slot: Slot, timing: VoteTiming },
+    Other,
+}
+
+/// The times from which a vote's latency is measured.
+#[derive(Clone, Copy)]
+struct VoteTiming {
+    /// When the block was frozen, if the vote has waited for nothing else.
+    frozen_at: Option<Tick>,
+    queued_at: Tick,
+}
+
+/// The shell's settings.
 pub struct PromiseSetup {
     pub keys: VoteKeys,
-    pub open: OpenStore,
-    pub signature: Signature,
     pub vote_account: Option<Pubkey>,
-    /// The cluster's: ballots are signed for no other.
+    /// The cluster's shred version, which is part of every Alpenglow vote's signed bytes.
     pub shred_version: u16,
-    /// Whose store is opened at once; others follow by `StoreCommand::Open`.
-    pub identity: Option<Pubkey>,
 }
 
 impl<P: PromisePort> PromiseShell<P> {
-    pub fn new(port: P, setup: PromiseSetup) -> Result<Self, Failure> {
-        let PromiseSetup { keys, open, signature, vote_account, shred_version, identity } = setup;
-        let mut shell = Self {
+    /// Creates a shell that signs nothing until the role shell sends `StoreCommand::Resume`.
+    pub fn new(port: P, setup: PromiseSetup) -> Self {
+        let PromiseSetup { keys, vote_account, shred_version } = setup;
+        Self {
             port,
             keys,
-            open,
-            signature,
             vote_account,
             shred_version,
-            store: None,
-            memory: None,
-            kept: None,
-            identity: None,
             permit: None,
-        };
-        if let Some(identity) = identity {
-            shell.open_store(identity)?;
+            queue: Queue::default(),
+            in_flight: None,
+            claims: Claims::default(),
+            latency: StoreLatency::default(),
         }
-        Ok(shell)
     }
 
-    /// Does what it is told, however long the store takes; whoever asked has been answered when it returns.
+    /// Takes one input without waiting. Call [`Self::submit_next`] once all waiting inputs are taken.
     pub fn take(&mut self, input: PromiseInput) -> Result<(), Failure> {
+        let queued_at = self.port.now();
         match input {
+            PromiseInput::Ballots(order) => self.queue.push_votes(QueuedVotes { order, queued_at }),
             PromiseInput::Vote { decision, frozen_at } => {
-                let recorded = self.record_and_release(&decision, frozen_at)?;
-                self.port.answer_vote(decision.id, recorded)?;
+                self.queue.push_tower_vote(QueuedTowerVote { decision, timing: VoteTiming { frozen_at, queued_at } });
             }
-            PromiseInput::ClaimSlot(slot) => self.claim_slot(slot)?,
-            PromiseInput::OpenBallots { term, floor } => self.open_ballots(term, floor)?,
-            PromiseInput::Ballots(order) => self.take_ballots(order)?,
-            PromiseInput::Store(command) => self.command(command)?,
+            PromiseInput::OpenBallots { term, floor } => self.queue.push_task(Task::OpenHistory { term, floor }),
+            PromiseInput::Store(command) => self.queue.push_task(Task::Command(command)),
+            PromiseInput::ClaimSlot(slot) => match self.claims.take(slot) {
+                Some(claim) => self.port.answer_slot(slot, Some(claim))?,
+                None => self.queue.push_slots(vec![slot]),
+            },
+            PromiseInput::UpcomingSlots(upcoming) => {
+                let slots = upcoming.due(self.latency.recent_max());
+                self.queue.push_slots(slots);
+            }
+            PromiseInput::ReturnClaims(claims) => {
+                self.queue.drop_slots();
+                self.claims.return_all(claims, matches!(self.in_flight, Some((InFlight::Write { .. }, _))));
+            }
+            PromiseInput::Completed(result) => self.complete(*result)?,
         }
-        self.keep()
+        Ok(())
     }
 
-    // Votes.
-
-    fn record_and_release(&mut self, decision: &Decision, frozen_at: Option<Tick>) -> Result<bool, Failure> {
-        let record_from = self.port.now();
-        let (Some(store), Some(_), Some(identity), Some(vote_account)) =
-            (&mut self.store, &self.permit, self.identity, self.vote_account)
-        else {
-            return Ok(false);
-        };
-        let promised = match store.record(promise_of(decision, identity, vote_account), &self.keys) {
-            Ok(promised) => promised,
-            Err(error) => {
-                let reason = error.to_string();
-                self.report_record_error(error)?;
-                // Where the store itself was the reason, that has been told, and there is no owner any more.
-                if self.permit.is_some() {
-                    self.port.tell_role(RoleEvent::VoteUnreleased { reason })?;
-                }
-                return Ok(false);
-            }
-        };
-        let record = self.port.now().since(record_from);
-        let slot = decision.slot;
-        self.port.tell_role(RoleEvent::Recorded { slot })?;
-        let Some(voter) = self.port.authorized_voter(&vote_account, slot) else {
-            tracing::error!(slot, "the vote account has no authorized voter for this epoch: the vote is not sent");
-            let reason = "the vote account has no authorized voter for this epoch".to_owned();
-            self.port.tell_role(RoleEvent::VoteUnreleased { reason })?;
-            return Ok(true);
-        };
-        let Some(permit) = &self.permit else { return Ok(true) };
-        // The vote is recorded whether it is signed or not: the voter must count it.
-        match self.keys.sign_vote(promised, permit, &voter) {
-            Ok(signed) => {
-                self.port.release(signed)?;
-                self.port.tell_role(RoleEvent::VoteReleased)?;
-                if let Some(frozen_at) = frozen_at {
-                    self.port.vote_took(frozen_at, record_from, record);
-                }
-            }
-            Err(refusal) => {
-                tracing::warn!(slot, "vote recorded but not signed: {refusal}");
-                self.port.tell_role(RoleEvent::VoteUnreleased { reason: refusal.to_string() })?;
+    /// Submits the next request, unless one is in flight. Answers on the way what needs no store.
+    pub fn submit_next(&mut self) -> Result<(), Failure> {
+        while self.in_flight.is_none() {
+            match self.queue.next() {
+                None => break,
+                Some(Next::Write(write)) => self.submit_write(write)?,
+                Some(Next::TowerVote(vote)) => self.submit_tower_vote(vote)?,
+                Some(Next::Task(task)) => self.submit_task(task)?,
             }
         }
-        Ok(true)
+        Ok(())
     }
 
-    // Leader slots.
-
-    fn claim_slot(&mut self, slot: Slot) -> Result<(), Failure> {
-        let (Some(store), Some(_)) = (&mut self.store, &self.permit) else { return self.port.answer_slot(slot, None) };
-        let claim = match store.claim_leader_slot(slot) {
-            Ok(claim) => Some(claim),
-            Err(error) => {
-                self.report_record_error(error)?;
-                None
-            }
-        };
-        self.port.answer_slot(slot, claim)
+    /// Returns how long a write usually takes, while this node votes and has made enough writes to tell.
+    pub fn write_latency(&self) -> Option<Duration> {
+        self.permit.as_ref().and_then(|_| self.latency.typical())
     }
 
-    fn report_record_error(&mut self, error: RecordError) -> Result<(), Failure> {
-        tracing::warn!("{error}");
-        self.port.refused(&error);
-        match error {
-            RecordError::Fenced { by } => {
-                self.permit = None;
-                self.port.tell_role(RoleEvent::RecordFenced { by })
-            }
-            RecordError::StoreLost { .. } => {
-                self.permit = None;
-                self.port.tell_role(RoleEvent::RecordTimeout { reason: error.to_string() })
-            }
-            RecordError::Quarantined { reason, .. } => {
-                self.permit = None;
-                self.port.tell_role(RoleEvent::StoreQuarantined { reason })
-            }
-            // It was this one decision's fault, or the tenure was over before.
-            _other => Ok(()),
+    fn submit_write(&mut self, write: Write) -> Result<(), Failure> {
+        let Write { mut slots, votes } = write;
+        if self.permit.is_none() {
+            self.answer_claims(&slots)?;
+            return votes.iter().try_for_each(|votes| self.refuse(votes.order.id, MissedVote::NotOwner));
         }
+        self.claims.keep_unclaimed(&mut slots);
+        if slots.is_empty() && votes.is_empty() {
+            return Ok(());
+        }
+        let casts = |votes: &QueuedVotes| VoteCasts { casts: votes.order.ballots.clone(), root: votes.order.root };
+        let submitted_at =
+            self.submit(Task::Write { slots: slots.clone(), votes: votes.iter().map(casts).collect() })?;
+        // Hashing to the curve is a third of a signature's work and needs no key, so it overlaps the store's write.
+        let to_sign = votes.iter().flat_map(|votes| &votes.order.ballots).map(|cast| cast.ballot);
+        let hashed = self.keys.hash_votes(to_sign, self.shred_version);
+        self.in_flight = Some((InFlight::Write { slots, votes, hashed }, submitted_at));
+        Ok(())
     }
 
-    // The role stage's commands.
+    fn submit_tower_vote(&mut self, vote: QueuedTowerVote) -> Result<(), Failure> {
+        let QueuedTowerVote { decision, timing } = vote;
+        let (id, slot) = (VoteRequestId(decision.id.0), decision.slot);
+        if self.permit.is_none() {
+            return self.refuse(Some(id), MissedVote::NotOwner);
+        }
+        self.in_flight = Some((InFlight::TowerVote { id, slot, timing }, self.submit(Task::TowerVote(decision))?));
+        Ok(())
+    }
 
-    fn command(&mut self, command: StoreCommand) -> Result<(), Failure> {
-        match command {
-            StoreCommand::Open { identity } => {
-                if self.identity != Some(identity) || self.store.is_none() {
-                    self.leave_store();
-                    if let Err(failure) = self.open_store(identity) {
-                        return self.port.tell_role(not_opened(identity, &failure));
-                    }
-                }
-                self.port.tell_role(RoleEvent::StoreOpened { identity })
+    fn submit_task(&mut self, task: Task) -> Result<(), Failure> {
+        match task {
+            Task::Command(StoreCommand::HaltVotes) => {
+                self.stop_signing();
+                return self.port.tell_role(RoleEvent::VotesSettled);
             }
-            StoreCommand::HaltVotes => {
-                self.permit = None;
-                self.port.tell_role(RoleEvent::VotesSettled)
-            }
-            StoreCommand::Resume { permit } => {
+            Task::Command(StoreCommand::Resume { permit }) => {
                 self.permit = Some(permit);
+                return Ok(());
+            }
+            Task::Command(StoreCommand::Release { .. } | StoreCommand::Open { .. } | StoreCommand::Claim { .. }) => {
+                self.stop_signing();
+            }
+            Task::Command(_) | Task::OpenHistory { .. } | Task::Write { .. } | Task::TowerVote(_) => {}
+        }
+        self.in_flight = Some((InFlight::Other, self.submit(task)?));
+        Ok(())
+    }
+
+    /// Hands a task to the store worker, and returns the time.
+    fn submit(&mut self, task: Task) -> Result<Tick, Failure> {
+        assert!(self.in_flight.is_none(), "the store has at most one request in flight");
+        let now = self.port.now();
+        self.port.submit(StoreRequest { returned_claims: self.claims.take_returned(), task })?;
+        Ok(now)
+    }
+
+    fn complete(&mut self, result: StoreResult) -> Result<(), Failure> {
+        let (request, submitted_at) = self.in_flight.take().expect("invariant: a result answers a request");
+        let now = self.port.now();
+        match (request, result) {
+            (InFlight::Write { slots, votes, hashed }, StoreResult::Written { batch, newest_vote }) => match batch {
+                Ok(RecordedBatch { claims, votes: promised }) => {
+                    assert_eq!(votes.len(), promised.len(), "each vote request has one result");
+                    self.latency.add(now.since(submitted_at));
+                    // Claims go first: a leader slot has a deadline of milliseconds, a vote one of eight slots.
+                    self.claims.add(claims);
+                    self.answer_claims(&slots)?;
+                    let write = votes::CompletedWrite { hashed, newest_vote, at: now };
+                    let mut results = votes.into_iter().zip(promised);
+                    results.try_for_each(|(request, promised)| self.release_votes(request, promised, &write))
+                }
+                Err(error) => {
+                    self.report(&error)?;
+                    self.answer_claims(&slots)?;
+                    votes.iter().try_for_each(|votes| self.refuse_for(votes.order.id, &error))
+                }
+            },
+            (InFlight::TowerVote { id, slot, timing }, StoreResult::TowerVote(promised)) => match promised {
+                Ok(promised) => {
+                    self.latency.add(now.since(submitted_at));
+                    self.release_tower_vote(promised, slot, timing)?;
+                    self.port.tell_voter(VoterInput::Answered { id, recorded: true })
+                }
+                Err(error) => {
+                    self.report(&error)?;
+                    self.refuse_for(Some(id), &error)
+                }
+            },
+            (InFlight::Other, StoreResult::HistoryOpened { term, recorded }) => {
+                self.port.tell_voter(VoterInput::HistoryOpened { term, recorded })
+            }
+            (InFlight::Other, StoreResult::Claimed(claim)) => {
+                self.latency = StoreLatency::starting_with(now.since(submitted_at));
+                self.port.claimed(claim)
+            }
+            (InFlight::Other, StoreResult::Event(event)) => self.port.tell_role(event),
+            (InFlight::Other, StoreResult::Failed(error)) => self.report(&error),
+            (InFlight::Other, StoreResult::Vouched { event, answer }) => {
+                event.into_iter().try_for_each(|event| self.port.tell_role(event))?;
+                answer();
                 Ok(())
             }
-            StoreCommand::Read { read } => {
-                let Some(store) = &mut self.store else { return self.no_store(StoreCall::Read(read)) };
-                let event = match store.read() {
-                    Ok(snapshot) => RoleEvent::StoreRead { read, facts: Box::new(snapshot.facts()) },
-                    Err(error) => store_event(StoreCall::Read(read), error),
-                };
-                self.port.tell_role(event)
-            }
-            StoreCommand::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason } => {
-                let intent = IntentRecord {
-                    from,
-                    to: self.signature.host.clone(),
-                    instance: self.signature.instance,
-                    deadline_ms,
-                    reason,
-                    term_seen,
-                };
-                let Some(store) = &mut self.store else { return self.no_store(StoreCall::Intent) };
-                let event = match store.write_intent(owner_revision, intent) {
-                    Ok(None) => RoleEvent::IntentWritten,
-                    Ok(Some(snapshot)) => RoleEvent::ClaimRefused(Box::new(snapshot.facts())),
-                    Err(error) => store_event(StoreCall::Intent, error),
-                };
-                self.port.tell_role(event)
-            }
-            StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot } => {
-                let request = ClaimRequest {
-                    owner_revision,
-                    term_seen,
-                    previous_host,
-                    host: self.signature.host.clone(),
-                    version: self.signature.version.clone(),
-                    standby_identity: self.keys.standby().to_string(),
-                    preference: self.signature.preference,
-                    slot_at_claim: slot,
-                    reason,
-                    claimed_at: self.port.wall_clock(),
-                    require_tower: self.signature.require_tower,
-                };
-                self.claim(request)
-            }
-            StoreCommand::AdoptChainTower { tower } => {
-                let Some(store) = &mut self.store else { return self.no_store(StoreCall::Claim) };
-                match store.adopt_chain_tower(tower) {
-                    Ok(()) => Ok(()),
-                    Err(error) => self.report_record_error(error),
-                }
-            }
-            StoreCommand::Release { reason } => {
-                self.permit = None;
-                let Some(store) = &mut self.store else { return self.port.tell_role(RoleEvent::Released) };
-                store.explain(reason);
-                let event = match store.release(self.port.wall_clock()) {
-                    Ok(()) | Err(StoreError::NotOwner | StoreError::Fenced { .. }) => RoleEvent::Released,
-                    Err(error) => RoleEvent::ReleaseFailed { reason: error.to_string() },
-                };
-                self.port.tell_role(event)
-            }
-            StoreCommand::Vouch { vouch, reply } => self.vouch(vouch, reply),
+            (InFlight::Other, StoreResult::Done) => Ok(()),
+            _mismatch => Err(Failure::failed("the store worker's result does not fit its request")),
         }
     }
 
-    fn open_store(&mut self, identity: Pubkey) -> Result<(), Failure> {
-        let (store, memory) = (self.open)(&identity)?;
-        (self.store, self.memory, self.kept) = (Some(store), Some(memory), None);
-        self.identity = Some(identity);
-        Ok(())
+    /// Gives the producer the claims that it waits for, and refuses those of `requested` that have not come.
+    fn answer_claims(&mut self, requested: &[Slot]) -> Result<(), Failure> {
+        let answers = self.claims.take_answers(requested);
+        answers.into_iter().try_for_each(|(slot, claim)| self.port.answer_slot(slot, claim))
     }
 
-    /// Before another is opened: a folder has one lock. What this process should own in it, by a claim that came too late to be used,
-    /// nobody else would give back.
-    fn leave_store(&mut self) {
+    fn stop_signing(&mut self) {
         self.permit = None;
-        self.identity = None;
-        self.memory = None;
-        let Some(mut store) = self.store.take() else { return };
-        store.explain("this machine turned to another identity".to_owned());
-        match store.release(self.port.wall_clock()) {
-            Ok(()) | Err(StoreError::NotOwner | StoreError::Fenced { .. }) => {}
-            Err(error) => tracing::warn!("leaving the store of another identity: {error}"),
-        }
+        self.claims.return_reserved();
     }
 
-    /// `failover recover`: a person's word ends a quarantine, as far as what is known here allows it.
-    fn vouch(&mut self, vouch: Vouch, reply: Reply<Result<bool, NotVouched>>) -> Result<(), Failure> {
-        let Some(store) = &mut self.store else {
-            reply(Err(NotVouched::NoStore));
-            return Ok(());
+    /// Logs a refusal of the store. If it ends this node's term, nothing more is signed and the role shell is told.
+    fn report(&mut self, error: &RecordError) -> Result<(), Failure> {
+        tracing::warn!("{error}");
+        self.port.refused(error);
+        let event = match error {
+            RecordError::Fenced { by } => RoleEvent::RecordFenced { by: by.clone() },
+            RecordError::StoreLost { .. } => RoleEvent::RecordTimeout { reason: error.to_string() },
+            RecordError::Quarantined { reason, .. } => RoleEvent::StoreQuarantined { reason: reason.clone() },
+            // Only this one decision was at fault, or the term had ended before.
+            _other => return Ok(()),
         };
-        let done = match &vouch {
-            Vouch::Store => store.trust().map(|_| true).map_err(NotVouched::Store),
-            Vouch::NoTower { slot, voted_since } => {
-                let what = format!("recover: the store's tower was forgotten after slot {slot}");
-                let note = NoteRecord { at: self.port.wall_clock(), by: self.signature.host.clone(), what };
-                store.forget_tower(*slot, *voted_since, &note).map_err(NotVouched::Tower)
-            }
-            Vouch::LastVote(slot) => {
-                let what = format!("recover: the last vote was for slot {slot}, by a person's word");
-                let note = NoteRecord { at: self.port.wall_clock(), by: self.signature.host.clone(), what };
-                store.begin_after(*slot, &note).map(|()| false).map_err(NotVouched::Tower)
-            }
-        };
-        if done.is_ok() {
-            self.keep()?;
-            let tower_forgotten = !matches!(vouch, Vouch::Store);
-            self.port.tell_role(RoleEvent::StoreVouched { tower_forgotten })?;
-        }
-        reply(done);
-        Ok(())
-    }
-
-    fn claim(&mut self, request: ClaimRequest) -> Result<(), Failure> {
-        let Some(store) = &mut self.store else { return self.no_store(StoreCall::Claim) };
-        let event = match store.claim(request) {
-            Ok(claim) => {
-                return self.port.claimed(claim);
-            }
-            Err(ClaimError::Refused(snapshot)) => RoleEvent::ClaimRefused(Box::new(snapshot.facts())),
-            Err(error @ ClaimError::Unresolved { .. }) => RoleEvent::ClaimUnresolved { reason: error.to_string() },
-            Err(error @ ClaimError::Quarantined { .. }) => RoleEvent::StoreQuarantined { reason: error.to_string() },
-            Err(error @ (ClaimError::Unavailable { .. } | ClaimError::TowerMissing { .. })) => {
-                RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() }
-            }
-        };
+        self.stop_signing();
         self.port.tell_role(event)
-    }
-
-    /// A quarantine, a person's word, and the first sight of a store are durable before anything else is done; the rest soon.
-    fn keep(&mut self) -> Result<(), Failure> {
-        let (Some(store), Some(memory)) = (&self.store, &mut self.memory) else { return Ok(()) };
-        let known = store.known();
-        let judged = |known: &Known| (known.quarantine.clone(), known.accepted, known.store_id);
-        match &self.kept {
-            Some(kept) if *kept == known => return Ok(()),
-            Some(kept) if judged(kept) == judged(&known) => memory.keep(&known, When::Soon)?,
-            Some(_) | None => memory.keep(&known, When::Now)?,
-        }
-        self.kept = Some(known);
-        Ok(())
-    }
-
-    fn no_store(&mut self, call: StoreCall) -> Result<(), Failure> {
-        self.port.tell_role(RoleEvent::StoreUnavailable {
-            call,
-            reason: "no store is open: this node has no vote account".into(),
-        })
-    }
-}
-
-/// To be called when a store was opened and told what earlier runs have seen of it (`seen_before`: whether there was anything to tell).
-/// `Err`: this node must not start with it.
-pub fn first_look(store: &mut PromiseStore, seen_before: bool) -> Result<(), Failure> {
-    match store.read() {
-        // At first sight: what is there is not what this software writes.
-        Err(error @ StoreError::Quarantined { .. }) if !seen_before => Err(Failure::refused(error)
-            .remedy("bring the identity's own store back, or point this validator at the right one")),
-        // Said now, and not only when the identity is wanted. The node stands by all the same: what can be done about it takes one that
-        // follows the chain (`failover recover`).
-        Err(error @ StoreError::Quarantined { .. }) => {
-            tracing::error!("{error}; bring the identity's own store back, or see `validator failover recover`");
-            Ok(())
-        }
-        // A store that does not answer just now may do so when it is needed.
-        Ok(_) | Err(StoreError::Unavailable { .. } | StoreError::Fenced { .. } | StoreError::NotOwner) => Ok(()),
-    }
-}
-
-/// The voter's decision in the promise store's own words: the two crates share no type on purpose.
-fn promise_of(decision: &Decision, identity: Pubkey, vote_account: Pubkey) -> VoteDecision {
-    VoteDecision {
-        identity,
-        vote_account,
-        kind: match decision.kind {
-            DecisionKind::Vote => VoteKind::Vote,
-            DecisionKind::Refresh => VoteKind::Refresh,
-        },
-        slot: decision.slot,
-        hash: decision.hash,
-        block_id: decision.block_id,
-        tower: Tower {
-            votes: decision.tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect(),
-            root: decision.tower.root,
-        },
-        timestamp: decision.timestamp,
-        recent_blockhash: decision.recent_blockhash,
-        switch: decision.switch,
-    }
-}
-
-fn not_opened(identity: Pubkey, failure: &Failure) -> RoleEvent {
-    let is_lost = failure.status == Status::StoreLost;
-    let kind = if is_lost { RefusedKind::StoreUnavailable } else { RefusedKind::WrongStore };
-    let remedy = failure.remedy.as_deref().map_or(String::new(), |remedy| format!(" — {remedy}"));
-    RoleEvent::StoreNotOpened { identity, kind, reason: format!("{}{remedy}", failure.what) }
-}
-
-fn store_event(call: StoreCall, error: StoreError) -> RoleEvent {
-    match error {
-        StoreError::Quarantined { .. } => RoleEvent::StoreQuarantined { reason: error.to_string() },
-        StoreError::Fenced { by } => RoleEvent::RecordFenced { by },
-        StoreError::Unavailable { .. } | StoreError::NotOwner => {
-            RoleEvent::StoreUnavailable { call, reason: error.to_string() }
-        }
     }
 }

@@ -41,15 +41,14 @@ impl Rights {
         slot
     }
 
-    /// What was claimed is made by nobody.
-    pub fn forget_claims(&mut self) {
-        self.claims.clear();
+    /// Removes the claims that have not become a signer, so that they can be given back.
+    pub fn take_unused(&mut self) -> Vec<LeaderSlotClaim> {
+        std::mem::take(&mut self.claims).into_values().collect()
     }
 
-    /// Nothing more is made for the identity.
+    /// Ends leading for the identity.
     pub fn end(&mut self) {
         self.identity = None;
-        self.claims.clear();
     }
 
     /// Uses the claim up: whatever becomes of the block, there is no second one. `is_free`: the slot can be made as far as the ledger shows.

@@ -5,7 +5,10 @@ mod auto;
 mod port;
 
 use {
-    crate::orders::{Prepared, StoreCommand},
+    crate::{
+        orders::{Prepared, StoreCommand},
+        voter::{Consensus, Takeover, VoterInput},
+    },
     auto::Auto,
     std::{
         collections::{BTreeMap, BTreeSet},
@@ -33,6 +36,7 @@ pub use {
 pub struct RoleShell {
     vault: Arc<Vault>,
     machine: Machine,
+    consensus: Consensus,
     effects: Vec<Effect>,
     requests: u64,
     unanswered: BTreeSet<RequestId>,
@@ -53,10 +57,11 @@ pub struct RoleShell {
 
 impl RoleShell {
     /// `auto`: only with a store that several machines share.
-    pub fn new(vault: Arc<Vault>, machine: Machine, auto: Option<AutoSetup>) -> Self {
+    pub fn new(vault: Arc<Vault>, machine: Machine, consensus: Consensus, auto: Option<AutoSetup>) -> Self {
         Self {
             vault,
             machine,
+            consensus,
             effects: Vec::new(),
             requests: 0,
             unanswered: BTreeSet::new(),
@@ -273,7 +278,7 @@ impl RoleShell {
             Effect::Unlock { term, watermark: _ } => self.unlock(term, port)?,
             Effect::HaltLead { abandon } => port.halt_lead(abandon)?,
             Effect::HaltVote => {
-                port.stand_down()?;
+                port.tell_voter(VoterInput::StandDown)?;
                 port.store(StoreCommand::HaltVotes)?;
             }
             Effect::Lock => {
@@ -301,7 +306,7 @@ impl RoleShell {
         Ok(None)
     }
 
-    /// The claimed tower, as the voter takes it.
+    /// Tells the voter to prepare for a new term, under Tower BFT with the tower that it must continue.
     fn adopt(
         &mut self,
         term: Term,
@@ -309,11 +314,9 @@ impl RoleShell {
         outlives: Option<Slot>,
         port: &mut impl RolePort,
     ) -> Result<Option<Event>, Failure> {
-        if port.prepare_ballots(term, outlives)? {
-            return Ok(None);
-        }
         let claimed = self.claim.as_ref().and_then(|claim| claim.tower.as_ref());
-        let adopted = match source {
+        let tower = match source {
+            _ if self.consensus == Consensus::Alpenglow => Adopted::default(),
             TowerSource::Store => match claimed {
                 Some(stored) => port.adopted(stored),
                 None => return Ok(Some(no_tower("the store's tower is gone"))),
@@ -327,7 +330,8 @@ impl RoleShell {
                 Err(reason) => return Ok(Some(no_tower(&reason))),
             },
         };
-        port.prepare(term, self.machine.identity().unwrap_or_default(), adopted)?;
+        let identity = self.machine.identity().unwrap_or_default();
+        port.tell_voter(VoterInput::Prepare(Box::new(Takeover { term, identity, outlives, tower })))?;
         Ok(None)
     }
 
@@ -335,7 +339,7 @@ impl RoleShell {
         let Some(identity) = self.machine.identity() else { return Ok(()) };
         let permit = self.vault.unlock(term);
         port.store(StoreCommand::Resume { permit: permit.clone() })?;
-        port.activate_vote()?;
+        port.tell_voter(VoterInput::Activate)?;
         port.allow_lead(identity, permit)
     }
 

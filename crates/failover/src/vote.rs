@@ -1,12 +1,15 @@
-//! The vote shell: brings blocks and votes to the voter, its decisions to the promise shell, and a tower that was claimed into use when the
-//! role shell says so.
+//! The Tower shell runs the Tower BFT voter. It feeds blocks and votes to the voter, passes its decisions to the
+//! promise shell, and adopts the claimed tower when this machine takes over.
 
 use {
-    crate::orders::Prepared,
+    crate::{
+        orders::Prepared,
+        voter::{Takeover, VoteRequestId, VoterInput},
+    },
     std::collections::BTreeMap,
     tandem_env::exit::Failure,
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{BlockKey, Pubkey, Slot, Term, Tick},
+    tandem_types::{BlockKey, Pubkey, Slot, Tick},
     tandem_vote::{
         Adopted, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock, Hold, Ignored, Now,
         Quarantine, Voter,
@@ -19,7 +22,7 @@ pub trait VotePort {
     fn is_replayed(&self, block: &BlockKey) -> bool;
     /// A vote of our vote account was seen on its way.
     fn saw_own_vote(&mut self, slot: Slot);
-    /// To the promise shell, which answers by `VoteShell::answered`. `frozen_at`: nothing for a refreshed vote.
+    /// Asks the promise shell, which answers with `VoterInput::Answered`. A refreshed vote has no `frozen_at`.
     fn record(&mut self, decision: Decision, frozen_at: Option<Tick>) -> Result<(), Failure>;
     fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure>;
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
@@ -94,25 +97,30 @@ impl VoteShell {
         self.perform(port)
     }
 
-    /// The promise shell's answer to a decision.
-    pub fn answered(
-        &mut self,
-        now: Now,
-        id: DecisionId,
-        recorded: bool,
-        port: &mut impl VotePort,
-    ) -> Result<(), Failure> {
-        self.event(now, if recorded { Event::Recorded { id } } else { Event::Refused { id } }, port)
+    /// Handles an input of the role shell or the promise shell.
+    pub fn take(&mut self, now: Now, input: VoterInput, port: &mut impl VotePort) -> Result<(), Failure> {
+        match input {
+            VoterInput::Prepare(takeover) => self.prepare(*takeover, port),
+            VoterInput::Activate => match self.prepared.take() {
+                Some(adopted) => self.event(now, Event::Adopt(adopted), port),
+                None => Ok(()),
+            },
+            VoterInput::StandDown => {
+                self.prepared = None;
+                self.event(now, Event::StandDown, port)
+            }
+            VoterInput::Answered { id: VoteRequestId(id), recorded } => {
+                let id = DecisionId(id);
+                self.event(now, if recorded { Event::Recorded { id } } else { Event::Refused { id } }, port)
+            }
+            // These answer requests that only the Alpenglow voter makes.
+            VoterInput::HistoryOpened { .. } | VoterInput::Signed(_) => Ok(()),
+        }
     }
 
-    /// The tower claimed from the store: looked at now, used from `activate` on.
-    pub fn prepare(
-        &mut self,
-        term: Term,
-        identity: Pubkey,
-        adopted: Adopted,
-        port: &mut impl VotePort,
-    ) -> Result<(), Failure> {
+    /// Examines the claimed tower, which the voter adopts when it is activated.
+    fn prepare(&mut self, takeover: Takeover, port: &mut impl VotePort) -> Result<(), Failure> {
+        let Takeover { term, identity, tower: adopted, .. } = takeover;
         self.voter.speak_for(identity);
         let block = adopted.last_vote.map(|last| last.block);
         let last_vote_replayed = block.is_none_or(|block| port.is_replayed(&block));
@@ -120,16 +128,6 @@ impl VoteShell {
         self.prepared = Some(adopted);
         let last_vote = block.map(|block| block.slot);
         port.prepared(Prepared { term, last_vote, block, last_vote_replayed, free_from })
-    }
-
-    pub fn activate(&mut self, now: Now, port: &mut impl VotePort) -> Result<(), Failure> {
-        let Some(adopted) = self.prepared.take() else { return Ok(()) };
-        self.event(now, Event::Adopt(adopted), port)
-    }
-
-    pub fn stand_down(&mut self, now: Now, port: &mut impl VotePort) -> Result<(), Failure> {
-        self.prepared = None;
-        self.event(now, Event::StandDown, port)
     }
 
     /// To be called when `next_deadline` has come. False: nothing can be done about it now, and there is no use in asking again before

@@ -83,6 +83,10 @@ pub struct WindowRecord {
     /// See [`OwnerRecord::nonce`].
     #[serde(default)]
     pub nonce: Nonce,
+    /// Is set by a release: the owner of `term` began no block above this slot, so the next term may claim those slots
+    /// again. The watermark itself never goes down, because versions that ignore this field would distrust the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_back_above: Option<Slot>,
 }
 
 /// A random number of one attempt to write.
@@ -327,7 +331,7 @@ mod tests {
         assert_eq!((read.term, read.nonce), (Term(7), Nonce(0)));
         assert_eq!(
             WindowRecord::decode(br#"{"term":7,"watermark":9}"#),
-            Ok(WindowRecord { term: Term(7), watermark: 9, nonce: Nonce(0) })
+            Ok(WindowRecord { term: Term(7), watermark: 9, nonce: Nonce(0), given_back_above: None })
         );
     }
 

@@ -3,8 +3,8 @@
 
 use {
     crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Vault},
-    std::sync::Arc,
-    tandem_bls::Ballot,
+    std::{collections::BTreeMap, sync::Arc},
+    tandem_bls::{Ballot, HashedVote},
     tandem_tower_storage::{PromisedAt, PromisedBallots},
     tandem_types::{Pubkey, Slot},
 };
@@ -49,7 +49,21 @@ pub struct Signing {
     pub unsigned: Vec<(Slot, Refusal)>,
 }
 
+/// Holds the hashes of votes that are about to be signed. They take no key, so they can be made during the write.
+pub struct HashedVotes {
+    votes: BTreeMap<Ballot, HashedVote>,
+    shred_version: u16,
+}
+
+/// Hashing more votes than this could take longer than the write, and would delay the first vote of the batch.
+const HASHED_AHEAD_MAX: usize = 8;
+
 impl Vault {
+    pub(crate) fn hash_votes(&self, votes: impl Iterator<Item = Ballot>, shred_version: u16) -> HashedVotes {
+        let votes = votes.take(if self.leaves_ballots_blank { 0 } else { HASHED_AHEAD_MAX });
+        HashedVotes { votes: votes.map(|vote| (vote, HashedVote::new(vote, shred_version))).collect(), shred_version }
+    }
+
     /// Whether ballots can be signed here that are checked with this BLS key.
     pub fn holds_ballot_key(&self, public: &[u8; 48]) -> bool {
         self.ballot_key(public).is_some()
@@ -65,7 +79,7 @@ impl Vault {
         promised: &PromisedBallots,
         permit: &Permit,
         mut voter_of: impl FnMut(Slot) -> Option<BallotVoter>,
-        shred_version: u16,
+        hashed: &HashedVotes,
     ) -> Result<Signing, Refusal> {
         permit.admits(promised.term())?;
         // A ballot names nobody: who receives it goes by the connection, which is the identity's.
@@ -78,7 +92,11 @@ impl Vault {
             };
             let key = key.ok_or(refusal)?;
             let secret = key.for_ballots().ok_or(refusal)?;
-            Ok(if self.leaves_ballots_blank { [0; 192] } else { secret.sign(ballot, shred_version) })
+            Ok(match hashed.votes.get(&ballot) {
+                _ if self.leaves_ballots_blank => [0; 192],
+                Some(point) => secret.sign_hashed(point),
+                None => secret.sign(ballot, hashed.shred_version),
+            })
         };
         let (mut ballots, mut unsigned) = (Vec::new(), Vec::new());
         for ballot in promised.ballots() {

@@ -2,10 +2,11 @@
 //! locks, unlocks and exchanges keys, is for the role shell and for operators' commands.
 
 use {
-    crate::{BallotVoter, BlockSigner, NodeKey, Permit, Refusal, SignedVote, Signing, Vault},
+    crate::{BallotVoter, BlockSigner, HashedVotes, NodeKey, Permit, Refusal, SignedVote, Signing, Vault},
     std::sync::Arc,
+    tandem_bls::Ballot,
     tandem_tower_storage::{LeaderSlotClaim, Promised, PromisedBallots, TowerSigner},
-    tandem_types::{Pubkey, Signature, Signer, Slot},
+    tandem_types::{Keypair, Pubkey, Signature, Signer, Slot},
     tandem_wire::tower_file::SavedTower,
 };
 
@@ -16,6 +17,10 @@ pub struct VoteKeys(Arc<Vault>);
 /// Makes the signers of blocks whose slots are claimed.
 #[derive(Clone)]
 pub struct BlockKeys(Arc<Vault>);
+
+/// Adds, lists and removes authorized voters. It signs nothing.
+#[derive(Clone)]
+pub struct AuthorizedVoters(Arc<Vault>);
 
 /// Who this node is to others, and whether it speaks for the contested identity.
 #[derive(Clone)]
@@ -28,6 +33,11 @@ impl Vault {
 
     pub fn block_keys(self: &Arc<Self>) -> BlockKeys {
         BlockKeys(self.clone())
+    }
+
+    /// Returns the handle that the admin socket needs for `authorized-voter`.
+    pub fn authorized_voters(self: &Arc<Self>) -> AuthorizedVoters {
+        AuthorizedVoters(self.clone())
     }
 
     pub fn speaker(self: &Arc<Self>) -> Speaker {
@@ -46,15 +56,20 @@ impl VoteKeys {
         self.0.sign_vote(promised, permit, authorized_voter)
     }
 
-    /// The same for ballots of Alpenglow. `voter_of`: whose key that is in a slot. `shred_version`: the cluster's.
+    /// Prepares the signing of Alpenglow votes for the cluster with this shred version. It signs nothing.
+    pub fn hash_votes(&self, votes: impl Iterator<Item = Ballot>, shred_version: u16) -> HashedVotes {
+        self.0.hash_votes(votes, shred_version)
+    }
+
+    /// Signs recorded Alpenglow votes. `voter_of` names the key for a slot. A vote that `hashed` lacks is hashed now.
     pub fn sign_ballots(
         &self,
         promised: &PromisedBallots,
         permit: &Permit,
         voter_of: impl FnMut(Slot) -> Option<BallotVoter>,
-        shred_version: u16,
+        hashed: &HashedVotes,
     ) -> Result<Signing, Refusal> {
-        self.0.sign_ballots(promised, permit, voter_of, shred_version)
+        self.0.sign_ballots(promised, permit, voter_of, hashed)
     }
 
     /// The key this node stands by under.
@@ -79,6 +94,23 @@ impl BlockKeys {
     /// Binds the identity's key to a claimed slot. The claim is used up: there is one signer for a slot, ever.
     pub fn block_signer(&self, claim: LeaderSlotClaim, permit: &Permit) -> Result<BlockSigner, Refusal> {
         self.0.block_signer(claim, permit)
+    }
+}
+
+impl AuthorizedVoters {
+    /// Adds the key of an authorized voter.
+    pub fn add(&self, key: Keypair) {
+        self.0.add_voter(key);
+    }
+
+    /// Removes the keys of all authorized voters.
+    pub fn remove_all(&self) {
+        self.0.remove_voters();
+    }
+
+    /// Returns the public keys of the authorized voters.
+    pub fn list(&self) -> Vec<Pubkey> {
+        self.0.voters()
     }
 }
 

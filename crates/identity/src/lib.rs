@@ -21,9 +21,9 @@ mod vault;
 mod vote;
 
 pub use {
-    ballot::{BallotVoter, SignedBallots, Signing},
+    ballot::{BallotVoter, HashedVotes, SignedBallots, Signing},
     block::BlockSigner,
-    handles::{BlockKeys, Speaker, VoteKeys},
+    handles::{AuthorizedVoters, BlockKeys, Speaker, VoteKeys},
     history::signed_history,
     keypair_file::{KeypairFileError, is_readable_by_others, read_keypair, read_keypair_file, write_keypair_file},
     node::NodeKey,

@@ -108,6 +108,10 @@ fn claimed(store: &mut PromiseStore, slot: Slot) -> LeaderSlotClaim {
     store.claim_leader_slot(slot).unwrap()
 }
 
+fn unhashed() -> crate::HashedVotes {
+    Vault::new(Keypair::new()).hash_votes([].into_iter(), 3)
+}
+
 #[test]
 fn a_promised_vote_becomes_agaves_transaction() {
     let vault = vault();
@@ -161,15 +165,16 @@ fn promised_ballots_are_signed_with_the_voters_derived_key() {
         root: 0,
     };
     let promised = store.record_ballots(decision).unwrap();
+    let hashed = vault.hash_votes(promised.ballots().iter().copied(), 3);
     let Signing { signed, unsigned } =
-        vault.vote_keys().sign_ballots(&promised, &permit, |_| Some(BallotVoter::Authorized(voter)), 3).unwrap();
+        vault.vote_keys().sign_ballots(&promised, &permit, |_| Some(BallotVoter::Authorized(voter)), &hashed).unwrap();
     assert_eq!(unsigned, []);
     let secret = BallotSecret::derive(&key(VOTER)).unwrap();
     assert_eq!(signed.ballots(), ballots.map(|ballot| (ballot, secret.sign(ballot, 3))));
     assert_eq!(signed.at(), promised.at());
     let unsigned = |voter: Option<Pubkey>| {
         let voter = voter.map(BallotVoter::Authorized);
-        vault.sign_ballots(&promised, &permit, |_| voter, 3).unwrap().unsigned
+        vault.sign_ballots(&promised, &permit, |_| voter, &unhashed()).unwrap().unsigned
     };
     let stranger = key(77).pubkey();
     assert_eq!(unsigned(Some(stranger)), [(8, Refusal::NoVoterKey(stranger)); 2]);
@@ -178,12 +183,12 @@ fn promised_ballots_are_signed_with_the_voters_derived_key() {
     assert_eq!(unsigned(Some(voter)), [(8, Refusal::NoVoterKey(voter)); 2], "taken away");
     vault.lock();
     assert_eq!(
-        vault.sign_ballots(&promised, &permit, |_| Some(BallotVoter::Authorized(voter)), 3),
+        vault.sign_ballots(&promised, &permit, |_| Some(BallotVoter::Authorized(voter)), &unhashed()),
         Err(Refusal::Locked)
     );
     let later = vault.unlock(Term(2));
     assert!(matches!(
-        vault.sign_ballots(&promised, &later, |_| Some(BallotVoter::Authorized(voter)), 3),
+        vault.sign_ballots(&promised, &later, |_| Some(BallotVoter::Authorized(voter)), &unhashed()),
         Err(Refusal::OtherTerm { .. })
     ));
 }
@@ -202,12 +207,12 @@ fn ballots_are_signed_with_the_key_that_they_are_checked_with() {
     for whose in [IDENTITY, VOTER] {
         let secret = BallotSecret::derive(&key(whose)).unwrap();
         let voter = Some(BallotVoter::Key(secret.public_key()));
-        let signed = vault.sign_ballots(&promised, &permit, |_| voter, 3).unwrap().signed;
+        let signed = vault.sign_ballots(&promised, &permit, |_| voter, &unhashed()).unwrap().signed;
         assert_eq!(signed.ballots(), [(ballot, secret.sign(ballot, 3))]);
     }
     let foreign = BallotSecret::derive(&key(77)).unwrap().public_key();
     assert!(!vault.holds_ballot_key(&foreign));
-    let signing = vault.sign_ballots(&promised, &permit, |_| Some(BallotVoter::Key(foreign)), 3).unwrap();
+    let signing = vault.sign_ballots(&promised, &permit, |_| Some(BallotVoter::Key(foreign)), &unhashed()).unwrap();
     assert!(signing.signed.is_empty() && signing.unsigned == [(8, Refusal::NoBallotKey(8))], "{signing:?}");
     vault.remove_voters();
     assert!(!vault.holds_ballot_key(&BallotSecret::derive(&key(IDENTITY)).unwrap().public_key()), "taken away");
@@ -224,7 +229,7 @@ fn a_ballot_whose_voter_is_missing_does_not_keep_back_the_others() {
     let promised = store.record_ballots(BallotDecision { identity, vote_account, ballots, root: 0 }).unwrap();
     let (here, elsewhere) = (key(VOTER).pubkey(), key(77).pubkey());
     let voter_of = |slot| Some(BallotVoter::Authorized(if slot == 8 { elsewhere } else { here }));
-    let Signing { signed, unsigned } = vault.sign_ballots(&promised, &permit, voter_of, 3).unwrap();
+    let Signing { signed, unsigned } = vault.sign_ballots(&promised, &permit, voter_of, &unhashed()).unwrap();
     assert_eq!(signed.ballots().iter().map(|(ballot, _)| *ballot).collect::<Vec<_>>(), [Ballot::Skip { slot: 9 }]);
     assert_eq!(unsigned, [(8, Refusal::NoVoterKey(elsewhere))]);
 }

@@ -16,6 +16,7 @@ pub mod roots;
 pub mod shreds;
 pub mod signer;
 pub mod snapshots;
+pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tpu;

@@ -18,7 +18,7 @@ use {
     std::sync::Arc,
     tandem_bank::Bank,
     tandem_env::{Doorbell, Drops, Owes, Rx, Tx, Waits, link},
-    tandem_failover::orders::PromiseInput,
+    tandem_failover::{Consensus, StoreRequest, VoterInput, orders::PromiseInput},
     tandem_net::{Packet, PeerDatagram},
     tandem_rpc::Submission,
     tandem_views::{Views, metrics::LinkState},
@@ -34,7 +34,10 @@ pub struct Bells {
     pub roots: Doorbell,
     /// Under Alpenglow the follow stage's.
     pub vote: Doorbell,
+    /// Is the bell of whichever stage votes. See [`Bells::new`].
+    pub voter: Doorbell,
     pub promise: Doorbell,
+    pub store: Doorbell,
     pub role: Doorbell,
     pub producer: Doorbell,
     pub tpu: Doorbell,
@@ -45,6 +48,18 @@ pub struct Bells {
     /// The same: it looks for itself what there is to write.
     pub history: Doorbell,
     pub snapshots: Doorbell,
+}
+
+impl Bells {
+    /// Creates the bells, with the link `voter` leading to the stage that votes under this consensus.
+    pub fn new(consensus: Consensus) -> Self {
+        let bells = Self::default();
+        let voter = match consensus {
+            Consensus::Alpenglow => bells.ballots.clone(),
+            Consensus::TowerBft => bells.vote.clone(),
+        };
+        Self { voter, ..bells }
+    }
 }
 
 macro_rules! links {
@@ -110,7 +125,11 @@ links! {
     /// To be written; one at a time.
     roots: Arc<Bank>, 1 => roots;
     vote: VoteInput, 8_192 => vote;
+    /// Is read by the Votor stage or by the Tower stage. Neither ever waits for room in another link.
+    voter: VoterInput, 1_024 => voter;
     promise: PromiseInput, 256 => promise;
+    /// Holds the one request that is in flight.
+    store: StoreRequest, 1 => store;
     producer: ProducerInput, 1_024 => producer;
     transactions: VerifiedTransaction, 16_384 => producer;
     /// Also from people (admin socket, signals), the store's watch, and the errands to the store: each a thread that nobody waits for.
@@ -183,10 +202,14 @@ outs! {
     }
     promise writes PromiseOut {
         gossip: Waits<GossipCommand> => gossip,
-        vote: Waits<VoteInput> => vote,
+        voter: Waits<VoterInput> => voter,
         role: Owes<RoleInput> => role,
         producer: Owes<ProducerInput> => producer,
-        ballots: Waits<BallotInput> => ballots,
+        /// The next request is sent when this one is answered.
+        store: Owes<StoreRequest> => store,
+    }
+    store writes StoreOut {
+        results: Owes<PromiseInput> => promise,
     }
     producer writes ProducerOut {
         replay: Waits<ReplayInput> => replay,
@@ -198,9 +221,8 @@ outs! {
     role writes RoleOut {
         gossip: Waits<GossipCommand> => gossip,
         promise: Waits<PromiseInput> => promise,
-        vote: Waits<VoteInput> => vote,
+        voter: Waits<VoterInput> => voter,
         producer: Waits<ProducerInput> => producer,
-        ballots: Waits<BallotInput> => ballots,
     }
     tpu writes TpuOut {
         votes: Drops<VoteInput> => vote,

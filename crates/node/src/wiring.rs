@@ -47,6 +47,7 @@ use {
         exit::{Failure, Status},
         random_instance_id,
     },
+    tandem_failover::Consensus,
     tandem_net::TpuIdentity,
     tandem_telemetry::logging,
     tandem_types::Keypair,
@@ -104,7 +105,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     tls.set_signer(node_key.pubkey(), Arc::new(move |message: &[u8]| node_key.sign_handshake(message).ok()));
 
     let exit = ExitLatch::default();
-    let bells = Bells::default();
+    let consensus = if root.is_alpenglow() { Consensus::Alpenglow } else { Consensus::TowerBft };
+    let bells = Bells::new(consensus);
     let (writers, readers) = topology::build(&bells);
     let contact = contacts::own(&config, &ports, vault.node().pubkey(), shred_version)?;
     let views = Arc::new(Views {
@@ -179,6 +181,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         writers: &writers,
         readers,
         bells,
+        consensus,
         clock,
         exit: exit.clone(),
         role,
@@ -210,7 +213,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
             },
             contact: views.contact.clone(),
             status: views.status.clone(),
-            vault: vault.clone(),
+            voters: vault.authorized_voters(),
             set_log_filter: Box::new(logging::set_filter),
             is_writing_snapshot: views.is_writing_snapshot.clone(),
             failover: desk,

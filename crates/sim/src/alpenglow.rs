@@ -17,7 +17,7 @@ use {
         chain::{self, Chain, OTHERS},
         node,
         votor::{ANYBODY, Token},
-        wire::{BallotInput, Heard},
+        wire::Heard,
         world::{Event as WorldEvent, MS, SECOND, SLOT, Time, What, World},
     },
     std::{
@@ -300,6 +300,6 @@ impl World {
             return;
         }
         let delay = self.rng.between(5 * MS, 120 * MS);
-        self.node_after(delay, node, What::Ballots(BallotInput::Heard(heard)));
+        self.node_after(delay, node, What::Heard(heard));
     }
 }

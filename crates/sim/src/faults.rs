@@ -5,13 +5,13 @@ use {
         alpenglow,
         etcd::Space,
         fiber::Answer,
-        node::{Cut, ERRANDS, Host, Life, RECORDS, ROOT_STALE, Spec},
+        node::{Cut, ERRANDS, Host, Life, PROMISES, RECORDS, ROOT_STALE, Spec},
         profile::{Fault, Weight},
         promise::Memory,
         world::{Event, MS, SECOND, SLOT, Time, What, World},
     },
     std::collections::BTreeSet,
-    tandem_failover::{BallotShell, LeadShell},
+    tandem_failover::{BallotShell, Consensus, LeadShell},
     tandem_follow::certified::Follower,
     tandem_producer::Leader,
     tandem_role::event::RoleState,
@@ -22,6 +22,7 @@ impl Host {
     pub fn new(spec: Spec) -> Self {
         Self {
             spec,
+            consensus: Consensus::TowerBft,
             life: None,
             lives: 0,
             instances: Vec::new(),
@@ -69,7 +70,7 @@ impl World {
         // What the ledger kept is replayed; the rest comes with the next block.
         let kept: Vec<usize> = host.blocks.iter().copied().filter(|block| *block > root).collect();
         self.note(node, "boots", number);
-        for lane in [RECORDS, ERRANDS] {
+        for lane in [RECORDS, ERRANDS, PROMISES] {
             self.drive(node, lane, Answer::Go);
         }
         for block in kept {

@@ -9,12 +9,10 @@
 //! one thread.
 
 use {
-    crate::{
-        promise::Inbox,
-        wire::{BallotInput, RoleInput, VoteInput},
-    },
+    crate::{promise::Inbox, wire::RoleInput},
     generator::{Generator, Gn},
     std::{cell::RefCell, sync::Arc, time::Duration},
+    tandem_failover::VoterInput,
     tandem_fence::{
         kv::{Kv, KvError, Txn, TxnReply},
         records::Nonce,
@@ -52,11 +50,12 @@ pub enum Answer {
 /// What a fiber did before it stopped to wait.
 pub enum Out {
     Role(RoleInput),
-    Vote(VoteInput),
+    Voter(VoterInput),
+    /// A request for the store worker, or its result for the promise shell.
+    Lane(Inbox),
     SlotClaimed(LeaderSlotClaim),
     SlotRefused(Slot),
     Release(Box<SignedVote>),
-    Ballots(BallotInput),
     ReleaseBallots(SignedBallots),
     /// The store refused a record, or was lost with it: this process must not go on as the owner.
     Over(&'static str),

@@ -62,8 +62,8 @@ impl Wires<'_> {
 }
 
 impl LeadPort for Wires<'_> {
-    fn claim(&mut self, slot: Slot) -> Result<(), Failure> {
-        self.said.push(Said::Post(Box::new(What::Promise(Inbox::Order(PromiseInput::ClaimSlot(slot))))));
+    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
+        self.said.push(Said::Post(Box::new(What::Promise(Inbox::Order(input)))));
         Ok(())
     }
 
@@ -155,7 +155,7 @@ impl LeadPort for Wires<'_> {
         Ok(())
     }
 
-    fn missed(&mut self, _why: Why) {
+    fn missed(&mut self, _slot: Slot, _why: Why) {
         self.said.push(Said::Missed);
     }
 

@@ -39,15 +39,18 @@ struct Args {
     /// Not failovers, but clusters of a dozen voters under Alpenglow
     #[arg(long, conflicts_with = "mutants")]
     votor: bool,
-    /// Failovers in a cluster of Alpenglow
+    /// Failovers in a cluster of Alpenglow (the default)
     #[arg(long, conflicts_with_all = ["mutants", "votor"])]
     alpenglow: bool,
+    /// Failovers in a cluster of Tower BFT
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow"])]
+    tower_bft: bool,
 }
 
 fn main() -> ExitCode {
     let args = Args::parse();
     if args.trace {
-        let run = match (args.votor, args.alpenglow) {
+        let run = match (args.votor, !args.tower_bft) {
             (true, _) => run_votor_seed_verbose,
             (false, true) => run_alpenglow_seed_verbose,
             (false, false) => run_seed_verbose,
@@ -62,7 +65,7 @@ fn main() -> ExitCode {
     if args.mutants {
         return mutants(&args);
     }
-    let run = match (args.votor, args.alpenglow) {
+    let run = match (args.votor, !args.tower_bft) {
         (true, _) => run_votor_seed,
         (false, true) => run_alpenglow_seed,
         (false, false) => run_seed,

@@ -13,6 +13,9 @@ pub const MUTANTS: &[&str] = &[
     "ballots: an empty record is adopted",
     "ballots: the owner is not compared",
     "ballots: the window written last is not read",
+    "batch: a decision replaces those before it",
+    "batch: a vote that a later root has passed is not written",
+    "batch: the claim is left out of the votes' transaction",
     "both: voter and check ignore lockouts",
     "claim: a refused claim is taken for done",
     "claim: the owner is not compared",
@@ -24,6 +27,8 @@ pub const MUTANTS: &[&str] = &[
     "early start: a parent update signs the first sets again",
     "early start: the optimistic parent is taken for ready",
     "early start: the slot is not claimed",
+    "give back: the last slot that was begun is given back too",
+    "give back: the next owner takes one slot more",
     "knowledge: a person's word is taken whatever was seen",
     "knowledge: a restart ends a quarantine",
     "knowledge: a restart forgets what was seen",
@@ -66,6 +71,7 @@ pub const MUTANTS: &[&str] = &[
     "shell: the store before is not let go first",
     "slot: W may go down",
     "slot: a refused claim of a slot is taken for done",
+    "slot: a slot of an earlier owner is claimed again",
     "slot: the owner is not compared",
     "slot: the window is not compared",
     "store: a leader slot is given before it is claimed",
@@ -127,7 +133,7 @@ pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
     use tandem_types::mutant::{plant, reached};
     let run = match mutant.split_once(": ") {
         Some(("votor", _)) => run_votor_seed,
-        Some(("ballots" | "early start", _)) => run_alpenglow_seed,
+        Some(("ballots" | "batch" | "early start" | "give back", _)) => run_alpenglow_seed,
         Some(_) | None => run_seed,
     };
     let mut passed = 0;

@@ -15,7 +15,7 @@ use {
         time::Duration,
     },
     tandem_bls::Ballot,
-    tandem_failover::{AutoSetup, BallotShell, LeadShell, RoleShell, VoteShell},
+    tandem_failover::{AutoSetup, BallotShell, Consensus, LeadShell, RoleShell, VoteShell},
     tandem_fence::records::Preference,
     tandem_follow::certified::Follower,
     tandem_identity::Vault,
@@ -40,6 +40,7 @@ pub struct Spec {
 /// What outlives a process.
 pub struct Host {
     pub spec: Spec,
+    pub consensus: Consensus,
     pub life: Option<Life>,
     pub lives: u64,
     /// Of each life, the first first.
@@ -84,9 +85,10 @@ pub struct Lane {
     pub inbox: VecDeque<Inbox>,
 }
 
-/// The promise shell's lane, and that of the errands that nothing is decided by.
+/// The lanes of the store worker, of the errands that nothing is decided by, and of the promise shell.
 pub const RECORDS: usize = 0;
 pub const ERRANDS: usize = 1;
+pub const PROMISES: usize = 2;
 
 impl Lane {
     fn new(fiber: Fiber) -> Self {
@@ -120,7 +122,7 @@ pub struct Life {
     pub asks_since: Option<Time>,
     /// What our voter has said under Alpenglow, as far as this process has said it or heard of it.
     pub own_ballots: HashSet<Ballot>,
-    pub lanes: [Lane; 2],
+    pub lanes: [Lane; 3],
     /// Whose store is watched, and told that this machine is there.
     pub met: Option<Pubkey>,
     /// Requests of operators that were not answered yet.
@@ -242,14 +244,14 @@ impl Life {
             preference: spec.preference,
             require_tower: spec.config.require_tower,
             memory: memory.clone(),
-            account: chain.account,
         };
+        let (shell_vault, account) = (vault.clone(), chain.account);
         Self {
             instance,
             boot: now,
             clock_ppm: spec.clock_ppm,
             sight: Sight::new(vault.clone(), root, key),
-            role: RoleShell::new(vault.clone(), machine, known.map(|_| host.auto_setup())),
+            role: RoleShell::new(vault.clone(), machine, host.consensus, known.map(|_| host.auto_setup())),
             lead: LeadShell::new(vault.block_keys(), Leader::tower(WINDOW)),
             vote: VoteShell::new(config, block, Some(chain::vote_account())),
             ballots: None,
@@ -259,8 +261,9 @@ impl Life {
             own_ballots: HashSet::new(),
             vault,
             lanes: [
-                Lane::new(Fiber::spawn(move || promise::run(setup))),
+                Lane::new(Fiber::spawn(move || promise::run_worker(setup))),
                 Lane::new(Fiber::spawn(move || promise::run_errands(instance))),
+                Lane::new(Fiber::spawn(move || promise::run_shell(shell_vault, account))),
             ],
             requests: BTreeSet::new(),
             met: known,

@@ -2,6 +2,7 @@
 
 mod judge;
 mod one_block;
+mod slot_claims;
 
 use {
     crate::{alpenglow::Ballots, node::Life, world::Time},
@@ -55,7 +56,7 @@ struct Records {
     window_revision: Revision,
     /// Somebody owns the identity, and may speak for the vote account.
     owned: bool,
-    watermark: Option<Slot>,
+    last_window: Option<WindowRecord>,
 }
 
 pub struct Oracle {
@@ -67,7 +68,7 @@ pub struct Oracle {
     claimed_at: Revision,
     /// Whoever recorded a vote for this block under a live term, the term, and the place in the order of records.
     recorded: BTreeMap<(Slot, Hash), Vec<Recording>>,
-    claimed_slots: BTreeMap<Slot, Vec<(InstanceId, Term)>>,
+    slot_claims: slot_claims::SlotClaims,
     pub signed_blocks: one_block::SignedBlocks,
     /// The last vote of the tower in the store.
     tower_last: Option<Slot>,
@@ -98,7 +99,7 @@ impl Oracle {
             let keys = Keys::new(genesis, identity);
             let (owner, tower, window) = (keys.owner(), keys.tower(), keys.window());
             let (owner_revision, tower_revision, window_revision) = (0, 0, 0);
-            let (identity, owned, watermark) = (*identity, false, None);
+            let (identity, owned, last_window) = (*identity, false, None);
             Records {
                 identity,
                 keys,
@@ -109,7 +110,7 @@ impl Oracle {
                 tower_revision,
                 window_revision,
                 owned,
-                watermark,
+                last_window,
             }
         });
         Self {
@@ -118,7 +119,7 @@ impl Oracle {
             term: None,
             claimed_at: 0,
             recorded: BTreeMap::new(),
-            claimed_slots: BTreeMap::new(),
+            slot_claims: slot_claims::SlotClaims::default(),
             signed_blocks: one_block::SignedBlocks::default(),
             tower_last: None,
             released: vec![Vec::new(); machines + 1],
@@ -162,13 +163,14 @@ impl Oracle {
     /// The store was changed by a process: I3, W, and who recorded what.
     pub fn stored(&mut self, memory: &Memory, writer: Option<InstanceId>) {
         for at in 0..self.records.len() {
+            // A release gives slots back in the transaction that ends the term.
+            self.window_stored(memory, at, writer);
             self.owner_stored(memory, at);
         }
         if self.records.iter().filter(|records| records.owned).count() > 1 {
             self.violate("I3", "two identities of one vote account have an owner each".into());
         }
         for at in 0..self.records.len() {
-            self.window_stored(memory, at, writer);
             self.tower_stored(memory, at, writer);
         }
         let judged = self.ballots.as_mut().map_or(Ok(()), |ballots| ballots.stored(memory, writer, self.term));
@@ -197,13 +199,12 @@ impl Oracle {
             Err(error) => return self.violate("W", format!("unreadable window: {error}")),
             Ok(window) => window,
         };
-        let known = records.watermark.replace(window.watermark);
-        if known.is_some_and(|known| window.watermark <= known) {
-            self.violate("W", format!("W went from {known:?} to {}", window.watermark));
-        }
+        let before = records.last_window.replace(window);
         self.written_by("window", writer);
-        if let Some((term, instance, false)) = self.term {
-            self.claimed_slots.entry(window.watermark).or_default().push((instance, term));
+        if let Some((term, instance, false)) = self.term
+            && let Err(what) = self.slot_claims.written((term, instance), before, window)
+        {
+            self.violate("W", what);
         }
     }
 
@@ -289,7 +290,7 @@ impl Oracle {
             let tower = changed(memory, &records.tower, &mut records.tower_revision);
             let owner = owner.and_then(|(bytes, _)| OwnerRecord::decode(bytes).ok());
             let tower = tower.and_then(|(bytes, _)| SavedTowerFile::decode(bytes).ok());
-            records.watermark = window.and_then(|(bytes, _)| Some(WindowRecord::decode(bytes).ok()?.watermark));
+            records.last_window = window.and_then(|(bytes, _)| WindowRecord::decode(bytes).ok());
             records.owned = owner.as_ref().is_some_and(|owner| !owner.released);
             let term = owner.filter(|owner| owner.moved_to.is_none());
             self.term = self.term.max(term.map(|owner| (owner.term, owner.instance, owner.released)));
@@ -350,7 +351,7 @@ impl Oracle {
         term: Term,
         bytes: Vec<u8>,
     ) {
-        if !self.claimed_slots.get(&slot).is_some_and(|claims| claims.contains(&(life.instance, term))) {
+        if !self.slot_claims.signed((term, life.instance), slot) {
             let what = format!("node {machine} signed a block for {slot} without its claim under {term}");
             self.violate("recorded", what);
         }

@@ -7,7 +7,7 @@ use {
         node::Spec,
         rng::Rng,
         sight::CAUGHT_UP_SLOTS_MAX,
-        world::{SECOND, SLOT, Time},
+        world::{MS, SECOND, SLOT, Time},
     },
     std::time::Duration,
     tandem_fence::records::Preference,
@@ -70,6 +70,8 @@ pub struct Profile {
     /// One of the other voters claims to be far ahead.
     pub liar: bool,
     pub stale_reads: bool,
+    /// How long a call to the store takes on top of the usual few milliseconds.
+    pub store_latency: Time,
     /// The other voters change forks at once.
     pub lawless: bool,
     /// Each how many windows of four slots one is ours.
@@ -154,6 +156,7 @@ impl Profile {
             lawless: !may_lose && rng.permille(400),
             lead_every: rng.between(2, 6),
             sharp: rng.pick(&[0, 5, 15, 40]),
+            store_latency: if rng.permille(300) { rng.between(20 * MS, 300 * MS) } else { 0 },
         }
     }
 

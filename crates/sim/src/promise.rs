@@ -1,11 +1,13 @@
-//! The promise shell of a running node (`crates/failover`), line for line, on a fiber, and the errands on another; here is the port that
-//! the shell speaks through.
+//! Runs a node's promise shell, store worker and errands (`crates/failover`) on one fiber each, as the node runs them
+//! on one thread each. This file also has the promise shell's port.
 
 use {
     crate::{
         account::Account,
+        chain,
         fiber::{self, Out, SimKv, SimPace},
-        wire::{BallotInput, RoleInput, VoteInput},
+        node::{ERRANDS, PROMISES, RECORDS},
+        wire::RoleInput,
     },
     std::{
         collections::BTreeMap,
@@ -14,15 +16,14 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_failover::{
-        Errand, Keeper, PromisePort, PromiseSetup, PromiseShell, Signature, When, first_look, orders::PromiseInput,
+        Errand, Keeper, MissedVote, OwnerInfo, PromisePort, PromiseSetup, PromiseShell, StoreRequest, StoreSetup,
+        StoreWorker, VoterInput, When, first_look, orders::PromiseInput,
     },
     tandem_fence::{keys::Keys, records::Preference},
     tandem_identity::{BallotVoter, SignedBallots, SignedVote, Vault},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Claim, Known, LeaderSlotClaim, Limits, Opening, PromiseStore, RecordError, Recorded},
-    tandem_types::{Hash, InstanceId, Pubkey, Slot, Term, Tick, UnixMillis},
-    tandem_vote::DecisionId,
-    tandem_votor::RecordId,
+    tandem_tower_storage::{Claim, Known, LeaderSlotClaim, Limits, Opening, PromiseStore, RecordError},
+    tandem_types::{Hash, InstanceId, Pubkey, Slot, Tick},
 };
 
 /// What a fiber takes, one after the other.
@@ -30,6 +31,18 @@ pub enum Inbox {
     Order(PromiseInput),
     /// With the identity that it is about.
     Errand(Box<Errand>, Pubkey),
+    Request(Box<StoreRequest>),
+}
+
+impl Inbox {
+    /// Returns the number of the lane that takes this input.
+    pub fn lane(&self) -> usize {
+        match self {
+            Self::Order(_) => PROMISES,
+            Self::Errand(..) => ERRANDS,
+            Self::Request(_) => RECORDS,
+        }
+    }
 }
 
 /// What the stage starts with.
@@ -43,7 +56,6 @@ pub struct Setup {
     pub preference: Preference,
     pub require_tower: bool,
     pub memory: Memory,
-    pub account: Account,
 }
 
 pub const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) };
@@ -105,8 +117,8 @@ impl Keeper for MemoryOf {
     }
 }
 
-/// The body of the fiber: takes its inbox for as long as the process lives.
-pub fn run(setup: Setup) {
+/// Runs the store worker for as long as the process lives.
+pub fn run_worker(setup: Setup) {
     let Err(failure) = serve(setup);
     fiber::send(Out::Failed(failure.to_string()));
 }
@@ -129,27 +141,31 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
         first_look(&mut store, known.is_some())?;
         Ok((store, Box::new(MemoryOf(memory.clone(), *identity)) as Box<dyn Keeper>))
     };
-    let port = Wires { vault: setup.vault.clone(), account: setup.account, owed: None };
-    let mut shell = PromiseShell::new(
-        port,
-        PromiseSetup {
-            keys: setup.vault.vote_keys(),
-            open: Box::new(open),
-            signature: Signature {
-                instance: setup.instance,
-                host: setup.host,
-                version: "sim".into(),
-                preference: setup.preference,
-                require_tower: setup.require_tower,
-            },
-            vote_account: Some(setup.vote_account),
-            shred_version: 0,
-            identity: setup.identity,
-        },
-    )?;
+    let Setup { host, preference, require_tower, identity, .. } = setup;
+    let mut worker = StoreWorker::new(StoreSetup {
+        keys: setup.vault.vote_keys(),
+        open: Box::new(open),
+        owner: OwnerInfo { instance, host, version: "sim".into(), preference, require_tower },
+        vote_account: Some(vote_account),
+        identity,
+        wall_clock: fiber::wall_clock,
+    })?;
     loop {
-        if let Inbox::Order(order) = fiber::next_input() {
-            shell.take(order)?;
+        if let Inbox::Request(request) = fiber::next_input() {
+            let result = Box::new(worker.perform(*request)?);
+            fiber::send(Out::Lane(Inbox::Order(PromiseInput::Completed(result))));
+        }
+    }
+}
+
+/// Runs the promise shell for as long as the process lives.
+pub fn run_shell(vault: Arc<Vault>, account: Account) {
+    let setup = PromiseSetup { keys: vault.vote_keys(), vote_account: Some(chain::vote_account()), shred_version: 0 };
+    let mut shell = PromiseShell::new(Wires { vault, account, owed: None }, setup);
+    loop {
+        let Inbox::Order(input) = fiber::next_input() else { continue };
+        if let Err(failure) = shell.take(input).and_then(|()| shell.submit_next()) {
+            return fiber::send(Out::Broken(format!("the promise shell failed: {failure}")));
         }
     }
 }
@@ -196,8 +212,9 @@ impl PromisePort for Wires {
         Tick(u64::try_from(fiber::now().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    fn wall_clock(&mut self) -> UnixMillis {
-        fiber::wall_clock()
+    fn submit(&mut self, request: StoreRequest) -> Result<(), Failure> {
+        fiber::send(Out::Lane(Inbox::Request(Box::new(request))));
+        Ok(())
     }
 
     fn ballot_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<BallotVoter> {
@@ -232,33 +249,23 @@ impl PromisePort for Wires {
         Ok(())
     }
 
-    fn answer_vote(&mut self, id: DecisionId, recorded: bool) -> Result<(), Failure> {
-        self.check_told();
-        fiber::send(Out::Vote(VoteInput::Answered { id, recorded }));
-        Ok(())
-    }
-
-    fn ballots_opened(&mut self, term: Term, recorded: Recorded) -> Result<(), Failure> {
-        fiber::send(Out::Ballots(BallotInput::Opened { term, recorded }));
-        Ok(())
-    }
-
-    fn release_ballots(&mut self, ballots: SignedBallots) -> Result<(), Failure> {
+    fn release_ballots(&mut self, ballots: &SignedBallots) -> Result<(), Failure> {
         if !self.vault.is_unlocked() {
             let what = format!("locked first: {:?} were signed with locked keys", ballots.ballots());
             fiber::send(Out::Broken(what));
         }
         fiber::point("signed");
         fiber::send(Out::ReleaseBallots(ballots.clone()));
-        fiber::send(Out::Ballots(BallotInput::Signed(ballots)));
         Ok(())
     }
 
-    fn answer_ballots(&mut self, id: RecordId, recorded: bool) -> Result<(), Failure> {
+    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
         self.check_told();
-        fiber::send(Out::Ballots(BallotInput::Answered { id, recorded }));
+        fiber::send(Out::Voter(input));
         Ok(())
     }
+
+    fn missed(&mut self, _why: MissedVote<'_>) {}
 
     fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure> {
         self.check_told();

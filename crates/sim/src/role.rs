@@ -7,12 +7,13 @@ use {
         profile::Weight,
         promise::Inbox,
         sight::Sight,
-        wire::{BallotInput, ProducerInput, RoleInput, VoteInput},
-        world::{MS, SECOND, What, World},
+        wire::{ProducerInput, RoleInput},
+        world::{MS, SECOND, SLOT, What, World},
     },
+    std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{
-        AutoSetup, Errand, Hint, RolePort, RoleShell, Watched,
+        AutoSetup, Errand, Hint, RolePort, RoleShell, VoterInput, Watched,
         orders::{PromiseInput, StoreCommand},
     },
     tandem_fence::kv::WatchEvent,
@@ -20,11 +21,12 @@ use {
     tandem_role::{
         ExitStatus,
         event::{
-            Candidate, ChainStatus, Event, HandoverReport, Refused, RequestId, RoleState, TowerSource, Transition,
+            Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, Refused, RequestId, RoleState, TowerSource,
+            Transition,
         },
     },
     tandem_tower_storage::{StoredTower, Tower},
-    tandem_types::{Keypair, Pubkey, Signer, Slot, Term, Tick, UnixMillis},
+    tandem_types::{Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
     tandem_vote::Adopted,
 };
 
@@ -37,7 +39,6 @@ pub struct Wires<'a> {
     met: &'a mut Option<Pubkey>,
     /// How many errands wait.
     errands: usize,
-    is_alpenglow: bool,
     said: Vec<Said>,
 }
 
@@ -114,29 +115,8 @@ impl RolePort for Wires<'_> {
         whose.is_some()
     }
 
-    fn prepare_ballots(&mut self, term: Term, outlives: Option<Slot>) -> Result<bool, Failure> {
-        if self.is_alpenglow {
-            self.post(What::Ballots(BallotInput::Prepare { term, outlives }))?;
-        }
-        Ok(self.is_alpenglow)
-    }
-
-    fn prepare(&mut self, term: Term, identity: Pubkey, adopted: Adopted) -> Result<(), Failure> {
-        self.post(What::Vote(VoteInput::Prepare { term, identity, adopted: Box::new(adopted) }))
-    }
-
-    fn activate_vote(&mut self) -> Result<(), Failure> {
-        match self.is_alpenglow {
-            true => self.post(What::Ballots(BallotInput::Activate)),
-            false => self.post(What::Vote(VoteInput::Activate)),
-        }
-    }
-
-    fn stand_down(&mut self) -> Result<(), Failure> {
-        match self.is_alpenglow {
-            true => self.post(What::Ballots(BallotInput::StandDown)),
-            false => self.post(What::Vote(VoteInput::StandDown)),
-        }
+    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+        self.post(What::Voter(input))
     }
 
     fn allow_lead(&mut self, identity: Pubkey, permit: Permit) -> Result<(), Failure> {
@@ -194,7 +174,6 @@ impl World {
             auto: Some(auto),
             met: &mut life.met,
             errands: life.lanes[ERRANDS].inbox.len(),
-            is_alpenglow: self.alpenglow.is_some(),
             said: Vec::new(),
         };
         let done = act(&mut life.role, tick, &mut wires);
@@ -297,7 +276,9 @@ impl World {
             }
         };
         let own_block = life.sight.newest_block(|slot| status.begins && self.profile.leads(slot));
-        let status = ChainStatus { own_block, ..status };
+        let own_slots = (0..64).filter(|bit| self.profile.leads(status.tip + 1 + bit)).map(|bit| 1 << bit).sum();
+        let schedule = LeaderSchedule { own_slots, slot_time: Duration::from_nanos(SLOT) };
+        let status = ChainStatus { own_block, schedule, ..status };
         life.saw_vote(status.own_vote_on_chain);
         self.check_patience(node);
         self.check_told(node);
@@ -323,7 +304,7 @@ impl World {
     fn role_said(&mut self, node: usize, said: Said) {
         match said {
             Said::Post(what) => {
-                if let What::Vote(VoteInput::Prepare { .. }) | What::Ballots(BallotInput::Prepare { .. }) = &what
+                if let What::Voter(VoterInput::Prepare(_)) = &what
                     && let Some(life) = self.life(node)
                 {
                     life.seen.prepared = true;

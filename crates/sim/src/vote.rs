@@ -10,7 +10,7 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_failover::{
-        VotePort, VoteShell,
+        Consensus, VotePort, VoteShell, VoterInput,
         orders::{Prepared, PromiseInput},
     },
     tandem_identity::SignedVote,
@@ -146,14 +146,14 @@ impl World {
             VoteInput::Duplicate(slot) => {
                 self.vote(node, |shell, now, port| shell.event(now, Event::DuplicateSlot(slot), port));
             }
-            VoteInput::Answered { id, recorded } => {
-                self.vote(node, |shell, now, port| shell.answered(now, id, recorded, port));
-            }
-            VoteInput::Prepare { term, identity, adopted } => {
-                self.vote(node, |shell, _, port| shell.prepare(term, identity, *adopted, port));
-            }
-            VoteInput::Activate => self.vote(node, |shell, now, port| shell.activate(now, port)),
-            VoteInput::StandDown => self.vote(node, |shell, now, port| shell.stand_down(now, port)),
+        }
+    }
+
+    /// Gives an input to whichever voter the node was started with.
+    pub fn voter_take(&mut self, node: usize, input: VoterInput) {
+        match self.hosts[node].consensus {
+            Consensus::Alpenglow => self.votor_take(node, input),
+            Consensus::TowerBft => self.vote(node, |shell, now, port| shell.take(now, input, port)),
         }
     }
 

@@ -5,12 +5,11 @@ use {
     std::sync::Arc,
     tandem_bls::{Ballot, Certified},
     tandem_failover::orders::{FailoverInput, Prepared},
-    tandem_identity::{Permit, SignedBallots},
+    tandem_identity::Permit,
     tandem_role::event::Event,
-    tandem_tower_storage::{Claim, LeaderSlotClaim, Recorded},
-    tandem_types::{BlockKey, InstanceId, Pubkey, Slot, Term},
-    tandem_vote::{Adopted, DecisionId},
-    tandem_votor::{Block, RecordId},
+    tandem_tower_storage::{Claim, LeaderSlotClaim},
+    tandem_types::{BlockKey, InstanceId, Pubkey, Slot},
+    tandem_votor::Block,
 };
 
 pub enum RoleInput {
@@ -32,28 +31,6 @@ pub enum VoteInput {
     Others([Slot; OTHERS]),
     /// Somebody has proof of two blocks for this slot.
     Duplicate(Slot),
-    Answered {
-        id: DecisionId,
-        recorded: bool,
-    },
-    Prepare {
-        term: Term,
-        identity: Pubkey,
-        adopted: Box<Adopted>,
-    },
-    Activate,
-    StandDown,
-}
-
-/// Under Alpenglow, in place of `VoteInput`.
-pub enum BallotInput {
-    Heard(Heard),
-    Prepare { term: Term, outlives: Option<Slot> },
-    Activate,
-    StandDown,
-    Opened { term: Term, recorded: Recorded },
-    Answered { id: RecordId, recorded: bool },
-    Signed(SignedBallots),
 }
 
 /// What voters send each other, without the signatures.

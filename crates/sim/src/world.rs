@@ -14,10 +14,9 @@ use {
         etcd::{Etcd, Space},
         fiber::{Answer, Ask, Out},
         loner::{LONER, Loner},
-        node::{self, ERRANDS, FiberState, Host, Lane, Life, RECORDS},
+        node::{self, FiberState, Host, Lane, Life, RECORDS},
         oracle::Oracle,
         profile::{Blank, Profile},
-        promise::Inbox,
         rng::Rng,
         wire::{ProducerInput, VoteInput},
     },
@@ -82,6 +81,7 @@ impl World {
         let mut rng = Rng::new(seed);
         let profile = Profile::draw(&mut rng).under_alpenglow(&mut rng);
         let mut world = Self::with(rng, profile, verbose);
+        world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
         world.chain = world.chain.at_genesis();
         world.alpenglow = Some(Cluster::new(&world.chain));
         world.oracle.ballots = world.oracle.keys(&node::identity()).cloned().map(Ballots::new);
@@ -256,11 +256,12 @@ impl World {
         match what {
             What::Role(input) => self.role_take(node, input),
             What::Vote(input) => self.vote_take(node, input),
-            What::Ballots(input) => self.ballots_take(node, input),
+            What::Heard(heard) => self.hear(node, heard),
+            What::Voter(input) => self.voter_take(node, input),
             What::Producer(input) => self.producer_take(node, input),
             What::Promise(input) => {
                 let Some(life) = self.life(node) else { return };
-                let lane = if matches!(input, Inbox::Order(_)) { RECORDS } else { ERRANDS };
+                let lane = input.lane();
                 let Lane { state, inbox, .. } = &mut life.lanes[lane];
                 inbox.push_back(input);
                 if *state == FiberState::Idle
@@ -365,11 +366,11 @@ impl World {
     fn fiber_said(&mut self, node: usize, out: Out) {
         match out {
             Out::Role(input) => self.post(node, What::Role(input)),
-            Out::Vote(input) => self.post(node, What::Vote(input)),
+            Out::Voter(input) => self.post(node, What::Voter(input)),
+            Out::Lane(input) => self.post(node, What::Promise(input)),
             Out::SlotClaimed(claim) => self.post(node, What::Producer(ProducerInput::Claimed(claim))),
             Out::SlotRefused(slot) => self.post(node, What::Producer(ProducerInput::Refused(slot))),
             Out::Release(vote) => self.release_vote(node, &vote),
-            Out::Ballots(input) => self.post(node, What::Ballots(input)),
             Out::ReleaseBallots(ballots) => self.release_ballots(node, &ballots),
             Out::Over(why) => {
                 let term = self.life(node).and_then(|life| life.role.machine().term());

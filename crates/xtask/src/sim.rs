@@ -34,11 +34,14 @@ pub struct Args {
     /// Not failovers, but clusters of a dozen voters under Alpenglow
     #[arg(long, conflicts_with = "mutants")]
     votor: bool,
-    /// Failovers in a cluster of Alpenglow
+    /// Failovers in a cluster of Alpenglow (the default)
     #[arg(long, conflicts_with_all = ["mutants", "votor"])]
     alpenglow: bool,
+    /// Failovers in a cluster of Tower BFT
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow"])]
+    tower_bft: bool,
     /// Show how many lines of the failover's code were run
-    #[arg(long, conflicts_with_all = ["mutants", "trace", "votor", "alpenglow"])]
+    #[arg(long, conflicts_with_all = ["mutants", "trace", "votor"])]
     coverage: bool,
 }
 
@@ -46,7 +49,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let seeds = [format!("--seeds={}", args.seeds), format!("--first-seed={}", args.first_seed)];
     if args.coverage {
         let root = tidy::root()?;
-        return coverage::run(&root, &target(&root)?, &seeds);
+        let arguments: Vec<String> = seeds.into_iter().chain(args.tower_bft.then(|| "--tower-bft".into())).collect();
+        return coverage::run(&root, &target(&root)?, &arguments);
     }
     let mut command = cargo("run");
     command.args(["--quiet", "-p", "tandem-sim"]);
@@ -80,6 +84,9 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     }
     if args.alpenglow {
         command.arg("--alpenglow");
+    }
+    if args.tower_bft {
+        command.arg("--tower-bft");
     }
     let status = command.status().context("starting cargo")?;
     if !status.success() {

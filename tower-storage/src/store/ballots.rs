@@ -7,13 +7,14 @@ use {
         error::{RecordError, StoreError},
         tower::StoredTower,
     },
+    std::collections::BTreeSet,
     tandem_bls::Ballot,
     tandem_fence::{
-        ballots::{BALLOTS_SHAPE, BallotHead},
+        ballots::{BALLOTS_SHAPE, BallotHead, window_of},
         kv::Revision,
         protocol::{
-            BallotView, CloseBallots, Held, LookAtBallots, ReadBallotHead, ReadBallots, RecordBallots, Versioned,
-            WINDOWS_MAX,
+            BallotView, ClaimLeaderSlot, CloseBallots, Held, LookAtBallots, ReadBallotHead, ReadBallots, RecordBallots,
+            Versioned, WINDOWS_MAX,
         },
     },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Term},
@@ -69,6 +70,27 @@ pub(super) struct Ballots {
     revision: Revision,
 }
 
+/// The votes of one decision after the check, or the reason for its refusal.
+pub(super) type CheckedVotes = Result<Vec<Ballot>, RecordError>;
+
+/// A change of the vote history that is not written yet.
+#[derive(Clone)]
+pub(super) struct HistoryUpdate {
+    /// The revision of the head that the write compares.
+    before: Revision,
+    /// The history after the write.
+    book: Book,
+    /// The numbers of the leader windows to write, and of those to delete.
+    changed: BTreeSet<u64>,
+    deleted: Vec<u64>,
+}
+
+impl HistoryUpdate {
+    fn new(before: Revision, book: Book) -> Self {
+        Self { before, book, changed: BTreeSet::new(), deleted: Vec::new() }
+    }
+}
+
 impl Tenure {
     /// By either consensus.
     pub(super) fn last_vote(&self) -> Option<Slot> {
@@ -91,13 +113,12 @@ impl PromiseStore {
             Some(ballots) => ballots,
             None => {
                 let closed = floor.max(self.accepted.unwrap_or(0));
-                self.write_ballots(&held, 0, Book { closed, ..Book::default() }, &[], &[])?
+                self.write_history(&held, HistoryUpdate::new(0, Book { closed, ..Book::default() }), None)?
             }
         };
         let Book { closed, newest, .. } = ballots.book;
         // Nor is a block made for them: where a record was lost, so was the watermark.
-        let watermark = &mut self.tenure_mut()?.held.watermark;
-        *watermark = (*watermark).max(Some(closed).filter(|closed| *closed > 0)).max(newest);
+        self.tenure_mut()?.leader_slots.close_through(Some(closed).filter(|closed| *closed > 0).max(newest));
         let recorded = Recorded { closed, newest, ballots: ballots.book.open().collect() };
         self.tenure_mut()?.ballots = Some(ballots);
         Ok(recorded)
@@ -112,32 +133,67 @@ impl PromiseStore {
         }))
     }
 
-    /// Checks ballots with code of our own, writes them under our term, and only then promises them. Those that are in the record may be
-    /// promised again, which is how a new owner sends what the last one may not have sent.
-    pub fn record_ballots(&mut self, decision: BallotDecision) -> Result<PromisedBallots, RecordError> {
-        let (identity, vote_account) = (self.identity, self.vote_account);
-        if decision.identity != identity {
-            return Err(RecordError::WrongIdentity { expected: identity, found: decision.identity });
+    /// Checks each decision against the vote history and the decisions before it, with code that the voter does not
+    /// share. Returns the update to write, unless all were refused, and the votes or the refusal of each decision.
+    ///
+    /// A vote that is already recorded passes again. That is how a new owner sends what the last one may not have sent.
+    pub(super) fn check_decisions(&self, decisions: Vec<BallotDecision>) -> (Option<HistoryUpdate>, Vec<CheckedVotes>) {
+        let mut update: Option<HistoryUpdate> = None;
+        let mut root = 0;
+        let mut checked = Vec::new();
+        for decision in decisions {
+            checked.push(self.check_decision(update.as_ref(), &decision).map(|next| {
+                (update, root) = (Some(next), root.max(decision.root));
+                decision.ballots.iter().map(|cast| cast.ballot).collect()
+            }));
         }
-        if decision.vote_account != vote_account {
-            return Err(RecordError::WrongVoteAccount { expected: vote_account, found: decision.vote_account });
+        if let Some(update) = &mut update {
+            // A later decision's root may pass the votes of an earlier one. Those are written all the same.
+            update.deleted = update.book.close(root, &update.changed);
         }
-        let tenure = self.tenure()?;
-        let Some(Ballots { book, revision }) = &tenure.ballots else { return Err(RecordError::BallotsNotOpen) };
-        let (held, revision, mut book) = (tenure.held, *revision, book.clone());
-        let changed = book.cast(&decision.ballots)?;
-        let below = book.close(decision.root);
-        if book.windows.len() > WINDOWS_MAX {
+        (update, checked)
+    }
+
+    fn check_decision(
+        &self,
+        before: Option<&HistoryUpdate>,
+        decision: &BallotDecision,
+    ) -> Result<HistoryUpdate, RecordError> {
+        if decision.identity != self.identity {
+            return Err(RecordError::WrongIdentity { expected: self.identity, found: decision.identity });
+        }
+        if decision.vote_account != self.vote_account {
+            return Err(RecordError::WrongVoteAccount { expected: self.vote_account, found: decision.vote_account });
+        }
+        let Some(Ballots { book, revision }) = &self.tenure()?.ballots else { return Err(RecordError::BallotsNotOpen) };
+        let mut update = before.cloned().unwrap_or_else(|| HistoryUpdate::new(*revision, book.clone()));
+        update.changed.extend(update.book.cast(&decision.ballots)?);
+        // The write deletes a window that the root has passed, which makes room for one more.
+        let is_freeing = book.windows.range(..window_of(decision.root)).any(|(old, _)| !update.changed.contains(old));
+        if update.book.windows.len() > WINDOWS_MAX + usize::from(is_freeing) {
             return Err(RecordError::TooManyOpenSlots { closed: book.closed });
         }
-        // What is closed by now needs no writing.
-        let changed: Vec<u64> = changed.into_iter().filter(|number| book.windows.contains_key(number)).collect();
-        let ballots = self.write_ballots(&held, revision, book, &changed, &below)?;
-        let at = self.place(held.fence.term, ballots.revision);
+        Ok(update)
+    }
+
+    /// Writes checked votes, together with a leader slot claim if one is given. Returns the revision of the write.
+    pub(super) fn write_votes(
+        &mut self,
+        held: &Held,
+        update: HistoryUpdate,
+        claim: Option<&ClaimLeaderSlot>,
+    ) -> Result<Revision, RecordError> {
+        let ballots = self.write_history(held, update, claim)?;
+        let revision = ballots.revision;
         self.tenure_mut()?.ballots = Some(ballots);
         self.accepted = None;
-        let ballots = decision.ballots.iter().map(|cast| cast.ballot).collect();
-        Ok(PromisedBallots { identity, ballots, at })
+        Ok(revision)
+    }
+
+    /// Creates the proof for votes that the write at `at` has made durable.
+    pub(super) fn promise_votes(&self, ballots: Vec<Ballot>, at: PromisedAt) -> PromisedBallots {
+        let identity = self.identity;
+        PromisedBallots { identity, ballots, at }
     }
 
     /// All that is on record and open, whoever owns the identity. `None`: nobody ever voted by ballots here.
@@ -156,11 +212,11 @@ impl PromiseStore {
         let found = self.read_ballots(&held)?;
         let none = Book { closed: self.accepted.unwrap_or(0), ..Book::default() };
         let (mut book, revision) = found.map_or((none, 0), |ballots| (ballots.book, ballots.revision));
-        let changed: Vec<u64> = book.take_in(root, said)?.into_iter().collect();
+        let changed = book.take_in(root, said)?;
         if changed.len() > IMPORTED_MAX || book.windows.len() > WINDOWS_MAX {
             return Err(RecordError::TooManyOpenSlots { closed: book.closed });
         }
-        self.write_ballots(&held, revision, book, &changed, &[]).map(drop)
+        self.write_history(&held, HistoryUpdate { changed, ..HistoryUpdate::new(revision, book) }, None).map(drop)
     }
 
     /// Whatever was said of slots up to this one, and may be missing here, is never contradicted. Nothing to do where there is no record: the next owner
@@ -197,20 +253,19 @@ impl PromiseStore {
         self.answered(CloseBallots::new(&self.keys, owners, revision, head))
     }
 
-    fn write_ballots(
+    fn write_history(
         &mut self,
         held: &Held,
-        before: Revision,
-        book: Book,
-        changed: &[u64],
-        below: &[u64],
+        update: HistoryUpdate,
+        claim: Option<&ClaimLeaderSlot>,
     ) -> Result<Ballots, RecordError> {
+        let HistoryUpdate { before, book, changed, deleted } = update;
         let nonce = self.pace.nonce();
         let (closed, newest) = (book.closed, book.newest);
         let head = BallotHead { shape: BALLOTS_SHAPE, term: held.fence.term, nonce, closed, newest };
-        let changed = changed.iter().filter_map(|number| Some((*number, book.windows.get(number)?)));
-        let write = RecordBallots::new(&self.keys, held.fence, before, head, changed, below.iter().copied());
-        let revision = self.write(write)?;
+        let changed = changed.iter().map(|number| (*number, &book.windows[number]));
+        let write = RecordBallots::new(&self.keys, held.fence, before, head, changed, deleted.into_iter());
+        let revision = self.write(claim.into_iter().fold(write, RecordBallots::with_claim))?;
         self.newest_vote = self.newest_vote.max(newest);
         Ok(Ballots { book, revision })
     }

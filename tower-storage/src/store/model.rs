@@ -45,7 +45,7 @@ fn breaks_within(bound: Bound, plant: Plant, properties: &[&'static str]) {
 }
 
 fn wishes(claims: u8, votes: u8, slots: u8, releases: u8) -> Wishes {
-    Wishes { identity: 0, claims, votes, slots, releases }
+    Wishes { identity: 0, claims, votes, slots, releases, claims_ahead: false }
 }
 
 /// The same under another identity of the vote account.
@@ -57,6 +57,14 @@ fn under(identity: usize, wishes: Wishes) -> Wishes {
 fn two_nodes() {
     holds(Bound { nodes: vec![wishes(2, 2, 1, 1), wishes(1, 1, 1, 0)], agaves: 0, faults: 1, crashes: 1 });
     holds(Bound { nodes: vec![wishes(1, 2, 1, 1), wishes(1, 1, 1, 0)], agaves: 0, faults: 2, crashes: 0 });
+}
+
+/// Whatever is lost, late or crashes, a slot is claimed a second time only after its first claim was destroyed unused.
+#[test]
+fn leader_slots_are_claimed_ahead_and_given_back() {
+    let ahead = |claims, slots, releases| Wishes { claims_ahead: true, ..wishes(claims, 0, slots, releases) };
+    holds(Bound { nodes: vec![ahead(2, 2, 1), ahead(1, 1, 1)], agaves: 0, faults: 1, crashes: 1 });
+    holds(Bound { nodes: vec![ahead(1, 1, 1), ahead(1, 2, 0)], agaves: 0, faults: 2, crashes: 0 });
 }
 
 #[test]

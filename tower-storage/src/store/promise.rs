@@ -1,7 +1,6 @@
-//! The two constructors that the safety of this product hangs on. Nothing outside this file can make a [`Promised`] or
-//! a [`LeaderSlotClaim`]: their fields are private to it, they are neither `Clone` nor `Default`, and each is built in
-//! exactly one place, the line after the store confirmed the write under our term. A signature for the identity needs
-//! one of them. So a signature that was not promised does not compile.
+//! The values that allow a Tower vote or a block to be signed. Nothing outside this file can create a [`Promised`] or a
+//! [`LeaderSlotClaim`]: their fields are private, they are neither `Clone` nor `Default`, and each is built in exactly
+//! one place, after the store has confirmed the write under our term.
 
 use {
     super::{PromiseStore, Tenure},
@@ -11,10 +10,7 @@ use {
         error::RecordError,
         tower::{StoredTower, TowerSigner},
     },
-    tandem_fence::{
-        kv::Revision,
-        protocol::{ClaimLeaderSlot, RecordVote},
-    },
+    tandem_fence::{kv::Revision, protocol::RecordVote},
     tandem_types::{Pubkey, Slot, Term},
 };
 
@@ -50,7 +46,7 @@ impl Promised {
 
 /// Proof that no other block for this slot was or will be signed for the identity.
 #[derive(PartialEq, Eq, Debug)]
-#[must_use = "a claimed slot can never be claimed again"]
+#[must_use = "a slot whose claim is dropped can never be claimed again"]
 pub struct LeaderSlotClaim {
     identity: Pubkey,
     slot: Slot,
@@ -105,25 +101,44 @@ impl PromiseStore {
         Ok(Promised { decision, at: self.place(term, revision) })
     }
 
-    /// Moves the watermark to `slot` under our term; only then may a block for it be signed.
-    pub fn claim_leader_slot(&mut self, slot: Slot) -> Result<LeaderSlotClaim, RecordError> {
-        let identity = self.identity;
-        let held = self.tenure()?.held;
-        let nonce = self.pace.nonce();
-        let Some(write) = ClaimLeaderSlot::new(&self.keys, &held, slot, nonce) else {
-            let watermark = held.watermark.unwrap_or(0);
-            return Err(RecordError::SlotNotAboveWatermark { slot, watermark });
-        };
-        let revision = self.write(write)?;
+    /// Creates the claim of a slot. `at` is the write that has moved the watermark over it under our term.
+    pub(super) fn issue_claim(&mut self, slot: Slot, at: PromisedAt) -> Result<LeaderSlotClaim, RecordError> {
         let tenure = self.tenure_mut()?;
-        tenure.held.window_revision = revision;
-        tenure.held.watermark = Some(slot);
-        let term = tenure.held.fence.term;
-        self.highest_watermark = self.highest_watermark.max(Some(slot));
-        Ok(LeaderSlotClaim { identity, slot, at: self.place(term, revision) })
+        assert!(tenure.held.watermark >= Some(slot), "a leader slot is durably claimed before its block is signed");
+        tenure.leader_slots.issue(slot);
+        Ok(LeaderSlotClaim { identity: self.identity, slot, at })
+    }
+
+    /// Destroys a claim that was not used, so that its slot can be claimed again: by this owner, or after a release by
+    /// the next one. Taking the claim by value proves that no block was or will be signed with it.
+    pub fn give_back(&mut self, claim: LeaderSlotClaim) {
+        let is_of_store = claim.identity == self.identity && Some(claim.at.store_id) == self.knowledge.store_id;
+        if let Ok(tenure) = &mut self.tenure
+            && is_of_store
+            && claim.at.term == tenure.held.fence.term
+            && claim.at.revision > tenure.held.fence.owner_revision
+        {
+            tenure.leader_slots.give_back(claim.slot);
+        }
+    }
+
+    /// Makes the leader slots that the previous owner gave back claimable in this term. A validator calls this after
+    /// its claim. Tools do not, because they may import blocks that other software has made for those slots.
+    pub fn reopen_given_back_slots(&mut self) {
+        if let Ok(tenure) = &mut self.tenure {
+            tenure.leader_slots.reopen_given_back();
+        }
     }
 
     pub(super) fn place(&self, term: Term, revision: Revision) -> PromisedAt {
         PromisedAt { store_id: self.knowledge.store_id.unwrap_or(0), term, revision }
+    }
+}
+
+#[cfg(test)]
+impl LeaderSlotClaim {
+    /// Duplicates the claim for the model checker, which runs each step of a process from a copy.
+    pub(super) fn copy(&self) -> Self {
+        Self { ..*self }
     }
 }

@@ -1,39 +1,52 @@
-//! What the promise shell wants of its surroundings.
+//! The interface through which the promise shell reaches the node or the simulator.
 
 use {
+    crate::{store_worker::StoreRequest, voter::VoterInput},
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_identity::{BallotVoter, SignedBallots, SignedVote},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError, Recorded},
-    tandem_types::{Pubkey, Slot, Term, Tick, UnixMillis},
-    tandem_vote::DecisionId,
-    tandem_votor::RecordId,
+    tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
+    tandem_types::{Pubkey, Slot, Tick},
 };
 
-/// What the promise shell needs of the node, or of the world, around it. An error ends the node.
+/// Why a vote that the voter has decided was not sent.
+#[derive(Clone, Copy, Debug)]
+pub enum MissedVote<'a> {
+    /// This machine is not the owner any more.
+    NotOwner,
+    /// The store has not recorded the vote.
+    Refused(&'a RecordError),
+    /// The vote is recorded, but its key is missing or locked.
+    NotSigned,
+}
+
+/// Performs the promise shell's effects. No method waits for the store. An error ends the node.
 pub trait PromisePort {
+    /// Reads the monotonic clock.
     fn now(&mut self) -> Tick;
-    fn wall_clock(&mut self) -> UnixMillis;
-    /// Whose key signs votes of this slot, by the tip's view of the vote account.
+    /// Hands a request to the store worker. Its result must come back as `PromiseInput::Completed`.
+    fn submit(&mut self, request: StoreRequest) -> Result<(), Failure>;
+    /// Returns the authorized voter for a Tower vote in `slot`, by the tip's view of the vote account.
     fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey>;
-    /// The same for ballots of Alpenglow.
+    /// Returns which key signs Alpenglow votes in `slot`.
     fn ballot_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<BallotVoter>;
-    /// Writes the vote to the release log, then sends it to the leaders and to gossip.
+    /// Writes a Tower vote to the release log, then sends it to the leaders and to gossip.
     fn release(&mut self, vote: SignedVote) -> Result<(), Failure>;
+    /// Writes Alpenglow votes to the release log, then sends them to all voters.
+    fn release_ballots(&mut self, ballots: &SignedBallots) -> Result<(), Failure>;
+    /// Sends an event to the role shell.
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
+    /// Gives the role shell the store's answer to a successful claim of the identity.
     fn claimed(&mut self, claim: Claim) -> Result<(), Failure>;
-    /// Exactly one answer to each decision.
-    fn answer_vote(&mut self, id: DecisionId, recorded: bool) -> Result<(), Failure>;
-    /// What is in the store of ballots, for the ballot shell.
-    fn ballots_opened(&mut self, term: Term, recorded: Recorded) -> Result<(), Failure>;
-    /// Writes the ballots to the release log, sends them to all voters, and gives them to the ballot shell, which counts them too.
-    fn release_ballots(&mut self, ballots: SignedBallots) -> Result<(), Failure>;
-    /// Exactly one answer to each order with a number.
-    fn answer_ballots(&mut self, id: RecordId, recorded: bool) -> Result<(), Failure>;
-    /// Exactly one answer to each slot that was asked for.
+    /// Sends an input to the voter. Each vote request with an id is answered exactly once.
+    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
+    /// Gives the producer the claim that it has asked for, or tells it that there is none.
     fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure>;
+    /// Counts a refusal of the store.
     fn refused(&mut self, error: &RecordError);
-    /// A vote has just left: when its block was frozen, when it came here, and how long the store took.
-    fn vote_took(&mut self, frozen_at: Tick, record_from: Tick, record: Duration);
+    /// Counts a vote that was not sent.
+    fn missed(&mut self, why: MissedVote<'_>);
+    /// Measures a vote that has just been sent: when its block was frozen, when it was queued, and the store's time.
+    fn vote_took(&mut self, frozen_at: Tick, queued_at: Tick, record: Duration);
 }

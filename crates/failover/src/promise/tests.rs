@@ -1,174 +1,158 @@
-//! Which ballots leave, and what the role shell hears of them.
+//! The promise shell with a real store worker, which the test runs one request at a time.
 
-use {
-    super::*,
-    crate::orders::BallotOrder,
-    std::{
-        collections::BTreeMap,
-        sync::{Arc, Mutex},
-        time::Duration,
-    },
-    tandem_bls::Ballot,
-    tandem_fence::{
-        kv::{Kv, KvError, Txn, TxnReply},
-        memory::Memory,
-    },
-    tandem_identity::{BallotVoter, SignedBallots, SignedVote, Vault},
-    tandem_tower_storage::{Cast, Claim, LeaderSlotClaim, Limits, Opening, Recorded, SystemPace},
-    tandem_types::{Hash, Keypair, Signer, Term, UnixMillis},
-    tandem_vote::DecisionId,
-    tandem_votor::RecordId,
-};
+mod rig;
 
-struct Store(Memory);
+use {super::*, crate::upcoming::UpcomingSlots, rig::Rig, tandem_role::event::ReadId, tandem_types::Slot};
 
-impl Kv for Store {
-    fn txn(&mut self, txn: &Txn, _: Duration) -> Result<TxnReply, KvError> {
-        Ok(self.0.apply(txn))
-    }
-
-    fn describe(&self) -> String {
-        "test".into()
-    }
+fn upcoming(slots: impl IntoIterator<Item = Slot>, current: Slot) -> PromiseInput {
+    let slot_time = Duration::from_millis(200);
+    PromiseInput::UpcomingSlots(UpcomingSlots { slots: slots.into_iter().collect(), current, step: 4, slot_time })
 }
 
-struct Forgetful;
-
-impl Keeper for Forgetful {
-    fn keep(&mut self, _: &Known, _: When) -> Result<(), Failure> {
-        Ok(())
-    }
+fn read() -> PromiseInput {
+    PromiseInput::Store(StoreCommand::Read { read: ReadId(1) })
 }
 
-/// What has left, and what the role shell was told of it.
-#[derive(Clone, Default)]
-struct Wires(Arc<Mutex<Vec<String>>>);
-
-impl Wires {
-    fn say(&self, what: &str) -> Result<(), Failure> {
-        self.0.lock().unwrap().push(what.to_owned());
-        Ok(())
-    }
-
-    fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().unwrap())
-    }
+#[test]
+fn a_vote_is_not_sent_before_the_store_has_answered() {
+    let mut rig = Rig::owner();
+    rig.skip(Some(0), &[4]);
+    assert!(rig.events().is_empty());
+    assert_eq!(rig.finish_request(), ["sent [4]", "released", "recorded 0"]);
 }
 
-/// The account's voter up to slot 7. From then on it has another, whose key is not here.
-fn voter() -> Keypair {
-    Keypair::new_from_array([2; 32])
+#[test]
+fn everything_that_waits_shares_the_next_transaction_with_claims_first() {
+    let mut rig = Rig::owner();
+    let before = rig.revision();
+    rig.skip(Some(0), &[1]);
+    rig.skip(Some(1), &[2]);
+    rig.skip(Some(2), &[3]);
+    rig.tell(PromiseInput::ClaimSlot(4));
+    assert_eq!(rig.finish_request(), ["sent [1]", "released", "recorded 0"]);
+    assert_eq!(
+        rig.finish_request(),
+        ["claim 4", "sent [2]", "released", "recorded 1", "sent [3]", "released", "recorded 2"]
+    );
+    assert!(rig.is_idle() && rig.revision() == before + 2);
 }
 
-impl PromisePort for Wires {
-    fn now(&mut self) -> Tick {
-        Tick::ZERO
-    }
+#[test]
+fn a_burst_of_votes_is_split_into_transactions_that_etcd_takes() {
+    let mut rig = Rig::owner();
+    let before = rig.revision();
+    (0..200).for_each(|id| rig.skip(Some(id), &[4 * id + 4]));
+    let answers: Vec<String> = rig.finish_all().into_iter().filter(|event| event.starts_with("recorded")).collect();
+    assert_eq!(answers, (0..200).map(|id| format!("recorded {id}")).collect::<Vec<_>>());
+    assert_eq!(rig.revision() - before, 5, "one vote, then 199 in batches of 64");
+}
 
-    fn wall_clock(&mut self) -> UnixMillis {
-        UnixMillis(0)
-    }
+#[test]
+fn votes_overtake_a_read_once() {
+    let mut rig = Rig::owner();
+    rig.skip(Some(0), &[1]);
+    rig.tell(read());
+    rig.skip(Some(1), &[2]);
+    rig.finish_request();
+    rig.skip(Some(2), &[3]);
+    assert_eq!(rig.finish_request()[0], "sent [2]");
+    assert_eq!(rig.finish_request(), ["read"], "steady voting does not starve the read");
+    assert_eq!(rig.finish_request()[0], "sent [3]");
+}
 
-    fn authorized_voter(&mut self, _: &Pubkey, slot: Slot) -> Option<Pubkey> {
-        Some(if slot <= 7 { voter().pubkey() } else { Pubkey::default() })
-    }
+#[test]
+fn a_halt_waits_for_earlier_votes_and_refuses_later_ones() {
+    let mut rig = Rig::owner();
+    rig.skip(Some(0), &[1]);
+    rig.skip(Some(1), &[2]);
+    rig.tell(PromiseInput::Store(StoreCommand::HaltVotes));
+    rig.skip(Some(2), &[3]);
+    rig.finish_request();
+    assert_eq!(rig.finish_request(), ["sent [2]", "released", "recorded 1", "settled", "refused 2"]);
+}
 
-    fn ballot_voter(&mut self, account: &Pubkey, slot: Slot) -> Option<BallotVoter> {
-        self.authorized_voter(account, slot).map(BallotVoter::Authorized)
-    }
+#[test]
+fn a_slot_that_was_claimed_ahead_needs_no_store() {
+    let mut rig = Rig::owner();
+    rig.tell(upcoming((4..8).chain(12..16), 0));
+    assert!(rig.finish_all().is_empty());
+    // The store hangs on this vote.
+    rig.skip(Some(0), &[3]);
+    (4..8).for_each(|slot| rig.tell(PromiseInput::ClaimSlot(slot)));
+    assert_eq!(rig.events(), ["claim 4", "claim 5", "claim 6", "claim 7"]);
+    rig.tell(PromiseInput::ClaimSlot(12));
+    assert!(rig.events().is_empty(), "with a fast store only the next window is claimed ahead");
+    rig.tell(PromiseInput::ClaimSlot(4));
+    let answers = rig.finish_all();
+    assert_eq!(answers[answers.len() - 2..], ["no claim 4", "claim 12"]);
+}
 
-    fn release(&mut self, _: SignedVote) -> Result<(), Failure> {
-        Ok(())
-    }
+#[test]
+fn a_slot_that_is_asked_for_while_it_is_being_claimed_is_answered_once() {
+    let mut rig = Rig::owner();
+    rig.tell(upcoming(4..8, 4));
+    rig.tell(PromiseInput::ClaimSlot(4));
+    assert_eq!(rig.finish_request(), ["claim 4"]);
+    assert!(rig.is_idle());
+}
 
-    fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
-        match event {
-            RoleEvent::VoteReleased => self.say("released"),
-            RoleEvent::VoteUnreleased { .. } => self.say("unreleased"),
-            _other => Ok(()),
+#[test]
+fn a_planned_handover_gives_back_the_slots_that_were_not_begun() {
+    let mut old = Rig::owner();
+    old.tell(upcoming(4..12, 4));
+    old.finish_all();
+    [4, 5].into_iter().for_each(|slot| old.tell(PromiseInput::ClaimSlot(slot)));
+    let unused = old.pop_claim();
+    old.tell(PromiseInput::ReturnClaims(vec![unused]));
+    old.tell(PromiseInput::Store(StoreCommand::HaltVotes));
+    old.tell(PromiseInput::Store(StoreCommand::Release { reason: "test".into() }));
+    old.finish_all();
+
+    let mut new = old.successor();
+    new.tell(upcoming(4..12, 4));
+    [4, 5, 11].into_iter().for_each(|slot| new.tell(PromiseInput::ClaimSlot(slot)));
+    assert_eq!(new.finish_all(), ["no claim 4", "claim 5", "claim 11"]);
+}
+
+#[test]
+fn after_a_pause_of_the_process_a_slot_needs_a_new_write() {
+    for is_in_flight in [false, true] {
+        let mut rig = Rig::owner();
+        rig.tell(upcoming(4..8, 4));
+        if !is_in_flight {
+            rig.finish_all();
         }
+        rig.tell(PromiseInput::ReturnClaims(Vec::new()));
+        rig.tell(PromiseInput::ClaimSlot(4));
+        assert!(rig.events().is_empty());
+        if is_in_flight {
+            assert!(rig.finish_request().is_empty());
+        }
+        assert_eq!(rig.finish_all(), ["claim 4"]);
     }
+}
 
-    fn claimed(&mut self, _: Claim) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    fn answer_vote(&mut self, _: DecisionId, _: bool) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    fn ballots_opened(&mut self, _: Term, _: Recorded) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    fn release_ballots(&mut self, ballots: SignedBallots) -> Result<(), Failure> {
-        let slots: Vec<Slot> = ballots.ballots().iter().map(|(ballot, _)| ballot.slot()).collect();
-        self.say(&format!("{slots:?}"))
-    }
-
-    fn answer_ballots(&mut self, _: RecordId, _: bool) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    fn answer_slot(&mut self, _: Slot, _: Option<LeaderSlotClaim>) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    fn refused(&mut self, error: &RecordError) {
-        panic!("{error}");
-    }
-
-    fn vote_took(&mut self, _: Tick, _: Tick, _: Duration) {}
+#[test]
+fn a_fenced_owner_hands_out_no_claim_that_it_made_ahead() {
+    let mut old = Rig::owner();
+    old.tell(upcoming(4..8, 4));
+    old.finish_all();
+    let _new = old.successor();
+    old.skip(Some(0), &[3]);
+    assert_eq!(old.finish_all(), ["fenced", "refused 0"]);
+    old.tell(PromiseInput::ClaimSlot(4));
+    assert_eq!(old.events(), ["no claim 4"]);
 }
 
 #[test]
 fn an_owner_that_cannot_sign_its_newest_ballots_says_so_however_often_it_repeats_old_ones() {
-    let vault = Arc::new(Vault::new(Keypair::new_from_array([1; 32])));
-    let identity = vault.hold_identity(Keypair::new_from_array([3; 32]));
-    vault.add_voter(voter());
-    let (vote_account, instance) = (Pubkey::new_from_array([9; 32]), InstanceId([0; 16]));
-    let open = move |identity: &Pubkey| {
-        let limits = Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(1) };
-        let opening = Opening { genesis_hash: Hash::default(), identity: *identity, vote_account, instance, limits };
-        let memory = Memory { store_id: 1, revision: 1, entries: BTreeMap::new() };
-        let store = PromiseStore::open(Box::new(Store(memory)), Box::new(SystemPace::start()), opening);
-        Ok((store, Box::new(Forgetful) as Box<dyn Keeper>))
+    let mut rig = Rig::owner();
+    let mut skip = |id, slots: &[Slot]| {
+        rig.skip(id, slots);
+        rig.finish_all()
     };
-    let wires = Wires::default();
-    let signature = Signature {
-        instance,
-        host: String::new(),
-        version: String::new(),
-        preference: Preference::Primary,
-        require_tower: false,
-    };
-    let setup = PromiseSetup {
-        keys: vault.vote_keys(),
-        open: Box::new(open),
-        signature,
-        vote_account: Some(vote_account),
-        shred_version: 0,
-        identity: Some(identity),
-    };
-    let mut shell = PromiseShell::new(wires.clone(), setup).unwrap();
-    let claim = StoreCommand::Claim {
-        owner_revision: 0,
-        term_seen: Term(0),
-        previous_host: None,
-        reason: String::new(),
-        slot: 0,
-    };
-    shell.take(PromiseInput::Store(claim)).unwrap();
-    shell.take(PromiseInput::Store(StoreCommand::Resume { permit: vault.unlock(Term(1)) })).unwrap();
-    shell.take(PromiseInput::OpenBallots { term: Term(1), floor: 0 }).unwrap();
-    let mut order = |id: Option<u64>, slots: &[Slot]| {
-        let ballots = slots.iter().map(|slot| Cast { ballot: Ballot::Skip { slot: *slot }, parent: None }).collect();
-        let order = BallotOrder { id: id.map(RecordId), ballots, root: 0, frozen_at: None };
-        shell.take(PromiseInput::Ballots(order)).unwrap();
-        wires.take()
-    };
-    assert_eq!(order(Some(0), &[6, 7]), ["[6, 7]", "released"]);
-    assert_eq!(order(Some(1), &[8]), ["unreleased"]);
-    assert_eq!(order(None, &[6, 7]), ["[6, 7]"], "that says nothing of how it goes now");
-    assert_eq!(order(None, &[7, 8]), ["[7]", "unreleased"], "and a missing key keeps back its own slots only");
+    assert_eq!(skip(Some(0), &[998, 999]), ["sent [998, 999]", "released", "recorded 0"]);
+    assert_eq!(skip(Some(1), &[1000]), ["unreleased", "recorded 1"]);
+    assert_eq!(skip(None, &[998, 999]), ["sent [998, 999]"], "a repeat says nothing about new votes");
+    assert_eq!(skip(None, &[999, 1000]), ["sent [999]", "unreleased"], "a missing key holds back its own slots only");
 }

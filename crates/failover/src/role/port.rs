@@ -2,7 +2,7 @@
 
 use {
     super::AutoSetup,
-    crate::{errand::Errand, orders::StoreCommand},
+    crate::{errand::Errand, orders::StoreCommand, voter::VoterInput},
     tandem_env::exit::Failure,
     tandem_identity::Permit,
     tandem_role::{
@@ -10,7 +10,7 @@ use {
         status::ExitStatus,
     },
     tandem_tower_storage::{StoredTower, Tower},
-    tandem_types::{Keypair, Pubkey, Slot, Term, Tick, UnixMillis},
+    tandem_types::{Keypair, Pubkey, Slot, Tick, UnixMillis},
     tandem_vote::Adopted,
 };
 
@@ -33,13 +33,8 @@ pub trait RolePort {
     /// False: the errands before are not done yet, and this one was dropped.
     fn errand(&mut self, errand: Errand) -> bool;
 
-    /// Under Alpenglow, to the ballot shell, answered by `RoleShell::prepared`. `outlives`: what owners before us may have voted for, where there is
-    /// no record. False: the cluster votes by towers.
-    fn prepare_ballots(&mut self, term: Term, outlives: Option<Slot>) -> Result<bool, Failure>;
-    /// To the vote shell, answered by `RoleShell::prepared`.
-    fn prepare(&mut self, term: Term, identity: Pubkey, adopted: Adopted) -> Result<(), Failure>;
-    fn activate_vote(&mut self) -> Result<(), Failure>;
-    fn stand_down(&mut self) -> Result<(), Failure>;
+    /// Sends an input to the voter.
+    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
     fn allow_lead(&mut self, identity: Pubkey, permit: Permit) -> Result<(), Failure>;
     /// Answered by `Event::LeaderSlotDone`.
     fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure>;

@@ -9,8 +9,8 @@
 
 use {
     super::{
-        Fault, Fence, Operation, Quarantine, Shape, Versioned, get, get_all, insist_on_own, owned, record, still_own,
-        unchanged, view_of,
+        ClaimLeaderSlot, Fault, Fence, Operation, Quarantine, Shape, Versioned, get, get_all, insist_on_own, owned,
+        record, still_own, unchanged, view_of,
     },
     crate::{
         ballots::{BallotHead, WindowBallots},
@@ -154,6 +154,16 @@ impl RecordBallots {
         );
         then.extend(closed.map(|number| Op::Delete { key: keys.ballot_window(number) }));
         Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: Shape::of(keys), fence, before, head }
+    }
+
+    /// Adds a leader slot claim to this transaction. Both happen or neither does, so the head's nonce resolves an
+    /// unknown outcome for both.
+    pub fn with_claim(mut self, claim: &ClaimLeaderSlot) -> Self {
+        let Txn { compares, then, .. } = claim.txn();
+        let missing: Vec<_> = compares.iter().filter(|compare| !self.txn.compares.contains(compare)).cloned().collect();
+        self.txn.compares.extend(missing);
+        self.txn.then.extend(then.iter().filter(|op| matches!(op, Op::Put { .. })).cloned());
+        self
     }
 }
 

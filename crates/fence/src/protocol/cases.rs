@@ -67,18 +67,14 @@ fn a_paused_owner_wakes_up_fenced() {
     let fault = InFlight::new(vote).handle(&mut knowledge, Ok(reply)).expect_err("fenced");
     assert!(fault.to_string().contains("term 2 belongs to node2"), "{fault}");
 
-    let slot = ClaimLeaderSlot::new(&keys(), &old, 5, Nonce(1)).unwrap();
+    let slot = ClaimLeaderSlot::new(&keys(), &old, 5, Nonce(1));
     let reply = store.apply(slot.txn());
     assert!(matches!(InFlight::new(slot).handle(&mut knowledge, Ok(reply)), Err(Fault::Fenced { .. })));
     assert!(!store.entries.contains_key(&keys().tower()) && !store.entries.contains_key(&keys().window()));
 
-    // The new owner is at W = 9: neither that slot nor an older one can be asked for again.
+    // The watermark never goes down, not even for the claim of a slot that was given back.
     let held = Held { watermark: Some(9), ..new };
-    assert!(
-        ClaimLeaderSlot::new(&keys(), &held, 9, Nonce(2)).is_none()
-            && ClaimLeaderSlot::new(&keys(), &held, 8, Nonce(2)).is_none()
-    );
-    assert!(ClaimLeaderSlot::new(&keys(), &held, 10, Nonce(2)).is_some());
+    assert_eq!([8, 9, 10].map(|slot| ClaimLeaderSlot::new(&keys(), &held, slot, Nonce(2)).watermark()), [9, 9, 10]);
 }
 
 /// etcd restored from a backup, then written on until the revisions match by chance.

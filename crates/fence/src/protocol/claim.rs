@@ -242,6 +242,16 @@ impl Release {
         };
         Self { txn, fence, shape: Shape::of(keys) }
     }
+
+    /// Also gives back the claimed leader slots above `highest_used`, if there are any.
+    pub fn giving_back(mut self, keys: &Keys, held: &Held, highest_used: Slot, nonce: Nonce) -> Self {
+        if let Some(watermark) = held.watermark.filter(|watermark| *watermark > highest_used) {
+            let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: Some(highest_used) };
+            self.txn.compares.push(unchanged(keys.window(), held.window_revision));
+            self.txn.then.push(Op::Put { key: keys.window(), value: window.encode() });
+        }
+        self
+    }
 }
 
 impl Operation for Release {

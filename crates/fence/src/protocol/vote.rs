@@ -68,7 +68,7 @@ impl Operation for RecordVote {
     }
 }
 
-/// Moves the watermark up to a slot. Its output is the revision the next move must compare.
+/// Raises the watermark to cover a leader slot. Its output is the revision that the next claim must compare.
 #[derive(Clone, Debug)]
 pub struct ClaimLeaderSlot {
     txn: Txn,
@@ -79,12 +79,10 @@ pub struct ClaimLeaderSlot {
 }
 
 impl ClaimLeaderSlot {
-    /// None if `slot` is not above the watermark: W never goes down, and no slot is claimed twice.
-    pub fn new(keys: &Keys, held: &Held, slot: Slot, nonce: Nonce) -> Option<Self> {
-        if held.watermark.is_some_and(|watermark| slot <= watermark) {
-            return None;
-        }
-        let window = WindowRecord { term: held.fence.term, watermark: slot, nonce };
+    /// Builds the write. A slot that was given back lies below the watermark, which then stays where it is.
+    pub fn new(keys: &Keys, held: &Held, slot: Slot, nonce: Nonce) -> Self {
+        let watermark = slot.max(held.watermark.unwrap_or(0));
+        let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: None };
         let mut compares = owned(keys, &held.fence);
         // Owner and vote account: a claim writes both, so either alone still refuses what is older.
         compares.push(unchanged(keys.window(), held.window_revision));
@@ -93,7 +91,12 @@ impl ClaimLeaderSlot {
             then: vec![Op::Put { key: keys.window(), value: window.encode() }, get(keys.owner())],
             otherwise: get_all(keys),
         };
-        Some(Self { txn, shape: Shape::of(keys), fence: held.fence, before: held.window_revision, window })
+        Self { txn, shape: Shape::of(keys), fence: held.fence, before: held.window_revision, window }
+    }
+
+    /// Returns the watermark that this operation writes.
+    pub fn watermark(&self) -> Slot {
+        self.window.watermark
     }
 }
 

@@ -17,7 +17,7 @@ use {
     tandem_net::{DatagramPeers, DatagramSender, PeerDatagram, TpuIdentity},
     tandem_node::{
         stage::{ExitLatch, StageThread},
-        stages::ballots::{BallotPorts, BallotStage},
+        stages::ballots::{BallotPorts, BallotStage, VotorLinks},
         topology::{BallotsOut, VoteInput},
     },
     tandem_types::{BlockId, Hash, Pubkey, Signer, Slot},
@@ -36,7 +36,10 @@ pub fn measure(cluster: Cluster) -> Outcome {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let sender =
         DatagramSender::spawn(runtime.handle(), port().socket()?, &TpuIdentity::new(&leader()), Arc::default())?;
-    let (out, links) = (BallotsOut::of(&world.writers), (readers.ballot_packets, readers.ballots));
+    let (out, links) = (
+        BallotsOut::of(&world.writers),
+        VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter },
+    );
     let (ports, bell) = (BallotPorts { peers: DatagramPeers::default(), sender }, &world.bells.ballots);
     let stage = BallotStage::new(world.shared.clone(), out, links, ports, bell, &world.root)?;
     let exit = ExitLatch::default();

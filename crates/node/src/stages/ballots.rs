@@ -24,7 +24,7 @@ use {
     tandem_bank::Bank,
     tandem_bls::{Ballot, SignatureSum},
     tandem_env::{Doorbell, Rx, exit::Failure},
-    tandem_failover::BallotShell,
+    tandem_failover::{BallotShell, VoterInput},
     tandem_identity::SignedBallots,
     tandem_net::{DatagramPeers, DatagramSender, PeerDatagram},
     tandem_types::{Epoch, Slot, Tick},
@@ -36,6 +36,7 @@ use {
 pub struct BallotStage {
     packets: Rx<PeerDatagram>,
     inbox: Rx<BallotInput>,
+    voter: Rx<VoterInput>,
     intake: Intake,
     shell: BallotShell,
     pay: Pay<SignatureSum>,
@@ -44,6 +45,13 @@ pub struct BallotStage {
     /// Epochs whose voters the shell knows.
     epochs: BTreeSet<Epoch>,
     next_look: Tick,
+}
+
+/// The links that the Votor stage reads.
+pub struct VotorLinks {
+    pub packets: Rx<PeerDatagram>,
+    pub blocks: Rx<BallotInput>,
+    pub voter: Rx<VoterInput>,
 }
 
 /// How this node and the other voters reach each other.
@@ -58,16 +66,18 @@ impl BallotStage {
     pub fn new(
         shared: Shared,
         out: BallotsOut,
-        (packets, inbox): (Rx<PeerDatagram>, Rx<BallotInput>),
+        links: VotorLinks,
         ports: BallotPorts,
         bell: &Doorbell,
         root: &Bank,
     ) -> io::Result<Self> {
+        let VotorLinks { packets, blocks: inbox, voter } = links;
         let checks = Checks::start(shared.views.shred_version, bell)?;
         let start = Start { root: block_of(root), epochs: Vec::new() };
         Ok(Self {
             packets,
             inbox,
+            voter,
             intake: Intake::new(shared.clone(), ports.peers.clone(), checks),
             shell: BallotShell::new(shared.clock.now(), start),
             pay: Pay::default(),
@@ -97,29 +107,29 @@ impl BallotStage {
         Ok(())
     }
 
-    fn take(&mut self, now: Tick, root: &Bank, input: BallotInput) -> Result<(), Failure> {
+    fn take(&mut self, now: Tick, input: BallotInput) -> Result<(), Failure> {
         let (shell, wires) = (&mut self.shell, &mut self.wires);
         match input {
             BallotInput::Frozen { block, parent, at } => shell.frozen(now, (block, parent), at, wires),
             BallotInput::Certificates(certificates) => {
                 certificates.into_iter().try_for_each(|it| shell.event(now, Event::Certificate(it), wires))
             }
-            BallotInput::Prepare { term, outlives } => shell.prepare(term, outlives, wires),
-            BallotInput::Activate => {
-                // Who speaks under a new name is to be heard at once.
-                self.next_look = now;
-                shell.activate(now, wires)
-            }
-            BallotInput::StandDown => shell.stand_down(now, wires),
             BallotInput::OwnBegun(slot) => {
                 let paid = slot.checked_sub(PAID_AFTER).and_then(|paid| Some((paid, self.pay.of(paid)?)));
                 let footer = Box::new(footer(&shell.finality(), paid));
                 wires.answer_producer(ProducerInput::Votes { slot, footer })
             }
-            BallotInput::Opened { term, recorded } => shell.opened(term, recorded, wires),
-            BallotInput::Answered { id, recorded } => shell.answered(now, id, recorded, wires),
-            BallotInput::Signed(ballots) => self.count_own(now, root, &ballots),
         }
+    }
+
+    fn take_voter_input(&mut self, now: Tick, root: &Bank, input: VoterInput) -> Result<(), Failure> {
+        match &input {
+            VoterInput::Signed(ballots) => return self.count_own(now, root, ballots),
+            // The connections to the other voters are made at once under the new identity.
+            VoterInput::Activate => self.next_look = now,
+            _other => {}
+        }
+        self.shell.take(now, input, &mut self.wires)
     }
 
     /// What we have said counts like that of anybody else, once it is out.
@@ -165,7 +175,11 @@ impl Stage for BallotStage {
         }
         // What we know ourselves first: the others' votes may be about it.
         if let Some(input) = self.inbox.pop() {
-            self.take(now, &root, input)?;
+            self.take(now, input)?;
+            return Ok(Progress::Busy);
+        }
+        if let Some(input) = self.voter.pop() {
+            self.take_voter_input(now, &root, input)?;
             return Ok(Progress::Busy);
         }
         let admits = |ranks: &[usize], ballot| self.shell.admits(ranks, ballot) && self.pay.admits(ranks, ballot);

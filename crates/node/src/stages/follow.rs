@@ -50,9 +50,8 @@ impl FollowStage {
             }
             VoteInput::Final(block) => Some(Event::Final(block)),
             VoteInput::ParentReady { first, parent } => Some(Event::ParentReady { first, parent }),
-            // Of Tower BFT.
-            VoteInput::SeenVotes(_) | VoteInput::DuplicateSlot(_) | VoteInput::Recorded { .. } => None,
-            VoteInput::Refused { .. } | VoteInput::Prepare { .. } | VoteInput::Activate | VoteInput::StandDown => None,
+            // Only Tower BFT's fork choice uses these.
+            VoteInput::SeenVotes(_) | VoteInput::DuplicateSlot(_) => None,
         }
     }
 

@@ -1,6 +1,7 @@
-//! The promise stage: a thread for the promise shell (`crates/failover`), which waits for the store, and the shell's port: links, the
-//! socket votes leave by, the release log, the tip's bank.
+//! The promise stage runs the promise shell (`crates/failover`), which signs and sends the votes that the store stage
+//! has recorded. This file is the shell's port: the links, the sockets, the release log and the tip's bank.
 
+mod slow_store;
 #[cfg(test)]
 mod tests;
 
@@ -8,63 +9,72 @@ use {
     crate::{
         reasons,
         stage::{Progress, Stage},
-        topology::{BallotInput, GossipCommand, ProducerInput, PromiseOut, RoleInput, Shared, VoteInput},
+        topology::{GossipCommand, ProducerInput, PromiseOut, RoleInput, Shared},
     },
-    std::{net::SocketAddr, time::Duration},
+    std::{net::SocketAddr, sync::Arc, time::Duration},
     tandem_bls::Message,
-    tandem_env::{Rx, exit::Failure, wall_clock},
-    tandem_failover::{PromisePort, PromiseSetup, PromiseShell, orders::PromiseInput},
-    tandem_identity::{BallotVoter, SignedBallots, SignedVote},
+    tandem_env::{Rx, exit::Failure},
+    tandem_failover::{
+        MissedVote, PromisePort, PromiseSetup, PromiseShell, StoreRequest, VoterInput, orders::PromiseInput,
+    },
+    tandem_identity::{BallotVoter, SignedBallots, SignedVote, VoteKeys},
     tandem_net::{DatagramSender, UdpPort},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError, Recorded},
-    tandem_types::{Pubkey, Slot, Term, Tick, UnixMillis},
-    tandem_vote::DecisionId,
-    tandem_votor::RecordId,
+    tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
+    tandem_types::{Pubkey, Slot, Tick},
+    tandem_views::Views,
     tandem_wire::contact_info::SocketTag,
 };
 
 pub struct PromiseStage {
     inbox: Rx<PromiseInput>,
     shell: PromiseShell<Wires>,
+    views: Arc<Views>,
+    next_latency_check: Tick,
+}
+
+/// The sockets that votes leave by.
+pub struct VoteSenders {
+    /// Sends Tower votes to the leaders.
+    pub tower: UdpPort,
+    /// Sends Alpenglow votes to all voters.
+    pub alpenglow: Option<DatagramSender>,
 }
 
 struct Wires {
     shared: Shared,
     out: PromiseOut,
-    /// Votes leave from here.
-    socket: UdpPort,
-    /// The same under Alpenglow.
-    voters: Option<DatagramSender>,
-    /// Of the vote in hand: why the store did not take it, and whether it was not sent although it did.
-    refused: Option<&'static str>,
-    unsent: bool,
+    senders: VoteSenders,
 }
 
-/// A vote goes to the leaders of this many slots from the tip on (solana-core 4.4.0, voting_service.rs:
+/// A Tower vote goes to the leaders of this many slots from the tip on (solana-core 4.4.0, voting_service.rs:
 /// UPCOMING_LEADER_FANOUT_SLOTS).
 const LEADER_SLOTS: u64 = 3;
+const LATENCY_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl PromiseStage {
-    pub fn new(
-        shared: Shared,
-        out: PromiseOut,
-        inbox: Rx<PromiseInput>,
-        (socket, voters): (UdpPort, Option<DatagramSender>),
-        setup: PromiseSetup,
-    ) -> Result<Self, Failure> {
-        Ok(Self {
-            inbox,
-            shell: PromiseShell::new(Wires { shared, out, socket, voters, refused: None, unsent: false }, setup)?,
-        })
+    pub fn new(shared: Shared, out: PromiseOut, inbox: Rx<PromiseInput>, senders: VoteSenders, keys: VoteKeys) -> Self {
+        let views = shared.views.clone();
+        let setup = PromiseSetup { keys, vote_account: views.vote_account, shred_version: views.shred_version };
+        let shell = PromiseShell::new(Wires { shared, out, senders }, setup);
+        Self { inbox, shell, views, next_latency_check: Tick::ZERO }
     }
 }
 
 impl Stage for PromiseStage {
-    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
-        let Some(input) = self.inbox.pop() else { return Ok(Progress::Idle(None)) };
-        self.shell.take(input)?;
-        Ok(Progress::Busy)
+    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+        // All waiting inputs are taken first, so that they share a transaction.
+        while let Some(input) = self.inbox.pop() {
+            self.shell.take(input)?;
+        }
+        self.shell.submit_next()?;
+        if now >= self.next_latency_check {
+            self.next_latency_check = now + LATENCY_CHECK_EVERY;
+            let slot_nanos = u64::try_from(self.views.chain.load().processed.ns_per_slot()).unwrap_or(u64::MAX);
+            let (problems, slot_time) = (&self.views.figures.problems, Duration::from_nanos(slot_nanos));
+            slow_store::judge(problems, self.shell.write_latency(), slot_time);
+        }
+        Ok(if self.inbox.is_empty() { Progress::Idle(None) } else { Progress::Busy })
     }
 }
 
@@ -73,8 +83,8 @@ impl PromisePort for Wires {
         self.shared.clock.now()
     }
 
-    fn wall_clock(&mut self) -> UnixMillis {
-        wall_clock()
+    fn submit(&mut self, request: StoreRequest) -> Result<(), Failure> {
+        self.out.store.answer(request)
     }
 
     fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey> {
@@ -92,10 +102,10 @@ impl PromisePort for Wires {
     fn release(&mut self, vote: SignedVote) -> Result<(), Failure> {
         let bytes = vote.bytes();
         self.shared.release.vote(vote.at(), &bytes)?;
-        // Before it can come back to us from anywhere.
+        // The vote is noted as ours before it can come back from anywhere.
         self.shared.views.own_votes.releases(vote.slot(), vote.signature());
         for leader in self.leader_addresses() {
-            if let Err(error) = self.socket.send(leader, &bytes) {
+            if let Err(error) = self.senders.tower.send(leader, &bytes) {
                 tracing::debug!("vote to {leader}: {error}");
             }
         }
@@ -105,7 +115,6 @@ impl PromisePort for Wires {
     }
 
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure> {
-        self.unsent |= matches!(event, RoleEvent::VoteUnreleased { .. });
         self.out.role.answer(RoleInput::Event(event))
     }
 
@@ -113,63 +122,45 @@ impl PromisePort for Wires {
         self.out.role.answer(RoleInput::Claimed(Box::new(claim)))
     }
 
-    fn answer_vote(&mut self, id: DecisionId, recorded: bool) -> Result<(), Failure> {
-        let missed = match (recorded, self.refused.take()) {
-            (true, _) => self.unsent.then_some("not_signed"),
-            // Without a word before: this machine is not the owner any more.
-            (false, why) => Some(why.unwrap_or("not_owner")),
-        };
-        self.unsent = false;
-        missed.into_iter().for_each(|why| self.shared.views.figures.votes_missed.add(why));
-        let answer = if recorded { VoteInput::Recorded { id } } else { VoteInput::Refused { id } };
-        self.out.vote.send(answer)
-    }
-
-    fn ballots_opened(&mut self, term: Term, recorded: Recorded) -> Result<(), Failure> {
-        self.out.ballots.send(BallotInput::Opened { term, recorded })
-    }
-
-    fn release_ballots(&mut self, ballots: SignedBallots) -> Result<(), Failure> {
+    fn release_ballots(&mut self, ballots: &SignedBallots) -> Result<(), Failure> {
         for (ballot, signature) in ballots.ballots() {
             let message = Message::Ballot { ballot: *ballot, signature: *signature };
             let bytes = message.write(self.shared.views.shred_version);
             self.shared.release.ballot(ballots.at(), &bytes)?;
-            // Before it can come back to us in a certificate.
+            // The vote is noted as ours before it can come back in a certificate.
             self.shared.views.own_ballots.releases(*ballot);
-            self.voters.iter().for_each(|voters| voters.send(bytes.clone()));
+            self.senders.alpenglow.iter().for_each(|voters| voters.send(bytes.clone()));
             self.shared.views.counters.add("votes_released", 1);
         }
-        self.out.ballots.send(BallotInput::Signed(ballots))
+        Ok(())
     }
 
-    fn answer_ballots(&mut self, id: RecordId, recorded: bool) -> Result<(), Failure> {
-        let missed = match (recorded, self.refused.take()) {
-            (true, _) => self.unsent.then_some("not_signed"),
-            (false, why) => Some(why.unwrap_or("not_owner")),
-        };
-        self.unsent = false;
-        missed.into_iter().for_each(|why| self.shared.views.figures.votes_missed.add(why));
-        self.out.ballots.send(BallotInput::Answered { id, recorded })
+    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+        self.out.voter.send(input)
     }
 
     fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure> {
-        // The producer counts what becomes of the slot.
-        self.refused = None;
-        let answer = claim.map_or(ProducerInput::SlotRefused(slot), ProducerInput::SlotClaimed);
-        self.out.producer.answer(answer)
+        self.out.producer.answer(claim.map_or(ProducerInput::SlotRefused(slot), ProducerInput::SlotClaimed))
     }
 
-    fn refused(&mut self, error: &RecordError) {
-        self.refused = Some(reasons::of_refusal(error));
+    fn refused(&mut self, _error: &RecordError) {
         self.shared.views.counters.add("promises_refused", 1);
     }
 
-    fn vote_took(&mut self, frozen_at: Tick, record_from: Tick, record: Duration) {
+    fn missed(&mut self, why: MissedVote<'_>) {
+        self.shared.views.figures.votes_missed.add(match why {
+            MissedVote::NotOwner => "not_owner",
+            MissedVote::Refused(error) => reasons::of_refusal(error),
+            MissedVote::NotSigned => "not_signed",
+        });
+    }
+
+    fn vote_took(&mut self, frozen_at: Tick, queued_at: Tick, record: Duration) {
         let (views, now) = (&self.shared.views, self.shared.clock.now());
         views.vote_path.add(now.since(frozen_at), record);
-        views.figures.decide.took(record_from.since(frozen_at));
+        views.figures.decide.took(queued_at.since(frozen_at));
         views.figures.record.took(record);
-        views.figures.send.took(now.since(record_from).saturating_sub(record));
+        views.figures.send.took(now.since(queued_at).saturating_sub(record));
     }
 }
 

@@ -21,7 +21,7 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_admin::RoleRequest,
     tandem_env::{Rx, Waits, exit::Failure},
-    tandem_failover::RoleShell,
+    tandem_failover::{Consensus, RoleShell},
     tandem_identity::Vault,
     tandem_net::TpuIdentity,
     tandem_role::{event::Event, machine::Machine},
@@ -51,6 +51,7 @@ const STATUS_EVERY: Duration = Duration::from_millis(100);
 /// What the stage starts with.
 pub struct RoleSetup {
     pub machine: Machine,
+    pub consensus: Consensus,
     pub vault: Arc<Vault>,
     /// Where the thread that goes to the store tells what it heard.
     pub heard: Waits<RoleInput>,
@@ -64,11 +65,11 @@ pub struct RoleSetup {
 
 impl RoleStage {
     pub fn new(shared: Shared, out: RoleOut, inbox: Rx<RoleInput>, exit: ExitLatch, setup: RoleSetup) -> Self {
-        let RoleSetup { machine, vault, heard, tls, chain, store_name, met, meet } = setup;
+        let RoleSetup { machine, consensus, vault, heard, tls, chain, store_name, met, meet } = setup;
         let setup = wires::Setup { vault: vault.clone(), heard, tls, store_name, meet };
         let mut wires = Wires::new(shared, out, exit, setup);
         let auto = met.and_then(|met| wires.go_on_errands(met));
-        let shell = RoleShell::new(vault, machine, auto);
+        let shell = RoleShell::new(vault, machine, consensus, auto);
         Self { inbox, shell, wires, chain, chain_at: Tick::ZERO, status_at: Tick::ZERO }
     }
 

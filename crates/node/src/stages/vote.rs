@@ -14,7 +14,7 @@ use {
     tandem_bank::Bank,
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_failover::{
-        VotePort, VoteShell,
+        VotePort, VoteShell, VoterInput,
         orders::{Prepared, PromiseInput},
     },
     tandem_role::event::Event as RoleEvent,
@@ -24,9 +24,16 @@ use {
 
 pub struct VoteStage {
     inbox: Rx<VoteInput>,
+    voter: Rx<VoterInput>,
     observer: Observer,
     shell: VoteShell,
     wires: Wires,
+}
+
+/// The links that the Tower stage reads.
+pub struct TowerLinks {
+    pub chain: Rx<VoteInput>,
+    pub voter: Rx<VoterInput>,
 }
 
 struct Wires {
@@ -41,17 +48,12 @@ struct Wires {
 
 impl VoteStage {
     /// `root` is frozen: the genesis block, or the ledger's root.
-    pub fn new(
-        shared: Shared,
-        out: VoteOut,
-        inbox: Rx<VoteInput>,
-        config: tandem_vote::Config,
-        root: Arc<Bank>,
-    ) -> Self {
+    pub fn new(shared: Shared, out: VoteOut, links: TowerLinks, config: tandem_vote::Config, root: Arc<Bank>) -> Self {
         let mut observer = Observer::new(shared.views.vote_account);
         let shell = VoteShell::new(config, observer.block(&root), shared.views.vote_account);
         let publisher = Publisher::new(shared.views.clone(), root);
-        Self { inbox, observer, shell, wires: Wires { shared, out, publisher, resets: Vec::new(), held: None } }
+        let TowerLinks { chain: inbox, voter } = links;
+        Self { inbox, voter, observer, shell, wires: Wires { shared, out, publisher, resets: Vec::new(), held: None } }
     }
 
     fn take(&mut self, now: Now, input: VoteInput) -> Result<(), Failure> {
@@ -68,13 +70,8 @@ impl VoteStage {
                 shell.event(now, Event::Purged(slot), wires)
             }
             VoteInput::DuplicateSlot(slot) => shell.event(now, Event::DuplicateSlot(slot), wires),
-            // Of Alpenglow.
+            // Only Alpenglow has certificates.
             VoteInput::Final(_) | VoteInput::ParentReady { .. } => Ok(()),
-            VoteInput::Recorded { id } => shell.answered(now, id, true, wires),
-            VoteInput::Refused { id } => shell.answered(now, id, false, wires),
-            VoteInput::Prepare { term, identity, adopted } => shell.prepare(term, identity, *adopted, wires),
-            VoteInput::Activate => shell.activate(now, wires),
-            VoteInput::StandDown => shell.stand_down(now, wires),
         }
     }
 }
@@ -84,6 +81,12 @@ impl Stage for VoteStage {
         let now = Now { tick: now, wall: wall_clock() };
         if let Some(input) = self.inbox.pop() {
             self.take(now, input)?;
+            self.wires.spread_news()?;
+            return Ok(Progress::Busy);
+        }
+        // Blocks come first: the role stage has seen them replayed when it tells the voter to prepare.
+        if let Some(input) = self.voter.pop() {
+            self.shell.take(now, input, &mut self.wires)?;
             self.wires.spread_news()?;
             return Ok(Progress::Busy);
         }

@@ -10,12 +10,11 @@ use {
     tandem_entry::Footer,
     tandem_failover::orders::{FailoverInput, Prepared},
     tandem_gossip::Publication,
-    tandem_identity::{Permit, SignedBallots},
+    tandem_identity::Permit,
     tandem_shred::Shred,
-    tandem_tower_storage::{LeaderSlotClaim, PromisedAt, Recorded},
-    tandem_types::{BlockKey, Pubkey, Slot, Term, Tick, VersionedTransaction},
-    tandem_vote as vote,
-    tandem_votor::{Block, Certificate, RecordId},
+    tandem_tower_storage::{LeaderSlotClaim, PromisedAt},
+    tandem_types::{BlockKey, Pubkey, Slot, Tick, VersionedTransaction},
+    tandem_votor::{Block, Certificate},
     tandem_wire::contact_info::ContactInfo,
 };
 
@@ -103,7 +102,7 @@ pub struct Disagreed {
     pub is_last: bool,
 }
 
-/// To the follow stage; under Tower BFT to the vote stage.
+/// News of the chain for the stage that follows it: the follow stage under Alpenglow, the Tower stage under Tower BFT.
 pub enum VoteInput {
     Frozen {
         bank: Arc<Bank>,
@@ -120,51 +119,16 @@ pub enum VoteInput {
         first: Slot,
         parent: Block,
     },
-    Recorded {
-        id: vote::DecisionId,
-    },
-    Refused {
-        id: vote::DecisionId,
-    },
-    /// The tower claimed from the store: look at it and answer the role stage; used from `Activate` on.
-    Prepare {
-        term: Term,
-        identity: Pubkey,
-        adopted: Box<vote::Adopted>,
-    },
-    Activate,
-    StandDown,
 }
 
-/// To the ballot stage, which votes under Alpenglow.
+/// News of blocks for the Votor stage, which votes under Alpenglow.
 pub enum BallotInput {
     /// Replay names the parent, because a bank forgets it once it is rooted.
-    Frozen {
-        block: Block,
-        parent: Block,
-        at: Tick,
-    },
+    Frozen { block: Block, parent: Block, at: Tick },
     /// From a block's footer; checked.
     Certificates(Vec<Certificate<SignatureSum>>),
-    /// The identity was claimed: read what was said before, and answer the role stage; used from `Activate` on.
-    Prepare {
-        term: Term,
-        outlives: Option<Slot>,
-    },
-    Activate,
-    StandDown,
     /// Our producer has begun this block, and wants to know what to say of votes at its end.
     OwnBegun(Slot),
-    Opened {
-        term: Term,
-        recorded: Recorded,
-    },
-    Answered {
-        id: RecordId,
-        recorded: bool,
-    },
-    /// Ours, recorded and sent.
-    Signed(SignedBallots),
 }
 
 /// To the producer.

@@ -12,33 +12,34 @@ use {
         stage::{ExitLatch, Stage, StageThread},
         stages::{
             accounts::AccountsStage,
-            ballots::{BallotPorts, BallotStage},
+            ballots::{BallotPorts, BallotStage, VotorLinks},
             courier::CourierStage,
             follow::FollowStage,
             gossip::GossipStage,
             history::HistoryStage,
             producer::ProducerStage,
-            promise::PromiseStage,
+            promise::{PromiseStage, VoteSenders},
             repair::{RepairLinks, RepairPorts, RepairStage},
             replay::ReplayStage,
             role::{RoleChainWatch, RoleSetup, RoleStage},
             roots::RootStage,
             shreds::ShredStage,
             snapshots::{SnapshotStage, Vouched},
+            store::StoreStage,
             tpu::TpuStage,
-            vote::VoteStage,
+            vote::{TowerLinks, VoteStage},
         },
         topology::{
             BallotsOut, Bells, CourierOut, GossipOut, ProducerOut, PromiseOut, Readers, RepairOut, ReplayOut, RoleOut,
-            RootsOut, Shared, ShredsOut, SnapshotsOut, TpuOut, VoteOut, Writers,
+            RootsOut, Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, Writers,
         },
     },
     std::{fmt::Display, sync::Arc},
     tandem_admin::desk::Whose,
     tandem_bank::Bank,
     tandem_chain::DiskWriter,
-    tandem_env::{Doorbell, MonotonicClock, exit::Failure, random_seed},
-    tandem_failover::{PromiseSetup, Signature},
+    tandem_env::{Doorbell, MonotonicClock, exit::Failure, random_seed, wall_clock},
+    tandem_failover::{Consensus, OwnerInfo, StoreSetup},
     tandem_fence::records::Preference,
     tandem_gossip::Gossip,
     tandem_identity::Vault,
@@ -57,6 +58,7 @@ pub(super) struct Parts<'a> {
     pub(super) writers: &'a Writers,
     pub(super) readers: Readers,
     pub(super) bells: Bells,
+    pub(super) consensus: Consensus,
     pub(super) clock: MonotonicClock,
     pub(super) exit: ExitLatch,
     pub(super) role: Role,
@@ -87,6 +89,7 @@ impl Parts<'_> {
             writers,
             readers,
             bells,
+            consensus,
             clock,
             exit,
             role,
@@ -107,15 +110,10 @@ impl Parts<'_> {
             Ok(())
         };
         let vote_account = shared.views.vote_account;
-        let voter_config = tandem_vote::Config {
-            vote_account: vote_account.unwrap_or_default(),
-            identity: role.identity.unwrap_or_default(),
-        };
-
         let voters = ports.ballot_sender(runtime.handle(), &tls, &shared.views)?;
 
-        // The record of promises first: whoever decides finds it there.
-        let signature = Signature {
+        // The store is opened first, because it may refuse the start.
+        let owner = OwnerInfo {
             instance,
             host: config.roles.host.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -126,29 +124,40 @@ impl Parts<'_> {
             require_tower: config.roles.require_tower,
         };
         let open = kv.opener(config, (shared.views.genesis_hash, fork), vote_account, instance);
-        let setup = PromiseSetup {
-            keys: vault.vote_keys(),
-            open,
-            signature,
-            vote_account,
-            shred_version: shared.views.shred_version,
-            identity: role.identity,
-        };
-        let promise = PromiseStage::new(
-            shared.clone(),
-            PromiseOut::of(writers),
-            readers.promise,
-            (ports.vote_sender.clone(), voters.clone()),
-            setup,
-        )?;
+        let (keys, identity) = (vault.vote_keys(), role.identity);
+        let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
+        spawn("store", Box::new(StoreStage::new(StoreOut::of(writers), readers.store, setup)?), &bells.store)?;
+        let senders = VoteSenders { tower: ports.vote_sender.clone(), alpenglow: voters.clone() };
+        let promise = PromiseStage::new(shared.clone(), PromiseOut::of(writers), readers.promise, senders, keys);
         spawn("promise", Box::new(promise), &bells.promise)?;
 
+        // This is the one place that decides who votes. Every other stage just writes to the link `voter`.
         let out = VoteOut::of(writers);
-        if root.is_alpenglow() {
-            spawn("follow", Box::new(FollowStage::new(shared.clone(), out, readers.vote, root.clone())), &bells.vote)?;
-        } else {
-            let vote = VoteStage::new(shared.clone(), out, readers.vote, voter_config, root.clone());
-            spawn("vote", Box::new(vote), &bells.vote)?;
+        match consensus {
+            Consensus::Alpenglow => {
+                let follow = FollowStage::new(shared.clone(), out, readers.vote, root.clone());
+                spawn("follow", Box::new(follow), &bells.vote)?;
+                let (ports, sender) = ports.ballots.as_ref().zip(voters).expect("invariant: Alpenglow has its ports");
+                let links =
+                    VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter };
+                let ports = BallotPorts { peers: ports.peers.clone(), sender };
+                let votor =
+                    BallotStage::new(shared.clone(), BallotsOut::of(writers), links, ports, &bells.voter, &root)
+                        .map_err(|error| no_threads("ballots", &error))?;
+                spawn("ballots", Box::new(votor), &bells.voter)?;
+            }
+            Consensus::TowerBft => {
+                let config = tandem_vote::Config {
+                    vote_account: vote_account.unwrap_or_default(),
+                    identity: role.identity.unwrap_or_default(),
+                };
+                let links = TowerLinks { chain: readers.vote, voter: readers.voter };
+                spawn(
+                    "vote",
+                    Box::new(VoteStage::new(shared.clone(), out, links, config, root.clone())),
+                    &bells.voter,
+                )?;
+            }
         }
 
         let replay_until = reader.highest_slot().filter(|slot| reader.is_complete(*slot)).unwrap_or_default();
@@ -159,6 +168,7 @@ impl Parts<'_> {
         let met = role.identity.map(&mut meet).transpose()?.flatten();
         let setup = RoleSetup {
             machine,
+            consensus,
             vault: vault.clone(),
             heard: writers.role.waits(),
             tls: tls.clone(),
@@ -185,13 +195,6 @@ impl Parts<'_> {
             let forks = root.forks().clone();
             let stage = SnapshotStage::new(shared.clone(), links, exit.clone(), forks, place, archives);
             spawn("snapshots", Box::new(stage), &bells.snapshots)?;
-        }
-        if let Some((ports, sender)) = ports.ballots.as_ref().zip(voters) {
-            let (out, links) = (BallotsOut::of(writers), (readers.ballot_packets, readers.ballots));
-            let ports = BallotPorts { peers: ports.peers.clone(), sender };
-            let stage = BallotStage::new(shared.clone(), out, links, ports, &bells.ballots, &root)
-                .map_err(|error| no_threads("ballots", &error))?;
-            spawn("ballots", Box::new(stage), &bells.ballots)?;
         }
         let due = config.write_snapshots.map(|how| how.intervals);
         let replay = ReplayStage::new(shared.clone(), ReplayOut::of(writers), readers.replay, root, due);

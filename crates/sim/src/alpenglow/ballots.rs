@@ -6,20 +6,20 @@ use {
         chain,
         promise::Inbox,
         votor::{ballots_in, signers},
-        wire::{BallotInput, Heard, ProducerInput, RoleInput},
+        wire::{Heard, ProducerInput, RoleInput},
         world::{MS, SECOND, Time, What, World},
     },
     std::sync::Arc,
     tandem_bls::{Ballot, Certified, SignatureSum},
     tandem_env::exit::Failure,
     tandem_failover::{
-        BallotPort, BallotShell,
-        orders::{BallotOrder, Prepared, PromiseInput},
+        BallotPort, BallotShell, VoterInput,
+        orders::{Prepared, PromiseInput},
     },
     tandem_follow::certified,
     tandem_identity::SignedBallots,
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{Slot, Term, Tick},
+    tandem_types::{Slot, Tick},
     tandem_votor::{Block, Certificate, Event, Ignored},
 };
 
@@ -45,12 +45,8 @@ impl Wires {
 }
 
 impl BallotPort for Wires {
-    fn open_record(&mut self, term: Term, floor: Slot) -> Result<(), Failure> {
-        self.say(Said::Promise(PromiseInput::OpenBallots { term, floor }))
-    }
-
-    fn record(&mut self, order: BallotOrder) -> Result<(), Failure> {
-        self.say(Said::Promise(PromiseInput::Ballots(order)))
+    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
+        self.say(Said::Promise(input))
     }
 
     fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure> {
@@ -114,33 +110,23 @@ impl World {
         self.ballots(node, |shell, now, port| shell.event(now, Event::Timer, port));
     }
 
-    /// As the node's (`stages/ballots.rs` in `crates/node`).
-    pub fn ballots_take(&mut self, node: usize, input: BallotInput) {
-        match input {
-            BallotInput::Heard(heard) => {
-                self.heard(node, &heard);
-                self.ballots(node, |shell, now, port| shell.event(now, heard.event(*SIGNATURE), port));
-            }
-            BallotInput::Prepare { term, outlives } => {
-                self.ballots(node, |shell, _, port| shell.prepare(term, outlives, port));
-            }
-            BallotInput::Activate => self.ballots(node, |shell, now, port| shell.activate(now, port)),
-            BallotInput::StandDown => self.ballots(node, |shell, now, port| shell.stand_down(now, port)),
-            BallotInput::Opened { term, recorded } => {
-                if let Some(life) = self.life(node) {
-                    life.seen.opened = recorded.newest.max(Some(recorded.closed));
-                }
-                self.ballots(node, |shell, _, port| shell.opened(term, recorded, port));
-            }
-            BallotInput::Answered { id, recorded } => {
-                self.ballots(node, |shell, now, port| shell.answered(now, id, recorded, port));
-            }
-            BallotInput::Signed(ballots) => {
-                for (ballot, _) in ballots.ballots() {
-                    let own = Heard::Ballot { voter: OWN_RANK, ballot: *ballot };
-                    self.ballots(node, |shell, now, port| shell.event(now, own.event(*SIGNATURE), port));
-                }
-            }
+    /// Gives a node's Votor a vote or a certificate of the cluster.
+    pub fn hear(&mut self, node: usize, heard: Heard) {
+        self.heard(node, &heard);
+        self.ballots(node, |shell, now, port| shell.event(now, heard.event(*SIGNATURE), port));
+    }
+
+    /// Gives a node's Votor an input of the role shell or the promise shell, as the node's Votor stage does.
+    pub fn votor_take(&mut self, node: usize, input: VoterInput) {
+        if let (VoterInput::HistoryOpened { recorded, .. }, Some(life)) = (&input, self.life(node)) {
+            life.seen.opened = recorded.newest.max(Some(recorded.closed));
+        }
+        let VoterInput::Signed(ballots) = input else {
+            return self.ballots(node, |shell, now, port| shell.take(now, input, port));
+        };
+        for (ballot, _) in ballots.ballots() {
+            let own = Heard::Ballot { voter: OWN_RANK, ballot: *ballot };
+            self.ballots(node, |shell, now, port| shell.event(now, own.event(*SIGNATURE), port));
         }
     }
 
@@ -242,7 +228,7 @@ impl World {
         self.follow(node, certified::Event::Frozen { block, parent, finalizes: None });
         self.ballots(node, |shell, now, port| shell.frozen(now, (block, parent), now, port));
         for proof in footer {
-            self.ballots_take(node, BallotInput::Heard(proof));
+            self.hear(node, proof);
         }
         self.lead_block(node, block);
     }

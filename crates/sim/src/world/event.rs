@@ -5,9 +5,10 @@ use {
     crate::{
         alpenglow,
         promise::Inbox,
-        wire::{BallotInput, ProducerInput, RoleInput, VoteInput},
+        wire::{Heard, ProducerInput, RoleInput, VoteInput},
     },
     std::cmp::Ordering,
+    tandem_failover::VoterInput,
     tandem_fence::kv::{KvError, Txn, TxnReply, WatchEvent},
     tandem_types::{BlockKey, InstanceId, Slot, Term},
     tandem_vote::TowerState,
@@ -70,7 +71,9 @@ pub enum Event {
 pub enum What {
     Role(RoleInput),
     Vote(VoteInput),
-    Ballots(BallotInput),
+    /// Under Alpenglow: a vote or a certificate of the cluster arrives.
+    Heard(Heard),
+    Voter(VoterInput),
     Producer(ProducerInput),
     Promise(Inbox),
     Answer {

@@ -14,7 +14,7 @@ impl World {
         let deadline = u64::try_from(deadline.as_nanos()).unwrap_or(u64::MAX);
         let unknown = KvError::Unknown { endpoint: "etcd".into(), reason: "deadline".into() };
         self.node_after(deadline, node, What::Answer { call, answer: Err(unknown) });
-        let mut delay = self.rng.between(200_000, 3 * MS);
+        let mut delay = self.rng.between(200_000, 3 * MS) + self.profile.store_latency / 2;
         match self.hosts[node].etcd_cut {
             Some(Cut::Refused) => {
                 let answer = Err(KvError::Unavailable { endpoint: "etcd".into(), reason: "refused".into() });
@@ -82,7 +82,7 @@ impl World {
     }
 
     fn answer(&mut self, node: usize, life: u64, call: u64, answer: Result<TxnReply, KvError>) {
-        let delay = self.rng.between(200_000, 2 * MS);
+        let delay = self.rng.between(200_000, 2 * MS) + self.profile.store_latency / 2;
         self.after(delay, Event::Node { node, life, what: What::Answer { call, answer } });
     }
 
@@ -92,7 +92,7 @@ impl World {
             if self.hosts[node].etcd_cut.is_some() || (self.storm && self.rng.permille(300)) {
                 continue;
             }
-            let mut delay = self.rng.between(300_000, 4 * MS);
+            let mut delay = self.rng.between(300_000, 4 * MS) + self.profile.store_latency / 2;
             if self.healed_at.is_none() && self.rng.permille(50) {
                 delay += self.rng.below(SECOND);
             }

@@ -21,6 +21,8 @@ pub struct Wishes {
     pub votes: u8,
     pub slots: u8,
     pub releases: u8,
+    /// Each claim of leader slots covers one more slot than is begun, and a release may give that slot back.
+    pub claims_ahead: bool,
 }
 
 impl Wishes {
@@ -29,7 +31,9 @@ impl Wishes {
         let all = [
             (Deed::TakeOver, self.claims, !owns),
             (Deed::Vote, self.votes, owns),
-            (Deed::Lead, self.slots, owns),
+            (Deed::Lead, self.slots, owns && !self.claims_ahead),
+            (Deed::LeadAndClaimAhead, self.slots, owns && self.claims_ahead),
+            (Deed::GiveBackAndRelease, self.releases, owns && self.claims_ahead),
             (Deed::Release, self.releases, owns),
         ];
         all.into_iter().filter(|(_, left, may)| *left > 0 && *may).map(|(deed, _, _)| deed).collect()
@@ -39,8 +43,8 @@ impl Wishes {
         match deed {
             Deed::TakeOver => self.claims -= 1,
             Deed::Vote => self.votes -= 1,
-            Deed::Lead => self.slots -= 1,
-            Deed::Release => self.releases -= 1,
+            Deed::Lead | Deed::LeadAndClaimAhead => self.slots -= 1,
+            Deed::Release | Deed::GiveBackAndRelease => self.releases -= 1,
         }
         self
     }

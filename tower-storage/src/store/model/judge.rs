@@ -47,6 +47,9 @@ pub struct Judge {
     /// The newest vote that anybody was promised, and for each identity the highest leader slot that anybody was given.
     pub voted: Slot,
     pub led: [Slot; IDENTITIES],
+    /// The newest slot whose claim was destroyed unused, and whether such a slot was claimed again.
+    given_back: Option<Slot>,
+    pub has_reused_a_slot: bool,
     /// Somebody writes as us, so doubts are right.
     pub has_copies: bool,
     found: BTreeSet<Breach>,
@@ -88,7 +91,7 @@ impl Judge {
         }
         for names in RECORDS.identities.iter().filter(|names| changed(&names.window)) {
             self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
-            self.insist(watermark(after, names) > watermark(before, names), Breach::WatermarkNotGrown);
+            self.insist(watermark(after, names) >= watermark(before, names), Breach::WatermarkNotGrown);
         }
     }
 
@@ -124,6 +127,15 @@ impl Judge {
         self.insist(is_named, Breach::WrongName);
     }
 
+    /// A process destroys the claim that it has kept, so that slot has no block from it.
+    pub fn gives_back(&mut self, process: &Process) {
+        let led = &mut self.led[process.identity];
+        if let Some(claim) = process.unused.as_ref().filter(|claim| claim.slot() == *led) {
+            *led -= 1;
+            self.given_back = Some(claim.slot());
+        }
+    }
+
     /// An agave node has sent a vote.
     pub fn agave_voted(&mut self, slot: Slot) {
         self.insist(slot > self.voted, Breach::VoteTwice);
@@ -143,11 +155,12 @@ impl Judge {
                 self.insist(*slot > self.voted, Breach::VoteTwice);
                 self.voted = *slot;
             }
-            Outcome::Leads { slot, at } => {
-                let is_written = watermark(store, names) == *slot && revision(store, &names.window) == at.revision;
+            Outcome::Leads { slots: [first, last], at } => {
+                let is_written = watermark(store, names) >= *last && revision(store, &names.window) == at.revision;
                 self.insist(is_written && holds(self, at.term), Breach::NotWritten);
-                self.insist(*slot > self.led[process.identity], Breach::SlotTwice);
-                self.led[process.identity] = *slot;
+                self.insist(*first > self.led[process.identity], Breach::SlotTwice);
+                self.led[process.identity] = *last;
+                self.has_reused_a_slot |= self.given_back == Some(*first);
             }
             Outcome::Nothing => {}
             Outcome::Doubts(_reason) => self.insist(self.has_copies, Breach::Doubt),

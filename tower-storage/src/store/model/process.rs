@@ -9,7 +9,7 @@ use {
         error::{ClaimError, RecordError, StoreError},
         known::Known,
         pace::Pace,
-        store::{Limits, Opening, PromisedAt},
+        store::{Batch, LeaderSlotClaim, Limits, Opening, PromisedAt, RecordedBatch},
         testing::{TestSigner, request, vote, vote_account},
         tower::TowerSigner,
     },
@@ -39,7 +39,11 @@ pub enum Deed {
     TakeOver,
     Vote,
     Lead,
+    /// Claims two slots, begins the first, and keeps the claim of the second.
+    LeadAndClaimAhead,
     Release,
+    /// Gives back the claim that was kept, and releases.
+    GiveBackAndRelease,
 }
 
 /// Who a process is.
@@ -56,6 +60,8 @@ pub struct Process {
     pub identity: usize,
     // Locked for the sake of `Sync` alone: it is copied, never changed.
     store: Mutex<PromiseStore>,
+    /// The claim of a slot that is not begun yet. It may be begun at any time, until it is given back.
+    pub unused: Option<LeaderSlotClaim>,
     /// Stands for all that decides what it will do; reasons given to people do not.
     digest: u64,
 }
@@ -86,7 +92,8 @@ pub enum Outcome {
         at: PromisedAt,
     },
     Leads {
-        slot: Slot,
+        /// The first and the last of the claimed slots.
+        slots: [Slot; 2],
         at: PromisedAt,
     },
     /// Refused, fenced, given up, or given back.
@@ -111,12 +118,12 @@ impl Process {
             store = store.mirror_agave();
         }
         known.iter().for_each(|known| store.remember(known));
-        Self::of(store, identity)
+        Self::of(store, identity, None)
     }
 
-    fn of(store: PromiseStore, identity: usize) -> Self {
-        let digest = digest(&store);
-        Self { identity, store: Mutex::new(store), digest }
+    fn of(store: PromiseStore, identity: usize, unused: Option<LeaderSlotClaim>) -> Self {
+        let digest = digest(&store, unused.as_ref());
+        Self { identity, store: Mutex::new(store), unused, digest }
     }
 
     fn store(&self) -> MutexGuard<'_, PromiseStore> {
@@ -153,11 +160,12 @@ fn run(Place { who, process, deed, nonces, answers }: &Place) -> Progress {
     let recording = Recording { answers: answers.to_vec(), next_nonce: *nonces, ..Recording::default() };
     let tape = Tape(Arc::new(Mutex::new(recording)));
     let mut store = copy(&process.store(), Box::new(tape.clone()), Box::new(tape.clone()));
-    let outcome = perform(&mut store, *who, signer(process.identity), *deed);
+    let mut unused = process.unused.as_ref().map(LeaderSlotClaim::copy);
+    let outcome = perform(&mut store, &mut unused, *who, signer(process.identity), *deed);
     match tape.recording().asks.take() {
         // What it made of a store that did not answer never happened.
         Some(txn) => Progress::Asks(Arc::new(txn)),
-        None => Progress::Did(Arc::new(Process::of(store, process.identity)), Arc::new(outcome)),
+        None => Progress::Did(Arc::new(Process::of(store, process.identity, unused)), Arc::new(outcome)),
     }
 }
 
@@ -175,7 +183,13 @@ impl Hash for Process {
     }
 }
 
-fn perform(store: &mut PromiseStore, who: Who, signer: &TestSigner, deed: Deed) -> Outcome {
+fn perform(
+    store: &mut PromiseStore,
+    unused: &mut Option<LeaderSlotClaim>,
+    who: Who,
+    signer: &TestSigner,
+    deed: Deed,
+) -> Outcome {
     match deed {
         Deed::TakeOver => {
             let claimed = match store.read() {
@@ -184,7 +198,11 @@ fn perform(store: &mut PromiseStore, who: Who, signer: &TestSigner, deed: Deed) 
                 Err(_no_answer) => return Outcome::Nothing,
             };
             match claimed {
-                Ok(claim) => Outcome::Owns(claim.term),
+                Ok(claim) => {
+                    store.reopen_given_back_slots();
+                    *unused = None;
+                    Outcome::Owns(claim.term)
+                }
                 Err(ClaimError::Quarantined { reason, .. }) => Outcome::Doubts(reason),
                 Err(_refused_or_no_answer) => Outcome::Nothing,
             }
@@ -199,9 +217,24 @@ fn perform(store: &mut PromiseStore, who: Who, signer: &TestSigner, deed: Deed) 
             }
         }
         Deed::Lead => match store.claim_leader_slot(store.watermark().unwrap_or(0) + 1) {
-            Ok(claim) => Outcome::Leads { slot: claim.slot(), at: claim.at() },
+            Ok(claim) => Outcome::Leads { slots: [claim.slot(); 2], at: claim.at() },
             Err(error) => not_recorded(error),
         },
+        Deed::LeadAndClaimAhead => {
+            let next = store.watermark().unwrap_or(0) + 1;
+            match store.record_batch(Batch { leader_slots: vec![next, next + 1], ..Batch::default() }) {
+                Ok(RecordedBatch { mut claims, .. }) => {
+                    let outcome = Outcome::Leads { slots: [claims[0].slot(), claims[1].slot()], at: claims[0].at() };
+                    *unused = claims.pop();
+                    outcome
+                }
+                Err(error) => not_recorded(error),
+            }
+        }
+        Deed::GiveBackAndRelease => {
+            unused.take().into_iter().for_each(|claim| store.give_back(claim));
+            perform(store, unused, who, signer, Deed::Release)
+        }
         Deed::Release => match store.release(UnixMillis(1)) {
             Err(StoreError::Quarantined { reason, .. }) => Outcome::Doubts(reason),
             Ok(()) | Err(_) => Outcome::Nothing,
@@ -225,6 +258,7 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         tower: tenure.tower.clone(),
         base: tenure.base.clone(),
         ballots: tenure.ballots.clone(),
+        leader_slots: tenure.leader_slots.clone(),
     });
     PromiseStore {
         kv,
@@ -250,11 +284,14 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
     }
 }
 
-fn digest(store: &PromiseStore) -> u64 {
+fn digest(store: &PromiseStore, unused: Option<&LeaderSlotClaim>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (&store.known().encode(), store.instance).hash(&mut hasher);
-    if let Ok(Tenure { held, owner, log, tower, base, ballots }) = &store.tenure {
-        (format!("{held:?}{owner:?}{log:?}{base:?}{ballots:?}"), tower.as_ref().map(|tower| tower.bytes()))
+    (&store.known().encode(), store.instance, unused.map(LeaderSlotClaim::slot)).hash(&mut hasher);
+    if let Ok(Tenure { held, owner, log, tower, base, ballots, leader_slots }) = &store.tenure {
+        (
+            format!("{held:?}{owner:?}{log:?}{base:?}{ballots:?}{leader_slots:?}"),
+            tower.as_ref().map(|tower| tower.bytes()),
+        )
             .hash(&mut hasher);
     }
     hasher.finish()

@@ -160,6 +160,9 @@ impl Protocol {
         let node = world.nodes.get(at)?.clone();
         let mut doing = self.next(&node, deed)?;
         let sender = Sender { who: node.who, term: node.process.term() };
+        if deed == Deed::GiveBackAndRelease && node.doing.is_none() {
+            world.judge.gives_back(&node.process);
+        }
         let unknown = || KvError::Unknown { endpoint: String::new(), reason: String::new() };
         let answer = match fate {
             Fate::Answered => Ok(self.apply(world, sender, &doing.asks)),
@@ -339,6 +342,11 @@ impl Model for Protocol {
             }),
         ];
         if self.copies {
+            return properties;
+        }
+        if self.bound.nodes.iter().any(|wishes| wishes.claims_ahead) {
+            let is_reused = |_: &Self, world: &World| world.judge.has_reused_a_slot;
+            properties.push(Property::sometimes("a slot that was given back is claimed again", is_reused));
             return properties;
         }
         properties.push(Property::sometimes("a second owner votes on", |_, world: &World| {

@@ -10,7 +10,10 @@ use {
     std::sync::atomic::Ordering::Relaxed,
     tandem_bls::{Certificate, Certified, Message},
     tandem_entry::Footer,
-    tandem_failover::orders::{BallotOrder, PromiseInput},
+    tandem_failover::{
+        Takeover,
+        orders::{BallotOrder, PromiseInput},
+    },
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
     tandem_net::TpuIdentity,
     tandem_role::event::Event as RoleEvent,
@@ -47,12 +50,19 @@ impl Case {
         let socket = port().socket().unwrap();
         let sender =
             DatagramSender::spawn(runtime.handle(), socket, &TpuIdentity::new(&leader()), Arc::default()).unwrap();
-        let (links, ports) =
-            ((readers.ballot_packets, readers.ballots), BallotPorts { peers: DatagramPeers::default(), sender });
+        let (links, ports) = (
+            VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter },
+            BallotPorts { peers: DatagramPeers::default(), sender },
+        );
         let stage =
             BallotStage::new(world.shared.clone(), out, links, ports, &world.bells.ballots, &world.root).unwrap();
         let Readers { vote: voter, promise, role, producer, .. } = readers;
         Self { world, stage, voter, promise, role, producer, _runtime: runtime }
+    }
+
+    fn tell_voter(&mut self, input: VoterInput) {
+        self.world.writers.voter.waits().send(input).expect("a reader");
+        settle(&mut self.stage);
     }
 
     fn tell(&mut self, input: BallotInput) {
@@ -272,28 +282,30 @@ fn a_voter_reads_its_record_and_votes_when_it_may() {
     case.tell(BallotInput::Frozen { block, parent, at: Tick::ZERO });
     assert!(case.promise.pop().is_none(), "it follows, and says nothing");
 
-    case.tell(BallotInput::Prepare { term: Term(3), outlives: Some(50) });
+    let takeover =
+        Takeover { term: Term(3), identity: leader().pubkey(), outlives: Some(50), tower: Default::default() };
+    case.tell_voter(VoterInput::Prepare(Box::new(takeover)));
     let Some(PromiseInput::OpenBallots { term: Term(3), floor }) = case.promise.pop() else { panic!("the record") };
     assert!(floor >= 50, "what the last owner may have said is not said again");
     // There is a record, so that did not count.
     let recorded = Recorded { closed: 0, newest: None, ballots: vec![] };
-    case.tell(BallotInput::Opened { term: Term(2), recorded: recorded.clone() });
+    case.tell_voter(VoterInput::HistoryOpened { term: Term(2), recorded: recorded.clone() });
     assert!(case.role.pop().is_none(), "an answer to an older claim");
-    case.tell(BallotInput::Opened { term: Term(3), recorded });
+    case.tell_voter(VoterInput::HistoryOpened { term: Term(3), recorded });
     assert!(matches!(case.role.pop(), Some(RoleInput::Prepared(prepared)) if prepared.last_vote_replayed));
     assert!(case.promise.pop().is_none());
 
-    case.tell(BallotInput::Activate);
+    case.tell_voter(VoterInput::Activate);
     let Some(PromiseInput::Ballots(BallotOrder { id: Some(id), ballots, root: 0, .. })) = case.promise.pop() else {
         panic!("a vote")
     };
     let parent = Some((0, case.world.root.block_id().unwrap()));
     assert_eq!(ballots, [Cast { ballot: Ballot::Notarize { slot: 1, block: BLOCK }, parent }]);
-    case.tell(BallotInput::Answered { id, recorded: false });
+    case.tell_voter(VoterInput::Answered { id, recorded: false });
     let told = |case: &Case| matches!(case.role.pop(), Some(RoleInput::Event(RoleEvent::TowerQuarantined { .. })));
     assert!(told(&case), "an owner that votes no more is none");
-    case.tell(BallotInput::Answered { id, recorded: false });
+    case.tell_voter(VoterInput::Answered { id, recorded: false });
     assert!(!told(&case), "said once");
-    case.tell(BallotInput::Activate);
+    case.tell_voter(VoterInput::Activate);
     assert!(case.promise.pop().is_none(), "its term is over");
 }

@@ -6,11 +6,11 @@ use {
     tandem_env::exit::Failure,
     tandem_failover::{
         BallotPort,
-        orders::{BallotOrder, Prepared, PromiseInput},
+        orders::{Prepared, PromiseInput},
     },
     tandem_net::{DatagramSender, datagram_client::Voters},
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{Slot, Term},
+    tandem_types::Slot,
     tandem_votor::{Block, Certificate, Ignored},
 };
 
@@ -43,12 +43,8 @@ impl Wires {
 }
 
 impl BallotPort for Wires {
-    fn open_record(&mut self, term: Term, floor: Slot) -> Result<(), Failure> {
-        self.out.promise.answer(PromiseInput::OpenBallots { term, floor })
-    }
-
-    fn record(&mut self, order: BallotOrder) -> Result<(), Failure> {
-        self.out.promise.answer(PromiseInput::Ballots(order))
+    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
+        self.out.promise.answer(input)
     }
 
     fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure> {

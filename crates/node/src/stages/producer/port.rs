@@ -20,8 +20,8 @@ use {
 };
 
 impl LeadPort for Builder {
-    fn claim(&mut self, slot: Slot) -> Result<(), Failure> {
-        self.out.promise.send(PromiseInput::ClaimSlot(slot))
+    fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
+        self.out.promise.send(input)
     }
 
     fn is_free(&self, slot: Slot) -> bool {
@@ -40,7 +40,7 @@ impl LeadPort for Builder {
         self.drop_block(now)
     }
 
-    fn missed(&mut self, why: Why) {
+    fn missed(&mut self, _slot: Slot, why: Why) {
         self.shared.views.counters.add("leader_slots_missed", 1);
         self.shared.views.figures.leader_slots_lost.add(reasons::of_slot(why));
     }

@@ -7,38 +7,37 @@ use {
     crate::{
         stages::testing::{
             VOTE, World, leader, port, received, settle,
-            store::{TestKv, TestMemory},
+            store::{TestKv, TestMemory, VotePath},
             world,
         },
-        topology::{PromiseOut, Readers},
+        topology::Readers,
     },
     std::{sync::Arc, time::Duration},
     tandem_env::exit::Status,
     tandem_failover::{
-        Keeper, OpenStore, PromiseSetup, Signature, When,
+        Keeper, OpenStore, OwnerInfo, VoteRequestId, When,
         orders::{StoreCommand, Vouch},
     },
     tandem_fence::records::Preference,
     tandem_role::event::{ReadId, RefusedKind},
     tandem_tower_storage::{FileKv, Limits, Opening, PromiseStore, SystemPace},
     tandem_types::{Hash, InstanceId, Signer, Term},
-    tandem_vote::{Decision, DecisionKind, TowerState},
+    tandem_vote::{Decision, DecisionId, DecisionKind, TowerState},
     tandem_wire::contact_info::ContactInfo,
     tandem_witness::{RecordKind, read_log},
 };
 
 /// The stage of the only machine, its store, and everybody it speaks to. The next leader's vote port is its own.
 struct Case {
-    stage: PromiseStage,
+    stage: VotePath,
     world: World,
     kv: TestKv,
     memory: TestMemory,
     leader_port: UdpPort,
-    vote: Rx<VoteInput>,
+    voter: Rx<VoterInput>,
     role: Rx<RoleInput>,
     producer: Rx<ProducerInput>,
     gossip: Rx<GossipCommand>,
-    ballots: Rx<BallotInput>,
     tower: TowerState,
     decided: u64,
 }
@@ -63,22 +62,17 @@ impl Case {
         let kv = TestKv::new(&world);
         let memory = TestMemory::default();
         let open = open(kv.clone(), memory.clone());
-        let signature = Signature {
+        let owner = OwnerInfo {
             instance: InstanceId([THIS; 16]),
             host: "this".into(),
             version: "0".into(),
             preference: Preference::Primary,
             require_tower: false,
         };
-        let Readers { promise, vote, role, producer, gossip, ballots, .. } = readers;
-        let (vote_account, identity) = (views.vote_account, Some(leader().pubkey()));
-        let keys = world.vault.vote_keys();
-        let setup = PromiseSetup { keys, open, signature, vote_account, shred_version: 0, identity };
-        let stage =
-            PromiseStage::new(world.shared.clone(), PromiseOut::of(&world.writers), promise, (port(), None), setup)
-                .expect("an open store");
+        let Readers { promise, store, voter, role, producer, gossip, .. } = readers;
+        let stage = VotePath::new(&world, (promise, store), open, owner);
         let tower = TowerState::default();
-        Self { stage, world, kv, memory, leader_port, vote, role, producer, gossip, ballots, tower, decided: 0 }
+        Self { stage, world, kv, memory, leader_port, voter, role, producer, gossip, tower, decided: 0 }
     }
 
     /// The owner, and allowed to sign.
@@ -143,14 +137,10 @@ impl Case {
 
     /// True: recorded. False: refused. Exactly one answer.
     fn answer(&self) -> bool {
-        let answer = match self.vote.pop() {
-            Some(VoteInput::Recorded { id }) => (id, true),
-            Some(VoteInput::Refused { id }) => (id, false),
-            Some(_) | None => panic!("a decision is answered"),
-        };
-        assert_eq!(answer.0, DecisionId(self.decided));
-        assert!(self.vote.is_empty(), "answered once");
-        answer.1
+        let Some(VoterInput::Answered { id, recorded }) = self.voter.pop() else { panic!("a decision is answered") };
+        assert_eq!(id, VoteRequestId(self.decided));
+        assert!(self.voter.is_empty(), "answered once");
+        recorded
     }
 
     /// The slots of the votes that left since the last look: the same to the leader, to gossip, and in the release log.
@@ -209,8 +199,8 @@ fn of_two_decisions_that_contradict_each_other_the_later_is_refused() {
     promise.send(input(&recorded)).expect("a reader");
     promise.send(input(&amnesiac)).expect("a reader");
     settle(&mut case.stage);
-    assert!(matches!(case.vote.pop(), Some(VoteInput::Recorded { id: DecisionId(1) })));
-    assert!(matches!(case.vote.pop(), Some(VoteInput::Refused { id: DecisionId(2) })));
+    assert!(matches!(case.voter.pop(), Some(VoterInput::Answered { id: VoteRequestId(1), recorded: true })));
+    assert!(matches!(case.voter.pop(), Some(VoterInput::Answered { id: VoteRequestId(2), recorded: false })));
     assert_eq!(case.released(), [1]);
 }
 

@@ -9,7 +9,7 @@ use {
     },
     crate::{
         stage::ExitLatch,
-        topology::{BallotInput, GossipCommand, ProducerInput, RoleInput, RoleOut, Shared, VoteInput},
+        topology::{GossipCommand, ProducerInput, RoleInput, RoleOut, Shared},
     },
     crossbeam_channel::Sender,
     std::{
@@ -26,7 +26,7 @@ use {
         unix_nanos, wall_clock,
     },
     tandem_failover::{
-        AutoSetup, Errand, RolePort,
+        AutoSetup, Errand, RolePort, VoterInput,
         orders::{PromiseInput, StoreCommand},
     },
     tandem_identity::{Permit, Vault},
@@ -36,7 +36,7 @@ use {
         event::{Candidate, Refused, RequestId, Transition},
     },
     tandem_tower_storage::{StoredTower, Tower},
-    tandem_types::{Keypair, Pubkey, Slot, Term, Tick, UnixMillis},
+    tandem_types::{Keypair, Pubkey, Slot, Tick, UnixMillis},
     tandem_vote::Adopted,
     tandem_wire::contact_info::SocketTag,
     tokio::sync::oneshot,
@@ -136,10 +136,6 @@ impl Wires {
         self.exit.request(Failure::new(Status::from_code(status.code() as u8), reason));
     }
 
-    fn is_alpenglow(&self) -> bool {
-        self.shared.views.chain.load().finalized.is_alpenglow()
-    }
-
     /// Gossip shows this node as `pubkey`, started now.
     fn show(&self, pubkey: Pubkey) -> Result<(), Failure> {
         let mut contact = (**self.shared.views.contact.load()).clone();
@@ -188,30 +184,8 @@ impl RolePort for Wires {
         self.errands.as_ref().is_some_and(|errands| errands.try_send(errand).is_ok())
     }
 
-    fn prepare_ballots(&mut self, term: Term, outlives: Option<Slot>) -> Result<bool, Failure> {
-        if self.is_alpenglow() {
-            self.out.ballots.send(BallotInput::Prepare { term, outlives })?;
-        }
-        Ok(self.is_alpenglow())
-    }
-
-    fn prepare(&mut self, term: Term, identity: Pubkey, adopted: Adopted) -> Result<(), Failure> {
-        let prepare = VoteInput::Prepare { term, identity, adopted: Box::new(adopted) };
-        self.out.vote.send(prepare)
-    }
-
-    fn activate_vote(&mut self) -> Result<(), Failure> {
-        match self.is_alpenglow() {
-            true => self.out.ballots.send(BallotInput::Activate),
-            false => self.out.vote.send(VoteInput::Activate),
-        }
-    }
-
-    fn stand_down(&mut self) -> Result<(), Failure> {
-        match self.is_alpenglow() {
-            true => self.out.ballots.send(BallotInput::StandDown),
-            false => self.out.vote.send(VoteInput::StandDown),
-        }
+    fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {
+        self.out.voter.send(input)
     }
 
     fn allow_lead(&mut self, identity: Pubkey, permit: Permit) -> Result<(), Failure> {

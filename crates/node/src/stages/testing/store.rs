@@ -1,14 +1,22 @@
 //! A promise store in memory, with a network that fails when a test says so.
 
 use {
-    super::{VOTE, World, leader},
+    super::{VOTE, World, leader, port},
+    crate::{
+        stage::{Progress, Stage},
+        stages::{
+            promise::{PromiseStage, VoteSenders},
+            store::StoreStage,
+        },
+        topology::{PromiseOut, StoreOut},
+    },
     std::{
         collections::VecDeque,
         sync::{Arc, Mutex},
         time::Duration,
     },
-    tandem_env::exit::Failure,
-    tandem_failover::{Keeper, When},
+    tandem_env::{Rx, exit::Failure, wall_clock},
+    tandem_failover::{Keeper, OpenStore, OwnerInfo, StoreRequest, StoreSetup, When, orders::PromiseInput},
     tandem_fence::{
         Keys,
         kv::{Kv, KvError, Op, Txn, TxnReply},
@@ -16,7 +24,7 @@ use {
         records::{Nonce, OwnerRecord, Preference, Record},
     },
     tandem_tower_storage::{Claim, ClaimRequest, Known, Limits, Opening, Pace, PromiseStore},
-    tandem_types::{Hash, InstanceId, Signer, Term, UnixMillis},
+    tandem_types::{Hash, InstanceId, Signer, Term, Tick, UnixMillis},
 };
 
 /// What happens before a transaction reaches the store.
@@ -116,6 +124,32 @@ impl TestKv {
         };
         let claim = store.claim(request).expect("nobody else claims");
         (store, claim)
+    }
+}
+
+/// The promise stage and the store stage, stepped together.
+pub struct VotePath {
+    promise: PromiseStage,
+    store: StoreStage,
+}
+
+impl VotePath {
+    /// Starts both stages for the leader's identity. `links` are the readers of `promise` and `store`.
+    pub fn new(world: &World, links: (Rx<PromiseInput>, Rx<StoreRequest>), open: OpenStore, owner: OwnerInfo) -> Self {
+        let (keys, vote_account) = (world.vault.vote_keys(), world.shared.views.vote_account);
+        let identity = Some(leader().pubkey());
+        let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
+        let store = StoreStage::new(StoreOut::of(&world.writers), links.1, setup).expect("an open store");
+        let senders = VoteSenders { tower: port(), alpenglow: None };
+        let promise = PromiseStage::new(world.shared.clone(), PromiseOut::of(&world.writers), links.0, senders, keys);
+        Self { promise, store }
+    }
+}
+
+impl Stage for VotePath {
+    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+        self.promise.step(now)?;
+        self.store.step(now)
     }
 }
 

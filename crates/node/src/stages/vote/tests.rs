@@ -10,6 +10,7 @@ use {
         topology::{Readers, VoteOut},
     },
     tandem_chain::ChainEvent,
+    tandem_failover::{Takeover, VoteRequestId},
     tandem_types::{BlockId, Hash, Signer, Term},
     tandem_vote::{Adopted, DecisionId, LastVote, OurVote, TowerState},
     tokio::sync::broadcast,
@@ -32,10 +33,16 @@ struct Case {
 impl Case {
     fn new() -> Self {
         let (world, readers, _ledger) = world();
-        let Readers { vote, promise, role, replay, producer, .. } = readers;
+        let Readers { vote, voter, promise, role, replay, producer, .. } = readers;
         let config = tandem_vote::Config { vote_account: VOTE, identity: leader().pubkey() };
         let (observer, tip) = (Observer::new(Some(VOTE)), world.root.clone());
-        let stage = VoteStage::new(world.shared.clone(), VoteOut::of(&world.writers), vote, config, tip.clone());
+        let stage = VoteStage::new(
+            world.shared.clone(),
+            VoteOut::of(&world.writers),
+            TowerLinks { chain: vote, voter },
+            config,
+            tip.clone(),
+        );
         let events = world.shared.views.events.subscribe();
         let landed = TowerState::default();
         Self { stage, world, observer, tip, landed, promise, role, replay, producer, events }
@@ -44,7 +51,7 @@ impl Case {
     fn active() -> Self {
         let mut case = Self::new();
         case.prepare(Adopted::default());
-        case.tell(VoteInput::Activate);
+        case.tell_voter(VoterInput::Activate);
         case
     }
 
@@ -53,9 +60,19 @@ impl Case {
         settle(&mut self.stage);
     }
 
+    fn tell_voter(&mut self, input: VoterInput) {
+        self.world.writers.voter.waits().send(input).expect("a reader");
+        settle(&mut self.stage);
+    }
+
+    fn answer(&mut self, id: DecisionId, recorded: bool) {
+        self.tell_voter(VoterInput::Answered { id: VoteRequestId(id.0), recorded });
+    }
+
     /// What the role stage is told of the tower.
     fn prepare(&mut self, adopted: Adopted) -> (Option<BlockKey>, bool, Slot) {
-        self.tell(VoteInput::Prepare { term: Term(3), identity: leader().pubkey(), adopted: Box::new(adopted) });
+        let takeover = Takeover { term: Term(3), identity: leader().pubkey(), outlives: None, tower: adopted };
+        self.tell_voter(VoterInput::Prepare(Box::new(takeover)));
         let Some(RoleInput::Prepared(prepared)) = self.role.pop() else { panic!("the role stage waits for this") };
         let Prepared { term, last_vote, block, last_vote_replayed, free_from } = prepared;
         assert_eq!((term, last_vote), (Term(3), block.map(|block| block.slot)));
@@ -89,7 +106,7 @@ impl Case {
 
     fn record(&mut self, decision: &Decision) {
         self.landed = decision.tower.clone();
-        self.tell(VoteInput::Recorded { id: decision.id });
+        self.answer(decision.id, true);
     }
 
     /// Finalized, confirmed, processed.
@@ -116,12 +133,12 @@ fn a_tower_is_looked_at_first_and_used_from_activate_on() {
     case.prepare(here);
     case.freeze(2);
     assert_eq!(case.decided(), None, "prepared is not active");
-    case.tell(VoteInput::Activate);
+    case.tell_voter(VoterInput::Activate);
     let decision = case.decided().expect("active");
     assert_eq!((decision.slot, &decision.tower), (2, &tower.after_vote(2)), "on top of the tower that was prepared");
     // It is used once: said again, it does not take the voter back to the tower of before.
     case.record(&decision);
-    case.tell(VoteInput::Activate);
+    case.tell_voter(VoterInput::Activate);
     case.freeze(3);
     assert_eq!(case.decided().expect("active").tower, decision.tower.after_vote(3));
 }
@@ -132,20 +149,20 @@ fn after_standing_down_nothing_is_decided_until_a_tower_is_prepared_again() {
     let one = case.freeze(1);
     let first = case.decided().expect("active");
     case.record(&first);
-    case.tell(VoteInput::StandDown);
+    case.tell_voter(VoterInput::StandDown);
     case.freeze(2);
-    case.tell(VoteInput::Activate);
+    case.tell_voter(VoterInput::Activate);
     case.freeze(3);
     assert_eq!(case.decided(), None, "the tower of the time before is not used again");
     // Standing down takes back what was prepared, too.
     let last_vote = Some(LastVote { block: one, block_id: first.block_id, timestamp: None });
     let tower = Adopted { tower: first.tower, last_vote, ..Adopted::default() };
     case.prepare(tower.clone());
-    case.tell(VoteInput::StandDown);
-    case.tell(VoteInput::Activate);
+    case.tell_voter(VoterInput::StandDown);
+    case.tell_voter(VoterInput::Activate);
     assert_eq!(case.decided(), None);
     case.prepare(tower);
-    case.tell(VoteInput::Activate);
+    case.tell_voter(VoterInput::Activate);
     assert_eq!(case.decided().map(|decision| decision.slot), Some(3));
 }
 
@@ -157,12 +174,12 @@ fn one_decision_is_out_at_a_time_and_a_late_answer_counts_for_nothing() {
     case.freeze(2);
     case.freeze(3);
     assert_eq!(case.decided(), None, "the store has not answered");
-    case.tell(VoteInput::Recorded { id: DecisionId(first.id.0 + 7) });
+    case.answer(DecisionId(first.id.0 + 7), true);
     assert_eq!(case.decided(), None, "that was another question");
     case.record(&first);
     let second = case.decided().expect("the newest block");
     assert_eq!((second.slot, &second.tower), (3, &first.tower.after_vote(3)));
-    case.tell(VoteInput::Refused { id: second.id });
+    case.answer(second.id, false);
     case.freeze(4);
     let third = case.decided().expect("a newer block");
     assert_eq!(third.tower, first.tower.after_vote(4), "what was refused is in no tower");

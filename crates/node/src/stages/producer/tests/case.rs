@@ -108,7 +108,8 @@ impl Case {
 
     /// Answers the claim that is out. The slot it was for.
     pub(super) fn claim(&mut self, granted: bool) -> Option<Slot> {
-        let PromiseInput::ClaimSlot(slot) = self.promise.pop()? else { panic!("claims only") };
+        let asked = |input| if let PromiseInput::ClaimSlot(slot) = input { Some(slot) } else { None };
+        let slot = std::iter::from_fn(|| self.promise.pop()).find_map(asked)?;
         let answer = match self.store.claim_leader_slot(slot) {
             Ok(claim) if granted => ProducerInput::SlotClaimed(claim),
             Ok(_) | Err(_) => ProducerInput::SlotRefused(slot),

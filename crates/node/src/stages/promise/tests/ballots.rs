@@ -1,5 +1,8 @@
 use {
-    super::*, tandem_bls::Ballot, tandem_failover::orders::BallotOrder, tandem_tower_storage::Cast,
+    super::*,
+    tandem_bls::Ballot,
+    tandem_failover::orders::BallotOrder,
+    tandem_tower_storage::{Cast, Recorded},
     tandem_types::BlockId,
 };
 
@@ -7,24 +10,24 @@ use {
 fn a_ballot_is_recorded_then_logged_then_counted() {
     let mut case = Case::active();
     case.tell(PromiseInput::OpenBallots { term: Term(2), floor: 9 });
-    assert!(case.ballots.pop().is_none(), "an order for another claim");
+    assert!(case.voter.pop().is_none(), "an order for another claim");
     case.tell(PromiseInput::OpenBallots { term: Term(1), floor: 3 });
-    let Some(BallotInput::Opened { term: Term(1), recorded }) = case.ballots.pop() else { panic!("the record") };
+    let Some(VoterInput::HistoryOpened { term: Term(1), recorded }) = case.voter.pop() else { panic!("the record") };
     assert_eq!(recorded, Recorded { closed: 3, newest: None, ballots: vec![] });
 
     let order = |id, ballot| {
         let ballots = vec![Cast { ballot, parent: None }];
-        PromiseInput::Ballots(BallotOrder { id: Some(RecordId(id)), ballots, root: 3, frozen_at: None })
+        PromiseInput::Ballots(BallotOrder { id: Some(VoteRequestId(id)), ballots, root: 3, frozen_at: None })
     };
     let notarize = Ballot::Notarize { slot: 4, block: BlockId(Hash::new_from_array([7; 32])) };
     case.tell(order(1, notarize));
-    let Some(BallotInput::Signed(signed)) = case.ballots.pop() else { panic!("a signature") };
+    let Some(VoterInput::Signed(signed)) = case.voter.pop() else { panic!("a signature") };
     let (ballot, signature) = signed.ballots()[0];
     assert_eq!(ballot, notarize);
-    assert!(matches!(case.ballots.pop(), Some(BallotInput::Answered { id: RecordId(1), recorded: true })));
+    assert!(matches!(case.voter.pop(), Some(VoterInput::Answered { id: VoteRequestId(1), recorded: true })));
     case.tell(order(2, Ballot::Skip { slot: 4 }));
-    assert!(matches!(case.ballots.pop(), Some(BallotInput::Answered { id: RecordId(2), recorded: false })));
-    assert!(case.ballots.pop().is_none());
+    assert!(matches!(case.voter.pop(), Some(VoterInput::Answered { id: VoteRequestId(2), recorded: false })));
+    assert!(case.voter.pop().is_none());
     let log = read_log(&case.world.release_log()).expect("a log");
     let sent = Message::Ballot { ballot, signature }.write(case.world.shared.views.shred_version);
     assert_eq!(

@@ -24,6 +24,7 @@ fn stage(world: &World, inbox: Rx<RoleInput>, run: InstanceId) -> RoleStage {
     world.vault.hold_identity(leader());
     let machine = Machine::new(config(), run, Some(identity), Keypair::new().pubkey()).with_dead_runs(dead_runs);
     let setup = RoleSetup {
+        consensus: tandem_failover::Consensus::TowerBft,
         machine,
         vault: world.vault.clone(),
         heard: world.writers.role.waits(),

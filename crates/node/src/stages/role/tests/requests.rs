@@ -3,20 +3,17 @@
 use {
     super::*,
     crate::{
-        stages::{
-            promise::PromiseStage,
-            testing::{
-                World, leader, port,
-                store::{TestKv, TestMemory},
-                world,
-            },
+        stages::testing::{
+            World, leader,
+            store::{TestKv, TestMemory, VotePath},
+            world,
         },
-        topology::{GossipCommand, ProducerInput, PromiseOut, Readers, RoleOut, VoteInput},
+        topology::{GossipCommand, ProducerInput, Readers, RoleOut},
     },
     tandem_admin::{AdminError, status::HandoverReport},
     tandem_env::exit::Status,
     tandem_failover::{
-        Keeper, OpenStore, PromiseSetup, RolePort, Signature,
+        Keeper, OpenStore, OwnerInfo, RolePort, Takeover, VoterInput,
         orders::{Prepared, PromiseInput},
     },
     tandem_fence::records::Preference,
@@ -31,12 +28,12 @@ use {
 
 struct Case {
     stage: RoleStage,
-    promise: PromiseStage,
+    promise: VotePath,
     world: World,
     kv: TestKv,
     exit: ExitLatch,
     now: Tick,
-    vote: Rx<VoteInput>,
+    vote: Rx<VoterInput>,
     producer: Rx<ProducerInput>,
     gossip: Rx<GossipCommand>,
     /// The producer has a slot in production that does not end.
@@ -85,21 +82,18 @@ impl Case {
             Box::new(move |_| Ok((kv.open(THIS), Box::new(TestMemory::default()) as Box<dyn Keeper>)))
         };
         let instance = InstanceId([THIS; 16]);
-        let signature = Signature {
+        let owner = OwnerInfo {
             instance,
             host: config.host.clone(),
             version: "0".into(),
             preference: Preference::Primary,
             require_tower: config.require_tower,
         };
-        let Readers { promise, role, vote, producer, gossip, .. } = readers;
+        let Readers { promise, store, role, voter: vote, producer, gossip, .. } = readers;
         let identity = Some(leader().pubkey());
-        let vote_account = world.shared.views.vote_account;
-        let setup = PromiseSetup { keys: vault.vote_keys(), open, signature, vote_account, shred_version: 0, identity };
-        let promise =
-            PromiseStage::new(world.shared.clone(), PromiseOut::of(&world.writers), promise, (port(), None), setup)
-                .expect("an open store");
+        let promise = VotePath::new(&world, (promise, store), open, owner);
         let setup = RoleSetup {
+            consensus: tandem_failover::Consensus::TowerBft,
             machine: Machine::new(config, instance, identity, vault.standby()),
             vault: world.vault.clone(),
             heard: world.writers.role.waits(),
@@ -178,18 +172,19 @@ impl Case {
         heard || role == Progress::Busy || promise == Progress::Busy
     }
 
-    fn hear_vote(&mut self, input: VoteInput) {
+    fn hear_vote(&mut self, input: VoterInput) {
         match input {
-            VoteInput::Prepare { term, adopted, .. } => {
+            VoterInput::Prepare(takeover) => {
+                let Takeover { term, tower: adopted, .. } = *takeover;
                 self.told.push("look at the tower".into());
                 let block = adopted.last_vote.map(|last| last.block);
                 let last_vote = block.map(|block| block.slot);
                 let prepared = Prepared { term, last_vote, block, last_vote_replayed: true, free_from: 0 };
                 self.hear(RoleInput::Prepared(prepared));
             }
-            VoteInput::Activate => self.told.push("vote".into()),
-            VoteInput::StandDown => self.told.push("do not vote".into()),
-            VoteInput::Recorded { .. } | VoteInput::Refused { .. } => self.told.push("answer".into()),
+            VoterInput::Activate => self.told.push("vote".into()),
+            VoterInput::StandDown => self.told.push("do not vote".into()),
+            VoterInput::Answered { .. } => self.told.push("answer".into()),
             _other => panic!("not from the role stage"),
         }
     }

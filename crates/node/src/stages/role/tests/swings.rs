@@ -4,10 +4,13 @@ use {
     super::*,
     crate::{
         stages::testing::{World, leader, settle, store::TestKv, world},
-        topology::{GossipCommand, ProducerInput, Readers, RoleOut, VoteInput},
+        topology::{GossipCommand, ProducerInput, Readers, RoleOut},
     },
     std::time::Duration,
-    tandem_failover::orders::{Prepared, PromiseInput, StoreCommand},
+    tandem_failover::{
+        VoterInput,
+        orders::{Prepared, PromiseInput, StoreCommand},
+    },
     tandem_fence::records::IntentRecord,
     tandem_identity::Permit,
     tandem_role::{
@@ -53,6 +56,7 @@ impl Bench {
         let tls = TpuIdentity::new(&Keypair::new_from_array([9; 32]));
         let identity = leader().pubkey();
         let setup = RoleSetup {
+            consensus: tandem_failover::Consensus::TowerBft,
             machine: Machine::new(config, InstanceId([1; 16]), Some(identity), standby),
             vault: world.vault.clone(),
             heard: world.writers.role.waits(),
@@ -128,7 +132,7 @@ impl Bench {
         let mut claims = std::iter::repeat_with(|| self.kv.claim(1).1);
         let claim = claims.find(|claim| claim.term >= Term(term)).expect("terms grow");
         self.tell(RoleInput::Claimed(Box::new(claim)));
-        assert!(matches!(self.readers.vote.pop(), Some(VoteInput::Prepare { .. })), "the voter looks at the tower");
+        assert!(matches!(self.readers.voter.pop(), Some(VoterInput::Prepare(_))), "the voter looks at the tower");
         assert!(!self.world.vault.is_unlocked() && answer.try_recv().is_err(), "not before it has");
         // An answer to an earlier claim is none to this one.
         let claimed = self.stage.shell.machine().term().expect("claimed");
@@ -137,7 +141,7 @@ impl Bench {
         assert_eq!(self.stage.shell.machine().term(), Some(claimed));
         assert!(self.wanted().is_empty(), "nothing was unlocked");
         self.tell(RoleInput::Prepared(prepared(claimed)));
-        assert!(matches!(self.readers.vote.pop(), Some(VoteInput::Activate)));
+        assert!(matches!(self.readers.voter.pop(), Some(VoterInput::Activate)));
         let permits: Vec<Permit> = self
             .wanted()
             .into_iter()
@@ -171,7 +175,7 @@ impl Bench {
         assert!(matches!(self.readers.producer.pop(), Some(ProducerInput::Halt { abandon: false })));
         assert!(self.world.vault.is_unlocked(), "the slot in production is finished first");
         self.tell(RoleInput::ProducerHalted);
-        assert!(matches!(self.readers.vote.pop(), Some(VoteInput::StandDown)));
+        assert!(matches!(self.readers.voter.pop(), Some(VoterInput::StandDown)));
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::HaltVotes]));
         self.tell(RoleInput::Event(Event::VotesSettled));
         assert!(!self.world.vault.is_unlocked(), "locked before it is given back");
@@ -220,7 +224,7 @@ fn taken_without_being_asked_it_locks_first_and_another_key_speaks_last() {
     assert!(!permit.valid());
     assert_eq!(bench.status("LOCKED").identity, leader().pubkey().to_string(), "a block may still be under way");
     assert!(matches!(bench.readers.producer.pop(), Some(ProducerInput::Halt { abandon: true })));
-    assert!(matches!(bench.readers.vote.pop(), Some(VoteInput::StandDown)));
+    assert!(matches!(bench.readers.voter.pop(), Some(VoterInput::StandDown)));
     bench.tell(RoleInput::ProducerHalted);
     bench.tell(RoleInput::Event(Event::VotesSettled));
     bench.is(bench.standby);

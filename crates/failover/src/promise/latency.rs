@@ -1,0 +1,35 @@
+//! Measures how long the store's latest writes took.
+
+use std::{collections::VecDeque, time::Duration};
+
+#[derive(Default)]
+pub(super) struct StoreLatency(VecDeque<Duration>);
+
+impl StoreLatency {
+    /// Starts a term with the duration of the transaction that claimed it.
+    pub fn starting_with(claim: Duration) -> Self {
+        Self([claim].into())
+    }
+
+    pub fn add(&mut self, write: Duration) {
+        if self.0.len() == SAMPLES {
+            self.0.pop_front();
+        }
+        self.0.push_back(write);
+    }
+
+    /// Returns the slowest of the latest writes, which leader slot claims must allow for.
+    pub fn recent_max(&self) -> Duration {
+        self.0.iter().max().copied().unwrap_or_default()
+    }
+
+    /// Returns the median of the latest writes, once there are enough for one pause of the store not to decide it.
+    pub fn typical(&self) -> Option<Duration> {
+        let mut sorted: Vec<Duration> = self.0.iter().copied().collect();
+        sorted.sort_unstable();
+        (sorted.len() >= SAMPLES / 4).then(|| sorted[sorted.len() / 2])
+    }
+}
+
+/// With two writes in each slot, this covers four leader windows.
+const SAMPLES: usize = 32;

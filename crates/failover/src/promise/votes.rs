@@ -1,0 +1,144 @@
+//! Signs and sends the votes that the store has recorded, and answers for those that it has not.
+
+use {
+    super::{MissedVote, PromisePort, PromiseShell, VoteTiming, queue::QueuedVotes},
+    crate::voter::{VoteRequestId, VoterInput},
+    tandem_env::exit::Failure,
+    tandem_identity::{HashedVotes, Signing},
+    tandem_role::event::Event as RoleEvent,
+    tandem_tower_storage::{Promised, PromisedBallots, RecordError},
+    tandem_types::{Slot, Tick},
+};
+
+/// What all vote requests of one successful write have in common.
+pub(super) struct CompletedWrite {
+    pub hashed: HashedVotes,
+    /// The highest slot in the vote history after the write.
+    pub newest_vote: Option<Slot>,
+    /// When the result arrived.
+    pub at: Tick,
+}
+
+impl<P: PromisePort> PromiseShell<P> {
+    /// Finishes one Alpenglow vote request.
+    pub(super) fn release_votes(
+        &mut self,
+        request: QueuedVotes,
+        promised: Result<PromisedBallots, RecordError>,
+        write: &CompletedWrite,
+    ) -> Result<(), Failure> {
+        let QueuedVotes { order, queued_at } = request;
+        let promised = match promised {
+            Ok(promised) => promised,
+            Err(error) => {
+                self.report(&error)?;
+                return self.refuse_for(order.id, &error);
+            }
+        };
+        let newest = promised.ballots().iter().map(|vote| vote.slot()).max();
+        let unsigned = self.sign_and_send(&promised, newest, &write.hashed)?;
+        if unsigned.is_none() {
+            self.note_latency(VoteTiming { frozen_at: order.frozen_at, queued_at }, write.at);
+        }
+        if let Some(slot) = newest.filter(|_| order.id.is_some()) {
+            self.port.tell_role(RoleEvent::Recorded { slot })?;
+        }
+        // An owner whose newest votes do not go out is of no use, however often it repeats old ones.
+        let is_current = order.id.is_some() || newest >= write.newest_vote;
+        if is_current {
+            self.tell_outcome(unsigned, order.id.is_some())?;
+        }
+        order.id.map_or(Ok(()), |id| self.port.tell_voter(VoterInput::Answered { id, recorded: true }))
+    }
+
+    /// Sends every vote that can be signed. Returns the reason if the one for slot `newest` cannot.
+    fn sign_and_send(
+        &mut self,
+        promised: &PromisedBallots,
+        newest: Option<Slot>,
+        hashed: &HashedVotes,
+    ) -> Result<Option<String>, Failure> {
+        let (Some(permit), Some(vote_account)) = (&self.permit, self.vote_account) else {
+            return Ok(Some(NOT_OWNER.to_owned()));
+        };
+        let port = &mut self.port;
+        let voter_of = |slot| port.ballot_voter(&vote_account, slot);
+        let unsigned = match self.keys.sign_ballots(promised, permit, voter_of, hashed) {
+            Ok(Signing { signed, unsigned }) => {
+                if !signed.is_empty() {
+                    self.port.release_ballots(&signed)?;
+                    self.port.tell_voter(VoterInput::Signed(signed))?;
+                }
+                unsigned.into_iter().max_by_key(|(slot, _)| *slot)
+            }
+            Err(refusal) => newest.map(|slot| (slot, refusal)),
+        };
+        let Some((slot, refusal)) = unsigned else { return Ok(None) };
+        tracing::warn!(slot, "the vote is recorded but not signed: {refusal}");
+        Ok((Some(slot) == newest).then(|| refusal.to_string()))
+    }
+
+    /// Finishes a recorded Tower vote. The voter must count it whether or not it can be signed.
+    pub(super) fn release_tower_vote(
+        &mut self,
+        promised: Promised,
+        slot: Slot,
+        timing: VoteTiming,
+    ) -> Result<(), Failure> {
+        let recorded_at = self.port.now();
+        self.port.tell_role(RoleEvent::Recorded { slot })?;
+        let voter = self.port.authorized_voter(&promised.decision().vote_account, slot);
+        let signed = match (&self.permit, voter) {
+            (Some(permit), Some(voter)) => {
+                self.keys.sign_vote(promised, permit, &voter).map_err(|refusal| refusal.to_string())
+            }
+            (Some(_), None) => Err("the vote account has no authorized voter for this epoch".to_owned()),
+            (None, _) => Err(NOT_OWNER.to_owned()),
+        };
+        match signed {
+            Ok(signed) => {
+                self.port.release(signed)?;
+                self.note_latency(timing, recorded_at);
+                self.tell_outcome(None, true)
+            }
+            Err(reason) => {
+                tracing::warn!(slot, "the vote is recorded but not signed: {reason}");
+                self.tell_outcome(Some(reason), true)
+            }
+        }
+    }
+
+    /// Answers a vote request that the store has refused. [`Self::report`] has been called for `error`.
+    pub(super) fn refuse_for(&mut self, id: Option<VoteRequestId>, error: &RecordError) -> Result<(), Failure> {
+        // Without a permit the role shell already knows that the term has ended.
+        if self.permit.is_some() {
+            self.port.tell_role(RoleEvent::VoteUnreleased { reason: error.to_string() })?;
+        }
+        self.refuse(id, MissedVote::Refused(error))
+    }
+
+    /// Answers a vote request that is not recorded. Nobody waits for a request without an id.
+    pub(super) fn refuse(&mut self, id: Option<VoteRequestId>, why: MissedVote<'_>) -> Result<(), Failure> {
+        let Some(id) = id else { return Ok(()) };
+        self.port.missed(why);
+        self.port.tell_voter(VoterInput::Answered { id, recorded: false })
+    }
+
+    /// Tells the role shell whether a recorded vote has gone out. `unsigned` is the reason if it has not.
+    fn tell_outcome(&mut self, unsigned: Option<String>, is_new: bool) -> Result<(), Failure> {
+        let Some(reason) = unsigned else { return self.port.tell_role(RoleEvent::VoteReleased) };
+        if is_new {
+            self.port.missed(MissedVote::NotSigned);
+        }
+        self.port.tell_role(RoleEvent::VoteUnreleased { reason })
+    }
+
+    /// The wait for an earlier write counts as the store's time.
+    fn note_latency(&mut self, timing: VoteTiming, recorded_at: Tick) {
+        if let Some(frozen_at) = timing.frozen_at {
+            self.port.vote_took(frozen_at, timing.queued_at, recorded_at.since(timing.queued_at));
+        }
+    }
+}
+
+const NOT_OWNER: &str = "this machine does not own the identity";

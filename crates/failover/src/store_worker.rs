@@ -1,0 +1,238 @@
+//! The store worker performs one request at a time on the promise store, and blocks until its outcome is known. It
+//! runs on a thread of its own, so that the promise shell can sign and answer meanwhile.
+
+mod commands;
+
+use {
+    crate::orders::StoreCommand,
+    tandem_env::exit::Failure,
+    tandem_fence::records::Preference,
+    tandem_identity::VoteKeys,
+    tandem_role::event::Event as RoleEvent,
+    tandem_tower_storage::{
+        BallotDecision, Batch, Cast, Claim, Known, LeaderSlotClaim, PromiseStore, Promised, RecordError, Recorded,
+        RecordedBatch, StoreError, Tower, VoteDecision, VoteKind,
+    },
+    tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
+    tandem_vote::{Decision, DecisionKind},
+};
+
+/// Opens the store of an identity.
+pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(PromiseStore, Box<dyn Keeper>), Failure> + Send>;
+
+/// Saves what this machine has seen of a store, for its next run.
+pub trait Keeper: Send {
+    /// Replaces what was saved before.
+    fn keep(&mut self, known: &Known, when: When) -> Result<(), Failure>;
+}
+
+/// How soon a [`Keeper`] must make a value durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum When {
+    /// The value is durable when the call returns.
+    Now,
+    /// The call does not wait.
+    Soon,
+}
+
+/// Describes this machine in the store's records.
+pub struct OwnerInfo {
+    pub instance: InstanceId,
+    pub host: String,
+    pub version: String,
+    pub preference: Preference,
+    pub require_tower: bool,
+}
+
+/// One request of the promise shell.
+pub struct StoreRequest {
+    /// Holds unused claims, which the store takes back before it does the task.
+    pub(crate) returned_claims: Vec<LeaderSlotClaim>,
+    pub(crate) task: Task,
+}
+
+pub(crate) enum Task {
+    /// Claims leader slots and records Alpenglow votes in one transaction.
+    Write {
+        slots: Vec<Slot>,
+        votes: Vec<VoteCasts>,
+    },
+    TowerVote(Box<Decision>),
+    OpenHistory {
+        term: Term,
+        floor: Slot,
+    },
+    Command(StoreCommand),
+}
+
+/// The votes of one decision, and the voter's root at that time.
+pub(crate) struct VoteCasts {
+    pub casts: Vec<Cast>,
+    pub root: Slot,
+}
+
+/// The outcome of one [`StoreRequest`].
+pub enum StoreResult {
+    /// Answers a write. `newest_vote` is the highest slot in the vote history after it.
+    Written { batch: Result<RecordedBatch, RecordError>, newest_vote: Option<Slot> },
+    /// Answers a Tower vote.
+    TowerVote(Result<Promised, RecordError>),
+    /// Holds the vote history that binds the owner of `term`.
+    HistoryOpened { term: Term, recorded: Recorded },
+    /// This machine owns the identity now.
+    Claimed(Claim),
+    /// Answers a command of the role shell.
+    Event(RoleEvent),
+    /// Ends `failover recover`. `answer` tells the operator, and is called after the role shell has `event`.
+    Vouched { event: Option<RoleEvent>, answer: Box<dyn FnOnce() + Send> },
+    /// The store has refused something that nobody waits for.
+    Failed(RecordError),
+    /// There is nothing to report.
+    Done,
+}
+
+/// The worker's settings.
+pub struct StoreSetup {
+    /// Signs the tower that is stored with each Tower vote.
+    pub keys: VoteKeys,
+    pub open: OpenStore,
+    pub owner: OwnerInfo,
+    pub vote_account: Option<Pubkey>,
+    /// The identity whose store is opened at once. Others follow by `StoreCommand::Open`.
+    pub identity: Option<Pubkey>,
+    pub wall_clock: fn() -> UnixMillis,
+}
+
+/// Owns the open promise store.
+pub struct StoreWorker {
+    setup: StoreSetup,
+    open: Option<OpenedStore>,
+}
+
+struct OpenedStore {
+    identity: Pubkey,
+    store: PromiseStore,
+    keeper: Box<dyn Keeper>,
+    /// The value that the keeper was given last.
+    kept: Option<Known>,
+}
+
+impl StoreWorker {
+    /// Opens the store of `setup.identity`, if that is known.
+    pub fn new(setup: StoreSetup) -> Result<Self, Failure> {
+        let identity = setup.identity;
+        let mut worker = Self { setup, open: None };
+        identity.map_or(Ok(()), |identity| worker.open_store(identity))?;
+        Ok(worker)
+    }
+
+    /// Performs a request, however long the store takes.
+    pub fn perform(&mut self, request: StoreRequest) -> Result<StoreResult, Failure> {
+        let StoreRequest { returned_claims, task } = request;
+        if let Some(open) = &mut self.open {
+            returned_claims.into_iter().for_each(|claim| open.store.give_back(claim));
+        }
+        let result = match task {
+            Task::Write { slots, votes } => {
+                let batch = self.write(slots, votes);
+                StoreResult::Written { batch, newest_vote: self.store().and_then(|store| store.known().newest_vote) }
+            }
+            Task::TowerVote(decision) => StoreResult::TowerVote(self.record_tower_vote(&decision)),
+            // The request may be for a term that has ended since.
+            Task::OpenHistory { term, floor } => match self.store().filter(|store| store.term() == Some(term)) {
+                Some(store) => store
+                    .open_ballots(floor)
+                    .map_or_else(StoreResult::Failed, |recorded| StoreResult::HistoryOpened { term, recorded }),
+                None => StoreResult::Done,
+            },
+            Task::Command(command) => self.command(command),
+        };
+        self.keep()?;
+        Ok(result)
+    }
+
+    fn write(&mut self, leader_slots: Vec<Slot>, votes: Vec<VoteCasts>) -> Result<RecordedBatch, RecordError> {
+        let (Some(open), Some(vote_account)) = (&mut self.open, self.setup.vote_account) else {
+            return Err(not_open());
+        };
+        let identity = open.identity;
+        let decision = |VoteCasts { casts, root }| BallotDecision { identity, vote_account, ballots: casts, root };
+        open.store.record_batch(Batch { leader_slots, decisions: votes.into_iter().map(decision).collect() })
+    }
+
+    fn record_tower_vote(&mut self, decision: &Decision) -> Result<Promised, RecordError> {
+        let (Some(open), Some(vote_account)) = (&mut self.open, self.setup.vote_account) else {
+            return Err(not_open());
+        };
+        open.store.record(tower_decision(decision, open.identity, vote_account), &self.setup.keys)
+    }
+
+    fn store(&mut self) -> Option<&mut PromiseStore> {
+        self.open.as_mut().map(|open| &mut open.store)
+    }
+
+    fn open_store(&mut self, identity: Pubkey) -> Result<(), Failure> {
+        let (store, keeper) = (self.setup.open)(&identity)?;
+        self.open = Some(OpenedStore { identity, store, keeper, kept: None });
+        Ok(())
+    }
+
+    /// Saves what is known of the store. A quarantine, an operator's decision and the first sight of a store are
+    /// durable before anybody hears of them.
+    fn keep(&mut self) -> Result<(), Failure> {
+        let Some(OpenedStore { store, keeper, kept, .. }) = &mut self.open else { return Ok(()) };
+        let known = store.known();
+        let judged = |known: &Known| (known.quarantine.clone(), known.accepted, known.store_id);
+        match kept {
+            Some(kept) if *kept == known => return Ok(()),
+            Some(kept) if judged(kept) == judged(&known) => keeper.keep(&known, When::Soon)?,
+            Some(_) | None => keeper.keep(&known, When::Now)?,
+        }
+        *kept = Some(known);
+        Ok(())
+    }
+}
+
+/// Reads a store that has just been opened and told what earlier runs have seen of it. `seen_before` says whether
+/// there was anything to tell. Returns an error if this node must not start with this store.
+pub fn first_look(store: &mut PromiseStore, seen_before: bool) -> Result<(), Failure> {
+    match store.read() {
+        // This machine has never seen the store, and it holds something that this software does not write.
+        Err(error @ StoreError::Quarantined { .. }) if !seen_before => Err(Failure::refused(error)
+            .remedy("bring the identity's own store back, or point this validator at the right one")),
+        // The node stands by all the same, because `failover recover` needs a node that follows the chain.
+        Err(error @ StoreError::Quarantined { .. }) => {
+            tracing::error!("{error}; bring the identity's own store back, or see `validator failover recover`");
+            Ok(())
+        }
+        // A store that does not answer now may answer when it is needed.
+        Ok(_) | Err(StoreError::Unavailable { .. } | StoreError::Fenced { .. } | StoreError::NotOwner) => Ok(()),
+    }
+}
+
+fn not_open() -> RecordError {
+    RecordError::NotOwner { why: "no store is open".to_owned() }
+}
+
+/// Converts the voter's decision into the store's type. The two crates share no type, so that one mistake cannot pass
+/// both checks.
+fn tower_decision(decision: &Decision, identity: Pubkey, vote_account: Pubkey) -> VoteDecision {
+    VoteDecision {
+        identity,
+        vote_account,
+        kind: match decision.kind {
+            DecisionKind::Vote => VoteKind::Vote,
+            DecisionKind::Refresh => VoteKind::Refresh,
+        },
+        slot: decision.slot,
+        hash: decision.hash,
+        block_id: decision.block_id,
+        tower: Tower {
+            votes: decision.tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect(),
+            root: decision.tower.root,
+        },
+        timestamp: decision.timestamp,
+        recent_blockhash: decision.recent_blockhash,
+        switch: decision.switch,
+    }
+}

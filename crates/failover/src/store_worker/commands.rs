@@ -1,0 +1,147 @@
+//! Performs the role shell's commands on the promise store.
+
+use {
+    super::{OpenedStore, StoreResult, StoreWorker},
+    crate::orders::{NotVouched, Reply, StoreCommand, Vouch},
+    tandem_env::exit::{Failure, Status},
+    tandem_fence::{hints::NoteRecord, records::IntentRecord},
+    tandem_role::event::{Event as RoleEvent, RefusedKind, StoreCall},
+    tandem_tower_storage::{ClaimError, ClaimRequest, StoreError},
+    tandem_types::Pubkey,
+};
+
+impl StoreWorker {
+    pub(super) fn command(&mut self, command: StoreCommand) -> StoreResult {
+        let event = match command {
+            StoreCommand::Open { identity } => self.switch_store(identity),
+            StoreCommand::Read { read } => match self.store().map(|store| store.read()) {
+                Some(Ok(snapshot)) => RoleEvent::StoreRead { read, facts: Box::new(snapshot.facts()) },
+                Some(Err(error)) => store_event(StoreCall::Read(read), error),
+                None => no_store(StoreCall::Read(read)),
+            },
+            StoreCommand::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason } => {
+                let (to, instance) = (self.setup.owner.host.clone(), self.setup.owner.instance);
+                let intent = IntentRecord { from, to, instance, deadline_ms, reason, term_seen };
+                match self.store().map(|store| store.write_intent(owner_revision, intent)) {
+                    Some(Ok(None)) => RoleEvent::IntentWritten,
+                    Some(Ok(Some(snapshot))) => RoleEvent::ClaimRefused(Box::new(snapshot.facts())),
+                    Some(Err(error)) => store_event(StoreCall::Intent, error),
+                    None => no_store(StoreCall::Intent),
+                }
+            }
+            StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot } => {
+                let owner = &self.setup.owner;
+                return self.claim(ClaimRequest {
+                    owner_revision,
+                    term_seen,
+                    previous_host,
+                    host: owner.host.clone(),
+                    version: owner.version.clone(),
+                    standby_identity: self.setup.keys.standby().to_string(),
+                    preference: owner.preference,
+                    slot_at_claim: slot,
+                    reason,
+                    claimed_at: (self.setup.wall_clock)(),
+                    require_tower: owner.require_tower,
+                });
+            }
+            StoreCommand::AdoptChainTower { tower } => match self.store().map(|store| store.adopt_chain_tower(tower)) {
+                Some(adopted) => return adopted.map_or_else(StoreResult::Failed, |()| StoreResult::Done),
+                None => no_store(StoreCall::Claim),
+            },
+            StoreCommand::Release { reason } => match self.release(reason) {
+                Ok(()) => RoleEvent::Released,
+                Err(error) => RoleEvent::ReleaseFailed { reason: error.to_string() },
+            },
+            StoreCommand::Vouch { vouch, reply } => return self.vouch(&vouch, reply),
+            StoreCommand::HaltVotes | StoreCommand::Resume { .. } => unreachable!("the promise shell holds the permit"),
+        };
+        StoreResult::Event(event)
+    }
+
+    fn switch_store(&mut self, identity: Pubkey) -> RoleEvent {
+        if self.open.as_ref().is_none_or(|open| open.identity != identity) {
+            self.leave_store();
+            if let Err(failure) = self.open_store(identity) {
+                return not_opened(identity, &failure);
+            }
+        }
+        RoleEvent::StoreOpened { identity }
+    }
+
+    /// Closes the store before another is opened, because a folder has one lock. It first releases the identity: a
+    /// claim may have succeeded too late to be used, and nobody else would give that back.
+    fn leave_store(&mut self) {
+        if let Err(error) = self.release("this machine turned to another identity".to_owned()) {
+            tracing::warn!("leaving the store of another identity: {error}");
+        }
+        self.open = None;
+    }
+
+    /// Releases the identity. It is no error if this machine does not own it.
+    fn release(&mut self, reason: String) -> Result<(), StoreError> {
+        let Some(OpenedStore { store, .. }) = &mut self.open else { return Ok(()) };
+        store.explain(reason);
+        match store.release((self.setup.wall_clock)()) {
+            Ok(()) | Err(StoreError::NotOwner | StoreError::Fenced { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn claim(&mut self, request: ClaimRequest) -> StoreResult {
+        let Some(store) = self.store() else { return StoreResult::Event(no_store(StoreCall::Claim)) };
+        StoreResult::Event(match store.claim(request) {
+            Ok(claim) => {
+                store.reopen_given_back_slots();
+                return StoreResult::Claimed(claim);
+            }
+            Err(ClaimError::Refused(snapshot)) => RoleEvent::ClaimRefused(Box::new(snapshot.facts())),
+            Err(error @ ClaimError::Unresolved { .. }) => RoleEvent::ClaimUnresolved { reason: error.to_string() },
+            Err(error @ ClaimError::Quarantined { .. }) => RoleEvent::StoreQuarantined { reason: error.to_string() },
+            Err(error @ (ClaimError::Unavailable { .. } | ClaimError::TowerMissing { .. })) => {
+                RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() }
+            }
+        })
+    }
+
+    /// Performs `failover recover`: the operator ends a quarantine, as far as what this machine has seen allows it.
+    fn vouch(&mut self, vouch: &Vouch, reply: Reply<Result<bool, NotVouched>>) -> StoreResult {
+        let (at, by) = ((self.setup.wall_clock)(), self.setup.owner.host.clone());
+        let note = |what: String| NoteRecord { at, by, what };
+        let done = match (self.store(), vouch) {
+            (None, _) => Err(NotVouched::NoStore),
+            (Some(store), Vouch::Store) => store.trust().map(|_| true).map_err(NotVouched::Store),
+            (Some(store), Vouch::NoTower { slot, voted_since }) => {
+                let note = note(format!("recover: the store's tower was forgotten after slot {slot}"));
+                store.forget_tower(*slot, *voted_since, &note).map_err(NotVouched::Tower)
+            }
+            (Some(store), Vouch::LastVote(slot)) => {
+                let note = note(format!("recover: the last vote was for slot {slot}, by a person's word"));
+                store.begin_after(*slot, &note).map(|()| false).map_err(NotVouched::Tower)
+            }
+        };
+        let event = done.is_ok().then_some(RoleEvent::StoreVouched { tower_forgotten: !matches!(vouch, Vouch::Store) });
+        StoreResult::Vouched { event, answer: Box::new(move || reply(done)) }
+    }
+}
+
+fn no_store(call: StoreCall) -> RoleEvent {
+    RoleEvent::StoreUnavailable { call, reason: "no store is open: this node has no vote account".into() }
+}
+
+fn not_opened(identity: Pubkey, failure: &Failure) -> RoleEvent {
+    let is_lost = failure.status == Status::StoreLost;
+    let kind = if is_lost { RefusedKind::StoreUnavailable } else { RefusedKind::WrongStore };
+    let remedy = failure.remedy.as_deref().map_or(String::new(), |remedy| format!(" — {remedy}"));
+    RoleEvent::StoreNotOpened { identity, kind, reason: format!("{}{remedy}", failure.what) }
+}
+
+fn store_event(call: StoreCall, error: StoreError) -> RoleEvent {
+    match error {
+        StoreError::Quarantined { .. } => RoleEvent::StoreQuarantined { reason: error.to_string() },
+        StoreError::Fenced { by } => RoleEvent::RecordFenced { by },
+        StoreError::Unavailable { .. } | StoreError::NotOwner => {
+            RoleEvent::StoreUnavailable { call, reason: error.to_string() }
+        }
+    }
+}
