@@ -3,6 +3,7 @@
 
 pub mod agave;
 mod bench;
+pub mod cities;
 pub mod cluster;
 pub mod etcd;
 mod etcdctl;
@@ -12,6 +13,7 @@ pub mod pki;
 mod place;
 pub mod ports;
 pub mod process;
+mod relay;
 pub mod small_voter;
 mod transactions;
 mod wait;

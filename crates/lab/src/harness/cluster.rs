@@ -30,7 +30,7 @@ pub struct Node {
     pub part: Part,
     /// Whose keys it has: its own name, or that of the node it is a twin of.
     keys: String,
-    /// What a twin has instead of the pair's store.
+    /// The flags that this node gets instead of the pair's flags.
     store: Option<Vec<String>>,
     pub ledger: PathBuf,
     pub rpc_address: SocketAddr,
@@ -184,6 +184,22 @@ impl Cluster {
             }
         }
         flags
+    }
+
+    /// Gives one machine of the pair its own store flags, from its next start on. They replace the store's kind,
+    /// endpoints and certificates in the pair's flags; the other flags of the pair stay.
+    pub fn set_store_flags(&mut self, node: usize, mut flags: Vec<String>) {
+        const STORE_FLAGS: [&str; 5] =
+            ["--tower-storage", "--etcd-endpoint", "--etcd-cacert-file", "--etcd-cert-file", "--etcd-key-file"];
+        let mut shared = self.pair_flags.iter();
+        while let Some(word) = shared.next() {
+            if STORE_FLAGS.contains(&word.as_str()) {
+                shared.next();
+            } else {
+                flags.push(word.clone());
+            }
+        }
+        self.nodes[node].store = Some(flags);
     }
 
     /// A process with the keys of the node `of`, in the same place, but with a ledger folder and ports of its own and with a

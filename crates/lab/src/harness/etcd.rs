@@ -1,13 +1,15 @@
 //! A real etcd on this machine: one member or three, with mutual TLS or without.
 
 use {
-    super::{Place, Ports, pki::Pki, process::Process, until},
+    super::{Place, Ports, pki::Pki, process::Process, relay::lock, until},
     rustix::process::Signal,
     std::{
+        collections::BTreeMap,
         fs,
+        net::SocketAddr,
         path::{Path, PathBuf},
         process::{Command, Stdio},
-        sync::Arc,
+        sync::{Arc, Mutex},
         time::Duration,
     },
     tandem_env::exit::{Failure, Status},
@@ -39,6 +41,20 @@ pub struct Plan {
     pub places: Vec<Place>,
     /// Flags besides the usual ones, for members that are started from now on.
     pub more: Vec<String>,
+    /// The address at which the other members reach each member, if that is not where it listens.
+    pub advertised_peers: Vec<SocketAddr>,
+    /// `Etcd` records here which process runs each member.
+    pub pids: ProcessIds,
+}
+
+/// The id of the newest process of each member. Clones share the list.
+#[derive(Clone, Default)]
+pub struct ProcessIds(Arc<Mutex<BTreeMap<usize, u32>>>);
+
+impl ProcessIds {
+    pub(super) fn all(&self) -> BTreeMap<usize, u32> {
+        lock(&self.0).clone()
+    }
 }
 
 impl Plan {
@@ -52,12 +68,18 @@ impl Plan {
             pki,
             places: Vec::new(),
             more: Vec::new(),
+            advertised_peers: Vec::new(),
+            pids: ProcessIds::default(),
         }
     }
 
     fn url(&self, index: u16, port: u16) -> String {
+        self.url_of(SocketAddr::new(self.place(index).ip, port + index))
+    }
+
+    pub(super) fn url_of(&self, address: SocketAddr) -> String {
         let scheme = if self.pki.is_some() { "https" } else { "http" };
-        format!("{scheme}://{}:{}", self.place(index).ip, port + index)
+        format!("{scheme}://{address}")
     }
 
     fn place(&self, index: u16) -> Place {
@@ -68,7 +90,13 @@ impl Plan {
         self.url(index, self.port)
     }
 
+    /// Returns the URL that a member advertises to the other members.
     pub fn peer_url(&self, index: u16) -> String {
+        let advertised = self.advertised_peers.get(usize::from(index));
+        advertised.map_or_else(|| self.listen_peer_url(index), |address| self.url_of(*address))
+    }
+
+    fn listen_peer_url(&self, index: u16) -> String {
         self.url(index, self.port + PEER_PORTS)
     }
 
@@ -92,7 +120,7 @@ impl Plan {
             .arg(self.data_dir(index))
             .args(["--auto-compaction-retention", "1000", "--auto-compaction-mode", "revision"])
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+            .args(["--listen-peer-urls", &self.listen_peer_url(index), "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &self.initial_cluster(), "--initial-cluster-state", "new"])
             .args(["--initial-cluster-token", "tandem-dev", "--logger", "zap", "--log-level", "warn"]);
         if let Some(pki) = &self.pki {
@@ -141,7 +169,11 @@ impl Etcd {
         for (index, member) in (0u16..).zip(&mut self.members) {
             if member.as_mut().is_none_or(|member| member.try_wait().is_some()) {
                 let log = self.plan.folder.join(format!("etcd-m{index}.log"));
-                *member = Some(Process::spawn(&format!("etcd m{index}"), self.plan.command(index), &log)?);
+                // The lock is taken first, so that no relay looks up a process that is not recorded yet.
+                let mut pids = lock(&self.plan.pids.0);
+                let process = Process::spawn(&format!("etcd m{index}"), self.plan.command(index), &log)?;
+                pids.insert(usize::from(index), process.pid());
+                *member = Some(process);
             }
         }
         Ok(())
@@ -192,9 +224,14 @@ impl Etcd {
 
     /// How a validator is told of it.
     pub fn flags(&self) -> Vec<String> {
+        self.flags_with(&self.endpoints)
+    }
+
+    /// Returns the store flags for a validator that reaches the members at `endpoints`.
+    pub fn flags_with(&self, endpoints: &[String]) -> Vec<String> {
         let options = self.options();
         let mut flags: Vec<String> = ["--tower-storage", "etcd"].map(str::to_owned).to_vec();
-        for endpoint in &self.endpoints {
+        for endpoint in endpoints {
             flags.extend(["--etcd-endpoint".to_owned(), endpoint.clone()]);
         }
         let files = [

@@ -1,7 +1,7 @@
 //! `etcdctl`, the one that belongs to the etcd that runs, with the cluster's certificates.
 
 use {
-    super::{etcd::Etcd, process},
+    super::{etcd::Etcd, process, until},
     std::{ffi::OsStr, process::Command, time::Duration},
     tandem_env::exit::Failure,
 };
@@ -31,16 +31,42 @@ impl Etcd {
         command
     }
 
-    /// The member that leads, by its number.
+    /// Returns the member that is the leader. Members that do not answer are skipped. A leader that was cut off may
+    /// not know of its successor yet, so the highest Raft term decides.
     pub fn leader(&self) -> Result<usize, Failure> {
-        for member in 0..self.plan().members {
-            let status = self.ctl(Some(member), &["endpoint", "status", "-w", "json"])?;
-            let status: serde_json::Value = serde_json::from_str(&status).map_err(Failure::failed)?;
-            let status = &status[0]["Status"];
-            if status["leader"] == status["header"]["member_id"] {
-                return Ok(usize::from(member));
+        let term_as_leader = |member: usize| {
+            let status = self.member_status(member).ok()?;
+            (status["leader"] == status["header"]["member_id"]).then(|| (status["raftTerm"].as_u64(), member))
+        };
+        let running = (0..self.members.len()).filter(|member| self.members[*member].is_some());
+        let newest = running.filter_map(term_as_leader).max();
+        newest.map(|(_, member)| member).ok_or_else(|| Failure::failed("no member of etcd says that it leads"))
+    }
+
+    /// Makes `member` the leader and waits until it is.
+    pub fn move_leader(&self, member: usize) -> Result<(), Failure> {
+        let id = self.member_id(member)?;
+        until(&format!("member {member} leads etcd"), Duration::from_secs(30), &mut [], || {
+            let leader = self.leader().map_err(|failure| failure.to_string())?;
+            if leader == member {
+                return Ok(());
             }
-        }
-        Err(Failure::failed("no member of etcd says that it leads"))
+            self.ctl(u16::try_from(leader).ok(), &["move-leader", &id]).map_err(|failure| failure.to_string())?;
+            Err(format!("member {leader} was asked to hand over"))
+        })
+    }
+
+    /// Returns the id of a member in hexadecimal, as `etcdctl` takes it.
+    pub fn member_id(&self, member: usize) -> Result<String, Failure> {
+        let id = self.member_status(member)?["header"]["member_id"].as_u64();
+        id.map(|id| format!("{id:x}")).ok_or_else(|| Failure::failed(format!("member {member} of etcd reports no id")))
+    }
+
+    fn member_status(&self, member: usize) -> Result<serde_json::Value, Failure> {
+        let index = u16::try_from(member).ok().filter(|index| *index < self.plan().members);
+        let index = index.ok_or_else(|| Failure::failed(format!("etcd has no member {member}")))?;
+        let text = self.ctl(Some(index), &["endpoint", "status", "-w", "json"])?;
+        let statuses: serde_json::Value = serde_json::from_str(&text).map_err(Failure::failed)?;
+        Ok(statuses[0]["Status"].clone())
     }
 }
