@@ -3,7 +3,7 @@
 use {
     crate::harness::Genesis,
     clap::{Args, Parser, Subcommand},
-    std::path::PathBuf,
+    std::{path::PathBuf, time::Duration},
 };
 
 /// Whole clusters on this machine: to try things on, to show the handovers, to break.
@@ -35,6 +35,11 @@ pub struct DevArgs {
     /// The cluster votes by Alpenglow: so it does unless told otherwise
     #[arg(long)]
     pub alpenglow: bool,
+
+    /// Put etcd's members in three cities with this round trip between them, in milliseconds (0 to 500). The primary
+    /// and the secondary are each beside one member
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=500))]
+    pub store_latency: Option<u64>,
 
     /// Write the report as JSON to FILE
     #[arg(long, value_name = "FILE")]
@@ -78,6 +83,11 @@ impl DevArgs {
     pub fn genesis(&self) -> Genesis {
         if self.tower_bft { Genesis::Usual } else { Genesis::Alpenglow }
     }
+
+    /// Returns the round trip between the members of etcd, which is zero without `--store-latency`.
+    pub fn store_round_trip(&self) -> Duration {
+        Duration::from_millis(self.store_latency.unwrap_or(0))
+    }
 }
 
 #[derive(Args, Debug)]
@@ -96,9 +106,17 @@ pub struct FaultTestsArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub only: Vec<String>,
 
-    /// In a cluster whose consensus is Alpenglow; scenarios that are about Tower BFT are left out
+    /// Run the cluster with Alpenglow consensus (the default)
     #[arg(long)]
     pub alpenglow: bool,
+
+    /// Run the cluster with Tower BFT consensus
+    #[arg(long, conflicts_with = "alpenglow")]
+    pub tower_bft: bool,
+
+    /// Put 80 ms of round trip between etcd's members, and begin each round with etcd's leader beside the standby
+    #[arg(long)]
+    pub two_cities: bool,
 
     /// Whoever has no ledger begins from a snapshot that the cluster has made, and not from the genesis
     #[arg(long)]
@@ -138,6 +156,16 @@ mod tests {
         for line in ["dev --base-port 80", "dev --stops 3", "dev --alpenglow --tower-bft", "fault-tests --rounds 0", ""]
         {
             assert_eq!(parse(line).expect_err(line).exit_code(), 2, "{line}");
+        }
+    }
+
+    #[test]
+    fn distance_and_consensus_flags_are_checked() {
+        for line in ["dev --store-latency 501", "dev --store-latency far", "fault-tests --alpenglow --tower-bft"] {
+            assert_eq!(parse(line).expect_err(line).exit_code(), 2, "{line}");
+        }
+        for line in ["dev --store-latency 80 --kills 2", "fault-tests --alpenglow --two-cities"] {
+            parse(line).expect(line);
         }
     }
 

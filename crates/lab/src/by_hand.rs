@@ -2,10 +2,14 @@
 
 use {
     super::{
-        harness::cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
+        harness::{
+            cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
+            etcd::Etcd,
+        },
         interrupt,
     },
     std::{process::Command, time::Duration},
+    tandem_env::exit::Failure,
 };
 
 pub fn print_hints(cluster: &Cluster) {
@@ -20,6 +24,19 @@ pub fn print_hints(cluster: &Cluster) {
         println!("in a browser: http://{}:{}/ ({})", machine.place.ip, machine.ports.dashboard, machine.name);
     }
     println!("logs and keys are in {}; press Ctrl-C to end\n", cluster.dir.display());
+}
+
+/// Prints where etcd's leader is, and for each member the command that makes it the leader.
+pub fn print_store_hints(etcd: &Etcd, round_trip: Duration) -> Result<(), Failure> {
+    const PLACES: [&str; 3] = ["beside the primary", "beside the secondary", "in the third city"];
+    let leader = etcd.leader()?;
+    println!("\nthe round trip between etcd's members is {} ms", round_trip.as_millis());
+    println!("etcd's leader is member {leader}, {}; to move it to", PLACES[leader]);
+    for (member, place) in PLACES.iter().enumerate() {
+        println!("  member {member}, {place}:");
+        println!("    {:?}", etcd.ctl_command(None, &["move-leader", &etcd.member_id(member)?]));
+    }
+    Ok(())
 }
 
 /// Until it is interrupted: says which node ended, how, and how to start it again.

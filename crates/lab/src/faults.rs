@@ -2,10 +2,10 @@
 //! was released is judged, and what it cost is measured.
 
 mod lab;
-mod network;
 mod round;
 mod scenarios;
 mod table;
+mod two_cities;
 
 use {
     super::{Folder, harness::Genesis, interrupt},
@@ -14,7 +14,12 @@ use {
     round::Round,
     scenarios::{Need, SCENARIOS, Scenario},
     serde_json::json,
-    std::{fs, path::Path, process::Command, time::Instant},
+    std::{
+        fs,
+        path::Path,
+        process::Command,
+        time::{Duration, Instant},
+    },
     table::Row,
     tandem_env::exit::Failure,
 };
@@ -34,7 +39,7 @@ pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
     let mut rows = Vec::new();
     let mut ended = Ok(());
     for (number, scenario) in chosen.iter().enumerate() {
-        let mut row = Row::new(scenario);
+        let mut row = Row::new(scenario, store_round_trip(args));
         ended = play(scenario, &mut row, &mut labs, started);
         if row.rounds > 0 || row.skipped.is_some() {
             rows.push(row);
@@ -55,11 +60,22 @@ pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
     Err(Failure::failed(format!("not as promised: {}", bad.join(", "))))
 }
 
+/// Returns the round trip between the members of etcd.
+fn store_round_trip(args: &FaultTestsArgs) -> Duration {
+    if args.two_cities { two_cities::ROUND_TRIP } else { Duration::ZERO }
+}
+
 /// After each scenario: a run takes long, and what it has found must not be lost with it.
 fn report(rows: &[Row], complete: bool, args: &FaultTestsArgs) -> Result<(), Failure> {
     let Some(path) = &args.json else { return Ok(()) };
     let etcd = version(&args.etcd);
-    let json = json!({ "etcd": etcd, "scenarios": rows, "complete": complete, "good": rows.iter().all(Row::good) });
+    let json = json!({
+        "etcd": etcd,
+        "store_round_trip_ms": store_round_trip(args).as_millis() as u64,
+        "scenarios": rows,
+        "complete": complete,
+        "good": rows.iter().all(Row::good),
+    });
     let text = serde_json::to_string_pretty(&json).map_err(Failure::failed)?;
     fs::write(path, text + "\n").map_err(|error| Failure::failed(format!("--json {}: {error}", path.display())))
 }
@@ -67,7 +83,7 @@ fn report(rows: &[Row], complete: bool, args: &FaultTestsArgs) -> Result<(), Fai
 fn version(program: &Path) -> String {
     let mut command = Command::new(program);
     command.arg("--version");
-    super::harness::process::output(command, std::time::Duration::from_secs(5))
+    super::harness::process::output(command, Duration::from_secs(5))
         .map(|text| text.lines().next().unwrap_or_default().to_owned())
         .unwrap_or_else(|failure| failure.to_string())
 }
@@ -96,7 +112,7 @@ struct Labs<'a> {
 
 impl Labs<'_> {
     fn ready(&mut self, genesis: Genesis) -> Result<&mut Lab, Failure> {
-        let genesis = if self.args.alpenglow { genesis.under_alpenglow() } else { genesis };
+        let genesis = if self.args.tower_bft { genesis } else { genesis.under_alpenglow() };
         if self.current.as_ref().is_some_and(|lab| lab.genesis != genesis) {
             self.current = None;
         }
@@ -182,7 +198,7 @@ impl Need {
             Self::Program(program) => {
                 let mut command = Command::new(program);
                 command.arg("--version");
-                let found = super::harness::process::output(command, std::time::Duration::from_secs(5)).is_ok();
+                let found = super::harness::process::output(command, Duration::from_secs(5)).is_ok();
                 (!found).then(|| format!("no {program} in PATH"))
             }
             Self::SmallDisk => {

@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod etcd;
 mod etcdctl;
 mod genesis;
+pub mod network;
 mod nodes;
 pub mod pki;
 mod place;

@@ -6,6 +6,7 @@ use {
         evidence,
         harness::{
             active,
+            cities::handover_delay,
             cluster::{Cluster, Node, PRIMARY, VOTER_A},
             process,
         },
@@ -33,11 +34,14 @@ struct Kills<'a> {
     looks: Vec<Look>,
     /// The root that the primary had on disk the last time.
     root: Slot,
+    /// How much longer a claim may take because of `--store-latency`.
+    store_delay: Duration,
 }
 
 /// Plays everything on a cluster whose four nodes run already. Whatever fails is in the report.
 pub fn play(cluster: &mut Cluster, args: &DevArgs, kills: u32, started: Instant) -> KillsReport {
-    let mut run = Kills { cluster, started, restarts: Vec::new(), looks: Vec::new(), root: 0 };
+    let store_delay = handover_delay(args.store_round_trip());
+    let mut run = Kills { cluster, started, restarts: Vec::new(), looks: Vec::new(), root: 0, store_delay };
     run.say(&format!("airdrop, then {} transfers and program calls a second", args.transfers_per_second));
     let load = Load::start_with(run.cluster.rpc(VOTER_A), args.transfers_per_second, Work::WithPrograms);
     let gone = match &load {
@@ -115,7 +119,7 @@ impl Kills<'_> {
         let ms = || started.elapsed().as_secs_f64() * 1e3;
         let status = self.cluster.wait_for(PRIMARY, "caught up", STEP_TIME_MAX, |status| status.caught_up)?;
         let caught_up_ms = ms();
-        self.cluster.wait_for(PRIMARY, "reclaimed its identity", STEP_TIME_MAX, active)?;
+        self.cluster.wait_for(PRIMARY, "reclaimed its identity", STEP_TIME_MAX + self.store_delay, active)?;
         self.restarts.push(Restart { root: self.root, tip: status.tip, caught_up_ms, active_ms: ms() });
         Ok(())
     }

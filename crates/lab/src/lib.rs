@@ -31,6 +31,7 @@ mod story;
 use {
     crate::args::DevArgs,
     harness::{
+        cities::{Cities, PAIR_CITIES, PRIMARY_CITY, Relays},
         cluster::{self, Cluster, PRIMARY, SECONDARY},
         etcd::{self, Etcd},
         pki::Pki,
@@ -61,6 +62,9 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
         return endure(&folder.path, args, kills);
     }
     let mut playground = Playground::start(&folder.path, args)?;
+    if args.store_latency.is_some() {
+        by_hand::print_store_hints(&playground.etcd, args.store_round_trip())?;
+    }
     by_hand::print_hints(&playground.cluster);
     by_hand::watch(&mut playground.cluster);
     Ok(())
@@ -134,6 +138,8 @@ fn pair_flags(args: &DevArgs) -> Vec<String> {
 struct Playground {
     cluster: Cluster,
     etcd: Etcd,
+    /// With `--store-latency`, the members of etcd reach each other through these.
+    _relays: Option<Relays>,
 }
 
 impl Playground {
@@ -141,7 +147,16 @@ impl Playground {
         check_ports(args.base_port, 4)?;
         println!("making certificates and a three-member etcd with --client-cert-auth in {}", folder.display());
         let pki = Arc::new(Pki::create(&folder.join("certs"))?);
-        let etcd = Etcd::start(etcd::Plan::new(folder, args.base_port, Some(pki)))?;
+        let plan = etcd::Plan::new(folder, args.base_port, Some(pki));
+        let (etcd, relays, node_flags) = if args.store_latency.is_some() {
+            let cities = Cities::start(plan, args.store_round_trip())?;
+            cities.move_leader(PRIMARY_CITY)?;
+            let node_flags = PAIR_CITIES.map(|(node, city)| (node, cities.store_flags(city))).to_vec();
+            let (etcd, relays) = cities.into_parts();
+            (etcd, Some(relays), node_flags)
+        } else {
+            (Etcd::start(plan)?, None, Vec::new())
+        };
         println!("making keys and a genesis: two voters with 80 % of the stake, and the pair");
         let cluster = Cluster::prepare(cluster::Plan {
             program: program::path()?,
@@ -152,7 +167,10 @@ impl Playground {
             genesis: args.genesis(),
             makes_snapshots: false,
         })?;
-        let mut playground = Self { cluster, etcd };
+        let mut playground = Self { cluster, etcd, _relays: relays };
+        for (node, flags) in node_flags {
+            playground.cluster.set_store_flags(node, flags);
+        }
         if args.kills.is_some() {
             // As small as it gets: the last rooted slots always stay.
             for node in &mut playground.cluster.nodes {

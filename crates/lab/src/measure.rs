@@ -165,7 +165,7 @@ pub fn voted_slot(record: &Record, account: &[u8; 32]) -> Option<Slot> {
 }
 
 /// The slot stands at bytes 65 to 72 of every shred.
-fn slot_of_shred(shred: &[u8]) -> Option<Slot> {
+pub fn slot_of_shred(shred: &[u8]) -> Option<Slot> {
     Some(u64::from_le_bytes(shred.get(65..73)?.try_into().ok()?))
 }
 

@@ -3,7 +3,10 @@
 use {
     super::{
         evidence,
-        harness::cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
+        harness::{
+            cities::handover_delay,
+            cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
+        },
         interrupt,
         load::{Load, TransferCounts},
         measure::{self, Measured, Trigger},
@@ -40,6 +43,8 @@ struct Shuttle<'a> {
     owner: usize,
     /// The owner is not asked to let go.
     unasked: bool,
+    /// How much longer a handover may take because of `--store-latency`.
+    store_delay: Duration,
     stops: u32,
     triggers: Vec<Trigger>,
     turns: Vec<Turn>,
@@ -50,8 +55,9 @@ struct Shuttle<'a> {
 pub fn play(cluster: &mut Cluster, args: &DevArgs, handovers: u32, started: Instant) -> ShuttleReport {
     let mut failures = Vec::new();
     let (triggers, turns, memory) = (Vec::new(), Vec::new(), Vec::new());
+    let (unasked, store_delay) = (args.unasked, handover_delay(args.store_round_trip()));
     let mut shuttle =
-        Shuttle { cluster, started, owner: PRIMARY, unasked: args.unasked, stops: 0, triggers, turns, memory };
+        Shuttle { cluster, started, owner: PRIMARY, unasked, store_delay, stops: 0, triggers, turns, memory };
     let sampler = Sampler::start(&shuttle.cluster.nodes);
     shuttle.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
     let load = Load::start(shuttle.cluster.rpc(VOTER_A), args.transfers_per_second);
@@ -121,10 +127,13 @@ impl Shuttle<'_> {
     /// To the machine that stands by, and back to rest.
     fn hand_over(&mut self, stop: bool) -> Result<(), Failure> {
         let (from, to) = (self.owner, if self.owner == PRIMARY { SECONDARY } else { PRIMARY });
+        // The gap between leader slots must hold the whole handover, and a longer gap is rarer.
+        let idle_slots = IDLE_SLOTS + (self.store_delay.as_millis() as u64).div_ceil(SLOT_MS);
+        let limit = STEP_TIME_MAX + 20 * self.store_delay;
         // A pause comes when it likes, also in the middle of a leader slot.
-        self.cluster.wait_for(to, "caught up on standby", STEP_TIME_MAX, |status| {
+        self.cluster.wait_for(to, "caught up on standby", limit, |status| {
             let at_the_tip = status.caught_up && status.slots_behind.is_some_and(|slots| slots <= BEHIND_MAX);
-            status.role == "STANDBY" && at_the_tip && (stop || is_idle(status))
+            status.role == "STANDBY" && at_the_tip && (stop || is_idle(status, idle_slots))
         })?;
         let kind = match (stop, self.unasked) {
             (true, _) => STOPPED,
@@ -142,13 +151,13 @@ impl Shuttle<'_> {
             turn.woken_unix_nanos = Some(tandem_env::unix_nanos());
         }
         let term = report.term;
-        let status = self.cluster.wait_for(from, "stood by", STEP_TIME_MAX, |status| {
+        let status = self.cluster.wait_for(from, "stood by", limit, |status| {
             status.role == "STANDBY" && status.last_step_down.as_ref().is_some_and(|down| down.term < term)
         })?;
         turn.claimed_unix_nanos = report.claimed_unix_nanos;
         turn.locked_unix_nanos = status.last_step_down.map(|down| down.locked_unix_nanos);
         let voted = report.last_vote_slot;
-        self.cluster.wait_for(to, "voted", STEP_TIME_MAX, |status| status.last_vote > voted)?;
+        self.cluster.wait_for(to, "voted", limit, |status| status.last_vote > voted)?;
         self.owner = to;
         self.turns.push(turn);
         let kind = kind.to_owned();
@@ -244,7 +253,7 @@ impl Shuttle<'_> {
     }
 }
 
-/// Neither leading now nor soon.
-fn is_idle(status: &NodeStatus) -> bool {
-    status.next_leader_slot.is_none_or(|slot| slot > status.tip.max(status.cluster_tip) + IDLE_SLOTS)
+/// Returns whether the identity has no leader slot now or within `idle_slots`.
+fn is_idle(status: &NodeStatus, idle_slots: Slot) -> bool {
+    status.next_leader_slot.is_none_or(|slot| slot > status.tip.max(status.cluster_tip) + idle_slots)
 }

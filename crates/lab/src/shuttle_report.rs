@@ -46,7 +46,7 @@ pub struct AfterLoss {
     pub votes: u64,
     /// Of these, votes that the new owner cannot have known: there must be none.
     pub votes_past_the_tower: u64,
-    /// Of the slot that was in production.
+    /// Shreds of leader slots that the old owner had claimed before it lost the identity.
     pub shreds: u64,
 }
 

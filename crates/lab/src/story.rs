@@ -5,6 +5,7 @@ use {
         evidence,
         harness::{
             ACTIVE, active,
+            cities::handover_delay,
             cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
             process, standing_by,
         },
@@ -26,12 +27,16 @@ struct Story<'a> {
     cluster: &'a mut Cluster,
     started: Instant,
     triggers: Vec<Trigger>,
+    /// How much longer a handover may take because of `--store-latency`.
+    store_delay: Duration,
 }
 
 /// How long a node may take to replay, catch up and take the identity back.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long a node may take to end once it has lost the identity.
 const END_TIME_MAX: Duration = Duration::from_secs(15);
+/// The gap before the next leader slot that a planned handover waits for, with etcd on loopback.
+const IDLE_TIME_MIN: Duration = Duration::from_millis(1_200);
 /// Each owner votes and leads for a while before the identity moves on.
 const SETTLE: Duration = Duration::from_secs(8);
 /// The same between the many handovers of a measurement.
@@ -42,7 +47,8 @@ const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);
 /// Plays everything on a cluster whose four nodes run already. Whatever fails is in the report.
 pub fn play(cluster: &mut Cluster, args: &DevArgs, started: Instant) -> Report {
     let mut failures = Vec::new();
-    let mut story = Story { cluster, started, triggers: Vec::new() };
+    let store_delay = handover_delay(args.store_round_trip());
+    let mut story = Story { cluster, started, triggers: Vec::new(), store_delay };
     let sampler = Sampler::start(&story.cluster.nodes);
     story.say(&format!("airdrop, then {} transfers a second through JSON-RPC", args.transfers_per_second));
     let load = Load::start(story.cluster.rpc(VOTER_A), args.transfers_per_second);
@@ -101,9 +107,13 @@ impl Story<'_> {
     fn planned(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
         self.say("on the secondary: wait-for-restart-window --identity K && set-identity K");
         let mut wait = self.cluster.command(SECONDARY);
-        wait.args(["wait-for-restart-window", "--min-idle-time", "0.02", "--timeout", "60", "--identity"]);
+        // The window must hold the whole handover, and a longer window is rarer.
+        let idle_minutes = (IDLE_TIME_MIN + self.store_delay).as_secs_f64() / 60.0;
+        let timeout = Duration::from_secs(60) + 20 * self.store_delay;
+        wait.args(["wait-for-restart-window", "--min-idle-time", &format!("{idle_minutes:.3}")]);
+        wait.args(["--timeout", &timeout.as_secs().to_string(), "--identity"]);
         wait.arg(self.cluster.keys.join("validator-keypair.json"));
-        process::output(wait, Duration::from_secs(90))?;
+        process::output(wait, timeout + Duration::from_secs(30))?;
         self.take_over(kind)?;
         self.fenced(PRIMARY)?;
         interrupt::pause(settle)
@@ -122,7 +132,8 @@ impl Story<'_> {
     fn reclaim(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
         self.say("the primary is restarted: it catches up and reclaims; the secondary ends");
         self.cluster.start(PRIMARY)?;
-        let status = self.cluster.wait_for(PRIMARY, "reclaimed its identity", CATCH_UP_TIME_MAX, active)?;
+        let status =
+            self.cluster.wait_for(PRIMARY, "reclaimed its identity", CATCH_UP_TIME_MAX + self.store_delay, active)?;
         let report = status.last_handover.filter(|report| report.role == ACTIVE);
         let report = report.ok_or_else(|| Failure::failed("the primary is ACTIVE but reports no takeover"))?;
         self.note(kind, SECONDARY, PRIMARY, None, report);
@@ -141,7 +152,7 @@ impl Story<'_> {
 
     /// Waits for the end of a node that has lost the identity.
     fn fenced(&mut self, index: usize) -> Result<(), Failure> {
-        self.cluster.gone(index, &[Status::Fenced], END_TIME_MAX)?;
+        self.cluster.gone(index, &[Status::Fenced], END_TIME_MAX + self.store_delay)?;
         self.say(&format!("  {} ended: it is fenced", self.cluster.nodes[index].name));
         Ok(())
     }

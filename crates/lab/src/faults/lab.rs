@@ -1,16 +1,15 @@
 //! The machines that are broken and mended: four validators (two voters, the pair), three etcd members.
 
 use {
-    super::{
-        network::{Cut, Network},
-        round::Round,
-    },
+    super::{round::Round, store_round_trip, two_cities::Store},
     crate::{
         args::FaultTestsArgs,
         harness::{
             self, Genesis, Process, active,
+            cities::{Relays, SECONDARY_CITY, handover_delay},
             cluster::{self, Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
             etcd::{self, Etcd},
+            network::{Cut, Network},
             pki::Pki,
             process, standing_by,
         },
@@ -41,6 +40,9 @@ pub struct Lab {
     pub rotated: Vec<Pubkey>,
     /// What these machines began with.
     pub genesis: Genesis,
+    /// The round trip between the members of etcd. It is zero without `--two-cities`.
+    pub round_trip: Duration,
+    _relays: Option<Relays>,
     capture: Option<Process>,
     // Dropped last: the processes above live in it.
     mounts: Vec<Mount>,
@@ -77,18 +79,20 @@ impl Lab {
             (0..MACHINES.len()).map(|index| network.as_ref().map(|network| network.place(index))).collect();
         let hosts: Vec<_> = places.iter().flatten().map(|place| place.ip).collect();
         let pki = Arc::new(Pki::create_for(&dir.join("certs"), &hosts)?);
-        let etcd = Etcd::start(etcd::Plan {
+        let plan = etcd::Plan {
             program: args.etcd.clone(),
             places: places[FIRST_MEMBER..].iter().flatten().cloned().collect(),
             ..etcd::Plan::new(dir, args.base_port, Some(pki.clone()))
-        })?;
+        };
+        let round_trip = store_round_trip(args);
+        let Store { etcd, relays, node_flags } = Store::start(plan, network.as_ref(), round_trip)?;
         let mut mounts = Vec::new();
         let primary = dir.join("primary");
         match Mount::small(&primary) {
             Ok(mount) => mounts.push(mount),
             Err(failure) => println!("no small file system for the primary's ledger: {failure}"),
         }
-        let cluster = Cluster::prepare(cluster::Plan {
+        let mut cluster = Cluster::prepare(cluster::Plan {
             program: program::path()?,
             dir: dir.to_owned(),
             base_port: args.base_port,
@@ -97,6 +101,9 @@ impl Lab {
             genesis,
             makes_snapshots: args.from_snapshot,
         })?;
+        for (node, flags) in node_flags {
+            cluster.set_store_flags(node, flags);
+        }
         let mut lab = Self {
             cluster,
             etcd,
@@ -105,6 +112,8 @@ impl Lab {
             network,
             rotated: Vec::new(),
             genesis,
+            round_trip,
+            _relays: relays,
             capture: None,
             mounts,
         };
@@ -176,8 +185,16 @@ impl Lab {
             }
             interrupt::pause(Duration::from_millis(50))?;
         }
+        if !self.round_trip.is_zero() {
+            self.etcd.move_leader(SECONDARY_CITY)?;
+        }
         self.wait_vote(PRIMARY, CATCH_UP)?;
         interrupt::pause(Duration::from_secs(1))
+    }
+
+    /// Extends a time limit that holds on loopback by what the distance to etcd may add.
+    pub fn with_store_delay(&self, limit: Duration) -> Duration {
+        limit + handover_delay(self.round_trip)
     }
 
     /// The true data is back, and only a person's word ends a quarantine. True: one was ended.
@@ -203,7 +220,7 @@ impl Lab {
     /// SIGTERM: the node releases its identity and ends well.
     pub fn end(&mut self, index: usize) -> Result<(), Failure> {
         self.cluster.signal(index, Signal::TERM);
-        self.cluster.gone(index, &[Status::Done], END)
+        self.cluster.gone(index, &[Status::Done], self.with_store_delay(END))
     }
 
     pub fn key(&self, name: &str) -> Result<Keypair, Failure> {

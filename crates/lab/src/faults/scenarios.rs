@@ -14,20 +14,20 @@ mod voters;
 
 pub use scenario::{Need, Scenario};
 
-use crate::harness::Genesis;
+use {crate::harness::Genesis, scenario::Target};
 
 const NETWORK: &[Need] = &[Need::Network];
 /// The silence that is waited for, and what a planned handover takes.
-const FORCED: &str = "625 / 750 ms";
-const PLANNED: &str = "25 / 150 ms, 0 slots missed";
-const RESUMES: &str = "votes again within 10 s";
-const SAFE_ONLY: &str = "SAFE; takes nothing";
+const FORCED: Target = Target::Handover(625, 750, "");
+const PLANNED: Target = Target::Handover(25, 150, ", 0 slots missed");
+const RESUMES: Target = Target::Resumes;
+const SAFE_ONLY: Target = Target::Text("SAFE; takes nothing");
 
 /// What most of them are like.
 const USUAL: Scenario = Scenario {
     name: "",
     what: "",
-    target: "",
+    target: Target::Text(""),
     needs: &[],
     genesis: Genesis::Usual,
     ruins: false,
@@ -58,7 +58,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "etcd-refused",
-        what: "etcd refuses the owner: it ends with status 8, makes no more blocks; the secondary takes over",
+        what: "etcd refuses the owner: it ends with status 8, makes only blocks that it had claimed; the secondary takes over",
         target: FORCED,
         needs: NETWORK,
         run: network::etcd_refused,
@@ -120,7 +120,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "quorum-lost-long",
         what: "two members of etcd gone past the write timeout: the owner ends with status 8; it is restarted",
-        target: "status 8, then reclaims",
+        target: Target::Text("status 8, then reclaims"),
         run: store::quorum_lost_long,
         ..USUAL
     },
@@ -216,7 +216,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "empty-ledger",
         what: "the primary's ledger is lost, the store is sound: it claims when it has caught up",
-        target: "claims only when caught up",
+        target: Target::Text("claims only when caught up"),
         run: empty::ledger,
         ..USUAL
     },
@@ -241,7 +241,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "deaf-standby",
         what: "the standby is cut off from all nodes: it says that it does not know where the cluster is",
-        target: "within 20 s",
+        target: Target::Text("within 20 s"),
         needs: NETWORK,
         run: empty::deaf,
         ..USUAL
@@ -264,7 +264,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "rotated-voter",
         what: "another authorized voter is due in the next epochs: the owner without its key gives back, and claims with it",
-        target: "status 5, then claims",
+        target: Target::Text("status 5, then claims"),
         genesis: Genesis::ShortEpochs,
         ruins: true,
         run: voters::rotated,
@@ -282,7 +282,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "rotated-identity-awake",
         what: "the same, and the owner is awake: it gives back",
-        target: "once the root shows it",
+        target: Target::Text("once the root shows it"),
         genesis: Genesis::Rotating,
         ruins: true,
         run: rotated::awake,
@@ -329,7 +329,7 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "two-primaries",
         what: "two nodes with the identity's key are started at once: one becomes ACTIVE, the other ends or stands by",
-        target: "one owner",
+        target: Target::Text("one owner"),
         run: operator::two_primaries,
         ..USUAL
     },
@@ -343,21 +343,21 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "two-takeovers",
         what: "set-identity twice at once: each has an answer, one owner remains",
-        target: "one owner",
+        target: Target::Text("one owner"),
         run: operator::two_takeovers,
         ..USUAL
     },
     Scenario {
         name: "restart",
         what: "the owner is restarted (SIGTERM): it releases, catches up, then claims",
-        target: "claims only when caught up",
+        target: Target::Text("claims only when caught up"),
         run: operator::restart,
         ..USUAL
     },
     Scenario {
         name: "reclaim",
         what: "the secondary owns; the primary is restarted and reclaims; the secondary ends with status 7",
-        target: "25 / 150 ms from its claim on",
+        target: Target::Handover(25, 150, " from its claim on"),
         run: operator::reclaim,
         ..USUAL
     },
@@ -371,14 +371,14 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "junk-identity",
         what: "set-identity junk.json on the owner: it steps down and lives; set-identity back",
-        target: "25 / 150 ms",
+        target: Target::Handover(25, 150, ""),
         run: operator::junk_identity,
         ..USUAL
     },
     Scenario {
         name: "window-refused",
         what: "wait-for-restart-window --skip-new-snapshot-check still refuses for delinquent stake",
-        target: "status 6",
+        target: Target::Text("status 6"),
         run: operator::window_refused,
         ..USUAL
     },

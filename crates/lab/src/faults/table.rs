@@ -3,7 +3,7 @@
 use {
     super::{lab::Audit, round::Round, scenarios::Scenario},
     serde::Serialize,
-    std::fmt::Write,
+    std::{fmt::Write, time::Duration},
 };
 
 #[derive(Clone, Debug, Serialize)]
@@ -11,7 +11,7 @@ pub struct Row {
     pub scenario: &'static str,
     pub what: &'static str,
     /// What the design promises for this case, in milliseconds or words.
-    pub target: &'static str,
+    pub target: String,
     pub rounds: u32,
     /// Nothing contradicted itself, in the release logs and on the wire.
     pub safe: bool,
@@ -34,11 +34,12 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn new(scenario: &Scenario) -> Self {
+    /// Returns an empty row, with the target for an etcd whose members are `round_trip` apart.
+    pub fn new(scenario: &Scenario, round_trip: Duration) -> Self {
         Self {
             scenario: scenario.name,
             what: scenario.what,
-            target: scenario.target,
+            target: scenario.target.describe(round_trip),
             rounds: 0,
             safe: true,
             wire: true,
@@ -144,7 +145,7 @@ mod tests {
     use {super::*, crate::faults::scenarios::SCENARIOS, std::collections::HashSet, tandem_witness::Verdict};
 
     fn audited(change: impl FnOnce(&mut Verdict)) -> Row {
-        let mut row = Row::new(&SCENARIOS[0]);
+        let mut row = Row::new(&SCENARIOS[0], Duration::ZERO);
         (row.rounds, row.live) = (1, 1);
         let mut verdict = Verdict { votes_checked: 9, shreds_checked: 9, ..Verdict::default() };
         change(&mut verdict);
@@ -163,7 +164,7 @@ mod tests {
         let mut row = audited(|_| {});
         row.rounds = 2;
         assert!(!row.good(), "one round of two");
-        assert!(!Row::new(&SCENARIOS[0]).good(), "never played");
+        assert!(!Row::new(&SCENARIOS[0], Duration::ZERO).good(), "never played");
     }
 
     #[test]
@@ -175,7 +176,7 @@ mod tests {
         ]);
         assert_eq!((row.p50_ms, row.p99_ms, row.first_vote_p99_ms, row.slots_missed), (1.0, 2.0, 5.0, 1));
         assert!(text(&[row]).contains("| NO | 1/1 | 1 / 2 |"));
-        let mut skipped = Row::new(&SCENARIOS[1]);
+        let mut skipped = Row::new(&SCENARIOS[1], Duration::ZERO);
         skipped.skipped = Some("no root".into());
         assert!(skipped.good() && text(&[skipped]).contains("skipped: no root"));
     }
@@ -190,6 +191,19 @@ mod tests {
             wire: Some((0, 0)),
         });
         assert!(!row.wire && text(&[row]).contains("yes (logs)"));
+    }
+
+    #[test]
+    fn targets_grow_with_the_distance_to_etcd() {
+        let target = |name: &str, ms: u64| {
+            let scenario = SCENARIOS.iter().find(|scenario| scenario.name == name).expect(name);
+            Row::new(scenario, Duration::from_millis(ms)).target
+        };
+        assert_eq!(target("planned", 0), "25 / 150 ms, 0 slots missed");
+        assert_eq!(target("planned", 80), "1625 / 1750 ms, 0 slots missed");
+        assert_eq!(target("etcd-leader-killed", 0), "votes again within 10 s");
+        assert_eq!(target("etcd-leader-killed", 80), "votes again within 11.6 s");
+        assert_eq!(target("two-primaries", 80), "one owner");
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 use {
     super::{
+        cluster::{PRIMARY, SECONDARY},
         etcd::{self, Etcd, ProcessIds},
         relay::{Conditions, Relay},
     },
@@ -107,6 +108,12 @@ impl Relays {
     }
 }
 
+/// Returns how much longer a planned handover may take when the members of etcd are `round_trip` apart. It needs
+/// about ten writes. A write costs up to two round trips: one to etcd's leader, and one from there to a majority.
+pub fn handover_delay(round_trip: Duration) -> Duration {
+    10 * 2 * round_trip
+}
+
 /// Returns the member whose process has a TCP socket with the local address `client`.
 fn dialing_member(pids: &ProcessIds, client: SocketAddr) -> Option<usize> {
     let port = format!(":{:04X}", client.port());
@@ -125,6 +132,13 @@ fn dialing_member(pids: &ProcessIds, client: SocketAddr) -> Option<usize> {
         pids.all().into_iter().find_map(|(member, pid)| owns_socket(pid).then_some(member))
     })
 }
+
+/// The city of the primary and of the etcd member with this number.
+pub const PRIMARY_CITY: usize = 0;
+/// The city of the secondary and of the etcd member with this number.
+pub const SECONDARY_CITY: usize = 1;
+/// Each node of the pair with its city.
+pub const PAIR_CITIES: [(usize, usize); 2] = [(PRIMARY, PRIMARY_CITY), (SECONDARY, SECONDARY_CITY)];
 
 const LOCAL_ADDRESS_COLUMN: usize = 1;
 const INODE_COLUMN: usize = 9;

@@ -130,10 +130,12 @@ impl Shared {
     fn serve(&self, client: TcpStream) -> io::Result<()> {
         // The TCP handshake costs one round trip before the first byte can leave.
         let established = Instant::now() + self.conditions.round_trip();
-        let hosts = (self.find_hosts)(client.peer_addr()?);
         let client = self.register(client)?;
+        let server = TcpStream::connect(self.target);
+        // Finding the hosts can be slow, and clients retry a dead target many times a second.
+        let hosts = if server.is_ok() { (self.find_hosts)(client.peer_addr()?) } else { Vec::new() };
         self.wait(established, &hosts)?;
-        let server = self.register(TcpStream::connect(self.target)?)?;
+        let server = self.register(server?)?;
         thread::scope(|scope| {
             for (from, to) in [(&*client, &*server), (&*server, &*client)] {
                 let (sender, receiver) = sync_channel(CHUNKS_IN_FLIGHT_MAX);

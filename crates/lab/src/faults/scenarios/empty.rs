@@ -4,12 +4,12 @@ use {
     crate::{
         faults::{
             lab::{CATCH_UP, END, Lab, until},
-            network::Cut,
             round::Round,
         },
         harness::{
             self, ACTIVE, Genesis, active,
             cluster::{PRIMARY, SECONDARY, VOTER_A, VOTER_B},
+            network::Cut,
             standing_by,
         },
         interrupt,

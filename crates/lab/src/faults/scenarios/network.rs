@@ -1,26 +1,33 @@
 //! The network fails between two that go on.
 
 use {
-    super::machine::taken_over,
+    super::{machine::taken_over, scenario::RESUME_TIME_MAX},
     crate::{
         faults::{
             lab::{CATCH_UP, END, FIRST_MEMBER, Lab},
-            network::Cut,
             round::Round,
         },
-        harness::cluster::{PRIMARY, SECONDARY, VOTER_A, VOTER_B},
+        harness::{
+            cities::PRIMARY_CITY,
+            cluster::{PRIMARY, SECONDARY, VOTER_A, VOTER_B},
+            network::Cut,
+        },
         interrupt,
+        measure::slot_of_shred,
     },
     std::time::{Duration, Instant},
     tandem_env::{
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_witness::read_log,
+    tandem_witness::{Record, RecordKind, read_log},
 };
 
 /// What --etcd-write-timeout gives a record, and then some for ending.
 const WRITE_TIMEOUT_AND_END: Duration = Duration::from_secs(10);
+/// An owner claims a leader window up to four windows before it begins. This covers those, the claimed window itself,
+/// and one more for the slot in progress and the age of the status.
+const CLAIMED_AHEAD_SLOTS: u64 = 6 * 4;
 
 pub fn etcd_refused(lab: &mut Lab) -> Result<Round, Failure> {
     cut_from_etcd(lab, Cut::Refused)
@@ -32,23 +39,27 @@ pub fn etcd_dropped(lab: &mut Lab) -> Result<Round, Failure> {
 
 fn cut_from_etcd(lab: &mut Lab, cut: Cut) -> Result<Round, Failure> {
     lab.cut_from_etcd(PRIMARY, cut)?;
-    let cut_at = unix_nanos();
     // It answers its operator while it waits for the store: nothing hangs.
     let asked = Instant::now();
-    lab.cluster.status(PRIMARY)?;
+    let status = lab.cluster.status(PRIMARY)?;
     if asked.elapsed() > Duration::from_secs(1) {
         return Err(Failure::failed(format!("the cut off owner took {:?} to answer", asked.elapsed())));
     }
     let since = unix_nanos();
     let round = taken_over(lab, since)?;
-    lab.cluster.gone(PRIMARY, &[Status::StoreLost, Status::Fenced], WRITE_TIMEOUT_AND_END)?;
-    // A record on its way may still have been made; nothing after the new owner's claim can have been.
+    lab.cluster.gone(PRIMARY, &[Status::StoreLost, Status::Fenced], lab.with_store_delay(WRITE_TIMEOUT_AND_END))?;
+    // After the takeover, the old owner may only make the blocks that it had claimed before the cut. The audit of the
+    // round checks that the new owner made none for the same slots.
+    let last_claimed = status.tip.max(status.cluster_tip) + CLAIMED_AHEAD_SLOTS;
+    let was_claimed = |record: &Record| {
+        record.kind == RecordKind::Shred && slot_of_shred(&record.bytes).is_some_and(|slot| slot <= last_claimed)
+    };
     let taken_at = since + (round.ms * 1e6) as u64;
     let log = read_log(&lab.cluster.nodes[PRIMARY].release_log).map_err(Failure::failed)?;
-    match log.iter().filter(|record| record.unix_nanos > taken_at.max(cut_at)).count() {
+    match log.iter().filter(|record| record.unix_nanos > taken_at && !was_claimed(record)).count() {
         0 => Ok(round),
         late => {
-            Err(Failure::failed(format!("the owner cut off released {late} more votes or shreds after the takeover")))
+            Err(Failure::failed(format!("the old owner released {late} votes or unclaimed shreds after the takeover")))
         }
     }
 }
@@ -58,9 +69,14 @@ pub fn one_member_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let started = Instant::now();
     lab.cut(PRIMARY, FIRST_MEMBER + leader, Cut::Dropped)?;
-    lab.wait_vote(PRIMARY, Duration::from_secs(10))?;
+    if !lab.round_trip.is_zero() {
+        // In two cities the owner talks to the member beside it, and would not notice the first cut.
+        lab.cut(PRIMARY, FIRST_MEMBER + PRIMARY_CITY, Cut::Dropped)?;
+    }
+    let limit = lab.with_store_delay(RESUME_TIME_MAX);
+    lab.wait_vote(PRIMARY, limit)?;
     let ms = started.elapsed().as_secs_f64() * 1e3;
-    lab.wait_vote(PRIMARY, Duration::from_secs(10))?;
+    lab.wait_vote(PRIMARY, limit)?;
     interrupt::pause(Duration::from_secs(2))?;
     lab.round(since, PRIMARY, ms)
 }

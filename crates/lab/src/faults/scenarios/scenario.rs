@@ -3,8 +3,9 @@
 use {
     crate::{
         faults::{lab::Lab, round::Round},
-        harness::Genesis,
+        harness::{Genesis, cities::handover_delay},
     },
+    std::time::Duration,
     tandem_env::exit::Failure,
 };
 
@@ -12,13 +13,41 @@ pub struct Scenario {
     pub name: &'static str,
     pub what: &'static str,
     /// What the round is held to: milliseconds p50 / p99 from the trigger until the new owner is ACTIVE, votes missed.
-    pub target: &'static str,
+    pub target: Target,
     pub needs: &'static [Need],
     pub genesis: Genesis,
     /// What it leaves cannot be mended: the next round gets other machines.
     pub ruins: bool,
     pub run: fn(&mut Lab) -> Result<Round, Failure>,
 }
+
+/// What a scenario aims for with etcd on loopback.
+#[derive(Clone, Copy)]
+pub enum Target {
+    /// The p50 and p99 of a handover in milliseconds, and the words that follow them.
+    Handover(u128, u128, &'static str),
+    /// The owner votes again within `RESUME_TIME_MAX`.
+    Resumes,
+    /// A target that does not depend on the latency of the store.
+    Text(&'static str),
+}
+
+impl Target {
+    /// Describes the target for an etcd whose members are `round_trip` apart.
+    pub fn describe(self, round_trip: Duration) -> String {
+        let delay = handover_delay(round_trip);
+        match self {
+            Self::Handover(p50, p99, more) => {
+                format!("{} / {} ms{more}", p50 + delay.as_millis(), p99 + delay.as_millis())
+            }
+            Self::Resumes => format!("votes again within {} s", (RESUME_TIME_MAX + delay).as_millis() as f64 / 1e3),
+            Self::Text(text) => text.to_owned(),
+        }
+    }
+}
+
+/// How long an owner may need to vote again after a fault of etcd on loopback. It may have to wait for an election.
+pub const RESUME_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Need {

@@ -1,7 +1,7 @@
 //! The store fails: members die, there is no space, certificates do not hold.
 
 use {
-    super::machine::taken_over,
+    super::{machine::taken_over, scenario::RESUME_TIME_MAX},
     crate::{
         faults::{
             lab::{CATCH_UP, END, Lab, until},
@@ -27,8 +27,6 @@ use {
     },
 };
 
-/// A vote may wait for etcd's next leader, within the write timeout.
-const RESUME: Duration = Duration::from_secs(10);
 /// One value: less than what a program may be given as one argument.
 const FILLER_BYTES: u64 = 100_000;
 
@@ -52,7 +50,8 @@ pub fn quorum_lost_short(lab: &mut Lab) -> Result<Round, Failure> {
     goes_on(lab, |lab| {
         lab.etcd.kill(0);
         lab.etcd.kill(1);
-        interrupt::pause(Duration::from_secs(2))?;
+        // The write timeout does not grow with distance, but the handshakes and the election of the members do.
+        interrupt::pause(Duration::from_secs(2).saturating_sub(10 * lab.round_trip))?;
         lab.etcd.revive()
     })
 }
@@ -62,7 +61,7 @@ pub fn quorum_lost_long(lab: &mut Lab) -> Result<Round, Failure> {
     let started = Instant::now();
     lab.etcd.kill(0);
     lab.etcd.kill(1);
-    lab.cluster.gone(PRIMARY, &[Status::StoreLost], Duration::from_secs(10))?;
+    lab.cluster.gone(PRIMARY, &[Status::StoreLost], lab.with_store_delay(Duration::from_secs(10)))?;
     let ms = started.elapsed().as_secs_f64() * 1e3;
     lab.etcd.revive()?;
     lab.cluster.start(PRIMARY)?;
@@ -151,9 +150,10 @@ fn goes_on(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Failure>) -
     let since = unix_nanos();
     let started = Instant::now();
     fault(lab)?;
-    lab.wait_vote(PRIMARY, RESUME)?;
+    let limit = lab.with_store_delay(RESUME_TIME_MAX);
+    lab.wait_vote(PRIMARY, limit)?;
     let ms = started.elapsed().as_secs_f64() * 1e3;
-    lab.wait_vote(PRIMARY, RESUME)?;
+    lab.wait_vote(PRIMARY, limit)?;
     interrupt::pause(Duration::from_secs(2))?;
     let after = lab.cluster.status(PRIMARY)?;
     if after.term != before.term {

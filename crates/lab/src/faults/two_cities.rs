@@ -1,0 +1,83 @@
+//! The two-cities profile: the primary and etcd member 0 are in one city, the secondary and member 1 in another, and
+//! member 2 is in a third. Only the lines to and between the members are slow.
+
+use {
+    super::lab::FIRST_MEMBER,
+    crate::harness::{
+        cities::{Cities, PAIR_CITIES, Relays},
+        etcd::{self, Etcd},
+        network::{Line, Network},
+    },
+    std::time::Duration,
+    tandem_env::exit::Failure,
+};
+
+/// A running etcd, and how each machine of the pair reaches it.
+pub struct Store {
+    pub etcd: Etcd,
+    /// The relays that simulate the distance where there are no namespaces.
+    pub relays: Option<Relays>,
+    /// The store flags of the nodes that need their own.
+    pub node_flags: Vec<(usize, Vec<String>)>,
+}
+
+impl Store {
+    /// Starts etcd with `round_trip` between the cities: on the lines of `network` if there is one, else in relays.
+    pub fn start(plan: etcd::Plan, network: Option<&Network>, round_trip: Duration) -> Result<Self, Failure> {
+        if round_trip.is_zero() {
+            return Ok(Self { etcd: Etcd::start(plan)?, relays: None, node_flags: Vec::new() });
+        }
+        let Some(network) = network else {
+            let cities = Cities::start(plan, round_trip)?;
+            let node_flags = PAIR_CITIES.map(|(node, city)| (node, cities.store_flags(city))).to_vec();
+            let (etcd, relays) = cities.into_parts();
+            return Ok(Self { etcd, relays: Some(relays), node_flags });
+        };
+        let etcd = Etcd::start(plan)?;
+        for (from, to) in slow_lines() {
+            network.set_line(from, to, Line { delay: round_trip / 2, ..Line::default() })?;
+        }
+        let nearest_first = |(node, city): (usize, usize)| {
+            let mut endpoints = etcd.endpoints.clone();
+            endpoints[..=city].rotate_right(1);
+            (node, etcd.flags_with(&endpoints))
+        };
+        let node_flags = PAIR_CITIES.map(nearest_first).to_vec();
+        Ok(Self { etcd, relays: None, node_flags })
+    }
+}
+
+/// Returns each direction between a member of etcd and a host in another city.
+fn slow_lines() -> Vec<(usize, usize)> {
+    let members = (0..usize::from(etcd::MEMBERS)).map(|city| (FIRST_MEMBER + city, city));
+    let hosts: Vec<(usize, usize)> = members.chain(PAIR_CITIES).collect();
+    let mut lines = Vec::new();
+    for &(from, from_city) in &hosts {
+        let remote = hosts.iter().filter(|(to, to_city)| *to_city != from_city && from.max(*to) >= FIRST_MEMBER);
+        lines.extend(remote.map(|(to, _)| (from, *to)));
+    }
+    lines
+}
+
+/// The round trip between the cities with `--two-cities`.
+pub const ROUND_TRIP: Duration = Duration::from_millis(80);
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::harness::cluster::{PRIMARY, SECONDARY},
+    };
+
+    #[test]
+    fn only_the_member_in_its_own_city_is_near_a_host() {
+        let lines = slow_lines();
+        let far_from =
+            |host: usize| -> Vec<usize> { lines.iter().filter(|(from, _)| *from == host).map(|(_, to)| *to).collect() };
+        let [first, second, third] = [0, 1, 2].map(|member| FIRST_MEMBER + member);
+        assert_eq!(far_from(PRIMARY), [second, third]);
+        assert_eq!(far_from(SECONDARY), [first, third]);
+        assert_eq!(far_from(third), [first, second, PRIMARY, SECONDARY]);
+        assert!(lines.iter().all(|(from, to)| lines.contains(&(*to, *from))));
+    }
+}
