@@ -128,7 +128,8 @@ impl Network {
                 Cut::Refused => format!("{outgoing} tcp sport != 0 reject with tcp reset; {outgoing} reject"),
                 Cut::Dropped => format!("{outgoing} drop"),
             };
-            self.add_cut_rules(here, &format!("{outgoing}; add rule inet cut in ip saddr {there} drop"))?;
+            // The resets of a refusal carry the other host's address too, and come in over loopback.
+            self.add_cut_rules(here, &format!("{outgoing}; add rule inet cut in iif != lo ip saddr {there} drop"))?;
         }
         Ok(())
     }
