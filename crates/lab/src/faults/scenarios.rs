@@ -14,14 +14,12 @@ mod voters;
 
 pub use scenario::{Need, Scenario};
 
-use {crate::harness::Genesis, scenario::Target};
+use {
+    crate::harness::Genesis,
+    scenario::{FORCED, PLANNED, RESUMES, SAFE_ONLY, Target},
+};
 
 const NETWORK: &[Need] = &[Need::Network];
-/// The silence that is waited for, and what a planned handover takes.
-const FORCED: Target = Target::Handover(625, 750, "");
-const PLANNED: Target = Target::Handover(25, 150, ", 0 slots missed");
-const RESUMES: Target = Target::Resumes;
-const SAFE_ONLY: Target = Target::Text("SAFE; takes nothing");
 
 /// What most of them are like.
 const USUAL: Scenario = Scenario {
@@ -70,6 +68,14 @@ pub const SCENARIOS: &[Scenario] = &[
         target: FORCED,
         needs: NETWORK,
         run: network::etcd_dropped,
+        ..USUAL
+    },
+    Scenario {
+        name: "etcd-answers-dropped",
+        what: "the owner's packets reach etcd, but the answers are lost: it ends; the secondary takes over",
+        target: FORCED,
+        needs: NETWORK,
+        run: network::etcd_answers_dropped,
         ..USUAL
     },
     Scenario {

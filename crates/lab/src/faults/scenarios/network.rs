@@ -10,6 +10,7 @@ use {
         harness::{
             cities::PRIMARY_CITY,
             cluster::{PRIMARY, SECONDARY, VOTER_A, VOTER_B},
+            etcd::MEMBERS,
             network::Cut,
         },
         interrupt,
@@ -30,15 +31,24 @@ const WRITE_TIMEOUT_AND_END: Duration = Duration::from_secs(10);
 const CLAIMED_AHEAD_SLOTS: u64 = 6 * 4;
 
 pub fn etcd_refused(lab: &mut Lab) -> Result<Round, Failure> {
-    cut_from_etcd(lab, Cut::Refused)
+    lab.cut_from_etcd(PRIMARY, Cut::Refused)?;
+    replace_owner_without_etcd(lab)
 }
 
 pub fn etcd_dropped(lab: &mut Lab) -> Result<Round, Failure> {
-    cut_from_etcd(lab, Cut::Dropped)
+    lab.cut_from_etcd(PRIMARY, Cut::Dropped)?;
+    replace_owner_without_etcd(lab)
 }
 
-fn cut_from_etcd(lab: &mut Lab, cut: Cut) -> Result<Round, Failure> {
-    lab.cut_from_etcd(PRIMARY, cut)?;
+/// Cuts only the direction from etcd to the owner, so a write may take effect without the owner learning of it.
+pub fn etcd_answers_dropped(lab: &mut Lab) -> Result<Round, Failure> {
+    let network = lab.network.as_ref().ok_or_else(|| Failure::failed("no network namespaces"))?;
+    (0..usize::from(MEMBERS)).try_for_each(|member| network.cut_one_way(FIRST_MEMBER + member, PRIMARY))?;
+    replace_owner_without_etcd(lab)
+}
+
+/// Lets the secondary take over from an owner that has just lost etcd, and checks what that owner still releases.
+fn replace_owner_without_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     // It answers its operator while it waits for the store: nothing hangs.
     let asked = Instant::now();
     let status = lab.cluster.status(PRIMARY)?;

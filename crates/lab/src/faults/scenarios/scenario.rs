@@ -46,6 +46,12 @@ impl Target {
     }
 }
 
+/// A forced handover waits for the old owner's silence, and then takes as long as a planned one.
+pub const FORCED: Target = Target::Handover(625, 750, "");
+pub const PLANNED: Target = Target::Handover(25, 150, ", 0 slots missed");
+pub const RESUMES: Target = Target::Resumes;
+pub const SAFE_ONLY: Target = Target::Text("SAFE; takes nothing");
+
 /// How long an owner may need to vote again after a fault of etcd on loopback. It may have to wait for an election.
 pub const RESUME_TIME_MAX: Duration = Duration::from_secs(10);
 
