@@ -2,7 +2,7 @@
 //! without locks and without allocation; `GET /metrics` reads it.
 
 use {
-    crate::{fates::Fates, problems::Problems, strip::Strip},
+    crate::{fates::Fates, leader_slots::LeaderSlots, problems::Problems, strip::Strip},
     arc_swap::ArcSwap,
     tandem_telemetry::{Histogram, Tally},
     tandem_types::{Epoch, Pubkey},
@@ -24,6 +24,8 @@ pub struct Figures {
     /// Slots between a vote and the block it landed in, as the rooted chain has it: whichever machine cast it.
     pub vote_latency: Histogram,
     pub leader_slots_lost: Tally<10>,
+    /// Explains the leader slots that have no finalized block.
+    pub leader_slots: LeaderSlots,
     pub votes_missed: Tally<14>,
     /// Under Alpenglow.
     pub fates: Fates,
@@ -59,6 +61,7 @@ impl Default for Figures {
                 "slept",
                 "unclaimed",
             ]),
+            leader_slots: LeaderSlots::default(),
             votes_missed: Tally::new([
                 "duplicate",
                 "fenced",

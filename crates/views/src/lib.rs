@@ -8,6 +8,7 @@
 mod fates;
 mod figures;
 pub mod influx;
+mod leader_slots;
 pub mod metrics;
 mod own_ballots;
 mod own_votes;
@@ -19,6 +20,7 @@ mod vote_news;
 
 pub use {
     figures::{Figures, Production, Slots},
+    leader_slots::LeaderSlots,
     own_ballots::OwnBallots,
     own_votes::OwnVotes,
     problems::Problems,

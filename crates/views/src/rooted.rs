@@ -1,15 +1,22 @@
 //! What the rooted chain says of leader slots and of our votes, whichever machine of the pair made and cast them.
 
 use {
-    crate::figures::{Figures, Production},
+    crate::{
+        figures::{Figures, Production},
+        leader_slots::{FinalizedSlot, LostWindow, Machine},
+        views::Views,
+    },
     std::sync::Arc,
-    tandem_admin::pair::VoteFate,
+    tandem_admin::{pair::VoteFate, status::NodeStatus},
     tandem_bank::Bank,
+    tandem_role::event::RoleState,
     tandem_types::{Pubkey, Slot},
 };
 
-/// `chain`: the blocks above `old_root` that have become final, in their order.
-pub fn note_rooted(figures: &Figures, vote_account: Option<&Pubkey>, old_root: Slot, chain: &[Arc<Bank>]) {
+/// Counts the leader slots and votes of `chain`, which holds the newly finalized blocks above `old_root` in order.
+pub fn note_rooted(views: &Views, old_root: Slot, chain: &[Arc<Bank>]) {
+    let (figures, vote_account) = (&views.figures, views.vote_account.as_ref());
+    let mut finalized = Vec::new();
     let mut production = **figures.production.load();
     let mut slot = old_root;
     for bank in chain {
@@ -21,7 +28,9 @@ pub fn note_rooted(figures: &Figures, vote_account: Option<&Pubkey>, old_root: S
         while slot < bank.slot() {
             slot += 1;
             let is_own = production.count(bank, slot);
-            figures.strip.add(slot, is_own, slot == bank.slot());
+            let has_block = slot == bank.slot();
+            figures.strip.add(slot, is_own, has_block);
+            finalized.push(FinalizedSlot { slot, is_own, has_block });
         }
         let votes = ours.iter().flat_map(|account| &account.state().votes);
         // The latency tells which of them landed in this very block; 0 is an older layout, which does not know.
@@ -33,6 +42,17 @@ pub fn note_rooted(figures: &Figures, vote_account: Option<&Pubkey>, old_root: S
         vote_account.into_iter().for_each(|account| note_votes(figures, account, bank));
     }
     figures.production.store(Arc::new(production));
+    let machine = machine_of(&views.status.load(), slot);
+    figures.leader_slots.finalize(machine, &finalized, &figures.problems).iter().for_each(LostWindow::log);
+}
+
+fn machine_of(status: &NodeStatus, root: Slot) -> Machine {
+    let is_active = status.role == RoleState::Active.to_string();
+    Machine {
+        active_term: is_active.then(|| status.term.unwrap_or_default()),
+        is_caught_up: status.caught_up,
+        tip: status.cluster_tip.max(root),
+    }
 }
 
 /// Of Alpenglow.

@@ -123,7 +123,7 @@ impl ReplayStage {
             banks.iter().map(|bank| (bank.slot(), bank.clock().unix_timestamp)).collect();
         let views = &self.shared.views;
         views.history.root(&chain);
-        tandem_views::note_rooted(&views.figures, views.vote_account.as_ref(), old_root, &banks);
+        tandem_views::note_rooted(views, old_root, &banks);
         banks.iter().try_for_each(|bank| self.tell_shreds(ShredInput::Root(bank.slot())))
     }
 }
