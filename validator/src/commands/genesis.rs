@@ -6,7 +6,7 @@ use {
     serde_json::json,
     std::{
         path::{Path, PathBuf},
-        time::{SystemTime, UNIX_EPOCH},
+        time::{Duration, SystemTime, UNIX_EPOCH},
     },
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{
@@ -79,6 +79,9 @@ fn describe(ledger: &Path, args: &GenesisArgs, keys: &mut KeyFiles) -> Result<De
     let mut genesis = DevelopmentGenesis::new(creation_time(args), faucet, args.faucet_lamports, specs);
     genesis.release = args.agave_release;
     genesis.slots_per_epoch = args.slots_per_epoch;
+    if let Some(micros) = args.target_tick_duration {
+        genesis.slot_duration = Duration::from_micros(micros * genesis.ticks_per_slot);
+    }
     genesis.hashes_per_tick = hashes_per_tick(&args.hashes_per_tick)?;
     genesis.programs = standard_programs(&genesis.rent);
     if !args.all_features {
