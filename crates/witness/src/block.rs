@@ -22,6 +22,12 @@ impl BlockReader {
     /// Hands each transaction to `take`, with the index of the first shred of its batch. Returns how many batches had a
     /// hole, or held something that could not be read to its end.
     pub fn transactions(&self, mut take: impl FnMut(u32, &Transaction<'_>)) -> u64 {
+        self.batches(|start, batch| read_batch(batch, start, &mut take).is_some())
+    }
+
+    /// Hands each complete batch to `read`, with the index of its first shred. Returns how many batches had a hole or
+    /// made `read` return false.
+    pub fn batches(&self, mut read: impl FnMut(u32, &[u8]) -> bool) -> u64 {
         let mut unread = 0;
         let (mut batch, mut start, mut next, mut whole) = (Vec::new(), 0, 0, true);
         for (index, (bytes, ends)) in &self.pieces {
@@ -29,7 +35,7 @@ impl BlockReader {
             next = index + 1;
             batch.extend_from_slice(bytes);
             if *ends {
-                if !whole || read_batch(&batch, start, &mut take).is_none() {
+                if !whole || !read(start, &batch) {
                     unread += 1;
                 }
                 batch.clear();

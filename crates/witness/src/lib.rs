@@ -15,6 +15,7 @@ mod judge;
 mod log;
 mod markers;
 mod pcap;
+mod rewards;
 mod shred;
 mod slot_file;
 mod verdict;
@@ -25,6 +26,7 @@ pub use {
     input::{Input, InputError},
     judge::Judge,
     log::{LogError, PromisedAt, Record, RecordKind, ReleaseLog, read_log},
+    rewards::{RewardedVotes, rewarded_votes},
     verdict::{Finding, FindingKind, Item, Verdict},
     vote::Vote,
 };
