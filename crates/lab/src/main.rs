@@ -14,6 +14,7 @@ fn main() -> ExitCode {
     let ended = match &Cli::parse().command {
         Command::Dev(args) => tandem_lab::run(args),
         Command::FaultTests(args) => tandem_lab::faults::run(args),
+        Command::Distance(args) => tandem_lab::distance::run(args),
     };
     match ended {
         Ok(()) => Status::Done.into(),

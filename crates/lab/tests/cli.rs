@@ -20,3 +20,13 @@ fn a_playground_that_cannot_start_reports_a_failure() {
     assert_eq!(report["verdict"], "fail");
     assert!(report["failures"][0].as_str().unwrap().contains(&port.to_string()));
 }
+
+#[test]
+fn the_distance_benchmark_checks_its_flags_before_it_starts_a_cluster() {
+    let bench = Bench::new(env!("CARGO_BIN_EXE_tandem-lab"));
+    bench.fails("distance --only mixed", 2, &["--old-validator"]);
+    bench.fails("distance --old-validator absent", 2, &["absent", "no such file"]);
+    for line in ["distance --only 70-owner", "distance --windows 0", "distance --rounds 0"] {
+        assert_eq!(bench.run(line).status.code(), Some(2), "{line}");
+    }
+}

@@ -46,7 +46,24 @@ impl Agave {
     /// Writes the genesis ledger to `ledger`. Writes `faucet.json` to `keys`, and for each validator
     /// `NAME-identity.json`, `NAME-vote.json` and `NAME-stake.json`.
     pub fn make_genesis(&self, plan: &GenesisPlan<'_>, keys: &Path, ledger: &Path) -> Result<(), Failure> {
+        self.run_genesis(self.command("solana-genesis"), plan, keys, ledger)
+    }
+
+    /// Works like `make_genesis`, but the first epoch has only 32 slots and each later one doubles in length. The gates
+    /// that shorten slots take effect in the second epoch, so this cluster reaches slots of 200 ms in seconds.
+    pub fn make_genesis_with_warmup(&self, plan: &GenesisPlan<'_>, keys: &Path, ledger: &Path) -> Result<(), Failure> {
         let mut command = self.command("solana-genesis");
+        command.arg("--enable-warmup-epochs");
+        self.run_genesis(command, plan, keys, ledger)
+    }
+
+    fn run_genesis(
+        &self,
+        mut command: Command,
+        plan: &GenesisPlan<'_>,
+        keys: &Path,
+        ledger: &Path,
+    ) -> Result<(), Failure> {
         command.args(["--cluster-type", "development", "--alpenglow", "--hashes-per-tick", "sleep"]);
         command.args(["--slots-per-epoch", "8192", "--faucet-lamports", "500000000000000000"]);
         command.arg("--faucet-pubkey").arg(new_key(keys, "faucet")?.to_string()).arg("--ledger").arg(ledger);

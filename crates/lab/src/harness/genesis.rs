@@ -28,6 +28,10 @@ pub enum Genesis {
     ShortAlpenglow,
     /// As usual. Under Alpenglow with short epochs: there an account's identity changes with one.
     Rotating,
+    /// Alpenglow with slots of 200 ms, in which the pair leads a third of the windows.
+    FastSlots,
+    /// Like `FastSlots`, with only the feature gates of agave 4.4, so that earlier versions can join.
+    FastSlotsOfAgave44,
 }
 
 impl Genesis {
@@ -38,6 +42,7 @@ impl Genesis {
             Self::Weighty | Self::WeightyAlpenglow => Self::WeightyAlpenglow,
             Self::Rotating | Self::ShortEpochs | Self::ShortAlpenglow => Self::ShortAlpenglow,
             Self::SmallVoter | Self::SmallVoterAlpenglow => Self::SmallVoterAlpenglow,
+            Self::FastSlots | Self::FastSlotsOfAgave44 => self,
         }
     }
 
@@ -67,6 +72,7 @@ pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) 
     command.args(["validator-keypair", "vote-account-keypair", "stake-keypair"].map(key));
     let mut stakes = match plan {
         Genesis::Weighty | Genesis::WeightyAlpenglow => WEIGHTY_STAKES,
+        Genesis::FastSlots | Genesis::FastSlotsOfAgave44 => FAST_SLOTS_STAKES,
         Genesis::Usual
         | Genesis::Alpenglow
         | Genesis::SmallVoter
@@ -84,6 +90,8 @@ pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) 
     }
     match plan {
         Genesis::Usual | Genesis::Weighty | Genesis::Rotating | Genesis::Alpenglow | Genesis::WeightyAlpenglow => {}
+        Genesis::FastSlots => _ = command.args(FAST_SLOTS_FLAGS),
+        Genesis::FastSlotsOfAgave44 => _ = command.args(FAST_SLOTS_FLAGS).args(["--agave-release", "4.4"]),
         Genesis::ShortAlpenglow => _ = command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string()),
         Genesis::SmallVoter | Genesis::SmallVoterAlpenglow => {
             command.arg("--bootstrap-validator");
@@ -107,5 +115,8 @@ pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) 
 const STAKES: [u64; 3] = [4_000_000_000_000, 4_000_000_000_000, 2_000_000_000_000];
 /// The first voter begins the cluster, the pair's votes make blocks final, and the other voter follows.
 const WEIGHTY_STAKES: [u64; 3] = [5_000_000_000_000, 500_000_000_000, 4_500_000_000_000];
+/// The pair stays just below a third of the stake, and the voters finalize blocks without it.
+const FAST_SLOTS_STAKES: [u64; 3] = [3_400_000_000_000, 3_300_000_000_000, 3_290_000_000_000];
+const FAST_SLOTS_FLAGS: [&str; 2] = ["--target-tick-duration", "3125"];
 const SMALL_STAKE: u64 = 350_000_000_000;
 pub const SHORT_EPOCH_SLOTS: u64 = 64;

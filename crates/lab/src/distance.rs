@@ -1,0 +1,176 @@
+//! `tandem-lab distance`: measures what the distance between two cities costs a pair, counted from the finalized chain.
+//! The method is described in docs/performance.md.
+
+mod failover;
+mod handovers;
+mod report;
+mod steady;
+mod testbed;
+
+use {
+    crate::{interrupt, program},
+    clap::{Args, builder::PossibleValuesParser},
+    report::{Measurement, Report, Row},
+    std::{path::PathBuf, time::Instant},
+    steady::EtcdLeader,
+    tandem_env::exit::Failure,
+    testbed::{Setup, Testbed},
+};
+
+/// The flags of the benchmark.
+#[derive(Args, Debug)]
+#[command(after_help = "Runs real validators with slots of 200 ms and a three-member etcd. Use a release build on a \
+                        quiet machine; all rows take tens of minutes. The row `loss` needs root, and `handover-agave` \
+                        needs the agave binaries; without them these rows are skipped. The exit status is 1 when a row \
+                        could not be measured or the audit found a conflict, but not when an aim was missed.")]
+pub struct DistanceArgs {
+    /// Run only these rows; may be given several times, or with commas. `80-standby` has a round trip of 80 ms and
+    /// etcd's leader beside the standby
+    #[arg(long, value_name = "ROW", value_delimiter = ',')]
+    #[arg(value_parser = PossibleValuesParser::new(ROWS.map(|(name, _)| name)))]
+    pub only: Vec<String>,
+
+    /// Leader windows of the pair to count in each row without a handover
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
+    pub windows: u16,
+
+    /// Handovers, kills or disturbances in each row [default: 20 handovers, 10 kills, 50 disturbances, 8 for `mixed`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub rounds: Option<u32>,
+
+    /// The validator binary of an earlier version, for the row `mixed`
+    #[arg(long, value_name = "PATH")]
+    pub old_validator: Option<PathBuf>,
+
+    /// Write the results as JSON to FILE, again after each row
+    #[arg(long, value_name = "FILE")]
+    pub json: Option<PathBuf>,
+
+    /// Keep the logs and ledgers in this empty folder [default: temporary folders, removed after use]
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+}
+
+/// What a row measures. The numbers are round trips between etcd members in milliseconds.
+#[derive(Clone, Copy)]
+enum Case {
+    Steady(u64, EtcdLeader),
+    VotePath,
+    Handovers(u64),
+    Kills(u64),
+    Disturbances,
+    Loss,
+    AgaveHandovers,
+    Mixed,
+}
+
+/// Neighbouring rows with the same setup share one cluster.
+const ROWS: [(&str, Case); 16] = [
+    ("0-owner", Case::Steady(0, EtcdLeader::Owner)),
+    ("0-standby", Case::Steady(0, EtcdLeader::Standby)),
+    ("vote-path", Case::VotePath),
+    ("40-owner", Case::Steady(40, EtcdLeader::Owner)),
+    ("40-standby", Case::Steady(40, EtcdLeader::Standby)),
+    ("80-owner", Case::Steady(80, EtcdLeader::Owner)),
+    ("80-standby", Case::Steady(80, EtcdLeader::Standby)),
+    ("160-owner", Case::Steady(160, EtcdLeader::Owner)),
+    ("160-standby", Case::Steady(160, EtcdLeader::Standby)),
+    ("handover-80", Case::Handovers(80)),
+    ("kill-0", Case::Kills(0)),
+    ("kill-80", Case::Kills(80)),
+    ("disturbances", Case::Disturbances),
+    ("loss", Case::Loss),
+    ("handover-agave", Case::AgaveHandovers),
+    ("mixed", Case::Mixed),
+];
+
+/// Runs the chosen rows and prints the table. A row that fails does not stop the others.
+pub fn run(args: &DistanceArgs) -> Result<(), Failure> {
+    check(args)?;
+    interrupt::catch_signals();
+    let mut report = Report::new(program::path()?);
+    report.write(args.json.as_deref())?;
+    let mut testbed = None;
+    for (name, case) in ROWS.into_iter().filter(|(name, _)| args.only.is_empty() || args.is_named(name)) {
+        println!("== {name}");
+        let started = Instant::now();
+        let measured = measure(name, case, args, &mut testbed);
+        if measured.is_err() {
+            testbed = None;
+        }
+        let row = Row::new(name, case.aim(), measured, started.elapsed());
+        println!("{}", row.text());
+        report.rows.push(row);
+        report.write(args.json.as_deref())?;
+        if interrupt::interrupted() {
+            break;
+        }
+    }
+    drop(testbed);
+    print!("\n{}", report.text());
+    interrupt::check()?;
+    report.verdict()
+}
+
+fn check(args: &DistanceArgs) -> Result<(), Failure> {
+    match &args.old_validator {
+        Some(path) if !path.is_file() => {
+            return Err(Failure::usage(format!("--old-validator {}: there is no such file", path.display())));
+        }
+        None if args.is_named("mixed") => return Err(Failure::usage("the row `mixed` needs --old-validator PATH")),
+        Some(_) | None => {}
+    }
+    args.dir.as_deref().map_or(Ok(()), |dir| crate::Folder::open(Some(dir)).map(drop))
+}
+
+fn measure(name: &str, case: Case, args: &DistanceArgs, testbed: &mut Option<Testbed>) -> Result<Measurement, Failure> {
+    let setup = case.setup();
+    if let Some(reason) = setup.missing_requirement(args)? {
+        return Ok(Measurement::skipped(reason));
+    }
+    // A cluster with another setup is stopped before the next one starts.
+    let reusable = testbed.take().filter(|bed| bed.setup == setup);
+    let bed = testbed.insert(reusable.map_or_else(|| Testbed::start(setup, name, args), Ok)?);
+    let (windows, rounds) = (usize::from(args.windows), |default| args.rounds.unwrap_or(default));
+    let measurement = match case {
+        Case::Steady(round_trip_ms, leader) => steady::at_distance(bed, round_trip_ms, leader, windows),
+        Case::VotePath => steady::vote_path(bed, windows),
+        Case::Handovers(round_trip_ms) => handovers::planned(bed, round_trip_ms, rounds(20)),
+        Case::Kills(round_trip_ms) => failover::kills(bed, round_trip_ms, rounds(10)),
+        Case::Disturbances => failover::disturbances(bed, rounds(50)),
+        Case::Loss => steady::with_loss(bed, windows),
+        Case::AgaveHandovers => handovers::planned(bed, 0, rounds(20)),
+        Case::Mixed => handovers::between_versions(bed, rounds(8)),
+    }?;
+    Ok(measurement.with_audit(bed.audit()?))
+}
+
+impl DistanceArgs {
+    fn is_named(&self, row: &str) -> bool {
+        self.only.iter().any(|name| name == row)
+    }
+}
+
+impl Case {
+    fn setup(self) -> Setup {
+        match self {
+            Self::Steady(..) | Self::VotePath | Self::Handovers(_) => Setup::Manual,
+            Self::Kills(_) | Self::Disturbances => Setup::Automatic,
+            Self::Loss => Setup::Namespaces,
+            Self::AgaveHandovers => Setup::Agave,
+            Self::Mixed => Setup::Mixed,
+        }
+    }
+
+    fn aim(self) -> String {
+        match self {
+            Self::Steady(..) => format!("{} % of leader slots and rewards", steady::AIM_PERCENT),
+            Self::Loss => format!("{} % of leader slots and rewards", steady::AIM_PERCENT_WITH_LOSS),
+            Self::VotePath => format!("p50 {} us, p99 {} us", steady::AIM_P50_US, steady::AIM_P99_US),
+            Self::Handovers(_) | Self::AgaveHandovers => "0 leader slots, 1 reward on average".to_owned(),
+            Self::Kills(round_trip_ms) => format!("voting again within {} ms", failover::aim_ms(round_trip_ms)),
+            Self::Disturbances => "0 promotions".to_owned(),
+            Self::Mixed => "rewarded after every handover".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! The clusters that the benchmark runs on: two other validators, the pair, and an etcd in three cities.
+
+use {
+    super::DistanceArgs,
+    crate::{
+        Folder,
+        harness::{
+            Genesis, Place, Ports, active,
+            agave::{Agave, GenesisPlan},
+            cities::Cities,
+            cluster::{self, Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
+            etcd::{self, Etcd},
+            finalized::Observer,
+            network::{Line, Network},
+            pki::Pki,
+            standing_by, until,
+        },
+        program,
+    },
+    serde_json::{Value, json},
+    std::{
+        fs,
+        path::{Path, PathBuf},
+        sync::Arc,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::{Failure, Status},
+    tandem_types::{Signer, Slot},
+    tandem_witness::{Judge, Verdict, read_log},
+};
+
+/// The kinds of cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Setup {
+    /// The pair has a third of the stake, and hands over only on command.
+    Manual,
+    /// The pair runs with `--failover auto`.
+    Automatic,
+    /// The cities are network namespaces, and the lines between them lose 5 % of their packets.
+    Namespaces,
+    /// An agave validator has 81 % of the stake, and the observer has none.
+    Agave,
+    /// The primary runs an earlier version.
+    Mixed,
+}
+
+/// A running cluster. The fields are dropped in order, so the validators stop before their store.
+pub struct Testbed {
+    pub cluster: Cluster,
+    store: Store,
+    pub setup: Setup,
+    pub observer: Observer,
+    /// The node that has the identity.
+    pub owner: usize,
+    /// The time at which the standby's current process had caught up.
+    pub standby_since: Instant,
+    validator: PathBuf,
+    /// The binary that the primary runs instead of `validator`.
+    old_validator: Option<PathBuf>,
+    _ports: Ports,
+    _folder: Folder,
+}
+
+enum Store {
+    Relayed(Cities),
+    Namespaces(Etcd, Network),
+}
+
+impl Setup {
+    /// Returns why this setup cannot run here, if it cannot.
+    pub fn missing_requirement(self, args: &DistanceArgs) -> Result<Option<&'static str>, Failure> {
+        Ok(match self {
+            Self::Manual | Self::Automatic => None,
+            Self::Namespaces => (!Network::is_available()).then_some("network namespaces need root"),
+            Self::Agave => Agave::unpack()?.is_none().then_some("no agave in ../shared/peer or $TANDEM_SHARED/peer"),
+            Self::Mixed => args.old_validator.is_none().then_some("no --old-validator was given"),
+        })
+    }
+}
+
+impl Testbed {
+    /// Starts a cluster in a folder named after `row`, and returns when the primary votes and the secondary stands by.
+    pub fn start(setup: Setup, row: &str, args: &DistanceArgs) -> Result<Self, Failure> {
+        let folder = Folder::open(args.dir.as_ref().map(|dir| dir.join(row)).as_deref())?;
+        println!("  starting etcd and four validators in {}", folder.path.display());
+        let (ports, validator) = (Ports::take(5)?, program::path()?);
+        let store = Store::start(setup, &folder.path, ports.first())?;
+        let mut pair_flags = vec!["--on-identity-loss", "standby", "--on-store-loss", "standby"];
+        if setup == Setup::Automatic {
+            pair_flags.extend(["--failover", "auto", "--failback", "sticky"]);
+        }
+        let mut cluster = Cluster::prepare(cluster::Plan {
+            program: validator.clone(),
+            dir: folder.path.clone(),
+            base_port: ports.first(),
+            pair_flags: pair_flags.into_iter().map(str::to_owned).collect(),
+            places: store.places(),
+            genesis: if setup == Setup::Mixed { Genesis::FastSlotsOfAgave44 } else { Genesis::FastSlots },
+            makes_snapshots: false,
+        })?;
+        for node in [PRIMARY, SECONDARY] {
+            cluster.set_store_flags(node, store.flags(city_of(node)));
+        }
+        if setup == Setup::Agave {
+            start_agave(&mut cluster)?;
+        }
+        let mut bed = Self {
+            observer: cluster.observer(VOTER_B),
+            cluster,
+            store,
+            setup,
+            owner: PRIMARY,
+            standby_since: Instant::now(),
+            validator,
+            old_validator: args.old_validator.clone().filter(|_| setup == Setup::Mixed),
+            _ports: ports,
+            _folder: folder,
+        };
+        bed.start_nodes()?;
+        Ok(bed)
+    }
+
+    fn start_nodes(&mut self) -> Result<(), Failure> {
+        for node in [VOTER_A, VOTER_B, PRIMARY, SECONDARY] {
+            if self.cluster.nodes[node].process.is_none() {
+                self.with_binary_of(node).start(node)?;
+            }
+        }
+        self.cluster
+            .wait_for(PRIMARY, "voted", START_TIME_MAX, |status| active(status) && status.last_vote.is_some())?;
+        self.cluster.wait_for(SECONDARY, "caught up", START_TIME_MAX, standing_by)?;
+        self.standby_since = Instant::now();
+        self.follow_until(if self.setup == Setup::Agave { FIRST_SLOT_WITH_AGAVE } else { FIRST_SLOT })
+    }
+
+    /// Returns the node of the pair that is not the owner.
+    pub fn standby(&self) -> usize {
+        if self.owner == PRIMARY { SECONDARY } else { PRIMARY }
+    }
+
+    /// Returns the owner's newest frozen slot.
+    pub fn tip(&self) -> Result<Slot, Failure> {
+        self.cluster.rpc(self.owner).call("getSlot", json!([{ "commitment": "processed" }])).map_err(Failure::failed)
+    }
+
+    /// Waits until `slot` is finalized, and prints the progress.
+    pub fn follow_until(&self, slot: Slot) -> Result<(), Failure> {
+        let mut next = self.observer.finalized_slot().unwrap_or_default() + PROGRESS_SLOTS;
+        while next < slot {
+            self.observer.wait_until_finalized(next)?;
+            println!("  slot {next} is finalized, {} to go", slot - next);
+            next += PROGRESS_SLOTS;
+        }
+        self.observer.wait_until_finalized(slot)
+    }
+
+    /// Moves etcd's leader, sets the round trip between the cities, and gives the pair a moment to adapt.
+    pub fn set_distance(&mut self, round_trip_ms: u64, etcd_leader: usize) -> Result<(), Failure> {
+        self.etcd().move_leader(etcd_leader)?;
+        let round_trip = Duration::from_millis(round_trip_ms);
+        match &self.store {
+            Store::Relayed(cities) => cities.set_round_trip(round_trip),
+            Store::Namespaces(_, network) => {
+                let line = Line { delay: round_trip / 2, jitter: Duration::ZERO, loss: PACKET_LOSS };
+                for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
+                    network.set_line(from, to, line)?;
+                }
+            }
+        }
+        self.observer.wait_until_finalized(self.tip()? + SETTLE_SLOTS)
+    }
+
+    /// Returns the store's members.
+    pub fn etcd(&self) -> &Etcd {
+        match &self.store {
+            Store::Relayed(cities) => &cities.etcd,
+            Store::Namespaces(etcd, _) => etcd,
+        }
+    }
+
+    /// Returns the store with its relays, for disturbing it.
+    pub fn cities(&mut self) -> Result<&mut Cities, Failure> {
+        match &mut self.store {
+            Store::Relayed(cities) => Ok(cities),
+            Store::Namespaces(..) => Err(Failure::failed("an etcd in network namespaces has no relays")),
+        }
+    }
+
+    /// Runs `set-identity` on `node`, which becomes the owner.
+    pub fn take_over(&mut self, node: usize) -> Result<(), Failure> {
+        self.with_binary_of(node).take_over(node)?;
+        self.owner = node;
+        Ok(())
+    }
+
+    /// Replaces the standby's process with a new one, and waits until that has caught up.
+    pub fn restart(&mut self, standby: usize) -> Result<(), Failure> {
+        self.cluster.kill(standby);
+        self.with_binary_of(standby).start(standby)?;
+        self.cluster.wait_for(standby, "caught up", START_TIME_MAX, standing_by)?;
+        self.standby_since = Instant::now();
+        Ok(())
+    }
+
+    /// Stops the owner in order, and starts this version in its place. It must find its vote history in the store.
+    pub fn upgrade(&mut self, owner: usize) -> Result<(), Failure> {
+        self.cluster.nodes[owner].process.iter_mut().for_each(|process| process.ask_to_end());
+        self.cluster.gone(owner, &[Status::Done], STEP_TIME_MAX)?;
+        self.old_validator = None;
+        self.cluster.nodes[owner].changes.insert("--require-tower", None);
+        self.with_binary_of(owner).start(owner)?;
+        self.cluster.wait_for(owner, "become ACTIVE", START_TIME_MAX, active).map(drop)
+    }
+
+    /// Checks everything that the two machines have released for conflicting votes and duplicate blocks.
+    pub fn audit(&self) -> Result<Verdict, Failure> {
+        let mut judge = Judge::default();
+        for node in [PRIMARY, SECONDARY] {
+            judge.add_machine(read_log(&self.cluster.nodes[node].release_log).map_err(Failure::failed)?);
+        }
+        Ok(judge.verdict())
+    }
+
+    /// Returns the cluster, set to start processes and run commands with the binary of `node`.
+    fn with_binary_of(&mut self, node: usize) -> &mut Cluster {
+        let old = self.old_validator.as_ref().filter(|_| node == PRIMARY);
+        self.cluster.program.clone_from(old.unwrap_or(&self.validator));
+        &mut self.cluster
+    }
+}
+
+impl Store {
+    fn start(setup: Setup, folder: &Path, port: u16) -> Result<Self, Failure> {
+        let certificates = folder.join("certs");
+        if setup != Setup::Namespaces {
+            let plan = etcd::Plan::new(folder, port, Some(Arc::new(Pki::create(&certificates)?)));
+            return Cities::start(plan, Duration::ZERO).map(Self::Relayed);
+        }
+        let network = Network::create(&["primary", "secondary", "third", "voters"])?;
+        let places: Vec<Place> = (0..VOTERS_HOST).map(|city| network.place(city)).collect();
+        let addresses: Vec<_> = places.iter().map(|place| place.ip).collect();
+        let mut plan = etcd::Plan::new(folder, port, Some(Arc::new(Pki::create_for(&certificates, &addresses)?)));
+        plan.places = places;
+        Ok(Self::Namespaces(Etcd::start(plan)?, network))
+    }
+
+    /// Returns where each validator runs. The lines to the voters have no delay and no loss.
+    fn places(&self) -> Vec<Option<Place>> {
+        let hosts = [VOTERS_HOST, VOTERS_HOST, city_of(PRIMARY), city_of(SECONDARY)];
+        match self {
+            Self::Relayed(_) => Vec::new(),
+            Self::Namespaces(_, network) => hosts.map(|host| Some(network.place(host))).to_vec(),
+        }
+    }
+
+    fn flags(&self, city: usize) -> Vec<String> {
+        match self {
+            Self::Relayed(cities) => cities.store_flags(city),
+            Self::Namespaces(etcd, _) => {
+                let mut endpoints = etcd.endpoints.clone();
+                endpoints.swap(0, city);
+                etcd.flags_with(&endpoints)
+            }
+        }
+    }
+}
+
+/// Returns the city of a machine of the pair, which is also the number of the etcd member beside it.
+pub fn city_of(node: usize) -> usize {
+    usize::from(node == SECONDARY)
+}
+
+/// Gives the cluster a genesis made by agave's tools, and starts agave in the place of the first voter. The second
+/// voter has no stake in that genesis and only observes.
+fn start_agave(cluster: &mut Cluster) -> Result<(), Failure> {
+    let agave = Agave::unpack()?.ok_or_else(|| Failure::failed("the agave binaries are missing"))?;
+    let (keys, ledger) = (cluster.dir.join("agave-keys"), cluster.dir.join("agave"));
+    agave.make_genesis_with_warmup(&GenesisPlan { validators: &AGAVE_STAKES, inactive_gates: &[] }, &keys, &ledger)?;
+    let adopt_key = |from: &str, to: &str| {
+        fs::copy(keys.join(from), cluster.keys.join(to)).map_err(Failure::failed)?;
+        tandem_identity::read_keypair_file(&keys.join(from)).map(|key| key.pubkey()).map_err(Failure::failed)
+    };
+    adopt_key("faucet.json", "faucet.json")?;
+    cluster.pair_identity = adopt_key("pair-identity.json", "validator-keypair.json")?;
+    cluster.vote_account = adopt_key("pair-vote.json", "vote-account-keypair.json")?;
+    for node in &mut cluster.nodes[VOTER_B..] {
+        fs::copy(ledger.join("genesis.bin"), node.ledger.join("genesis.bin")).map_err(Failure::failed)?;
+        node.changes.insert("--allow-private-addr", None);
+    }
+    cluster.nodes[VOTER_B].changes.extend([("--no-voting", None), ("--no-check-vote-account", None)]);
+    let mut process =
+        agave.start("agave", &keys, &ledger, cluster.nodes[VOTER_A].ports, &cluster.dir.join("agave.log"))?;
+    let rpc = cluster.rpc(VOTER_A);
+    until("agave answers JSON-RPC", START_TIME_MAX, &mut [&mut process], || {
+        rpc.call::<Value>("getVersion", json!([])).map_err(|error| error.to_string())
+    })?;
+    cluster.nodes[VOTER_A].process = Some(process);
+    Ok(())
+}
+
+/// The longest that a running node may take for one step of a row.
+pub const STEP_TIME_MAX: Duration = Duration::from_secs(60);
+const START_TIME_MAX: Duration = Duration::from_secs(180);
+const FIRST_SLOT: Slot = 12;
+/// agave's genesis has slots of 200 ms from its second epoch, which begins at slot 32.
+const FIRST_SLOT_WITH_AGAVE: Slot = 40;
+const SETTLE_SLOTS: Slot = 8;
+const PROGRESS_SLOTS: Slot = 100;
+const PACKET_LOSS: f64 = 0.05;
+const VOTERS_HOST: usize = 3;
+const AGAVE_STAKES: [(&str, u64); 2] = [("agave", 8_100_000_000_000), ("pair", 1_900_000_000_000)];
