@@ -104,6 +104,9 @@ impl Testbed {
         if setup == Setup::Agave {
             start_agave(&mut cluster)?;
         }
+        // A bare file name would be looked up in PATH.
+        let old_validator = args.old_validator.as_ref().filter(|_| setup == Setup::Mixed).map(fs::canonicalize);
+        let old_validator = old_validator.transpose().map_err(Failure::failed)?;
         let mut bed = Self {
             observer: cluster.observer(VOTER_B),
             cluster,
@@ -112,7 +115,7 @@ impl Testbed {
             owner: PRIMARY,
             standby_since: Instant::now(),
             validator,
-            old_validator: args.old_validator.clone().filter(|_| setup == Setup::Mixed),
+            old_validator,
             _ports: ports,
             _folder: folder,
         };
