@@ -40,7 +40,7 @@ pub struct GenesisArgs {
     #[arg(long, value_name = "N|sleep", default_value = "sleep")]
     pub hashes_per_tick: String,
 
-    /// Duration of a tick in microseconds. A slot has 64 ticks, so 3125 gives slots of 200 ms from slot 0 [default: 6250]
+    /// Duration of a tick in microseconds. A slot has 64 ticks, so 3125 gives slots of 200 ms [default: 6250]
     #[arg(long, value_name = "MICROS", value_parser = clap::value_parser!(u64).range(1_000..=1_000_000))]
     pub target_tick_duration: Option<u64>,
 
