@@ -2,7 +2,7 @@
 //! ports so that it learns which are reachable (solana-net-utils-4.4.0/src/{ip_echo_server,ip_echo_client}.rs).
 
 use {
-    crate::{NetError, udp::UdpPort},
+    crate::NetError,
     std::{
         collections::HashSet,
         io::{self, Read, Write},
@@ -57,30 +57,6 @@ pub fn ask(server: SocketAddr, bind: Option<IpAddr>, request: &Request) -> Resul
         Reject::Http => IpEchoError::Http { server },
         reason => IpEchoError::Malformed { server, reason },
     })
-}
-
-/// Which of our UDP ports `server` can reach: it knocks at each, up to `tries` times. Takes bytes off the ports, so it
-/// belongs before their receivers start.
-pub fn unreachable_udp_ports(server: SocketAddr, ports: &[&UdpPort], tries: u32) -> Result<Vec<u16>, IpEchoError> {
-    let mut missing: Vec<&UdpPort> = ports.to_vec();
-    for _ in 0..tries {
-        for four in missing.chunks(PORTS) {
-            let mut request = Request::default();
-            four.iter().zip(&mut request.udp_ports).for_each(|(port, wanted)| *wanted = port.local_addr().port());
-            ask(server, None, &request)?;
-        }
-        missing.retain(|port| !knocked(port).unwrap_or(false));
-        if missing.is_empty() {
-            break;
-        }
-    }
-    Ok(missing.iter().map(|port| port.local_addr().port()).collect())
-}
-
-fn knocked(port: &UdpPort) -> io::Result<bool> {
-    let socket = port.socket()?;
-    socket.set_read_timeout(Some(KNOCK_WAIT))?;
-    Ok(socket.recv_from(&mut [0; 64]).is_ok())
 }
 
 fn connect(server: SocketAddr, bind: Option<IpAddr>) -> io::Result<TcpStream> {
@@ -227,11 +203,8 @@ async fn answer(server: &Server, mut stream: tokio::net::TcpStream, from: Socket
     Ok(true)
 }
 
-/// Ports in one request.
-const PORTS: usize = 4;
 const ANSWER_BYTES_MAX: u64 = 1024;
 const IO_TIMEOUT: Duration = Duration::from_secs(5);
-const KNOCK_WAIT: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
@@ -255,14 +228,9 @@ mod tests {
     }
 
     #[test]
-    fn the_server_knocks_at_udp_and_tcp_ports() {
+    fn the_server_connects_to_the_requested_tcp_port() {
         let runtime = runtime();
         let server = server(&runtime);
-        let ports: Vec<UdpPort> =
-            (0..5).map(|_| UdpPort::bind("127.0.0.1:0".parse().unwrap(), &crate::UdpOptions::big()).unwrap()).collect();
-        let ports: Vec<&UdpPort> = ports.iter().collect();
-        assert_eq!(unreachable_udp_ports(server.local_addr(), &ports, 2).unwrap(), Vec::<u16>::new());
-
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let request = Request { tcp_ports: [listener.local_addr().unwrap().port(), 0, 0, 0], ..Request::default() };
         ask(server.local_addr(), None, &request).unwrap();

@@ -5,19 +5,23 @@
 //! Must match: solana-streamer, solana-tls-utils, solana-tpu-client-next, solana-net-utils and agave-votor-transport 4.4.0.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod arrivals;
 mod bucket;
+pub mod buffers;
 mod datagram;
 pub mod datagram_client;
 pub mod datagram_server;
 pub mod ip_echo;
 mod link;
 mod mmsg;
+pub mod port_check;
 pub mod quic_client;
 pub mod quic_server;
 pub mod tls;
 pub mod udp;
 
 pub use {
+    arrivals::Arrivals,
     datagram_client::{DatagramSender, DatagramSenderCounters},
     datagram_server::{DatagramCounters, DatagramPeers, DatagramServer},
     link::{Link, Offered, Outlet, Packet, PeerDatagram, TpuPacket},

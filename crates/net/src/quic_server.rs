@@ -6,15 +6,14 @@ mod throttle;
 
 use {
     crate::{
-        BindError, NetError,
+        BindError, NetError, arrivals,
         link::{Offered, Outlet, TpuPacket},
         tls::{self, TpuIdentity},
     },
     admission::{Admission, Peer, Refusal, scale_by_round_trip},
     bytes::{Bytes, BytesMut},
     quinn::{
-        Connection, Endpoint, EndpointConfig, IdleTimeout, Incoming, RecvStream, ServerConfig, TokioRuntime, VarInt,
-        crypto::rustls::QuicServerConfig,
+        Connection, Endpoint, IdleTimeout, Incoming, RecvStream, ServerConfig, VarInt, crypto::rustls::QuicServerConfig,
     },
     std::{
         array,
@@ -134,8 +133,7 @@ impl QuicServer {
         let local = socket.local_addr().map_err(|source| NetError::Start { what: "a QUIC server".into(), source })?;
         let endpoint = {
             let _context = handle.enter();
-            Endpoint::new(EndpointConfig::default(), Some(config), socket, Arc::new(TokioRuntime))
-                .map_err(|source| BindError::new(local, source))?
+            arrivals::server_endpoint(config, socket).map_err(|source| BindError::new(local, source))?
         };
         // A quarter more than the tables hold may be in their handshake (swqos.rs: max_concurrent_connections).
         let open_max = (options.staked_connections_max + options.unstaked_connections_max) * 5 / 4;

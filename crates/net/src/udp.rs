@@ -3,6 +3,7 @@
 use {
     crate::{
         NetError,
+        arrivals::{Arrivals, PROBE},
         link::{Offered, Outlet, Packet},
         mmsg,
     },
@@ -23,7 +24,7 @@ use {
 
 #[derive(Clone, Debug)]
 pub struct UdpOptions {
-    /// Asked of the kernel for each direction; it gives at most net.core.rmem_max / wmem_max, which is not an error.
+    /// Asked of the kernel for each direction; it grants at most net.core.rmem_max and wmem_max.
     pub buffer_bytes: usize,
 }
 
@@ -78,7 +79,7 @@ pub struct UdpCounters {
 /// A bound UDP port. Cheap to clone: clones share the socket.
 #[derive(Clone, Debug)]
 pub struct UdpPort {
-    socket: Arc<UdpSocket>,
+    pub(crate) socket: Arc<UdpSocket>,
     local: SocketAddr,
 }
 
@@ -93,7 +94,7 @@ impl UdpPort {
     pub fn bind(addr: SocketAddr, options: &UdpOptions) -> Result<Self, BindError> {
         let bind = || {
             let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
-            // The kernel clamps what it does not allow; a refusal leaves the default, which works for small clusters.
+            // The kernel silently reduces a size above its limit. `BufferSizes` reads what it granted.
             let _clamped = socket.set_recv_buffer_size(options.buffer_bytes);
             let _clamped = socket.set_send_buffer_size(options.buffer_bytes);
             socket.bind(&addr.into())?;
@@ -177,11 +178,18 @@ pub fn spawn_receiver(
     let out = out.into();
     let start = |source| NetError::Start { what: format!("the receiver {name} of UDP {}", port.local), source };
     socket.set_read_timeout(Some(STOP_POLL)).map_err(start)?;
-    let run = move || receive_until(&socket, &out, &stop, &counters);
+    let arrivals = Arrivals::register(port.local);
+    let run = move || receive_until(&socket, &out, &stop, &counters, &arrivals);
     thread::Builder::new().name(name.to_owned()).spawn(run).map_err(start)
 }
 
-fn receive_until(socket: &UdpSocket, out: &Outlet<Packet>, stop: &AtomicBool, counters: &UdpCounters) {
+fn receive_until(
+    socket: &UdpSocket,
+    out: &Outlet<Packet>,
+    stop: &AtomicBool,
+    counters: &UdpCounters,
+    arrivals: &Arrivals,
+) {
     let mut batch = mmsg::RecvBatch::new();
     while !stop.load(Ordering::Relaxed) {
         let mut closed = false;
@@ -192,6 +200,10 @@ fn receive_until(socket: &UdpSocket, out: &Outlet<Packet>, stop: &AtomicBool, co
             };
             counters.packets.fetch_add(1, Ordering::Relaxed);
             counters.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            if bytes == PROBE {
+                arrivals.probes.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
             match out.offer(Packet { from, bytes: bytes.to_vec() }) {
                 Offered::Taken => {}
                 Offered::Full => {
@@ -201,7 +213,10 @@ fn receive_until(socket: &UdpSocket, out: &Outlet<Packet>, stop: &AtomicBool, co
             }
         });
         match received {
-            Ok(_) => out.wake(),
+            Ok(count) => {
+                out.wake();
+                arrivals.datagrams.fetch_add(count as u64, Ordering::Relaxed);
+            }
             Err(error) if is_quiet(&error) => {}
             Err(_) => {
                 counters.errors.fetch_add(1, Ordering::Relaxed);

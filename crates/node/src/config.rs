@@ -133,6 +133,8 @@ pub struct Network {
     pub announce_rpc: bool,
     pub pubsub: PubsubConfig,
     pub allow_private_addresses: bool,
+    /// Is true if the node asks other nodes to probe its ports.
+    pub check_ports: bool,
     pub public: Public,
     /// Where the other machine of the pair reaches this one for files; the port is listened on. `None`: a free one of `ports`, at the announced address.
     pub pair: Option<SocketAddr>,

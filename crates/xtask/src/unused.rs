@@ -6,11 +6,10 @@ use {
 };
 
 /// Written and tested, and not called yet: what waits for them. One that is used, or gone, is a breach as well.
-const KNOWN: [(&str, &str); 4] = [
+const KNOWN: [(&str, &str); 3] = [
     ("set_block_height", "blocks of the past from the ledger, for JSON-RPC"),
     ("set_block_time", "blocks of the past from the ledger, for JSON-RPC"),
     ("revoke_lease", "a heartbeat that ends with its process"),
-    ("unreachable_udp_ports", "a look at the start whether peers reach our ports"),
 ];
 
 const ITEMS: [&str; 9] = [

@@ -100,6 +100,11 @@ pub struct RunArgs {
     #[arg(long)]
     pub allow_private_addr: bool,
 
+    /// Do not ask entrypoints and peers to probe this node's ports. By default the node checks its ports and its
+    /// announced address in the background, and reports faults in the log and in `doctor`
+    #[arg(long)]
+    pub no_port_check: bool,
+
     /// Refuse to start on another genesis
     #[arg(long, value_name = "HASH")]
     pub expected_genesis_hash: Option<String>,

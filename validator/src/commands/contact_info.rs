@@ -18,6 +18,10 @@ pub fn contact_info(ledger: &Path, format: OutputFormat) -> Result<(), Failure> 
         let value = &contact[key];
         println!("{name}: {}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
     }
+    // The port exists only under Alpenglow.
+    if let Some(address) = contact["alpenglow"].as_str() {
+        println!("Alpenglow Votes: {address}");
+    }
     Ok(())
 }
 

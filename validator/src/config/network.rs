@@ -75,6 +75,7 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
         },
         // Who is reached by such an address can only meet others there.
         allow_private_addresses: args.allow_private_addr || is_private_cluster,
+        check_ports: !args.no_port_check,
         public: public(&args.public)?,
         pair: args.pair_address.as_ref().map(|text| socket("--pair-address", text)).transpose()?,
     };

@@ -1,7 +1,11 @@
 //! The sockets of the node: bound early, so that a port in use is said before anything else happens.
 
+mod buffers;
+mod reachability;
+
 use {
     crate::{config::Config, topology::Writers},
+    reachability::InboundPort,
     std::{
         net::{SocketAddr, TcpListener},
         sync::{
@@ -20,6 +24,7 @@ use {
         datagram_server::DatagramServerSetup, ip_echo::IpEchoServer, quic_server::QuicServerSetup, spawn_receiver,
     },
     tandem_views::Views,
+    tandem_wire::contact_info::SocketTag,
     tokio::runtime::Handle,
 };
 
@@ -37,6 +42,7 @@ pub struct Ports {
     pub ballots: Option<BallotPort>,
     client: UdpPort,
     echo: TcpListener,
+    port_check: reachability::Settings,
     stop: Arc<AtomicBool>,
 }
 
@@ -82,12 +88,13 @@ impl Ports {
             },
             gossip,
             echo,
+            port_check: reachability::Settings::from_config(config),
             stop: Arc::default(),
         })
     }
 
-    /// One receiving thread for each kind of packet.
-    pub fn receive(&self, writers: &Writers, views: &Views) -> Result<Vec<JoinHandle<()>>, Failure> {
+    /// Starts one receiving thread for each kind of packet, and the checks of the sockets.
+    pub fn receive(&self, writers: &Writers, views: &Arc<Views>) -> Result<Vec<JoinHandle<()>>, Failure> {
         let receivers = [
             (&self.gossip, "rx-gossip", &writers.gossip_packets),
             (&self.tvu, "rx-tvu", &writers.tvu_packets),
@@ -101,7 +108,28 @@ impl Ports {
                 spawn_receiver(port, name, outlet(link), self.stop.clone(), views.counters.udp.clone())
                     .map_err(|error| Failure::caused(Status::Failed, &error))
             })
+            .chain(std::iter::once_with(|| self.start_checks(views)))
             .collect()
+    }
+
+    /// Reports the buffer sizes and starts the port check. Returns the thread that counts the kernel's drops.
+    fn start_checks(&self, views: &Arc<Views>) -> Result<JoinHandle<()>, Failure> {
+        let mut inbound = vec![
+            (&self.gossip, Some(SocketTag::Gossip), "gossip"),
+            (&self.tvu, Some(SocketTag::Tvu), "shreds"),
+            (&self.serve_repair, Some(SocketTag::ServeRepair), "repair requests"),
+            (&self.repair, None, "repair responses"),
+            (&self.tpu_vote, Some(SocketTag::TpuVote), "vote transactions"),
+            (&self.tpu_quic, Some(SocketTag::TpuQuic), "transactions"),
+            (&self.tpu_forwards_quic, Some(SocketTag::TpuForwardsQuic), "forwarded transactions"),
+        ];
+        inbound.extend(self.ballots.iter().map(|votes| (&votes.port, Some(SocketTag::Alpenglow), "Alpenglow votes")));
+        let failed = |error| Failure::failed(format!("starting the checks of the sockets: {error}"));
+        buffers::report_sizes(&self.tvu, views);
+        let ports = inbound.iter().map(|&(port, tag, purpose)| InboundPort { local: port.local_addr(), tag, purpose });
+        reachability::spawn(self.port_check.clone(), ports.collect(), views, self.stop.clone()).map_err(failed)?;
+        let sockets = inbound.iter().map(|&(port, ..)| port.clone()).collect();
+        buffers::count_drops(sockets, views.clone(), self.stop.clone()).map_err(failed)
     }
 
     pub fn serve_quic(

@@ -58,10 +58,19 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         fate: Fate::Unneeded,
-        why: "always checked, or never needed, here",
-        flags: "check-vote-account= do-not-require-vote-history no-os-network-limits-test no-poh-speed-test no-port-check \
-             no-wait-for-vote-to-start-leader skip-poh-verify skip-preflight-health-check skip-seed-phrase-validation \
-             skip-startup-ledger-verification",
+        why: "small socket buffers are reported, and never stop the start",
+        flags: "no-os-network-limits-test",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "the vote account is checked unless --no-check-vote-account is given",
+        flags: "check-vote-account=",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "this node has no switch for these checks",
+        flags: "do-not-require-vote-history no-poh-speed-test no-wait-for-vote-to-start-leader skip-poh-verify \
+             skip-preflight-health-check skip-seed-phrase-validation skip-startup-ledger-verification",
     },
     Group {
         fate: Fate::Unneeded,

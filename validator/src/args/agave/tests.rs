@@ -93,6 +93,7 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("bind-address", "of several the first is used"),
     ("dynamic-port-range", "16 ports are enough"),
     ("limit-ledger-size", "counts data shreds of rooted slots"),
+    ("no-port-check", "the check runs in the background and never stops the node; see [Ports and firewalls](ports.md)"),
     ("snapshot-packager-niceness-adjustment", "added to a niceness of 10"),
     ("tower", "default: `tower-store` in the ledger folder"),
     ("tower-storage", "`file` or `etcd`, as in agave 2.3; see [the pair](pair.md)"),

@@ -1,4 +1,4 @@
-//! The machine: open files, disk space, ports.
+//! The machine: open files, disk space, socket buffers, ports.
 
 use {
     super::{Finding, Patient},
@@ -7,15 +7,25 @@ use {
         process::{Resource, getrlimit},
     },
     std::{
-        net::{SocketAddr, TcpListener, UdpSocket},
+        net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
         path::Path,
+        time::Duration,
     },
     tandem_env::exit::Failure,
+    tandem_net::{
+        UdpOptions, UdpPort,
+        buffers::{BufferSizes, SYSCTL_COMMAND},
+        port_check::{Report, Verdict},
+    },
 };
 
 pub fn look(patient: &Patient<'_>, runs: bool, findings: &mut Vec<Finding>) {
     findings.push(open_files());
     findings.push(disk(&patient.ledger));
+    findings.push(socket_buffers());
+    if runs {
+        findings.push(port_check(Report::read(&patient.ledger)));
+    }
     let run = &patient.run;
     let bind = match crate::config::addresses(run) {
         Ok(addresses) => addresses,
@@ -72,6 +82,49 @@ fn disk(ledger: &Path) -> Finding {
     }
 }
 
+/// Measures what the kernel grants to a new socket, which also works while the validator is down.
+fn socket_buffers() -> Finding {
+    let (subject, options) = ("socket buffer limits", UdpOptions::big());
+    let port = UdpPort::bind((Ipv4Addr::UNSPECIFIED, 0).into(), &options).map_err(|error| error.to_string());
+    match port.and_then(|port| BufferSizes::read(&port, &options).map_err(|error| error.to_string())) {
+        Ok(sizes) if sizes.is_too_small() => Finding::warn(
+            subject,
+            sizes,
+            "the kernel drops shreds and votes when a burst fills a buffer",
+            format!("run `{SYSCTL_COMMAND}`, and keep both settings in /etc/sysctl.d"),
+        ),
+        Ok(sizes) => Finding::ok(subject, sizes),
+        Err(error) => Finding::warn(subject, "not checked", error, "sysctl net.core.rmem_max net.core.wmem_max"),
+    }
+}
+
+/// Shows the running validator's latest port check. A failed check is also one of the validator's problems, which
+/// are reported as failures, so it is only a warning here.
+fn port_check(stored: Option<(Report, Duration)>) -> Finding {
+    let subject = "port check";
+    let Some((Report { verdict, text }, age)) = stored else {
+        let reason = "the validator has not finished its first port check, or its version has none";
+        return Finding::warn(subject, "not checked", reason, "run doctor again in a minute");
+    };
+    let fact = format!("{text} ({} s ago)", age.as_secs());
+    let see_book = "see \"Ports and firewalls\" in the book";
+    match verdict {
+        Verdict::NotChecked => Finding::warn(subject, "not checked", text, see_book),
+        _ if age > PORT_CHECK_AGE_MAX => {
+            let reason = format!("the latest result is {} s old", age.as_secs());
+            Finding::warn(subject, "not checked", reason, "look for \"port check\" in the validator's log")
+        }
+        Verdict::Open => Finding::ok(subject, fact),
+        Verdict::TcpClosed => Finding::warn(
+            subject,
+            fact,
+            "the node can vote and produce blocks, but it announces a service that others cannot use",
+            "open these TCP ports, or use --private-rpc to stop announcing JSON-RPC",
+        ),
+        Verdict::Unreachable => Finding::warn(subject, fact, "this machine would lose votes or blocks", see_book),
+    }
+}
+
 fn port_state(flag: &str, address: SocketAddr, runs: bool, udp_too: bool) -> Finding {
     let tcp = TcpListener::bind(address).map(drop);
     let bound = if udp_too { tcp.and_then(|()| UdpSocket::bind(address).map(drop)) } else { tcp };
@@ -98,3 +151,29 @@ fn port_state(flag: &str, address: SocketAddr, runs: bool, udp_too: bool) -> Fin
 const OPEN_FILES_MIN: u64 = 8_192;
 const DISK_FAIL: u64 = 1 << 30;
 const DISK_WARN_PERCENT: u64 = 10;
+/// The validator checks its ports every minute, and a round with silent probers can take a few minutes.
+const PORT_CHECK_AGE_MAX: Duration = Duration::from_secs(600);
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::commands::finding::Verdict as Grade};
+
+    #[test]
+    fn the_port_check_is_ok_only_with_a_recent_result() {
+        let ledger = tempfile::tempdir().expect("a temporary folder");
+        assert_eq!(port_check(Report::read(ledger.path())).fact, "not checked");
+        for (verdict, grade) in [
+            (Verdict::NotChecked, Grade::Warn),
+            (Verdict::Unreachable, Grade::Warn),
+            (Verdict::TcpClosed, Grade::Warn),
+            (Verdict::Open, Grade::Ok),
+        ] {
+            let report = Report { verdict, text: "details: of the check".to_owned() };
+            report.write(ledger.path()).expect("the folder is writable");
+            let stored = Report::read(ledger.path());
+            assert_eq!(stored.as_ref().map(|(stored, _)| stored), Some(&report));
+            assert_eq!(port_check(stored).verdict, grade);
+            assert_eq!(port_check(Some((report, PORT_CHECK_AGE_MAX * 2))).fact, "not checked");
+        }
+    }
+}

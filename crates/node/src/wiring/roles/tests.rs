@@ -32,6 +32,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
             announce_rpc: false,
             pubsub: PubsubConfig { blocks: false, votes: false },
             allow_private_addresses: true,
+            check_ports: false,
             public: Default::default(),
             pair: None,
         },

@@ -1,0 +1,50 @@
+//! Reports socket buffers that are too small, and counts the packets that the kernel drops.
+
+use {
+    std::{
+        io,
+        sync::{
+            Arc,
+            atomic::{AtomicBool, Ordering},
+        },
+        thread::{self, JoinHandle},
+        time::Duration,
+    },
+    tandem_admin::problem::ProblemKind,
+    tandem_net::{
+        UdpOptions, UdpPort,
+        buffers::{BufferSizes, SYSCTL_COMMAND, kernel_drops},
+    },
+    tandem_views::Views,
+};
+
+/// Logs the buffer sizes of `port`, and raises a problem if the kernel granted less than the node asked for.
+pub fn report_sizes(port: &UdpPort, views: &Views) {
+    match BufferSizes::read(port, &UdpOptions::big()) {
+        Ok(sizes) if sizes.is_too_small() => views.figures.problems.raise(
+            ProblemKind::SmallSocketBuffers,
+            format!("{sizes}, so bursts of packets can be lost"),
+            format!("run `{SYSCTL_COMMAND}`, keep both settings in /etc/sysctl.d, and restart the validator"),
+        ),
+        Ok(sizes) => tracing::info!("{sizes}"),
+        Err(error) => tracing::warn!("the size of the UDP socket buffers could not be read: {error}"),
+    }
+}
+
+/// Starts a thread that adds the kernel's drops on `ports` to the `udp_dropped_kernel` counter until `stop` is set.
+pub fn count_drops(ports: Vec<UdpPort>, views: Arc<Views>, stop: Arc<AtomicBool>) -> io::Result<JoinHandle<()>> {
+    thread::Builder::new().name("udp-drops".to_owned()).spawn(move || {
+        let mut counted = vec![0u32; ports.len()];
+        while !stop.load(Ordering::Relaxed) {
+            for (port, counted) in ports.iter().zip(&mut counted) {
+                let drops = kernel_drops(port).unwrap_or(*counted);
+                views.counters.add("udp_dropped_kernel", u64::from(drops.wrapping_sub(*counted)));
+                *counted = drops;
+            }
+            thread::sleep(POLL);
+        }
+    })
+}
+
+/// The node waits for this thread when it exits, so the interval is as short as that of the UDP receivers.
+const POLL: Duration = Duration::from_millis(100);

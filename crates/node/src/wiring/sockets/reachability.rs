@@ -1,0 +1,294 @@
+//! Runs the port check for as long as the node runs, in every role, and publishes its results.
+
+use {
+    crate::config::{Config, Network},
+    std::{
+        cmp::Reverse,
+        io,
+        net::SocketAddr,
+        path::PathBuf,
+        sync::{
+            Arc, Weak,
+            atomic::{AtomicBool, Ordering},
+        },
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::problem::ProblemKind,
+    tandem_net::{
+        Arrivals,
+        port_check::{Outcome, PortCheck, Report, UdpTarget, Verdict},
+    },
+    tandem_views::Views,
+    tandem_wire::contact_info::{ContactInfo, SocketTag},
+};
+
+/// A UDP socket that other nodes send to.
+pub struct InboundPort {
+    pub local: SocketAddr,
+    /// Names the socket in gossip. The port for repair responses is not announced and has no tag.
+    pub tag: Option<SocketTag>,
+    pub purpose: &'static str,
+}
+
+/// Holds the part of the configuration that the port check needs.
+#[derive(Clone)]
+pub struct Settings {
+    network: Network,
+    ledger: PathBuf,
+}
+
+impl Settings {
+    /// Copies the settings out of the node's configuration.
+    pub fn from_config(config: &Config) -> Self {
+        Self { network: config.network.clone(), ledger: config.ledger.clone() }
+    }
+}
+
+/// Starts the check in the background. Nothing joins the thread, because it may be waiting for a silent prober.
+pub fn spawn(settings: Settings, ports: Vec<InboundPort>, views: &Arc<Views>, stop: Arc<AtomicBool>) -> io::Result<()> {
+    let _absent_on_first_start = Report::remove(&settings.ledger);
+    let views = Arc::downgrade(views);
+    let mut checker =
+        Checker { settings, ports, views, stop, own_outsets: Vec::new(), round: 0, last: None, tcp: None };
+    if !checker.settings.network.check_ports {
+        checker.publish(Verdict::NotChecked, "--no-port-check is set".to_owned());
+        return Ok(());
+    }
+    thread::Builder::new().name("port-check".to_owned()).spawn(move || checker.run()).map(drop)
+}
+
+struct Checker {
+    settings: Settings,
+    ports: Vec<InboundPort>,
+    /// The reference is weak so that this thread does not keep the state of a stopped node alive.
+    views: Weak<Views>,
+    stop: Arc<AtomicBool>,
+    /// The start times in this node's latest contact records. Each change of identity makes a new record.
+    own_outsets: Vec<u64>,
+    round: usize,
+    last: Option<Report>,
+    tcp: Option<TcpResult>,
+}
+
+/// The latest result for the TCP ports. They are probed less often, because a filtered one takes ten seconds.
+struct TcpResult {
+    valid_until: Instant,
+    closed: Vec<String>,
+    skipped: Vec<String>,
+}
+
+impl Checker {
+    fn run(mut self) {
+        let (mut pause, mut retry) = (FIRST_PAUSE, RETRY_MIN);
+        while self.sleep(pause) {
+            let Some((check, skipped)) = self.prepare() else { return };
+            let is_open = self.check(&check, &skipped);
+            self.round += 1;
+            let is_alone = check.entrypoints.is_empty() && check.peers.is_empty();
+            (pause, retry) = match (is_open, is_alone) {
+                (true, _) => (INTERVAL, RETRY_MIN),
+                (false, true) => (RETRY_MIN, RETRY_MIN),
+                (false, false) => (retry, (retry * 2).min(RETRY_MAX)),
+            };
+        }
+    }
+
+    /// Sleeps for `pause`, and returns false if the node is stopping.
+    fn sleep(&mut self, pause: Duration) -> bool {
+        let end = Instant::now() + pause;
+        while Instant::now() < end && !self.stop.load(Ordering::Relaxed) {
+            thread::sleep(STOP_POLL);
+            self.remember_own_contact();
+        }
+        !self.stop.load(Ordering::Relaxed)
+    }
+
+    fn remember_own_contact(&mut self) {
+        let Some(views) = self.views.upgrade() else { return };
+        let outset = views.contact.load().outset;
+        if !self.own_outsets.contains(&outset) {
+            self.own_outsets.insert(0, outset);
+            self.own_outsets.truncate(OWN_CONTACTS_MAX);
+        }
+    }
+
+    /// Collects the input of one round, and the names of the ports that cannot be probed.
+    fn prepare(&self) -> Option<(PortCheck, Vec<String>)> {
+        let views = self.views.upgrade()?;
+        let contact = views.contact.load_full();
+        let announced = contact.gossip()?;
+        let (mut targets, mut skipped, mut shreds) = (Vec::new(), Vec::new(), None);
+        for InboundPort { local, tag, purpose } in &self.ports {
+            let direct = SocketAddr::new(announced.ip(), local.port());
+            let public = tag.and_then(|tag| contact.socket(tag)).unwrap_or(direct);
+            match Arrivals::find(*local) {
+                // A proxy in front of the socket need not pass a probe on.
+                _ if public != direct => skipped.push(format!("{purpose} (announced at {public})")),
+                None => skipped.push(format!("{purpose} (no receiver is running)")),
+                Some(arrivals) => {
+                    if *tag == Some(SocketTag::Tvu) {
+                        shreds = Some(arrivals.clone());
+                    }
+                    targets.push(UdpTarget { port: local.port(), purpose, arrivals });
+                }
+            }
+        }
+
+        let known = views.peers.load_full();
+        // Gossip still lists the identities that this process had before a handover.
+        let others = known.iter().filter(|peer| !self.own_outsets.contains(&peer.outset));
+        let mut others: Vec<(&ContactInfo, SocketAddr)> =
+            others.filter_map(|peer| Some((peer, peer.gossip()?))).collect();
+        let same_address = others.iter().filter(|(_, gossip)| gossip.ip() == announced.ip());
+        let same_address = same_address.max_by_key(|(_, gossip)| *gossip == announced);
+        let same_address = same_address.map(|(peer, gossip)| (peer.pubkey.to_string(), gossip.port()));
+        // Anybody can join gossip and give false answers, so peers with stake are asked first.
+        let bank = views.chain.load().processed.clone();
+        let stakes = bank.epoch_stakes(bank.epoch());
+        let stake = |peer: &ContactInfo| stakes.as_ref().and_then(|stakes| stakes.node_stake(&peer.pubkey));
+        others.sort_by_cached_key(|(peer, gossip)| (gossip.ip() == announced.ip(), Reverse(stake(peer))));
+        let staked = others.iter().take_while(|(peer, _)| stake(peer).is_some_and(|stake| stake > 0)).count();
+        let peers: Vec<SocketAddr> = others.iter().map(|(_, gossip)| *gossip).collect();
+        let (staked, unstaked) = peers.split_at(staked);
+
+        let network = &self.settings.network;
+        let check = PortCheck {
+            bind: network.bind,
+            announced,
+            targets,
+            shreds,
+            entrypoints: self.rotate(&network.entrypoints).take(ENTRYPOINTS_MAX).collect(),
+            peers: self.rotate(staked).chain(self.rotate(unstaked)).take(PEERS_MAX).collect(),
+            same_address,
+        };
+        Some((check, skipped))
+    }
+
+    /// Starts the list at another place in each round, so that a few silent probers cannot hide the others.
+    fn rotate<'a>(&self, probers: &'a [SocketAddr]) -> impl Iterator<Item = SocketAddr> + use<'a> {
+        probers.iter().copied().cycle().skip(self.round % probers.len().max(1)).take(probers.len())
+    }
+
+    /// Runs one round, and returns true if all UDP ports are open. Without evidence, earlier problems stay raised.
+    fn check(&mut self, check: &PortCheck, skipped: &[String]) -> bool {
+        let ip = check.announced.ip();
+        let (closed, probers) = match check.probe_udp() {
+            Outcome::Probed { closed, probers } => (closed, probers),
+            Outcome::WrongAddress(evidence) => {
+                let remedy = "set --gossip-host to the address at which the cluster reaches this machine, check \
+                              --bind-address, and restart the validator";
+                self.set_problem(ProblemKind::WrongAddress, Some((evidence.clone(), remedy.to_owned())));
+                self.finish(Verdict::Unreachable, evidence);
+                return false;
+            }
+            Outcome::OtherRoute(reason) => {
+                self.set_problem(ProblemKind::WrongAddress, None);
+                self.finish(Verdict::NotChecked, reason);
+                return false;
+            }
+            Outcome::NotChecked(reason) => {
+                self.finish(Verdict::NotChecked, reason);
+                return false;
+            }
+        };
+        self.set_problem(ProblemKind::WrongAddress, None);
+        let is_open = closed.is_empty();
+        let mut text = match is_open {
+            true => format!("probes from other nodes reach {} UDP ports at {ip}", check.targets.len()),
+            false => format!("other nodes cannot reach {} at {ip}", closed.join(", ")),
+        };
+        let remedy = "allow incoming UDP to these ports from any address, in this machine's firewall and in any \
+                      firewall or NAT in front of it (see \"Ports and firewalls\" in the book)";
+        self.set_problem(ProblemKind::PortUnreachable, (!is_open).then(|| (text.clone(), remedy.to_owned())));
+
+        let tcp = self.tcp.take().filter(|tcp| Instant::now() < tcp.valid_until);
+        let tcp = tcp.unwrap_or_else(|| self.check_tcp(check, &probers));
+        if !tcp.closed.is_empty() {
+            text += &format!("; other nodes cannot connect to {}", tcp.closed.join(", "));
+        }
+        let skipped = [skipped, &tcp.skipped[..]].concat();
+        if !skipped.is_empty() {
+            text += &format!("; not checked: {}", skipped.join(", "));
+        }
+        let verdict = match (is_open, tcp.closed.is_empty()) {
+            (false, _) => Verdict::Unreachable,
+            (true, false) => Verdict::TcpClosed,
+            (true, true) => Verdict::Open,
+        };
+        self.tcp = Some(tcp);
+        self.finish(verdict, text);
+        is_open
+    }
+
+    fn check_tcp(&self, check: &PortCheck, probers: &[SocketAddr]) -> TcpResult {
+        let network = &self.settings.network;
+        let (mut closed, mut skipped) = (Vec::new(), Vec::new());
+        let mut ports = vec![(check.announced.port(), "ip echo")];
+        match (network.public.rpc, network.rpc.filter(|_| network.announce_rpc)) {
+            (Some(public), _) => skipped.push(format!("JSON-RPC (announced at {public})")),
+            (None, Some(rpc)) => ports.extend([(rpc.port(), "JSON-RPC"), (rpc.port().saturating_add(1), "WebSocket")]),
+            (None, None) => {}
+        }
+        for (port, purpose) in ports {
+            match check.probe_tcp(port, probers) {
+                Some(true) => {}
+                Some(false) => closed.push(format!("TCP {port} ({purpose})")),
+                None => skipped.push(format!("TCP {port} ({purpose})")),
+            }
+        }
+        let lifetime = if closed.is_empty() && skipped.is_empty() { TCP_INTERVAL } else { INTERVAL };
+        TcpResult { valid_until: Instant::now() + lifetime, closed, skipped }
+    }
+
+    /// Raises the problem with a description and a remedy, or clears it.
+    fn set_problem(&self, kind: ProblemKind, problem: Option<(String, String)>) {
+        let Some(views) = self.views.upgrade() else { return };
+        match problem {
+            Some((what, remedy)) => views.figures.problems.raise(kind, what, remedy),
+            None => views.figures.problems.clear(kind),
+        }
+    }
+
+    /// Counts a finished round and publishes its result.
+    fn finish(&mut self, verdict: Verdict, text: String) {
+        // The sockets of a stopping node are no longer read, and its ledger folder may have a new owner.
+        let Some(views) = self.views.upgrade().filter(|_| !self.stop.load(Ordering::Relaxed)) else { return };
+        let counter = match verdict {
+            Verdict::Open | Verdict::TcpClosed => "port_checks_passed",
+            Verdict::Unreachable => "port_checks_failed",
+            Verdict::NotChecked => "port_checks_inconclusive",
+        };
+        self.publish(verdict, text);
+        views.counters.add(counter, 1);
+    }
+
+    /// Stores the report for `doctor`, and logs it if it differs from the previous one.
+    fn publish(&mut self, verdict: Verdict, text: String) {
+        let report = Report { verdict, text };
+        if self.last.as_ref() != Some(&report) {
+            match verdict {
+                Verdict::Open => tracing::info!("port check: {}", report.text),
+                Verdict::NotChecked => tracing::info!("the ports were not checked: {}", report.text),
+                Verdict::TcpClosed | Verdict::Unreachable => tracing::warn!("port check: {}", report.text),
+            }
+        }
+        if let Err(error) = report.write(&self.settings.ledger) {
+            tracing::debug!("the result of the port check could not be stored: {error}");
+            let _may_be_absent = Report::remove(&self.settings.ledger);
+        }
+        self.last = Some(report);
+    }
+}
+
+/// Lets the QUIC servers start, and gossip find its first peers.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(60);
+const TCP_INTERVAL: Duration = Duration::from_secs(300);
+/// After a round that failed or had no result, the pause doubles between these bounds.
+const RETRY_MIN: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(20);
+const STOP_POLL: Duration = Duration::from_millis(250);
+const OWN_CONTACTS_MAX: usize = 16;
+const ENTRYPOINTS_MAX: usize = 3;
+const PEERS_MAX: usize = 5;
