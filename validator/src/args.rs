@@ -68,12 +68,17 @@ pub fn version() -> &'static str {
     &VERSION
 }
 
+const CONFIG_HELP: &str = "The validator's flags in a TOML file (`rpc-port = 8899`), a start script or the unit's flags \
+    file. Every command takes the settings that apply to it, and a flag on the command line wins. With no --config, no \
+    --ledger and no ./ledger, commands use the configuration in /etc/tandem, or the file that TANDEM_CONFIG names";
+
 /// A Solana-compatible validator with failover built in: one identity on two machines, its votes and leader slots
 /// recorded in etcd before they are signed, so that the two can never contradict each other.
 #[derive(Parser, Debug)]
 #[command(
     name = "validator",
     version = version(),
+    mut_arg("config", |arg| arg.global(true).help(CONFIG_HELP)),
     after_help = "Without a command the validator runs. Try a whole cluster on this machine with: validator dev\n\
                   Exit status: 0 done, 1 failed, 2 usage, 5 refused, 6 timed out, 7 fenced (another machine has the \
                   identity), 8 store lost, 9 tower missing, 10 a twin with another store, 11 the cluster has rules that this \
@@ -95,9 +100,11 @@ impl Cli {
     /// What to run the validator with, when that is what was asked for. `Err`: flags before the word `run`, which would
     /// otherwise be silently forgotten.
     pub fn run_args(&self) -> Result<Option<&RunArgs>, clap::Error> {
+        // `--config` is global, so it may stand on either side of the word.
+        let no_flags = || RunArgs { config: self.run.config.clone(), ..Cli::parse_from(["validator"]).run };
         match &self.command {
             None => Ok(Some(&self.run)),
-            Some(Command::Run(_)) if self.run != Cli::parse_from(["validator"]).run => Err(Cli::command().error(
+            Some(Command::Run(_)) if self.run != no_flags() => Err(Cli::command().error(
                 clap::error::ErrorKind::ArgumentConflict,
                 "flags of the validator go after the word `run`, or leave the word out",
             )),

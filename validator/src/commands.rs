@@ -38,6 +38,7 @@ use {
         path::{Path, PathBuf},
     },
     tandem_env::exit::{Failure, Status},
+    tandem_identity::KeypairFileError,
     tandem_types::Keypair,
 };
 
@@ -47,7 +48,7 @@ pub use {
     certs::certs,
     config::config,
     contact_info::contact_info,
-    doctor::doctor,
+    doctor::{check_starting_pair, doctor, is_starting},
     exit::exit,
     failover::{date, failover},
     features::features,
@@ -75,6 +76,11 @@ fn keypair_from(path: Option<&PathBuf>) -> Result<Keypair, Failure> {
     }
 }
 
+/// Reads a key that the operator already has, so a missing file is never answered with advice to make a new key.
 pub fn read_keypair(path: &Path) -> Result<Keypair, Failure> {
-    tandem_identity::read_keypair_file(path).map_err(|error| Failure::caused(Status::Usage, &error))
+    tandem_identity::read_keypair_file(path).map_err(|error| match error {
+        KeypairFileError::Missing { name } => Failure::usage(format!("there is no key file {name}"))
+            .remedy("give the full path of the key file, or copy it to this machine"),
+        other => Failure::caused(Status::Usage, &other),
+    })
 }

@@ -1,7 +1,14 @@
-//! `--config FILE`: the validator's flags in a TOML file, each under its own name, in tables that are for people; or in a start script. A flag on the command line wins.
+//! `--config FILE`: the validator's flags in a TOML file, a start script or the unit's flags file. A start takes all of
+//! them, and any other command takes those that mean the same to it. A flag on the command line wins.
 
+mod command_line;
+#[cfg(test)]
+mod command_tests;
 mod convert;
+mod expansion;
+mod machine;
 mod provenance;
+mod selection;
 mod systemd;
 #[cfg(test)]
 mod tests;
@@ -17,8 +24,9 @@ use {
     clap::{
         Arg, ArgAction, ArgMatches, Command, CommandFactory,
         error::{ContextKind, ContextValue, ErrorKind},
-        parser::ValueSource,
     },
+    expansion::expand_on,
+    machine::Machine,
     std::{
         env,
         ffi::OsString,
@@ -38,40 +46,36 @@ pub struct Setting {
     pub name: String,
     /// As they would stand on a command line.
     pub words: Vec<OsString>,
+    pub file: PathBuf,
     pub line: usize,
-    /// The command line has it too, and wins.
-    pub is_overruled: bool,
 }
 
-/// The words of a command line, with those of its `--config FILE` behind them.
+impl Setting {
+    /// Makes a setting that follows from `file` without standing in a line of it.
+    fn implied(name: &str, file: &Path, value: &str) -> Self {
+        Self { name: name.to_owned(), words: vec![format!("--{name}={value}").into()], file: file.to_owned(), line: 0 }
+    }
+
+    fn values(&self) -> Vec<String> {
+        self.words.iter().filter_map(|word| Some(word.to_str()?.split_once('=')?.1.to_owned())).collect()
+    }
+
+    fn set_values(&mut self, values: impl Iterator<Item = String>) {
+        self.words = values.map(|value| format!("--{}={value}", self.name).into()).collect();
+    }
+}
+
+/// Returns the command line with the settings that it takes from `--config`, or from the installed configuration.
+/// Each file that is used although it was not typed is named on standard error.
 pub fn expand(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     expand_at(words, env::var("HOME").ok().as_deref())
 }
 
-/// The same for a user with that home folder.
-pub fn expand_at(mut words: Vec<OsString>, home: Option<&str>) -> Result<Vec<OsString>, Failure> {
-    for setting in settings(&words, home)?.into_iter().filter(|setting| !setting.is_overruled) {
-        // It may stand anywhere, and some commands take all that is behind them for their own.
-        let at = if setting.name == LEDGER { 1 } else { words.len() };
-        words.splice(at..at, setting.words);
-    }
-    Ok(words)
-}
-
-/// What the file of `--config` says, if these words name one. Named before a command, it says which validator is meant and no more.
-fn settings(words: &[OsString], home: Option<&str>) -> Result<Vec<Setting>, Failure> {
-    // What is wrong with the words themselves says who reads them for good.
-    let Ok(outer) = Cli::command().try_get_matches_from(words) else { return Ok(Vec::new()) };
-    let (command, matches) = innermost(Cli::command(), &outer);
-    if let Ok(Some(file)) = matches.try_get_one::<PathBuf>("config") {
-        return read(file, home, &command, matches);
-    }
-    let Some(file) = outer.get_one::<PathBuf>("config") else { return Ok(Vec::new()) };
-    let mut program = Cli::command();
-    program.build();
-    let mut settings = read(file, home, &program, &outer)?;
-    settings.retain(|setting| setting.name == LEDGER);
-    Ok(settings)
+/// Works like [`expand`] for a user with that home folder.
+pub fn expand_at(words: Vec<OsString>, home: Option<&str>) -> Result<Vec<OsString>, Failure> {
+    let expansion = expand_on(&Machine::current(home), words)?;
+    expansion.notes.iter().for_each(|note| eprintln!("{note}"));
+    Ok(expansion.words)
 }
 
 /// Flags may be given to the program, or to a command of it.
@@ -84,27 +88,58 @@ fn innermost(mut command: Command, mut matches: &ArgMatches) -> (Command, &ArgMa
     (command, matches)
 }
 
-fn read(file: &Path, home: Option<&str>, command: &Command, matches: &ArgMatches) -> Result<Vec<Setting>, Failure> {
-    let text =
-        fs::read_to_string(file).map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    if !text.starts_with("#!") {
-        return parse(file, text, home, command, matches);
+/// Reads all settings of a file in any of the three formats. `command` has the flags that the file may name.
+fn read(file: &Path, home: Option<&str>, command: &Command) -> Result<Vec<Setting>, Failure> {
+    let text = text_of(file)?;
+    if !convert::is_environment_file(&text) {
+        return parse_toml_or_script(file, &text, home, command);
     }
-    let mut settings = parse(file, &convert::whole_script(file, text)?, home, command, matches)?;
-    for setting in &mut settings {
-        setting.line = convert::line_of(text, &setting.name);
-    }
+    let (named, flags) = convert::without_config(flags_in(file, &text)?);
+    let mut settings = match named {
+        Some(named) => parse_toml_or_script(&named, &text_of(&named)?, home, command)?,
+        None => Vec::new(),
+    };
+    // The unit's flags are the validator's command line, so they win over the file that they name.
+    let own = parse_converted(file, &text, &to_toml(flags)?, home, command)?;
+    settings.retain(|setting| own.iter().all(|winner| winner.name != setting.name));
+    settings.extend(own);
     Ok(settings)
 }
 
-fn parse(
+fn text_of(file: &Path) -> Result<String, Failure> {
+    let text =
+        fs::read_to_string(file).map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
+    Ok(text.strip_prefix('\u{feff}').unwrap_or(&text).to_owned())
+}
+
+fn parse_toml_or_script(
     file: &Path,
     text: &str,
     home: Option<&str>,
     command: &Command,
-    matches: &ArgMatches,
 ) -> Result<Vec<Setting>, Failure> {
+    if text.starts_with("#!") {
+        return parse_converted(file, text, &convert::whole_script(file, text)?, home, command);
+    }
+    parse(file, text, home, command)
+}
+
+/// Parses the TOML that was made from `original`, and gives each setting its line in the original.
+fn parse_converted(
+    file: &Path,
+    original: &str,
+    toml: &str,
+    home: Option<&str>,
+    command: &Command,
+) -> Result<Vec<Setting>, Failure> {
+    let mut settings = parse(file, toml, home, command)?;
+    for setting in &mut settings {
+        setting.line = convert::line_of(original, &setting.name);
+    }
+    Ok(settings)
+}
+
+fn parse(file: &Path, text: &str, home: Option<&str>, command: &Command) -> Result<Vec<Setting>, Failure> {
     let line_at = |at: usize| text.get(..at).unwrap_or_default().matches('\n').count() + 1;
     let wrong = |at: usize, what: String| Failure::usage(format!("{}:{}: {what}", file.display(), line_at(at)));
     let parsed = DeTable::parse(text).map_err(|error| {
@@ -121,8 +156,7 @@ fn parse(
         let words = words_of(arg, &long, value, home)
             .and_then(|words| accepted(command, words))
             .map_err(|why| wrong(at, format!("`{name}`: {why}")))?;
-        let is_overruled = matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
-        settings.push(Setting { name: long, words, line: line_at(at), is_overruled });
+        settings.push(Setting { name: long, words, file: file.to_owned(), line: line_at(at) });
         Ok(())
     };
     let mut entries = Vec::new();

@@ -12,7 +12,7 @@ mod config;
 mod flags_file;
 
 use {
-    args::{Cli, Command},
+    args::{Cli, Command, PairCommand},
     clap::Parser,
     std::process::ExitCode,
     tandem_env::exit::{Failure, Status},
@@ -67,6 +67,9 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Some(Command::Audit(args)) => commands::audit(args),
         Some(Command::FaultTests(args)) => commands::lab("fault-tests", args),
         Some(Command::Config { command }) => commands::config(command),
+        Some(Command::Pair { command: PairCommand::Check(args) }) if commands::is_starting(ledger) => {
+            commands::check_starting_pair(ledger, args)
+        }
         Some(Command::Pair { command }) => commands::pair(ledger, command),
         Some(Command::Certs { command }) => commands::certs(command),
         Some(Command::Doctor(args)) => commands::doctor(ledger, args),

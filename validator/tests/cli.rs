@@ -1,6 +1,9 @@
 //! The built binary from outside: exit statuses, one-line errors, the genesis command.
 #![allow(clippy::unwrap_used)]
 
+#[path = "cli/configured_pair.rs"]
+mod configured_pair;
+
 use {
     serde_json::Value,
     std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command},

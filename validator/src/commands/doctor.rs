@@ -8,6 +8,7 @@ mod files;
 mod machine;
 mod promises;
 mod running;
+mod starting;
 
 pub use running::keypair_of_pair;
 
@@ -16,6 +17,7 @@ use {
     crate::args::{DoctorArgs, RunArgs},
     std::path::{Path, PathBuf},
     tandem_env::exit::Failure,
+    tandem_genesis::GENESIS_FILE,
 };
 
 /// What is looked at.
@@ -29,13 +31,34 @@ pub fn doctor(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
     finding::report(&examine(ledger, args)?, args.format.json())
 }
 
+/// Returns whether a validator has locked this ledger and does not answer yet.
+pub fn is_starting(ledger: &Path) -> bool {
+    starting::process(ledger).is_some()
+}
+
+/// Runs `pair check` on a machine whose validator is still starting. It fails, because the pair is not ready yet.
+pub fn check_starting_pair(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
+    let mut findings = examine(ledger, args)?;
+    findings.push(Finding::fail(
+        "pair",
+        "not ready yet",
+        "this machine cannot vote or take over until its validator has started",
+        "wait, and run this again",
+    ));
+    finding::report(&findings, args.format.json())
+}
+
 /// All findings of this machine.
 pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure> {
     let ledger = std::path::absolute(ledger)
         .map_err(|error| Failure::usage(format!("--ledger {}: {error}", ledger.display())))?;
     let mut findings = Vec::new();
-    let node = running::look(&ledger, &mut findings);
-    let run = match running::flags(node.as_ref(), &args.run) {
+    let starting = starting::process(&ledger);
+    let node = if starting.is_some() { None } else { running::look(&ledger, &mut findings) };
+    let identity = args.run.identity.clone().filter(|_| !args.prefer_running_flags);
+    let given = RunArgs { identity, ..args.run.clone() };
+    let of_starting = || running::of_process(starting.filter(|_| given.identity.is_none())?);
+    let run = match running::flags(node.as_ref(), &given).or_else(of_starting) {
         Some(flags) => {
             findings.push(Finding::ok("flags", "those of the running validator"));
             flags
@@ -43,11 +66,35 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
         None => args.run.clone(),
     };
     let patient = Patient { ledger, run, url: args.url.as_deref() };
-    machine::look(&patient, node.is_some(), &mut findings);
+    if let Some(pid) = starting {
+        findings.insert(0, starting::finding(&patient.ledger, &patient.run, pid));
+        // Probing a port binds it, which could take it from the validator at the moment it needs it.
+        let run = RunArgs { gossip_port: None, rpc_port: None, ..patient.run.clone() };
+        machine::look(&Patient { ledger: patient.ledger.clone(), run, url: patient.url }, true, &mut findings);
+    } else {
+        machine::look(&patient, node.is_some(), &mut findings);
+    }
     let keys = files::look(&patient, &mut findings);
     etcd::look(&patient, &mut findings);
     let identity = chain::pair_identity(&patient, node.as_ref(), &keys, &mut findings);
-    let promised = identity.and_then(|identity| promises::look(&patient, identity, &mut findings));
+    let promised = if awaits_genesis(&patient) {
+        findings.push(Finding::warn(
+            "vote history",
+            "not checked",
+            "it is stored under the genesis hash, and the validator has not fetched the genesis yet",
+            "run this again after the first start, or set --expected-genesis-hash",
+        ));
+        None
+    } else {
+        identity.and_then(|identity| promises::look(&patient, identity, &mut findings))
+    };
     chain::look(&patient, &keys, identity, promised.as_ref(), &mut findings);
     Ok(findings)
+}
+
+/// Returns whether the genesis hash will be known only once a start has fetched the genesis.
+fn awaits_genesis(patient: &Patient<'_>) -> bool {
+    let run = patient.run.with_cluster_defaults();
+    let will_fetch = !run.entrypoint.is_empty() && !run.fetch.no_genesis_fetch;
+    will_fetch && run.expected_genesis_hash.is_none() && !patient.ledger.join(GENESIS_FILE).exists()
 }

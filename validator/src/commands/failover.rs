@@ -47,8 +47,8 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
     };
     let Some(identity) = target.identity.as_deref().filter(|_| !target.etcd_endpoint.is_empty()) else {
         return Err(no_node.remedy(
-            "name the ledger folder of a running validator with --ledger DIR, or the store with --etcd-endpoint HOST:PORT \
-             --identity ADDRESS (and --etcd-cacert-file, --etcd-cert-file, --etcd-key-file)",
+            "name the validator's configuration with --config FILE, its ledger folder with --ledger DIR, or the store with \
+             --etcd-endpoint HOST:PORT --identity ADDRESS (and --etcd-cacert-file, --etcd-cert-file, --etcd-key-file)",
         ));
     };
     let genesis = Genesis::load(ledger).map_err(|error| {

@@ -4,7 +4,10 @@ use {
     super::innermost,
     crate::args::{AgaveArgs, Cli, Fate},
     clap::{ArgAction, CommandFactory, FromArgMatches, parser::ValueSource},
-    std::{fmt::Write, path::Path},
+    std::{
+        fmt::Write,
+        path::{Path, PathBuf},
+    },
     tandem_env::exit::Failure,
     toml::Value,
 };
@@ -40,6 +43,26 @@ pub fn flags_in(file: &Path, text: &str) -> Result<Vec<String>, Failure> {
     let is_flag =
         |word: &String| !ends.contains(&word.as_str()) && !word.starts_with(['>', '<']) && !word.starts_with("2>");
     flags.into_iter().take_while(is_flag).map(|word| without_variables(&word).map_err(|why| wrong(&why))).collect()
+}
+
+/// Returns whether this is the unit's environment file with at least one flag behind `FLAGS=`.
+pub fn is_environment_file(text: &str) -> bool {
+    let sets_flags = |line: &str| line.trim_start().strip_prefix("FLAGS=").is_some_and(|flags| flags.contains("--"));
+    !text.starts_with("#!") && text.replace("\\\n", " ").lines().any(sets_flags)
+}
+
+/// Splits flags into the file that their `--config` names and all the others.
+pub fn without_config(flags: Vec<String>) -> (Option<PathBuf>, Vec<String>) {
+    let (mut file, mut others) = (None, Vec::new());
+    let mut flags = flags.into_iter();
+    while let Some(flag) = flags.next() {
+        match flag.strip_prefix("--config=") {
+            Some(named) => file = Some(PathBuf::from(named)),
+            None if flag == "--config" => file = flags.next().map(PathBuf::from),
+            None => others.push(flag),
+        }
+    }
+    (file, others)
 }
 
 /// A script that is read in place of being run: it may do nothing but start the validator, for all else would be lost without a word.

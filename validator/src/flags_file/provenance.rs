@@ -1,11 +1,11 @@
 //! Where each flag of a start comes from.
 
 use {
-    super::{expand, innermost, settings},
+    super::{Machine, expand_on, innermost},
     crate::args::Cli,
     clap::{ArgAction, CommandFactory, parser::ValueSource},
     serde::Serialize,
-    std::{ffi::OsString, path::PathBuf},
+    std::{env, ffi::OsString, path::PathBuf},
     tandem_env::exit::Failure,
 };
 
@@ -30,21 +30,20 @@ pub enum Origin {
 
 /// All flags that a program started with `words` has, in the order of its help.
 pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
-    let in_file = settings(&words, None)?;
+    let expansion = expand_on(&Machine::current(env::var("HOME").ok().as_deref()), words)?;
     let matches =
-        Cli::command().try_get_matches_from(expand(words)?).map_err(|error| Failure::usage(error.to_string()))?;
+        Cli::command().try_get_matches_from(&expansion.words).map_err(|error| Failure::usage(error.to_string()))?;
     let (command, matches) = innermost(Cli::command(), &matches);
-    let file = matches.try_get_one::<PathBuf>("config").ok().flatten();
     let given = command.get_arguments().filter_map(|arg| {
         let long = arg.get_long().filter(|long| !["config", "output"].contains(long))?;
         let id = arg.get_id().as_str();
-        let setting = in_file.iter().find(|setting| setting.name == long && !setting.is_overruled);
+        let setting = expansion.taken.iter().find(|setting| setting.name == long);
         let is_switch = matches!(arg.get_action(), ArgAction::SetTrue);
-        let from = match (matches.value_source(id)?, setting, file) {
+        let from = match (matches.value_source(id)?, setting) {
             (ValueSource::DefaultValue, ..) if is_switch => return None,
             (ValueSource::DefaultValue, ..) => Origin::Default,
             (ValueSource::EnvVariable, ..) => Origin::Environment,
-            (_, Some(setting), Some(file)) => Origin::File { file: file.clone(), line: setting.line },
+            (_, Some(setting)) => Origin::File { file: setting.file.clone(), line: setting.line },
             _other => Origin::CommandLine,
         };
         let values = if is_switch { None } else { matches.get_raw(id) };

@@ -189,7 +189,7 @@ fn a_start_script_is_taken_as_it_is_unless_something_of_it_would_be_lost() {
     let script = "#!/bin/bash\nset -e\n\n# mainnet\nexec agave-validator \\\n  --ledger ~/ledger \\\n  --rpc-port 8899 --no-port-check\n";
     let (_folder, file) = written(script);
     let words = vec!["validator".into(), "--config".into(), file.into_os_string()];
-    let read = settings(&words, Some("/home/sol")).unwrap();
+    let read = expand_on(&Machine::current(Some("/home/sol")), words).unwrap().taken;
     let read: Vec<_> = read.iter().map(|setting| (setting.line, setting.words[0].to_str().unwrap())).collect();
     assert_eq!(read, [(6, "--ledger=/home/sol/ledger"), (7, "--rpc-port=8899")]);
     for (before, after, said) in [

@@ -2,7 +2,10 @@
 
 use {
     super::{Finding, Patient},
-    crate::{args::TowerStorageKind, commands::place::address},
+    crate::{
+        args::TowerStorageKind,
+        commands::{place::address, read_keypair},
+    },
     std::{collections::HashMap, fs, os::unix::fs::PermissionsExt, path::Path},
     tandem_bls::BallotSecret,
     tandem_etcd::{Certificate, check_client},
@@ -36,7 +39,7 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
             "identity",
             "none is given",
             "without its flags, or a running validator in --ledger, nothing can be said about a pair",
-            "validator doctor with the flags the validator is started with",
+            "validator --config FILE doctor, or give it the flags that the validator is started with",
         )),
     }
     for path in &run.authorized_voter {
@@ -60,17 +63,17 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
 
 fn keypair(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> Option<Keypair> {
     let subject = format!("keypair {}", path.display());
-    match tandem_identity::read_keypair_file(path) {
+    match read_keypair(path) {
         Ok(key) => {
             let pubkey = key.pubkey();
             findings.push(private(&subject, path, &format!("{pubkey} ({flag})")));
             Some(key)
         }
-        Err(error) => {
+        Err(failure) => {
             findings.push(Finding::fail(
                 subject,
                 format!("cannot be used as {flag}"),
-                error,
+                failure.what,
                 format!("copy the keypair to {} and chmod 600 it", path.display()),
             ));
             None

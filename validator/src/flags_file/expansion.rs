@@ -1,0 +1,155 @@
+//! Adds the settings of a configuration file to a command line.
+
+use {
+    super::{
+        LEDGER, Setting,
+        command_line::CommandLine,
+        machine::{Machine, is_same_file},
+        read,
+        selection::{first_value, select},
+    },
+    crate::args::Cli,
+    clap::{CommandFactory, error::ErrorKind},
+    std::{ffi::OsString, path::Path},
+    tandem_env::exit::Failure,
+};
+
+/// The ids of the arguments that may name a key file.
+const KEY_ARGUMENTS: [&str; 5] = ["identity", "pair_identity", "keypair", "authorized_voter", "vote_account"];
+
+/// The hidden flag that makes `doctor` use the file's settings only while no validator runs.
+const PREFER_RUNNING: &str = "prefer-running-flags";
+
+pub(super) struct Expansion {
+    pub words: Vec<OsString>,
+    /// The settings that were added to the words.
+    pub taken: Vec<Setting>,
+    /// Lines for standard error, which name each file that is used although it was not typed.
+    pub notes: Vec<String>,
+}
+
+/// Returns the command line with the settings that it takes from `--config`, or from the installed configuration.
+pub(super) fn expand_on(machine: &Machine, mut words: Vec<OsString>) -> Result<Expansion, Failure> {
+    let mut notes = Vec::new();
+    let Some(mut line) = CommandLine::parse(&words) else { return Ok(Expansion { words, taken: Vec::new(), notes }) };
+    let settings = match line.config() {
+        Some(file) => load(machine, &line, file, true)?,
+        None => installed(machine, &line, &mut notes),
+    };
+    if settings.is_empty() {
+        return Ok(Expansion { words, taken: settings, notes });
+    }
+    if line.addresses_a_validator() && find_keys(machine, &line, &settings, &mut words, &mut notes) {
+        line = CommandLine::parse(&words).unwrap_or(line);
+    }
+
+    let mut parser = Cli::command();
+    let mut error_with = |settings: &[Setting]| {
+        parser.try_get_matches_from_mut(with_settings(&words, settings)).err().map(|error| error.kind())
+    };
+    let mut taken = select(&line, &settings);
+    taken.retain(|setting| !line.has_typed(&setting.name));
+    if error_with(&taken) == Some(ErrorKind::ArgumentConflict) {
+        taken.retain(|setting| error_with(std::slice::from_ref(setting)) != Some(ErrorKind::ArgumentConflict));
+    }
+    // A command that is valid as typed must stay valid when the file has only some of the flags that go together.
+    if line.is_complete && !line.has_all_start_flags() && error_with(&taken).is_some() {
+        taken.retain(|setting| setting.name == LEDGER);
+    }
+
+    let mut expanded = with_settings(&words, &taken);
+    if line.flag(PREFER_RUNNING).is_some() && !line.has_typed("identity") && !has_config_after_command(&line, &words) {
+        expanded.insert(end_of_flags(&expanded), format!("--{PREFER_RUNNING}").into());
+    }
+    Ok(Expansion { words: expanded, taken, notes })
+}
+
+fn load(machine: &Machine, line: &CommandLine, file: &Path, is_typed: bool) -> Result<Vec<Setting>, Failure> {
+    let command = if line.has_all_start_flags() { &line.command } else { &line.program };
+    if !line.addresses_a_validator() {
+        return read(file, machine.home.as_deref(), command);
+    }
+    let mut settings = read(file, None, command)?;
+    // `TANDEM_LEDGER` wins over a default ledger, though not over one that the file names.
+    let keeps_named_ledger = line.named_ledger().is_some() && first_value(&settings, LEDGER).is_none();
+    machine.locate(&line.program, file, is_typed, &mut settings);
+    settings.retain(|setting| !(keeps_named_ledger && setting.name == LEDGER));
+    Ok(settings)
+}
+
+/// Returns the installed settings if nothing else says which validator is meant. A file that cannot be used is only
+/// reported, because the command may not need it.
+fn installed(machine: &Machine, line: &CommandLine, notes: &mut Vec<String>) -> Vec<Setting> {
+    let is_wanted = line.addresses_a_validator() && line.named_ledger().is_none();
+    let Some(file) = is_wanted.then(|| machine.installed_config()).flatten() else { return Vec::new() };
+    let local_ledger = machine.working_folder.join(LEDGER);
+    match load(machine, line, &file, false) {
+        Ok(settings) => {
+            let ledger = first_value(&settings, LEDGER).unwrap_or_default();
+            if local_ledger.is_dir() && !is_same_file(&local_ledger, Path::new(&ledger)) {
+                return Vec::new();
+            }
+            let file = settings.first().map_or(&file, |setting| &setting.file);
+            notes.push(format!("Using the installed configuration {} (ledger {ledger})", file.display()));
+            settings
+        }
+        Err(failure) => {
+            if !local_ledger.is_dir() {
+                notes.push(format!("warning: the installed configuration is not used: {failure}"));
+            }
+            Vec::new()
+        }
+    }
+}
+
+/// Replaces each typed key file that is not in the working folder with the configuration's file of that name. Returns
+/// whether any word changed.
+fn find_keys(
+    machine: &Machine,
+    line: &CommandLine,
+    settings: &[Setting],
+    words: &mut [OsString],
+    notes: &mut Vec<String>,
+) -> bool {
+    let notes_before = notes.len();
+    for arg in line.command.get_arguments().filter(|arg| KEY_ARGUMENTS.contains(&arg.get_id().as_str())) {
+        let mut prefixes = vec![String::new()];
+        prefixes.extend(arg.get_long().map(|long| format!("--{long}=")));
+        prefixes.extend(arg.get_short().into_iter().flat_map(|short| [format!("-{short}"), format!("-{short}=")]));
+        for name in line.values_of(arg) {
+            let Some(path) = machine.find_key(&name, settings) else { continue };
+            let mut places = words.iter_mut().filter_map(|word| {
+                let prefix = word.to_str()?.strip_suffix(name.as_str())?.to_owned();
+                prefixes.contains(&prefix).then_some((word, prefix))
+            });
+            // If the name stands twice, one of the two may be an output file, which must never become the key file.
+            if let (Some((word, prefix)), None) = (places.next(), places.next()) {
+                *word = prefix.into();
+                word.push(&path);
+                notes.push(format!("Using the key file {}", path.display()));
+            }
+        }
+    }
+    notes.len() > notes_before
+}
+
+fn with_settings(words: &[OsString], settings: &[Setting]) -> Vec<OsString> {
+    let mut words = words.to_vec();
+    for setting in settings {
+        // The ledger goes first, because some commands pass on every word that follows them.
+        let at = if setting.name == LEDGER { 1 } else { end_of_flags(&words) };
+        words.splice(at..at, setting.words.iter().cloned());
+    }
+    words
+}
+
+fn end_of_flags(words: &[OsString]) -> usize {
+    words.iter().position(|word| word == "--").unwrap_or(words.len())
+}
+
+/// `doctor --config FILE` checks that file even while a validator runs, for example before a restart with it.
+fn has_config_after_command(line: &CommandLine, words: &[OsString]) -> bool {
+    let last_name = line.command.get_name();
+    let mut after = words.iter().map(|word| word.to_string_lossy()).skip_while(|word| word != last_name);
+    after.any(|word| word == "--config" || word.starts_with("--config="))
+}

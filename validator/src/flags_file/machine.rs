@@ -1,0 +1,124 @@
+//! Finds the installed configuration, and the files that a configuration names, from any working folder.
+
+use {
+    super::{LEDGER, Setting, command_line::flag_of, convert},
+    clap::Command,
+    std::{
+        env, fs,
+        path::{Path, PathBuf},
+    },
+    tandem_types::Pubkey,
+};
+
+/// Names the installed configuration on a machine with another layout. An empty value turns the lookup off.
+const CONFIG_VARIABLE: &str = "TANDEM_CONFIG";
+
+/// Everything outside the command line that decides which files a command uses.
+pub(super) struct Machine {
+    /// The current user's home folder.
+    pub home: Option<String>,
+    /// The folder that relative paths start from. It is empty for the process's own working folder.
+    pub working_folder: PathBuf,
+    /// The value of `TANDEM_CONFIG`.
+    pub named_config: Option<PathBuf>,
+    /// The folder in which the package keeps `flags` and `validator.toml`.
+    pub package_folder: PathBuf,
+    /// The packaged unit's working folder, which is also its default ledger.
+    pub service_folder: PathBuf,
+    /// The home folder of the packaged unit's user.
+    pub service_home: Option<PathBuf>,
+}
+
+impl Machine {
+    /// Describes this machine, with the places of `packaging/tandem-validator.service`.
+    pub fn current(home: Option<&str>) -> Self {
+        let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
+        let service_user = users.lines().find(|line| line.starts_with("sol:"));
+        Self {
+            home: home.map(str::to_owned),
+            working_folder: PathBuf::new(),
+            named_config: env::var_os(CONFIG_VARIABLE).map(PathBuf::from),
+            package_folder: "/etc/tandem".into(),
+            service_folder: "/var/lib/tandem".into(),
+            service_home: service_user.and_then(|line| line.split(':').nth(5)).map(PathBuf::from),
+        }
+    }
+
+    /// Returns the installed configuration: the unit's flags file if it has flags, and otherwise `validator.toml`.
+    pub fn installed_config(&self) -> Option<PathBuf> {
+        if let Some(named) = &self.named_config {
+            return Some(named.clone()).filter(|named| !named.as_os_str().is_empty());
+        }
+        let flags = self.package_folder.join("flags");
+        if fs::read_to_string(&flags).is_ok_and(|text| convert::is_environment_file(&text)) {
+            return Some(flags);
+        }
+        // A file that this user may not look at is returned too, so that the command can say why it is not used.
+        Some(self.package_folder.join("validator.toml")).filter(|file| !matches!(file.try_exists(), Ok(false)))
+    }
+
+    /// Rewrites the relative paths and `~/` in `settings` to the files that the validator itself uses, and adds the
+    /// validator's default ledger if the file names none. `is_typed` says that `--config` named the file: the current
+    /// user's folders are tried first then.
+    pub fn locate(&self, program: &Command, file: &Path, is_typed: bool, settings: &mut Vec<Setting>) {
+        let is_packaged = file.parent().is_some_and(|folder| is_same_file(folder, &self.package_folder));
+        if settings.iter().all(|setting| setting.name != LEDGER) {
+            let has_local_ledger = is_typed && self.working_folder.join(LEDGER).exists();
+            if is_packaged && !has_local_ledger {
+                settings.push(Setting::implied(LEDGER, file, &self.service_folder.to_string_lossy()));
+            } else if !is_typed {
+                settings.push(Setting::implied(LEDGER, file, LEDGER));
+            }
+        }
+        for setting in settings {
+            let Some(arg) = flag_of(program, &setting.name) else { continue };
+            let kind = arg.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
+            if !["DIR", "FILE", "KEYPAIR"].contains(&kind) && setting.name != "vote-account" {
+                continue;
+            }
+            let mut values = setting.values();
+            if let Some(delimiter) = arg.get_value_delimiter() {
+                values = values.iter().flat_map(|value| value.split(delimiter)).map(str::to_owned).collect();
+            }
+            let folders = [
+                is_typed.then(|| self.working_folder.clone()),
+                is_packaged.then(|| self.service_folder.clone()),
+                setting.file.parent().map(Path::to_owned),
+            ];
+            let home = self.home.as_ref().map(PathBuf::from);
+            let homes = [home.clone().filter(|_| is_typed || !is_packaged), self.service_home.clone(), home];
+            let located = values.into_iter().map(|value| match value.strip_prefix("~/") {
+                Some(rest) => first_existing(&homes, rest).unwrap_or(value),
+                None if is_relative_path(&value) => first_existing(&folders, &value).unwrap_or(value),
+                None => value,
+            });
+            setting.set_values(located);
+        }
+    }
+
+    /// Looks for a key file that is not in the working folder beside the configuration's keys, then beside its file.
+    pub fn find_key(&self, name: &str, settings: &[Setting]) -> Option<PathBuf> {
+        if !is_relative_path(name) || self.working_folder.join(name).symlink_metadata().is_ok() {
+            return None;
+        }
+        let is_key = |setting: &&Setting| ["identity", "authorized-voter", "vote-account"].contains(&&*setting.name);
+        let keys = settings.iter().filter(is_key).flat_map(Setting::values).map(PathBuf::from);
+        let neighbors = keys.chain(settings.iter().map(|setting| setting.file.clone()));
+        neighbors.filter_map(|neighbor| Some(neighbor.parent()?.join(name))).find(|path| path.is_file())
+    }
+}
+
+/// Returns `path` within the first folder that has it, or else within the first folder.
+fn first_existing(folders: &[Option<PathBuf>], path: &str) -> Option<String> {
+    let paths: Vec<PathBuf> = folders.iter().flatten().map(|folder| folder.join(path)).collect();
+    paths.iter().find(|path| path.exists()).or(paths.first()).map(|path| path.to_string_lossy().into_owned())
+}
+
+/// An address is no path, and `-` stands for a standard stream.
+fn is_relative_path(value: &str) -> bool {
+    value != "-" && value.parse::<Pubkey>().is_err() && Path::new(value).is_relative()
+}
+
+pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
+    one == other || one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
+}
