@@ -150,9 +150,9 @@ pub enum Command {
         /// For example `info` or `tandem_vote=debug,info`
         filter: String,
     },
-    /// What an identity has promised by its votes: show, export, import, verify, compare
-    #[command(alias = "tower")]
-    Promises {
+    /// Show, export, import, verify or compare an identity's vote history (its tower under Tower BFT)
+    #[command(visible_aliases = ["promises", "tower"])]
+    VoteHistory {
         #[command(subcommand)]
         command: Box<TowerCommand>,
     },

@@ -74,7 +74,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Some(Command::Certs { command }) => commands::certs(command),
         Some(Command::Doctor(args)) => commands::doctor(ledger, args),
         Some(Command::Features(args)) => commands::features(ledger, args),
-        Some(Command::Promises { command }) => commands::tower(ledger, command),
+        Some(Command::VoteHistory { command }) => commands::tower(ledger, command),
         Some(Command::Ledger { command }) => commands::ledger(ledger, command),
         Some(Command::Init) => commands::init(ledger),
         Some(Command::Plugin(_)) => commands::unsupported("plugin"),

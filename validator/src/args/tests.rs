@@ -92,6 +92,15 @@ fn the_word_run_may_be_there_or_not() {
 }
 
 #[test]
+fn vote_history_keeps_its_earlier_names() {
+    let parsed = |name: &str| format!("{:?}", parse(&format!("{name} export -i K folder")).expect(name).command);
+    assert!(parsed("vote-history").starts_with("Some(VoteHistory"));
+    for alias in ["promises", "tower"] {
+        assert_eq!(parsed(alias), parsed("vote-history"));
+    }
+}
+
+#[test]
 fn nonsense_is_refused() {
     for line in [
         "--tower-storage consul",
@@ -149,7 +158,7 @@ fn what_messages_name_can_be_typed() {
     let tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut paths = ["crates", "ledger", "rpc", "tower-storage", "validator"].map(|name| tree.join(name)).to_vec();
     let command = Cli::command();
-    let names: Vec<&str> = command.get_subcommands().map(clap::Command::get_name).collect();
+    let names: Vec<&str> = command.get_subcommands().flat_map(clap::Command::get_name_and_visible_aliases).collect();
     let mut seen = 0;
     while let Some(path) = paths.pop() {
         if path.is_dir() {

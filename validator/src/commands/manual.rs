@@ -28,7 +28,9 @@ mod tests {
     fn each_command_has_its_page() {
         let folder = tempfile::tempdir().unwrap();
         manual(folder.path()).unwrap();
-        for page in ["validator.1", "validator-failover-plan.1", "validator-pair-init.1"] {
+        for page in
+            ["validator.1", "validator-failover-plan.1", "validator-pair-init.1", "validator-vote-history-show.1"]
+        {
             let text = fs::read_to_string(folder.path().join(page)).expect(page);
             assert!(text.contains(".TH"), "{page}");
         }

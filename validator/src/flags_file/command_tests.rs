@@ -154,7 +154,7 @@ fn every_subcommand_takes_its_settings_and_no_others() {
 fn a_flag_is_taken_only_where_it_means_the_same() {
     let host = Host::new(PRIMARY);
     let of_pair = ["--identity=@etc/pair.json", "--vote-account=@etc/vote.json", "--genesis-hash=HASH"];
-    host.check("C promises import -- folder", &of_pair, &["folder --"]);
+    host.check("C vote-history import -- folder", &of_pair, &["folder --"]);
     host.check("C ledger create-snapshot", &["--accounts=@fast ", "--snapshots=@archives"], &["slow"]);
     host.check("C ledger verify --capture c", &[], &["--accounts"]);
     host.check("C shadow", &["--entrypoint=127.0.0.1:1"], &["--gossip-port"]);
@@ -162,14 +162,14 @@ fn a_flag_is_taken_only_where_it_means_the_same() {
     for line in ["C audit file", "C exit", "C wait-for-restart-window", "C pair init"] {
         host.check(line, &[], &["--identity", "--etcd", "--entrypoint"]);
     }
-    Host::new("cluster = \"testnet\"").check("C promises show", &["--genesis-hash=4uhc"], &[]);
+    Host::new("cluster = \"testnet\"").check("C vote-history show", &["--genesis-hash=4uhc"], &[]);
 }
 
 #[test]
 fn the_command_line_wins() {
     let host = Host::new(PRIMARY);
-    host.check("C promises show --tower old", &["--identity="], &["etcd"]);
-    host.check("C promises show --tower-storage file", &[], &["etcd"]);
+    host.check("C vote-history show --tower old", &["--identity="], &["etcd"]);
+    host.check("C vote-history show --tower-storage file", &[], &["etcd"]);
     host.check("C failover status --etcd-endpoint c:1", &["--identity=", "--etcd-cert-file="], &["a:1"]);
     host.check("C failover status --etcd-endpoint c:1 --etcd-cacert-file ca", &[], &["etcd.example", "cert.pem"]);
     host.check("C ledger replay --snapshot s --shreds f", &["--ledger=@data"], &["--snapshots"]);
@@ -180,18 +180,18 @@ fn the_command_line_wins() {
 #[test]
 fn the_vote_account_is_never_given_to_another_identity() {
     let host = Host::new(PRIMARY);
-    host.check("C promises import folder -i @etc/voter.json", &["--tower-storage=etcd"], &["--vote-account"]);
-    host.check(&format!("C promises import folder -i {}", host.identity), &["--vote-account="], &["pair.json"]);
+    host.check("C vote-history import folder -i @etc/voter.json", &["--tower-storage=etcd"], &["--vote-account"]);
+    host.check(&format!("C vote-history import folder -i {}", host.identity), &["--vote-account="], &["pair.json"]);
     host.write("own.json", &host.identity.to_string());
     host.write("foreign.json", &Pubkey::new_from_array([7; 32]).to_string());
-    host.check("C promises import @own.json", &["--identity=", "--vote-account="], &[]);
-    host.check("C promises verify @foreign.json", &[], &["--identity", "--vote-account"]);
+    host.check("C vote-history import @own.json", &["--identity=", "--vote-account="], &[]);
+    host.check("C vote-history verify @foreign.json", &[], &["--identity", "--vote-account"]);
 }
 
 #[test]
 fn a_secondary_means_the_identity_of_the_pair() {
     let host = Host::secondary("\"@etc/pair.json\"");
-    host.check("C promises show", &["--identity=@etc/pair.json"], &["standby"]);
+    host.check("C vote-history show", &["--identity=@etc/pair.json"], &["standby"]);
     host.check("C failover history", &["--identity=@etc/pair.json"], &["standby"]);
     host.check("C doctor", &["--identity=@etc/standby.json"], &[]);
 
@@ -220,7 +220,7 @@ fn the_installed_configuration_is_used_when_nothing_else_names_a_validator() {
     assert!(notes.contains("etc/validator.toml") && notes.contains("etc/pair.json"), "{notes}");
     host.check("authorized-voter add voter.json", &["add @etc/voter.json"], &[]);
     host.check("failover run --identity=pair.json", &["--identity=@etc/pair.json"], &[]);
-    host.check("promises export -i pair.json pair.json --force", &[], &["@etc/pair.json"]);
+    host.check("vote-history export -i pair.json pair.json --force", &[], &["@etc/pair.json"]);
     host.write("work/pair.json", "");
     host.check("set-identity pair.json", &["set-identity pair.json"], &[]);
     for line in ["", "run", "-l other monitor", "init", "genesis --bootstrap-validator i v s", "config show"] {

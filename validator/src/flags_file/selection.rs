@@ -126,7 +126,7 @@ fn is_about(line: &CommandLine, identity: Option<&Setting>) -> bool {
         let typed = line.value("identity").and_then(|typed| address_of(&typed));
         return typed.is_some() && typed == address();
     }
-    if !["promises import", "promises verify", "promises diff"].contains(&line.name.as_str()) {
+    if !["vote-history import", "vote-history verify", "vote-history diff"].contains(&line.name.as_str()) {
         return true;
     }
     // Without `--identity`, an input file says whose votes it holds.

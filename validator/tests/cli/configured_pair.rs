@@ -44,7 +44,7 @@ fn commands_take_the_store_and_the_keys_from_the_configuration() {
     let identity = cluster.pair_identity;
     for line in [
         "--config @primary.toml promises show --identity validator-keypair.json",
-        "--config @secondary.toml promises show",
+        "--config @secondary.toml vote-history show",
         "tower show --config @secondary.toml",
     ] {
         let shown = bench.json(line);
@@ -58,8 +58,8 @@ fn commands_take_the_store_and_the_keys_from_the_configuration() {
 
     cluster.signal(SECONDARY, Signal::TERM);
     cluster.gone(SECONDARY, &[Status::Done], LIMIT).unwrap();
-    let last_vote = bench.json("--config @primary.toml promises show")["lastVote"].as_u64();
-    bench.text("--config @secondary.toml promises export @back/");
+    let last_vote = bench.json("--config @primary.toml vote-history show")["lastVote"].as_u64();
+    bench.text("--config @secondary.toml vote-history export @back/");
     let exported = fs::read(bench.path("back").join(history_file_name(&identity))).unwrap();
     assert_eq!(VoteHistory::read(&exported, &identity).unwrap().newest(), last_vote);
     for ledger in ["primary", "secondary"] {
@@ -115,7 +115,7 @@ fn import_and_start_on_a_new_machine(bench: &Bench, last_vote: Option<u64>) {
     fs::create_dir(bench.path("new")).unwrap();
     fs::copy(bench.path("primary/genesis.bin"), bench.path("new/genesis.bin")).unwrap();
 
-    bench.text("--config @new.toml promises import @back/");
+    bench.text("--config @new.toml vote-history import @back/");
     let in_etcd = bench.json(&format!("promises show -l @new --identity @keys/validator-keypair.json {store}"));
     assert_eq!(in_etcd["lastVote"].as_u64(), last_vote);
     assert!(!bench.path("new/tower-store").exists());
