@@ -34,6 +34,8 @@ mod races;
 mod resolve_tests;
 mod shown;
 mod snapshot;
+#[cfg(test)]
+mod stored_data_tests;
 mod succession;
 #[cfg(test)]
 mod tests;
