@@ -6,7 +6,7 @@
 
 use {
     serde::{Deserialize, Serialize},
-    tandem_fence::kv::Revision,
+    tandem_fence::{kv::Revision, records::ChainKey},
     tandem_types::{Slot, Term},
 };
 
@@ -25,16 +25,23 @@ pub struct Known {
     /// the chain's may be taken. No ballot is cast up to this slot.
     #[serde(default)]
     pub accepted: Option<Slot>,
-    /// Of which chain's record the slots are, as `tandem_fence::Keys::of_fork` has it.
+    /// The hard fork slot in the keys of the chain that the slots above belong to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<Slot>,
+    /// The shred version in those keys, which only a second restart at one slot has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shred_version: Option<u16>,
 }
 
 impl Known {
+    pub(crate) fn chain(&self) -> ChainKey {
+        ChainKey { fork: self.fork, shred_version: self.shred_version }
+    }
+
     /// What stays true when the promises are kept somewhere else: the votes that were cast, and the slots that were led.
     pub fn of_another_store(&self) -> Self {
-        let Self { newest_vote, highest_watermark, fork, .. } = *self;
-        Self { newest_vote, highest_watermark, fork, ..Self::default() }
+        let Self { newest_vote, highest_watermark, fork, shred_version, .. } = *self;
+        Self { newest_vote, highest_watermark, fork, shred_version, ..Self::default() }
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -62,6 +69,7 @@ mod tests {
             quarantine: Some("restored".into()),
             accepted: Some(9),
             fork: Some(2),
+            shred_version: Some(5),
         };
         assert_eq!(Known::decode(&known.encode()), Ok(known.clone()));
         let elsewhere = known.of_another_store();

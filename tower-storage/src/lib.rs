@@ -14,6 +14,7 @@ mod error;
 mod exchange;
 mod file;
 mod known;
+mod ledger_notes;
 mod pace;
 mod store;
 #[cfg(test)]
@@ -29,11 +30,12 @@ pub use {
     exchange::{ExchangeError, export_tower, import_tower},
     file::{FileKv, FileKvError, FileLook},
     known::Known,
+    ledger_notes::{LastRun, LastStores},
     pace::{Pace, SystemPace},
     store::{
-        BATCH_DECISIONS_MAX, Batch, Beater, ChainFork, Claim, ClaimRequest, LeaderSlotClaim, Limits, Opening,
-        PromiseStore, Promised, PromisedAt, PromisedBallots, Record, Recorded, RecordedBatch, SignOfLife, Skipped,
-        StoreSnapshot, announce, look,
+        BATCH_DECISIONS_MAX, Batch, Beater, ChainFork, Claim, ClaimRequest, IMPORT_HOST, LeaderSlotClaim, Limits,
+        Opening, PromiseStore, Promised, PromisedAt, PromisedBallots, Record, Recorded, RecordedBatch, SignOfLife,
+        Skipped, StoreSnapshot, StoredChain, announce, chain_flags, look,
     },
     tower::{BadTower, LastVote, StoredTower, TowerSigner},
 };

@@ -12,8 +12,6 @@ mod ballots;
 mod batch;
 #[cfg(test)]
 mod batch_tests;
-#[cfg(test)]
-mod fork_tests;
 mod forks;
 mod given_up;
 #[cfg(test)]
@@ -34,8 +32,6 @@ mod races;
 mod resolve_tests;
 mod shown;
 mod snapshot;
-#[cfg(test)]
-mod stored_data_tests;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -43,7 +39,7 @@ mod tests;
 pub use {
     ballots::{PromisedBallots, Recorded},
     batch::{BATCH_DECISIONS_MAX, Batch, RecordedBatch},
-    forks::ChainFork,
+    forks::{ChainFork, IMPORT_HOST, StoredChain, chain_flags},
     hints::{Beater, SignOfLife, Skipped, announce, look},
     promise::{LeaderSlotClaim, Promised, PromisedAt},
     snapshot::{Record, StoreSnapshot},
@@ -105,8 +101,7 @@ pub struct PromiseStore {
     vote_account: Pubkey,
     /// The owner record is to say which it is.
     finds_account: bool,
-    /// Nothing for tools.
-    chain: Option<ChainFork>,
+    chain: forks::Selection,
     instance: InstanceId,
     limits: Limits,
     // What was seen, whatever the store says later (I6).
@@ -192,7 +187,7 @@ impl PromiseStore {
             identity: opening.identity,
             vote_account: opening.vote_account,
             finds_account: false,
-            chain: None,
+            chain: forks::Selection::default(),
             instance: opening.instance,
             limits: opening.limits,
             knowledge: Knowledge::default(),
@@ -233,7 +228,8 @@ impl PromiseStore {
             highest_watermark: self.highest_watermark,
             quarantine: self.quarantine.clone(),
             accepted: self.accepted,
-            fork: self.keys.fork(),
+            fork: self.keys.chain().fork,
+            shred_version: self.keys.chain().shred_version,
         }
     }
 
@@ -246,7 +242,7 @@ impl PromiseStore {
         self.newest_term = self.newest_term.max(known.term);
         self.quarantine = known.quarantine.clone().or(self.quarantine.take());
         self.accepted = known.accepted;
-        self.keys = self.keys.clone().of_fork(known.fork);
+        self.keys = self.keys.clone().of_chain(known.chain());
     }
 
     /// Why nothing is signed on this store's word, if so.
@@ -530,7 +526,7 @@ impl PromiseStore {
         let owner_revision = view.owner_revision();
         let seen = self.seen_in(&view)?;
         // No tower was ever made in a chain that began with Alpenglow.
-        let tower = seen.tower.clone().filter(|_| self.keys.fork().is_none());
+        let tower = seen.tower.clone().filter(|_| self.keys.chain().fork.is_none());
         let ballots = view.ballots.as_ref().map(|ballots| ballots.value);
         let last_vote = last_vote(tower.as_ref(), ballots.as_ref());
         if let Some(known) = self.newest_vote.filter(|known| last_vote.is_none_or(|last| last < *known)) {
@@ -558,7 +554,7 @@ impl PromiseStore {
             window: view.window.map(|window| window.value),
             intent: view.intent.map(|intent| intent.value),
             ballots,
-            has_earlier_chain: view.account.is_some() && self.keys.fork().is_some(),
+            has_earlier_chain: self.chain.has_earlier_chain(),
             beat: view.beat,
             revision: view.revision,
             store_id: view.store_id,
@@ -594,7 +590,7 @@ impl PromiseStore {
     fn protocol_request(&mut self, request: &ClaimRequest, seen: &Seen) -> Result<protocol::ClaimRequest, ClaimError> {
         let quarantined = |reason| ClaimError::Quarantined { store: self.kv.describe(), reason };
         let succession = seen.succession(&self.keys, self.identity).map_err(quarantined)?;
-        let succession = succession.map(|taken| taken.among(self.forks(seen.account())));
+        let succession = succession.map(|taken| taken.among(self.chains_to_claim()));
         let ClaimRequest { previous_host, host, version, standby_identity, reason, .. } = request.clone();
         Ok(protocol::ClaimRequest {
             owner_revision: request.owner_revision,

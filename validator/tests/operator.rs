@@ -272,7 +272,7 @@ fn imports_are_judged(bench: &Bench) {
     bench.fails(
         &format!("tower import --genesis-hash {genesis} + --take-from-owner @far.json"),
         REFUSED,
-        &["leader slot 18446744073709551615 was used", "promises export", "nothing was written"],
+        &["leader slot 18446744073709551615 was used", "vote-history export", "nothing was written"],
     );
     let shown = bench.json(&format!("tower show {other} -i @i.json +"));
     assert!(shown["owner"].is_null(), "a refusal claims nothing: {shown}");

@@ -16,7 +16,7 @@ use {
     tandem_failover::orders::{NotVouched, Vouch},
     tandem_fence::hints::HoldRecord,
     tandem_role::{StoreFacts, machine::Recovery},
-    tandem_tower_storage::{Limits, NotForgotten, Opening, PromiseStore, StoreError, SystemPace},
+    tandem_tower_storage::{ChainFork, Limits, NotForgotten, Opening, PromiseStore, StoreError, SystemPace},
     tandem_types::{Hash, Pubkey, UnixMillis},
     tokio::sync::oneshot,
 };
@@ -44,6 +44,8 @@ pub type Whose = Arc<ArcSwapOption<Pubkey>>;
 pub struct Desk {
     pub kv: EtcdKv,
     pub genesis_hash: Hash,
+    /// The chain of the running node. Without one, the chain in which the identity was last used is read.
+    pub chain: Option<ChainFork>,
     pub whose: Whose,
     /// Left out: that of the identity's last claim.
     pub vote_account: Option<Pubkey>,
@@ -70,7 +72,12 @@ impl Desk {
             instance: random_instance_id(),
             limits: LIMITS,
         };
-        Ok(PromiseStore::open(Box::new(self.kv.clone()), Box::new(SystemPace::start()), opening).find_account())
+        let store =
+            PromiseStore::open(Box::new(self.kv.clone()), Box::new(SystemPace::start()), opening).find_account();
+        Ok(match self.chain {
+            Some(chain) => store.in_chain(chain),
+            None => store,
+        })
     }
 
     pub fn view(&self) -> Result<StoreReport, Failure> {

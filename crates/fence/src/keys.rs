@@ -2,8 +2,8 @@
 //! clusters can never mix them up.
 
 use {
-    crate::agave_keys::AgaveKeys,
-    tandem_types::{Hash, InstanceId, Pubkey, Slot, Term},
+    crate::{agave_keys::AgaveKeys, records::ChainKey},
+    tandem_types::{Hash, InstanceId, Pubkey, Term},
 };
 
 /// Names below `/tandem/v1/<genesis hash>/<identity>/`, and that of the vote account, which no identity's prefix has: it outlives a
@@ -19,8 +19,8 @@ pub struct Keys {
     account: Option<Box<(Pubkey, String)>>,
     /// The identity that speaks for the vote account instead, and its keys: what is taken over from it.
     before: Option<Box<(Pubkey, Keys)>>,
-    /// See [`Keys::of_fork`].
-    fork: Option<Slot>,
+    /// See [`Keys::of_chain`].
+    chain: ChainKey,
 }
 
 impl Keys {
@@ -29,7 +29,14 @@ impl Keys {
     }
 
     fn in_cluster(cluster: String, identity: &Pubkey) -> Self {
-        Self { prefix: format!("{cluster}{identity}/"), cluster, agave: None, account: None, before: None, fork: None }
+        Self {
+            prefix: format!("{cluster}{identity}/"),
+            cluster,
+            agave: None,
+            account: None,
+            before: None,
+            chain: ChainKey::default(),
+        }
     }
 
     /// The same keys, for the votes of this account: claims and records compare its key too.
@@ -48,19 +55,23 @@ impl Keys {
         Self { before, ..self }
     }
 
-    /// The same keys, for what is said in the chain that begins with the hard fork at this slot. `None`: in the one that the store began with.
-    /// Ballots and shreds have the fork in their version, so they say nothing to any other chain.
-    pub fn of_fork(self, fork: Option<Slot>) -> Self {
-        Self { fork, ..self }
+    /// Returns the same keys for the votes and leader slots of another chain.
+    pub fn of_chain(self, chain: ChainKey) -> Self {
+        Self { chain, ..self }
     }
 
-    pub fn fork(&self) -> Option<Slot> {
-        self.fork
+    /// Returns the chain that the keys are for.
+    pub fn chain(&self) -> ChainKey {
+        self.chain
     }
 
-    /// `name`, in the chain that the keys are for.
+    /// Appends the chain's suffix to `name`.
     fn in_chain(&self, name: &str) -> String {
-        self.fork.map_or_else(|| name.to_owned(), |fork| format!("{name}@{fork}"))
+        match (self.chain.fork, self.chain.shred_version) {
+            (None, _) => name.to_owned(),
+            (Some(fork), None) => format!("{name}@{fork}"),
+            (Some(fork), Some(version)) => format!("{name}@{fork}-{version}"),
+        }
     }
 
     /// The vote account and its key: who speaks for it.
@@ -93,7 +104,14 @@ impl Keys {
     }
 
     fn shadow(&self, prefix: String) -> Self {
-        Self { cluster: self.cluster.clone(), prefix, agave: None, account: None, before: None, fork: None }
+        Self {
+            cluster: self.cluster.clone(),
+            prefix,
+            agave: None,
+            account: None,
+            before: None,
+            chain: ChainKey::default(),
+        }
     }
 
     pub fn is_rehearsal(&self) -> bool {
@@ -238,10 +256,12 @@ mod tests {
     fn each_chain_has_its_own_ballots_and_blocks_and_one_owner() {
         let key = |byte| Pubkey::new_from_array([byte; 32]);
         let keys = Keys::new(&Hash::default(), &key(2)).for_account(&key(9));
-        let forked = keys.clone().of_fork(Some(77));
+        let forked = keys.clone().of_chain(ChainKey { fork: Some(77), shred_version: None });
+        let repeated = keys.clone().of_chain(ChainKey { fork: Some(77), shred_version: Some(5) });
+        assert!(repeated.ballots().contains("/ballots@77-5/") && repeated.window().ends_with("/window@77-5"));
         assert!(keys.window() != forked.window() && keys.ballot_window(3) != forked.ballot_window(3));
         assert!(!forked.ballots().starts_with(&keys.ballot_windows()) && forked.ballots().contains("/ballots@77/"));
         assert_eq!((keys.owner(), keys.account()), (forked.owner(), forked.account()));
-        assert_eq!(forked.of_fork(None), keys);
+        assert_eq!(forked.of_chain(ChainKey::default()), keys);
     }
 }

@@ -1,6 +1,10 @@
 //! The values in the store, as JSON: an operator can read them with `etcdctl get`, and a field added by a later
 //! version does not disturb an earlier one.
 
+mod chain;
+
+pub use chain::{ChainKey, ChainRecord};
+
 use {
     serde::{Deserialize, Serialize, de::DeserializeOwned},
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
@@ -62,11 +66,17 @@ pub struct AccountRecord {
     /// The last hard fork of each chain in which it was claimed, in that order. The first one's ballots have the keys without a fork.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forks: Vec<Option<Slot>>,
+    /// The same chains in more detail. An older version drops this field when it claims. That is correct, because it
+    /// may then add votes of any shred version to a history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chains: Vec<ChainRecord>,
 }
 
 pub const ACCOUNT_SHAPE: u32 = 1;
 /// Of an account that has a record for more than one chain: a version that does not know of that would look into the wrong one.
 pub const FORKED_ACCOUNT_SHAPE: u32 = 2;
+/// Marks an account with two chains at one hard fork slot. Older versions would confuse them, and refuse this shape.
+pub const REPEATED_FORK_ACCOUNT_SHAPE: u32 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -166,9 +176,9 @@ impl Record for AccountRecord {
         let bad = |reason| BadRecord { kind: Self::KIND, reason };
         let record: Self = serde_json::from_slice(bytes).map_err(|error| bad(error.to_string()))?;
         match record.shape {
-            ACCOUNT_SHAPE | FORKED_ACCOUNT_SHAPE => Ok(record),
+            ACCOUNT_SHAPE | FORKED_ACCOUNT_SHAPE | REPEATED_FORK_ACCOUNT_SHAPE => Ok(record),
             other => Err(bad(format!(
-                "it has shape {other}, this software knows {FORKED_ACCOUNT_SHAPE}: a newer version has claimed, install that one here too"
+                "it has shape {other}, this software knows {REPEATED_FORK_ACCOUNT_SHAPE}: a newer version has claimed, install that one here too"
             ))),
         }
     }
@@ -277,6 +287,7 @@ mod tests {
             nonce: Nonce(7),
             tower_of: Some(Pubkey::new_from_array([3; 32])),
             forks: Vec::new(),
+            chains: Vec::new(),
         }
     }
 
@@ -290,7 +301,7 @@ mod tests {
         assert_eq!(AccountRecord::decode(&without.encode()), Ok(without));
         let forked = AccountRecord { shape: FORKED_ACCOUNT_SHAPE, forks: vec![None, Some(77)], ..account() };
         assert_eq!(AccountRecord::decode(&forked.encode()), Ok(forked));
-        let later = text.replace(r#""shape":1"#, r#""shape":3"#);
+        let later = text.replace(r#""shape":1"#, r#""shape":4"#);
         let error = AccountRecord::decode(later.as_bytes()).expect_err("it may say what we cannot know").to_string();
         assert!(error.contains("vote account record") && error.contains("newer version"), "{error}");
         let no_address = text.replace(&account().identity.to_string(), "nobody");

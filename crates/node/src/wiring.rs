@@ -90,6 +90,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let again = || chain::fetch_again(&in_pieces, fetch);
     let start::Start { root, archives, shred_version } = start::load_root(&config, &genesis, kept, &mut ledger, again)?;
     let restarted = restart::begins_after(&config, &root)?;
+    let fork = restart::fork_of(&root, restarted, shred_version);
     restart::abandon_others(&mut ledger, &reader, root.slot(), shred_version)?;
     chain::check_leaders(&config, &root)?;
     let history = chain::open_history(&config, &root)?;
@@ -153,7 +154,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     probe.started(&views, &exit, &writers, &root);
     let shared = Shared { views: views.clone(), release: Arc::new(release), clock, probe };
     let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
-    let desk = kv.desk(genesis.hash, whose.clone(), &config).map(Arc::new);
+    let desk = kv.desk((genesis.hash, fork), whose.clone(), &config).map(Arc::new);
     views.history.root(&[(root.slot(), root.clock().unix_timestamp)]);
 
     influx::start(config.influx.clone(), genesis.config.cluster_type, &views, &runtime)?;
@@ -186,7 +187,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         exit: exit.clone(),
         role,
         cluster,
-        fork: restart::fork_of(&root, restarted),
+        fork,
         instance,
         dead_runs,
         kv,

@@ -1,54 +1,246 @@
-//! A restart of the cluster with a hard fork gives its ballots and shreds another version: what was said before says nothing there, and must not bind anybody.
-//! So the vote account has a record of its own for each such chain, and its key in the store names them. Who owns the identity is one question for all.
+//! Decides which chain's vote history a validator or a tool reads and writes. Every user of the store goes through it.
+//!
+//! A hard fork changes the shred version, so earlier votes mean nothing in the new chain and must not bind there. The
+//! vote account therefore has one history for each chain, and its record lists them. Ownership is common to all chains.
+//! Where it is unknown whether stored votes belong to a validator's chain, they either bind it or stop it from
+//! claiming. They are never ignored.
+
+mod resolve;
+#[cfg(test)]
+mod stored_data_tests;
+#[cfg(test)]
+mod tests;
 
 use {
     super::PromiseStore,
-    tandem_fence::{protocol::StoreView, records::AccountRecord},
+    crate::error::StoreError,
+    resolve::{Resolved, listed, resolve},
+    serde::{Deserialize, Serialize},
+    tandem_fence::{
+        ballots::BallotHead,
+        protocol::{ReadBallotHead, StoreView},
+        records::{ChainKey, ChainRecord},
+    },
     tandem_types::Slot,
 };
 
-/// The chain that a machine votes in, under Alpenglow.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// The host name under which imports claim the identity.
+pub const IMPORT_HOST: &str = "validator promises import";
+
+/// The chain that a machine votes in under Alpenglow. The default is a chain without hard forks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ChainFork {
-    /// Its last hard fork, and the one before that.
+    /// The slot of its last hard fork.
     pub last: Option<Slot>,
+    /// The slot of the hard fork before that one.
     pub previous: Option<Slot>,
-    /// A person says that the cluster begins anew with that fork. What this store has without naming a chain is then of the one before.
+    /// The cluster is restarting at the last hard fork, and this machine has not rooted a later block.
     pub is_new: bool,
+    /// Tells two restarts at one slot apart. A chain without hard forks needs none.
+    pub shred_version: Option<u16>,
+    /// Another restart may have used the same slot, so a history of unknown shred version may be that restart's.
+    pub is_repeated: bool,
+}
+
+/// One chain for which the store has a vote history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoredChain {
+    pub fork: Option<Slot>,
+    pub shred_version: Option<u16>,
+    pub last_vote: Option<Slot>,
+    /// This `PromiseStore` reads and writes it.
+    pub is_selected: bool,
+    /// The identity was last used in it.
+    pub is_current: bool,
+}
+
+/// Who opened the store, and what they know about their chain.
+#[derive(Clone, Copy, Debug, Default)]
+enum User {
+    Validator(ChainFork),
+    /// A tool whose operator has named the chain.
+    Tool(ChainFork),
+    /// A tool that takes the chain from the validator beside it.
+    Follower(ChainFork),
+    /// A tool that uses the chain in which the identity was last used.
+    #[default]
+    ToolWithoutChain,
+}
+
+/// The state of the choice of a chain.
+#[derive(Clone, Default)]
+pub(super) struct Selection {
+    user: User,
+    /// The head of each listed chain's history. Without a list, the head under the keys without a suffix.
+    heads: Vec<Option<BallotHead>>,
+    /// `heads` was read for the view that is examined next.
+    has_fresh_heads: bool,
+    resolved: Resolved,
+}
+
+impl Selection {
+    /// Returns whether the choice depends on other chains' votes. That is rare, and costs one more read for each chain.
+    fn needs_heads(&self, view: &StoreView) -> bool {
+        let chains = listed(view);
+        view.account.is_some()
+            && match self.user {
+                User::ToolWithoutChain => chains.len() > 1 && !chains.iter().any(|chain| chain.is_current),
+                User::Validator(chain) | User::Tool(chain) | User::Follower(chain) if chains.is_empty() => {
+                    chain.last.is_some()
+                }
+                User::Tool(_) | User::Follower(_) => false,
+                User::Validator(own) => {
+                    (own.is_new && view.ballots.is_none())
+                        || chains.iter().any(|chain| chain.is_unconfirmed && !own.is_certainly(chain))
+                }
+            }
+    }
+
+    /// Returns whether the store was in use up to the restart that is under way, which satisfies `--require-tower`.
+    /// Imported votes do not count, and neither does a backup whose votes end before the hard fork.
+    pub(super) fn has_earlier_chain(&self) -> bool {
+        let User::Validator(ChainFork { last: Some(fork), is_new: true, .. }) = self.user else { return false };
+        self.other_histories().any(|(chain, head)| !chain.is_import_only && head.newest >= Some(fork))
+    }
+
+    /// Returns the histories that were read, except the selected one.
+    fn other_histories(&self) -> impl Iterator<Item = (&ChainRecord, &BallotHead)> {
+        let Resolved { chains, index, .. } = &self.resolved;
+        let all = chains.iter().zip(&self.heads).enumerate();
+        all.filter(move |(at, _)| at != index).filter_map(|(_, (chain, head))| Some((chain, head.as_ref()?)))
+    }
+
+    /// Returns why a validator must not use the store: it has imported votes that may or may not be of its chain.
+    fn unplaced_import(&self) -> Option<String> {
+        let User::Validator(own) = self.user else { return None };
+        let is_after_fork = |head: &BallotHead| head.newest > own.last;
+        let elsewhere = self.other_histories().find(|(chain, head)| chain.is_unconfirmed && is_after_fork(head));
+        let newest = elsewhere.and_then(|(_, head)| head.newest).or(self.resolved.undecided_import)?;
+        Some(format!(
+            "it has a vote history up to slot {newest} that was imported without naming its chain. If those votes were \
+             cast in this validator's chain, run `validator vote-history import {}` with the same file. Otherwise name \
+             their chain with `validator vote-history assign --hard-fork SLOT --shred-version VERSION` (or \
+             `--hard-fork none`). Then restart the validator",
+            chain_flags(own.last, own.shred_version)
+        ))
+    }
+}
+
+/// Returns the flags of `validator vote-history` that select a chain.
+pub fn chain_flags(fork: Option<Slot>, shred_version: Option<u16>) -> String {
+    match (fork, shred_version) {
+        (None, _) => "--hard-fork none".to_owned(),
+        (Some(fork), Some(version)) => format!("--hard-fork {fork} --shred-version {version}"),
+        (Some(fork), None) => format!("--hard-fork {fork} --shred-version VERSION"),
+    }
 }
 
 impl PromiseStore {
-    /// For who votes. A tool looks at the newest chain's record. Only before anything was read.
+    /// Selects the chain of a validator, or of a view that must see just what it sees. Call it before the first read.
     pub fn in_chain(mut self, chain: ChainFork) -> Self {
-        self.chain = Some(chain);
+        self.chain.user = User::Validator(chain);
         self
     }
 
-    /// Those that the vote account has a record for, the chain of this machine included.
-    pub(super) fn forks(&self, account: Option<&AccountRecord>) -> Vec<Option<Slot>> {
-        let mut forks = account.map_or_else(Vec::new, |account| account.forks.clone());
-        let Some(chain) = self.chain else { return forks };
-        // Who has seen the record of a later chain knows that there was one before.
-        if forks.is_empty() && chain.last.is_some() && (chain.is_new || self.keys.fork().is_some()) {
-            forks.push(chain.previous);
-        }
-        if !forks.contains(&chain.last) {
-            forks.push(chain.last);
-        }
-        forks
+    /// Selects the chain that the operator has named for a tool. Call it before the first read. A tool that selects
+    /// no chain gets the one in which the identity was last used, and its claim marks that history as unconfirmed.
+    pub fn in_named_chain(mut self, chain: ChainFork) -> Self {
+        self.chain.user = User::Tool(chain);
+        self
     }
 
-    /// Whether `view` has the record that is meant; if not, the next one will.
+    /// Selects the chain of the validator beside a tool. Call it before the first read. The tool's claim marks the
+    /// history as unconfirmed until a validator claims in that chain.
+    pub fn in_chain_of_validator(mut self, chain: ChainFork) -> Self {
+        self.chain.user = User::Follower(chain);
+        self
+    }
+
+    /// Lists the chains that the store names, and the selected one.
+    pub fn chains(&mut self) -> Result<Vec<StoredChain>, StoreError> {
+        let view = self.look_at_all()?;
+        let Resolved { chains, index, .. } = self.chain.resolved.clone();
+        let heads = self.read_heads(&chains)?;
+        let stored = listed(&view);
+        let current = (!stored.is_empty()).then(|| resolve::current(&stored, &heads));
+        let describe = |(at, (chain, head)): (usize, (&ChainRecord, Option<BallotHead>))| StoredChain {
+            fork: chain.fork,
+            shred_version: stored.get(at).unwrap_or(chain).shred_version,
+            last_vote: head.and_then(|head| head.newest),
+            is_selected: at == index,
+            is_current: Some(at) == current,
+        };
+        Ok(chains.iter().zip(heads).enumerate().map(describe).collect())
+    }
+
+    /// Returns the list of chains that a claim writes, and warns if the history may be that of another restart.
+    pub(super) fn chains_to_claim(&self) -> Vec<ChainRecord> {
+        let Resolved { chains, index, .. } = &self.chain.resolved;
+        if let User::Validator(ChainFork { last: Some(fork), is_new: true, .. }) = self.chain.user
+            && chains.get(*index).is_some_and(|chain| chain.shred_version.is_none())
+        {
+            tracing::warn!(
+                "the vote history for the hard fork at slot {fork} has no shred version, and may be that of an earlier \
+                 restart at this slot. It binds this validator, which may therefore be unable to vote. If the identity \
+                 has never voted in this restart, stop both machines and run `validator vote-history assign \
+                 --hard-fork {fork} --shred-version VERSION` with the shred version of the earlier restart"
+            );
+        }
+        chains.clone()
+    }
+
+    /// Returns whether `view` has the selected chain's history. If not, the next view will.
     pub(super) fn is_of_chain(&mut self, view: &StoreView) -> bool {
-        let forks = self.forks(view.account.as_ref().map(|account| &account.value));
-        let wanted = self.chain.map_or_else(|| forks.last().copied().flatten(), |chain| chain.last);
-        let fork = wanted.filter(|_| forks.first() != Some(&wanted));
-        if fork == self.keys.fork() {
+        let has_fresh_heads = std::mem::take(&mut self.chain.has_fresh_heads);
+        if self.chain.needs_heads(view) && !has_fresh_heads {
+            return false;
+        }
+        let before = self.keys.chain();
+        let resolved = resolve(self.chain.user, view, &self.chain.heads, before.fork.is_some());
+        let key = ChainKey::of(&resolved.chains, resolved.index);
+        let own = resolved.chains.get(resolved.index).copied().unwrap_or_default();
+        self.chain.resolved = resolved;
+        if key == before {
             return true;
         }
-        self.keys = self.keys.clone().of_fork(fork);
-        // What was seen was of the other record.
-        (self.newest_vote, self.highest_watermark, self.accepted) = (None, None, None);
+        self.keys = self.keys.clone().of_chain(key);
+        // One chain gets another key only in a store that has lost its list. What was seen in it then still counts.
+        let is_same_chain = before.fork.is_some()
+            && before.fork == own.fork
+            && before.shred_version.map_or(key.fork.is_none(), |version| Some(version) == own.shred_version);
+        if !is_same_chain {
+            (self.newest_vote, self.highest_watermark, self.accepted) = (None, None, None);
+        }
         false
+    }
+
+    /// Points the keys at this validator's chain again after everything that was known has been dropped.
+    pub(super) fn select_chain(&mut self) -> Result<(), StoreError> {
+        match self.chain.user {
+            User::Validator(ChainFork { last: Some(_), .. }) => self.look_at_all().map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the other chains' heads if the choice of a chain for `view` depends on them.
+    pub(super) fn prepare_choice(&mut self, view: &StoreView) -> Result<(), StoreError> {
+        let heads = if self.chain.needs_heads(view) { self.read_heads(&listed(view))? } else { Vec::new() };
+        (self.chain.heads, self.chain.has_fresh_heads) = (heads, true);
+        Ok(())
+    }
+
+    /// Fails while an import cannot be placed. The refusal is not remembered: it ends when the chain is named.
+    pub(super) fn check_imports(&mut self) -> Result<(), StoreError> {
+        let Some(reason) = self.chain.unplaced_import() else { return Ok(()) };
+        self.seen = None;
+        Err(StoreError::Quarantined { store: self.kv.describe(), reason })
+    }
+
+    fn read_heads(&mut self, chains: &[ChainRecord]) -> Result<Vec<Option<BallotHead>>, StoreError> {
+        let read = |index| {
+            let keys = self.keys.clone().of_chain(ChainKey::of(chains, index));
+            self.answered(ReadBallotHead::new(&keys)).map(|head| head.map(|head| head.value))
+        };
+        (0..chains.len().max(1)).map(read).collect()
     }
 }

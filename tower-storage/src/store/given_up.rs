@@ -42,7 +42,7 @@ impl PromiseStore {
         (self.newest_vote, self.highest_watermark) = (known.newest_vote, known.highest_watermark);
         (self.newest_term, self.accepted) = (known.term, known.accepted);
         self.quarantine = known.quarantine.clone();
-        self.keys = self.keys.clone().of_fork(known.fork);
+        self.keys = self.keys.clone().of_chain(known.chain());
     }
 
     /// A person says that the chain has passed `slot`, and with it the lockouts of every vote that this store may have
@@ -78,7 +78,7 @@ impl PromiseStore {
         let before = self.known();
         self.recall(&Known::default());
         self.kv.adopt();
-        let done = act(self);
+        let done = self.select_chain().map_err(NotForgotten::from).and_then(|()| act(self));
         match &done {
             Ok(_) => self.tenure = Err("the store's record was given up".into()),
             Err(_) => self.take_back(&before),
@@ -94,6 +94,7 @@ impl PromiseStore {
                 return Ok(true);
             }
             self.recall(&Known::default());
+            self.select_chain()?;
         }
         // Ballots first: to have given up slots for nothing does no harm.
         let done = self.close_ballots(&owners, slot)? && self.drop_tower(&owners, note)?;

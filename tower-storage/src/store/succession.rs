@@ -7,7 +7,7 @@ use {
         keys::Keys,
         kv::Revision,
         protocol::{Before, ReadAll, Succession, Versioned, WriteIntent},
-        records::{AccountRecord, IntentRecord, OwnerRecord},
+        records::{IntentRecord, OwnerRecord},
     },
     tandem_types::{InstanceId, Pubkey, Term},
 };
@@ -31,11 +31,6 @@ impl Seen {
     /// The other identity that speaks for the vote account.
     pub fn speaker(&self) -> Option<Pubkey> {
         self.view.before.as_ref().map(|before| before.identity)
-    }
-
-    /// The vote account's record.
-    pub fn account(&self) -> Option<&AccountRecord> {
-        self.view.account.as_ref().map(|account| &account.value)
     }
 
     /// Whom the identity's own owner record names.
@@ -93,8 +88,9 @@ impl PromiseStore {
                 self.keys = self.keys.clone().for_account(&account);
                 continue;
             }
+            self.prepare_choice(&view)?;
             if self.follow(&view) {
-                return Ok(view);
+                return self.check_imports().map(|()| view);
             }
         }
     }

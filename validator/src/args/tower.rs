@@ -1,9 +1,10 @@
-//! Flags of `validator tower`.
+//! Flags of `validator vote-history`.
 
 use {
     super::{OutputFormat, StoreArgs},
     clap::{Args, Subcommand, ValueEnum},
     std::path::PathBuf,
+    tandem_tower_storage::ChainFork,
 };
 
 #[derive(Subcommand, Debug)]
@@ -18,6 +19,18 @@ pub enum TowerCommand {
     Verify(TowerVerifyArgs),
     /// Compare two towers: files, or the word `store`
     Diff(TowerDiffArgs),
+    /// Name the chain of a stored vote history whose chain is unknown, when the validator asks for that
+    #[command(
+        after_help = "No vote is changed. If you name the wrong chain, the validator may contradict these votes."
+    )]
+    Assign {
+        /// Proceed although the store names an owner: that node is fenced and stops
+        #[arg(long)]
+        take_from_owner: bool,
+
+        #[command(flatten)]
+        place: TowerPlaceArgs,
+    },
 }
 
 /// Whose promises, and where they are. The store's flags are the validator's own.
@@ -32,12 +45,47 @@ pub struct TowerPlaceArgs {
     pub genesis_hash: Option<String>,
 
     #[command(flatten)]
+    pub chain: ChainArgs,
+
+    #[command(flatten)]
     pub store: StoreArgs,
+}
+
+/// Selects one of the vote histories of a cluster that has restarted with a hard fork.
+#[derive(Args, Debug, Clone, Default)]
+pub struct ChainArgs {
+    /// Slot of the chain's last hard fork, or `none` [default: the chain of the running validator, or else the one in
+    /// which the identity was last used]
+    #[arg(long, value_name = "SLOT")]
+    pub hard_fork: Option<String>,
+
+    /// Shred version of that chain; required with a slot
+    #[arg(long, value_name = "VERSION", requires = "hard_fork")]
+    pub shred_version: Option<u16>,
+}
+
+impl ChainArgs {
+    /// Returns the chain that the flags name, or what is wrong with them.
+    pub fn named(&self) -> Result<Option<ChainFork>, String> {
+        let Some(text) = self.hard_fork.as_deref() else { return Ok(None) };
+        if text == "none" {
+            return Ok(Some(ChainFork::default()));
+        }
+        let slot = text.parse().map_err(|_| format!("--hard-fork {text}: expected a slot or `none`"))?;
+        let version =
+            self.shred_version.ok_or("--hard-fork SLOT needs --shred-version: two restarts can share a slot")?;
+        Ok(Some(ChainFork {
+            last: Some(slot),
+            shred_version: Some(version),
+            is_repeated: true,
+            ..ChainFork::default()
+        }))
+    }
 }
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "For example: validator --ledger ledger tower show --identity validator-keypair.json --tower-storage etcd \
+    after_help = "For example: validator --ledger ledger vote-history show --identity validator-keypair.json --tower-storage etcd \
                   --etcd-endpoint 127.0.0.1:2379 --etcd-cacert-file certs/etcd-ca.pem --etcd-cert-file certs/validator.pem \
                   --etcd-key-file certs/validator-key.pem\nA file store may be looked at while its validator runs."
 )]

@@ -1,5 +1,6 @@
-//! `validator tower`: what the promise store holds for an identity, in and out of it, checked and compared.
+//! `validator vote-history`: what the promise store holds for an identity, in and out of it, checked and compared.
 
+mod assign;
 mod diff;
 mod export;
 mod history;
@@ -7,9 +8,14 @@ mod import;
 mod inherit;
 mod interchange;
 mod show;
+mod source;
 mod verify;
 
-pub use {inherit::inherit_vote_history, verify::freshness};
+pub use {
+    inherit::inherit_vote_history,
+    source::{Chain, Source},
+    verify::freshness,
+};
 
 use {
     super::place::{Access, Place, store_failure},
@@ -32,6 +38,7 @@ pub fn tower(ledger: &Path, command: &TowerCommand) -> Result<(), Failure> {
         TowerCommand::Import(args) => import::import(ledger, args),
         TowerCommand::Verify(args) => verify::verify(ledger, args),
         TowerCommand::Diff(args) => diff::diff(ledger, args),
+        TowerCommand::Assign { take_from_owner, place } => assign::assign(ledger, place, *take_from_owner),
     }
 }
 
@@ -59,7 +66,8 @@ fn read_file(path: &Path, identity: Option<Pubkey>) -> Result<FileTower, Failure
     let bytes = fs::read(&path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
     if bytes.trim_ascii_start().first() == Some(&b'{') {
         return Interchange::read(&bytes, identity).map_err(|reason| {
-            refused(reason).remedy("take it from the node that wrote it: validator promises export --format json FILE")
+            refused(reason)
+                .remedy("take it from the node that wrote it: validator vote-history export --format json FILE")
         });
     }
     if let Some(before) = text_before_json(&bytes) {
@@ -115,8 +123,8 @@ fn slot_or_none(slot: Option<Slot>) -> String {
 }
 
 /// The store's record and watermark.
-fn read_store(place: &Place) -> Result<StoreSnapshot, Failure> {
-    place.open(Access::Look, Pubkey::default())?.read().map_err(|error| store_failure(&error))
+fn read_store(source: &Source) -> Result<StoreSnapshot, Failure> {
+    source.open(Access::Look, Pubkey::default())?.read().map_err(|error| store_failure(&error))
 }
 
 /// Where the file is to go, and what is said of it.
@@ -147,7 +155,7 @@ fn tower_of(place: &Place, snapshot: StoreSnapshot) -> Result<StoredTower, Failu
                 slot_or_none(ballots.newest)
             ),
         )
-        .remedy("see what is on record with `validator promises show`"));
+        .remedy("see what is on record with `validator vote-history show`"));
     }
     snapshot.tower.ok_or_else(|| no_tower(place))
 }

@@ -1,5 +1,8 @@
 //! What an identity has promised under Alpenglow: each tool that knows towers knows it too.
 
+#[path = "promises/chains.rs"]
+mod chains;
+
 use {
     super::*,
     tandem_bls::{VoteHistory, history_file_name},
@@ -46,6 +49,13 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     let written = VoteHistory::read(&fs::read(&file).unwrap(), &identity(&bench)).unwrap();
     assert_eq!(written.newest(), Some(ended_at));
     assert!(bench.text("promises import -l @ledger + -i @i.json @backup").contains("nothing was written"));
+
+    // Without the store's flags, no command falls back to a file store.
+    for command in ["show", "verify", "export @back/", "import --vote-account @v.json @backup"] {
+        let line = format!("promises {command} -l @ledger -i @i.json");
+        bench.fails(&line, REFUSED, &["in etcd", "--tower-storage etcd"]);
+    }
+    assert!(!bench.path("ledger/tower-store").exists() && !bench.path("back").exists());
 
     // As agave leaves it, into a store that knows nothing.
     let other = "-l @ledger --tower @other";

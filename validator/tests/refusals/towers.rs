@@ -35,7 +35,7 @@ fn a_cluster_of_alpenglow_takes_no_tower() {
     let bench = empty_bench();
     bench.make_genesis("ledger", "--alpenglow");
     write_tower(&bench, &[(902, 1)], 901);
-    bench.fails("-l @ledger tower import @tower.bin", REFUSED, &["Alpenglow since its genesis", "promises show"]);
+    bench.fails("-l @ledger tower import @tower.bin", REFUSED, &["Alpenglow since its genesis", "vote-history show"]);
     assert!(bench.json("-l @ledger promises show -i @i.json")["owner"].is_null(), "nothing was claimed for it");
 }
 

@@ -19,7 +19,10 @@ use {
         agave_keys::{AgaveView, instance_value, true_owner},
         keys::Keys,
         kv::{Compare, Op, Revision},
-        records::{ACCOUNT_SHAPE, AccountRecord, FORKED_ACCOUNT_SHAPE, LogRecord, OwnerRecord, Record},
+        records::{
+            ACCOUNT_SHAPE, AccountRecord, ChainKey, ChainRecord, FORKED_ACCOUNT_SHAPE, LogRecord, OwnerRecord,
+            REPEATED_FORK_ACCOUNT_SHAPE, Record,
+        },
     },
     tandem_types::{Pubkey, Slot, Term},
 };
@@ -118,6 +121,7 @@ pub struct Succession {
     before: Option<Before>,
     /// As [`AccountRecord::forks`].
     forks: Vec<Option<Slot>>,
+    chains: Vec<ChainRecord>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -146,13 +150,14 @@ impl Succession {
             view.before.as_ref().and_then(|before| before.owner.as_ref()).map_or(Term(0), |owner| owner.value.term);
         let term_seen = view.term().max(spoke).max(owned);
         let forks = view.account.as_ref().map_or_else(Vec::new, |account| account.value.forks.clone());
+        let chains = view.account.as_ref().map_or_else(Vec::new, |account| account.value.chains.clone());
         let account = revision_of(view.account.as_ref());
-        Self { identity, account, term_seen, tower, before: view.before.clone(), forks }
+        Self { identity, account, term_seen, tower, before: view.before.clone(), forks, chains }
     }
 
     /// The same claim, for an account that has a record for each of these chains.
-    pub fn among(self, forks: Vec<Option<Slot>>) -> Self {
-        Self { forks, ..self }
+    pub fn among(self, chains: Vec<ChainRecord>) -> Self {
+        Self { forks: chains.iter().map(|chain| chain.fork).collect(), chains, ..self }
     }
 
     pub(super) fn compares(&self, keys: &Keys) -> Vec<Compare> {
@@ -190,8 +195,13 @@ impl Succession {
         };
         let tower_of = tower_of.filter(|signer| *signer != self.identity);
         let (identity, term, instance, nonce) = (self.identity, owner.term, owner.instance, owner.nonce);
-        let forks = self.forks.clone();
-        let shape = if forks.len() > 1 { FORKED_ACCOUNT_SHAPE } else { ACCOUNT_SHAPE };
-        AccountRecord { shape, identity, term, instance, nonce, tower_of, forks }
+        let (forks, chains) = (self.forks.clone(), self.chains.clone());
+        let is_repeated = (0..chains.len()).any(|index| ChainKey::of(&chains, index).shred_version.is_some());
+        let shape = match forks.len() {
+            _ if is_repeated => REPEATED_FORK_ACCOUNT_SHAPE,
+            0 | 1 => ACCOUNT_SHAPE,
+            _ => FORKED_ACCOUNT_SHAPE,
+        };
+        AccountRecord { shape, identity, term, instance, nonce, tower_of, forks, chains }
     }
 }

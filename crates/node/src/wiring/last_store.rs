@@ -2,15 +2,12 @@
 //! would open an empty folder beside a pair that shares an etcd: a store that fences nobody, and a twin (I7). The folder remembers.
 
 use {
-    std::{
-        collections::BTreeMap,
-        fs, io,
-        path::{Path, PathBuf},
-    },
+    std::{fs::File, path::Path},
     tandem_env::{
         exit::{Failure, Status},
         write_durably,
     },
+    tandem_tower_storage::{LastRun, LastStores},
     tandem_types::Pubkey,
 };
 
@@ -40,18 +37,14 @@ impl Kind {
 /// To be called before the identity's store is opened. From etcd to a folder only when the operator has said so (`--leave-etcd`). The
 /// caller holds the ledger's lock.
 pub fn check(ledger: &Path, identity: &Pubkey, kind: Kind, leave_etcd: bool) -> Result<Change, Failure> {
-    let path = file_of(ledger);
-    let mut known = match fs::read_to_string(&path) {
-        Ok(text) => parse(&text),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-        // What cannot be read may say etcd.
-        Err(error) => {
-            return Err(Failure::failed(format!("reading {}: {error}", path.display()))
-                .remedy("let this user read and write it; it says which store the identity was last used with"));
-        }
-    };
+    let path = LastStores::path(ledger);
+    // A file that cannot be read may say etcd.
+    let mut known = LastStores::read(ledger).map_err(|error| {
+        Failure::failed(format!("reading {}: {error}", path.display()))
+            .remedy("let this user read and write it; it says which store the identity was last used with")
+    })?;
     let name = identity.to_string();
-    let last = known.get(&name).map(String::as_str);
+    let last = known.0.get(&name).map(String::as_str);
     if last == Some(kind.name()) {
         return Ok(Change::None);
     }
@@ -63,32 +56,25 @@ pub fn check(ledger: &Path, identity: &Pubkey, kind: Kind, leave_etcd: bool) -> 
         ))
         .remedy(
             "add --tower-storage etcd and its --etcd flags; or, if no machine uses that etcd for this identity any more, \
-             bring its tower (`validator promises export`, `promises import`) and add --leave-etcd once",
+             move its votes (`validator vote-history export`, then `import --tower DIR`) and add --leave-etcd once",
         ));
     }
-    known.insert(name, kind.name().to_owned());
-    let text: String = known.iter().map(|(identity, kind)| format!("{identity} {kind}\n")).collect();
-    write_durably(&path, text.as_bytes()).map_err(|error| Failure::caused(Status::Failed, &error))?;
+    known.0.insert(name, kind.name().to_owned());
+    write_durably(&path, known.encode().as_bytes()).map_err(|error| Failure::caused(Status::Failed, &error))?;
     Ok(change)
 }
 
-fn file_of(ledger: &Path) -> PathBuf {
-    ledger.join("tower-storage")
-}
-
-/// A line that is none is passed over; one that names a store we do not know is not the file store.
-fn parse(text: &str) -> BTreeMap<String, String> {
-    let line = |line: &str| {
-        let (identity, kind) = line.split_once(' ')?;
-        identity.parse::<Pubkey>().ok()?;
-        Some((identity.to_owned(), kind.trim().to_owned()))
-    };
-    text.lines().filter_map(line).collect()
+/// Tells tools which chain and which file store this validator uses. It counts as running while the result is open.
+pub fn announce(ledger: &Path, run: &LastRun) -> Result<File, Failure> {
+    let path = LastRun::path(ledger);
+    write_durably(&path, &run.encode()).map_err(|error| Failure::caused(Status::Failed, &error))?;
+    let locked = File::open(&path).and_then(|file| file.lock().map(|()| file));
+    locked.map_err(|error| Failure::failed(format!("locking {}: {error}", path.display())))
 }
 
 #[cfg(test)]
 mod tests {
-    use {super::*, tempfile::TempDir};
+    use {super::*, std::fs, tempfile::TempDir};
 
     #[test]
     fn a_folder_that_was_used_with_etcd_is_not_opened_with_a_file_unless_told_so() {
@@ -115,10 +101,10 @@ mod tests {
     fn what_is_damaged_or_of_the_future_is_no_leave() {
         let folder = TempDir::new().expect("a folder");
         let identity = Pubkey::new_from_array([7; 32]);
-        fs::write(file_of(folder.path()), format!("junk\n\n{identity} consul\nx etcd\n")).expect("written");
+        fs::write(LastStores::path(folder.path()), format!("junk\n\n{identity} consul\nx etcd\n")).expect("written");
         check(folder.path(), &identity, Kind::File, false).expect_err("a store we do not know");
-        fs::remove_file(file_of(folder.path())).expect("removed");
-        fs::create_dir(file_of(folder.path())).expect("a folder in its place");
+        fs::remove_file(LastStores::path(folder.path())).expect("removed");
+        fs::create_dir(LastStores::path(folder.path())).expect("a folder in its place");
         let failure = check(folder.path(), &identity, Kind::Etcd, false).expect_err("no file");
         assert!(failure.what.contains("tower-storage") && failure.remedy.is_some(), "{failure}");
     }

@@ -49,14 +49,18 @@ pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failur
     }
 }
 
-/// Whose record of ballots counts here.
-pub fn fork_of(root: &Bank, begins_after: Option<Slot>) -> ChainFork {
-    if !root.is_alpenglow() {
-        return ChainFork::default();
+/// Returns the chain whose vote history binds this validator.
+pub fn fork_of(root: &Bank, begins_after: Option<Slot>, shred_version: u16) -> ChainFork {
+    let forks = root.hard_forks();
+    let mut forks = forks.iter().rev();
+    let Some(&(last, count)) = forks.next().filter(|_| root.is_alpenglow()) else { return ChainFork::default() };
+    ChainFork {
+        last: Some(last),
+        previous: forks.next().map(|(slot, _)| *slot),
+        is_new: begins_after == Some(last),
+        shred_version: Some(shred_version),
+        is_repeated: count > 1,
     }
-    let mut forks = root.hard_forks().into_iter().map(|(slot, _)| slot).rev();
-    let last = forks.next();
-    ChainFork { last, previous: forks.next(), is_new: last.is_some() && last == begins_after }
 }
 
 /// Blocks after the root that were sent in another version: the cluster has given them up, and may make others in their slots.

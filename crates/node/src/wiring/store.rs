@@ -10,7 +10,7 @@ use {
         topology::RoleInput,
     },
     std::{
-        path::PathBuf,
+        path::{Path, PathBuf},
         sync::{Arc, atomic::AtomicU64},
         time::Duration,
     },
@@ -25,7 +25,7 @@ use {
         Keys,
         kv::{Kv, Op, Txn},
     },
-    tandem_tower_storage::{ChainFork, FileKv, Limits, Opening, PromiseStore, SystemPace},
+    tandem_tower_storage::{ChainFork, FileKv, LastRun, Limits, Opening, PromiseStore, SystemPace},
     tandem_types::{Hash, InstanceId, Pubkey},
 };
 
@@ -104,6 +104,14 @@ impl Store {
         }
     }
 
+    /// Returns the folder of a file store that is not in its default place.
+    fn custom_folder(&self, ledger: &Path) -> Option<String> {
+        let Store::File(folder) = self else { return None };
+        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let folder = absolute(folder);
+        (folder != absolute(&ledger.join("tower-store"))).then(|| folder.display().to_string())
+    }
+
     /// How the promise stage opens the store of an identity.
     pub fn opener(
         &self,
@@ -115,6 +123,13 @@ impl Store {
         let limits = Limits { call_deadline: CALL_DEADLINE, write_timeout: config.roles.write_timeout };
         let place = self.clone();
         let (ledger, leave_etcd) = (config.ledger.clone(), config.leave_etcd);
+        let run = LastRun {
+            genesis_hash: genesis_hash.to_string(),
+            chain: fork,
+            store_folder: self.custom_folder(&ledger),
+            is_running: true,
+        };
+        let mut announcement = None;
         Box::new(move |identity| {
             let kind = match &place {
                 Store::File(_) => last_store::Kind::File,
@@ -145,18 +160,21 @@ impl Store {
                     last_store::Change::OtherKind => store.remember(&known.of_another_store()),
                 }
             }
+            if announcement.is_none() {
+                announcement = Some(last_store::announce(&ledger, &run)?);
+            }
             first_look(&mut store, known.is_some())?;
             Ok((store, memory))
         })
     }
 
     /// Where `validator failover` reads and writes. Nothing with a store that no other machine shares.
-    pub fn desk(&self, genesis_hash: Hash, whose: Whose, config: &Config) -> Option<Desk> {
+    pub fn desk(&self, (genesis_hash, fork): (Hash, ChainFork), whose: Whose, config: &Config) -> Option<Desk> {
         match self {
             Store::File(_) => None,
             Store::Etcd { kv, .. } => {
                 let (vote_account, host) = (config.vote_account.filter(|_| config.voting), config.roles.host.clone());
-                Some(Desk { kv: kv.clone(), genesis_hash, whose, vote_account, host })
+                Some(Desk { kv: kv.clone(), genesis_hash, chain: Some(fork), whose, vote_account, host })
             }
         }
     }

@@ -267,7 +267,7 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         identity: store.identity,
         vote_account: store.vote_account,
         finds_account: store.finds_account,
-        chain: store.chain,
+        chain: store.chain.clone(),
         instance: store.instance,
         limits: store.limits,
         knowledge: store.knowledge,

@@ -3,10 +3,10 @@
 use {
     super::{Finding, Patient},
     crate::{
-        args::TowerPlaceArgs,
+        args::{TowerPlaceArgs, TowerStorageKind},
         commands::{
             place::{Access, Place, address},
-            tower::{describe, subject_of},
+            tower::{Chain, Source, describe, subject_of},
         },
     },
     tandem_env::wall_clock,
@@ -17,12 +17,21 @@ use {
 /// What is on record, if there is anything, and it can be trusted.
 pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>) -> Option<StoreSnapshot> {
     let run = &patient.run.with_cluster_defaults();
-    let args =
-        TowerPlaceArgs { identity: None, genesis_hash: run.expected_genesis_hash.clone(), store: run.store.clone() };
+    let mut store = run.store.clone();
+    if run.leave_etcd && store.tower_storage == TowerStorageKind::File {
+        store.tower.get_or_insert_with(|| patient.ledger.join("tower-store"));
+    }
+    let genesis_hash = run.expected_genesis_hash.clone();
+    let args = TowerPlaceArgs { identity: None, genesis_hash, chain: Default::default(), store };
     // What is wrong with the flag is said where the keys are looked at.
     let account = run.vote_account.as_deref().and_then(|text| address("--vote-account", text).ok());
     let opened = Place::of(&patient.ledger, &args, identity)
-        .and_then(|place| place.open(Access::Look, account.unwrap_or_default()));
+        .and_then(|place| Source::find(&patient.ledger, &args, place))
+        .and_then(|source| {
+            let store = source.open(Access::Look, account.unwrap_or_default())?;
+            // The doctor must see what the running validator sees, including an import that it refuses.
+            Ok(if let Chain::Running(chain) = source.chain { store.in_chain(chain) } else { store })
+        });
     let mut store = match opened {
         Ok(store) => store,
         Err(failure) => {
@@ -37,7 +46,7 @@ pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>
             Some(snapshot).filter(|snapshot| snapshot.record().is_some())
         }
         Err(error) => {
-            let remedy = "validator promises verify says more; delete nothing in the store";
+            let remedy = "validator vote-history verify says more; delete nothing in the store";
             findings.push(Finding::fail("promises", store.describe(), error, remedy));
             None
         }
@@ -72,7 +81,7 @@ fn judge(snapshot: &StoreSnapshot, identity: Pubkey, findings: &mut Vec<Finding>
             "record",
             format!("no votes of {identity}"),
             "either it never voted through this store, or this is the wrong store or genesis",
-            "if it has voted elsewhere under Tower BFT: validator promises import tower-1_9-<identity>.bin",
+            "if it has voted elsewhere under Tower BFT: validator vote-history import tower-1_9-<identity>.bin",
         ),
         Some(record) => Finding::ok(subject_of(record), describe(record, snapshot.signed_by.unwrap_or(identity))),
     });

@@ -1,7 +1,7 @@
-//! `validator promises diff`.
+//! `validator vote-history diff`.
 
 use {
-    super::{named_identity, read_file, read_store, tower_of},
+    super::{Source, named_identity, read_file, read_store, tower_of},
     crate::{args::TowerDiffArgs, commands::place::Place},
     serde_json::json,
     std::path::Path,
@@ -25,7 +25,8 @@ pub fn diff(ledger: &Path, args: &TowerDiffArgs) -> Result<(), Failure> {
             Some(identity) => Place::of(ledger, &args.place, identity)?,
             None => Place::new(ledger, &args.place)?,
         };
-        *tower = Some(tower_of(&place, read_store(&place)?)?);
+        let source = Source::find(ledger, &args.place, place)?;
+        *tower = Some(tower_of(&source.place, read_store(&source)?)?);
     }
     let [Some(first), Some(second)] = towers else {
         return Err(Failure::usage("two towers are compared").remedy("name two files, or a file and the word store"));

@@ -1,7 +1,7 @@
-//! `validator promises export`.
+//! `validator vote-history export`.
 
 use {
-    super::{Interchange, history, no_tower, write_file},
+    super::{Interchange, Source, history, no_tower, write_file},
     crate::{
         args::{TowerExportArgs, TowerFormat},
         commands::place::{Access, Place, address, store_failure},
@@ -14,16 +14,18 @@ use {
 };
 
 pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
-    let place = Place::new(ledger, &args.place)?;
+    let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
+    let place = &source.place;
     let vote_account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
-    let mut store = place.open(Access::Look, vote_account.unwrap_or_default())?;
+    let mut store = source.open(Access::Look, vote_account.unwrap_or_default())?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
+    source.check_export(&mut store, &snapshot)?;
     let is_owned = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
     if let Some(Record::Ballots(_)) = snapshot.record() {
-        history::export(&place, args, &mut store)?;
+        history::export(place, args, &mut store)?;
     } else {
         signed_by(&snapshot, place.identity)?;
-        let tower = snapshot.tower.as_ref().ok_or_else(|| no_tower(&place))?;
+        let tower = snapshot.tower.as_ref().ok_or_else(|| no_tower(place))?;
         let watermark = snapshot.window.map(|window| window.watermark);
         let name = tower_file::file_name(&place.identity);
         let (name, bytes) = match args.format {
@@ -47,7 +49,7 @@ fn signed_by(snapshot: &StoreSnapshot, identity: Pubkey) -> Result<(), Failure> 
     Err(Failure::refused(format!(
         "the newest tower of this vote account is signed by identity {signer}, not by {identity}"
     ))
-    .remedy(format!("the vote account changed its identity: validator promises export --identity {signer}")))
+    .remedy(format!("the vote account changed its identity: validator vote-history export --identity {signer}")))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Agave's vote history, in and out of the store: what a tower file is under Tower BFT.
 
 use {
-    super::{slot_or_none, write_file},
+    super::{Chain, Source, slot_or_none, write_file},
     crate::{
         args::{TowerExportArgs, TowerFormat, TowerImportArgs},
         commands::{
@@ -14,7 +14,7 @@ use {
     tandem_bls::{Ballot, HistoryError, VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_identity::signed_history,
-    tandem_tower_storage::{PromiseStore, Recorded, StoreSnapshot},
+    tandem_tower_storage::{PromiseStore, Recorded, StoreSnapshot, chain_flags},
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey},
 };
 
@@ -64,9 +64,9 @@ pub fn export(place: &Place, args: &TowerExportArgs, store: &mut PromiseStore) -
 /// Puts it on record, unless that is newer.
 pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> Result<(), Failure> {
     let identity = history.node;
-    let place = Place::of(ledger, &args.place, identity)?;
+    let source = Source::find(ledger, &args.place, Place::of(ledger, &args.place, identity)?)?;
     let account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
-    let mut store = place.open(Access::Write, account.unwrap_or_default())?;
+    let mut store = source.open(Access::Write, account.unwrap_or_default())?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     if store.vote_account().is_none() {
         return Err(Failure::usage(format!(
@@ -74,13 +74,15 @@ pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> R
         ))
         .remedy("name it with --vote-account"));
     }
+    source.check_import(&mut store, history)?;
     let recorded = store.look_at_ballots().map_err(|error| store_failure(&error))?.unwrap_or_default();
-    let is_there = is_there(&recorded, history, args)?;
+    // An import that names its chain claims even if the votes are there, because the claim records the name.
+    let is_there = is_there(&recorded, history, args)? && !matches!(source.chain, Chain::Named(_));
     let newest = history.newest();
     let term = if is_there {
         snapshot.owner.as_ref().map_or(0, |owner| owner.term.0)
     } else {
-        super::import::may_claim(&snapshot, args)?;
+        super::import::may_claim(&snapshot, args.take_from_owner)?;
         write(&mut store, &snapshot, history)?
     };
     if args.format.json() {
@@ -95,6 +97,12 @@ pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> R
             "Imported the vote history of {identity} (last vote {}) under term {term}, and gave the identity back",
             slot_or_none(newest)
         );
+    }
+    if let Chain::Named(chain) | Chain::Running(chain) = source.chain
+        && chain.last.is_some()
+        && !args.format.json()
+    {
+        println!("The votes belong to the chain `{}`", chain_flags(chain.last, chain.shred_version));
     }
     Ok(())
 }

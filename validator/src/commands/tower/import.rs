@@ -1,7 +1,7 @@
-//! `validator promises import`: a claim, a record under its fence, a release. Never a plain write.
+//! `validator vote-history import`: a claim, a record under its fence, a release. Never a plain write.
 
 use {
-    super::{FileTower, history, named_identity, read_file, slot_or_none},
+    super::{FileTower, Source, history, named_identity, read_file, slot_or_none},
     crate::{
         args::TowerImportArgs,
         commands::place::{Access, Place, store_failure},
@@ -15,8 +15,8 @@ use {
     tandem_fence::records::Preference,
     tandem_genesis::Genesis,
     tandem_tower_storage::{
-        Claim, ClaimError, ClaimRequest, PromiseStore, Record, RecordError, Relation, StoreSnapshot, StoredTower,
-        relation,
+        Claim, ClaimError, ClaimRequest, IMPORT_HOST, PromiseStore, Record, RecordError, Relation, StoreSnapshot,
+        StoredTower, relation,
     },
     tandem_types::{Pubkey, Slot, Term},
 };
@@ -27,7 +27,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
         return history::import(ledger, args, &history);
     }
     let file = read_file(&args.file, identity)?;
-    let place = Place::of(ledger, &args.place, file.identity)?;
+    let Source { place, .. } = Source::find(ledger, &args.place, Place::of(ledger, &args.place, file.identity)?)?;
     if let Some(other) = file.genesis_hash.filter(|found| *found != place.genesis_hash) {
         return Err(Failure::refused(format!(
             "{} is of the cluster with genesis {other}, this store's keys are for {}",
@@ -44,7 +44,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
     let term = if is_there {
         snapshot.owner.as_ref().map_or(Term(0), |owner| owner.term)
     } else {
-        may_claim(&snapshot, args)?;
+        may_claim(&snapshot, args.take_from_owner)?;
         write(&mut store, &snapshot, &file)?
     };
     let last = file.tower.last_slot();
@@ -72,7 +72,7 @@ fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &T
         return Ok(());
     };
     Err(Failure::refused(format!("{} is a tower of {}, and {why}", args.file.display(), place.identity))
-        .remedy("nothing needs to be brought: what is on record is shown by `validator promises show`"))
+        .remedy("nothing needs to be brought: what is on record is shown by `validator vote-history show`"))
 }
 
 /// The watermark is the one thing in a file that nobody has signed, and it never goes down again: one that is far off would end the identity's
@@ -86,7 +86,7 @@ fn believable(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
          would ever be made again",
         args.file.display()
     ))
-    .remedy("take the file again from the node that wrote it (validator promises export --format json FILE); nothing was written"))
+    .remedy("take the file again from the node that wrote it (validator vote-history export --format json FILE); nothing was written"))
 }
 
 /// Whether the store has this tower. Refused, if it has one that the file may not replace.
@@ -107,14 +107,14 @@ fn is_there(stored: Option<&StoredTower>, file: &FileTower, args: &TowerImportAr
             "{name} and the store's tower cannot come from one voter: {why}"
         ))
         .remedy(
-            "find out which machine voted what (validator promises diff) and wait until the lockouts of both have passed",
+            "find out which machine voted what (validator vote-history diff) and wait until the lockouts of both have passed",
         )),
     }
 }
 
-pub(super) fn may_claim(snapshot: &StoreSnapshot, args: &TowerImportArgs) -> Result<(), Failure> {
+pub(super) fn may_claim(snapshot: &StoreSnapshot, take_from_owner: bool) -> Result<(), Failure> {
     match snapshot.owner.as_ref().filter(|owner| !owner.released) {
-        Some(owner) if !args.take_from_owner => Err(Failure::refused(format!(
+        Some(owner) if !take_from_owner => Err(Failure::refused(format!(
             "{} owns the identity (term {}): an import would fence it",
             owner.host, owner.term
         ))
@@ -133,7 +133,7 @@ pub(super) fn claim(
         owner_revision: snapshot.owner_revision,
         term_seen: snapshot.owner.as_ref().map_or(Term(0), |owner| owner.term),
         previous_host: snapshot.owner.as_ref().map(|owner| owner.host.clone()),
-        host: "validator promises import".to_owned(),
+        host: IMPORT_HOST.to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         standby_identity: Pubkey::default().to_string(),
         preference: Preference::Secondary,
@@ -180,7 +180,7 @@ fn claim_failure(error: ClaimError) -> Failure {
         ClaimError::TowerMissing { .. } => Status::TowerMissing,
         ClaimError::Quarantined { .. } => Status::Refused,
     };
-    Failure::caused(status, &error).remedy("see who owns it now with `validator promises show`, and ask again")
+    Failure::caused(status, &error).remedy("see who owns it now with `validator vote-history show`, and ask again")
 }
 
 pub(super) fn record_failure(error: &RecordError) -> Failure {
@@ -197,5 +197,5 @@ pub(super) fn record_failure(error: &RecordError) -> Failure {
         | RecordError::NoKey { .. }
         | RecordError::SlotNotAboveWatermark { .. } => Status::Refused,
     };
-    Failure::caused(status, error).remedy("see what the store holds with `validator promises show`")
+    Failure::caused(status, error).remedy("see what the store holds with `validator vote-history show`")
 }

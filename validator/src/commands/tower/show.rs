@@ -1,25 +1,55 @@
-//! `validator promises show`.
+//! `validator vote-history show`.
 
 use {
-    super::read_store,
-    crate::{args::TowerShowArgs, commands::place::Place},
+    super::{Source, slot_or_none},
+    crate::{
+        args::TowerShowArgs,
+        commands::place::{Access, Place, store_failure},
+    },
     serde_json::{Value, json},
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},
-    tandem_tower_storage::{StoreSnapshot, StoredTower},
-    tandem_types::Slot,
+    tandem_tower_storage::{StoreSnapshot, StoredChain, StoredTower, chain_flags},
+    tandem_types::{Pubkey, Slot},
 };
 
 pub fn show(ledger: &Path, args: &TowerShowArgs) -> Result<(), Failure> {
-    let place = Place::new(ledger, &args.place)?;
-    let snapshot = read_store(&place)?;
-    let value = describe(&place, &snapshot);
+    let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
+    let mut store = source.open(Access::Look, Pubkey::default())?;
+    let snapshot = store.read().map_err(|error| store_failure(&error))?;
+    let chains = store.chains().map_err(|error| store_failure(&error))?;
+    let mut value = describe(&source.place, &snapshot);
+    value["chains"] = chains.iter().map(describe_chain).collect();
     if args.format.json() {
         println!("{value}");
     } else {
         print(&value);
+        print_chains(&chains);
     }
     Ok(())
+}
+
+fn describe_chain(chain: &StoredChain) -> Value {
+    json!({
+        "hardFork": chain.fork,
+        "shredVersion": chain.shred_version,
+        "lastVote": chain.last_vote,
+        "shown": chain.is_selected,
+        "lastUsed": chain.is_current,
+    })
+}
+
+/// Lists the chains, unless the cluster has never had a hard fork.
+fn print_chains(chains: &[StoredChain]) {
+    if chains.iter().all(|chain| chain.fork.is_none()) {
+        return;
+    }
+    for chain in chains {
+        let flags = chain_flags(chain.fork, chain.shred_version);
+        let used = if chain.is_current { ", last used" } else { "" };
+        let shown = if chain.is_selected { ", shown above" } else { "" };
+        println!("Chain:      {flags}: last vote {}{used}{shown}", slot_or_none(chain.last_vote));
+    }
 }
 
 fn describe(place: &Place, snapshot: &StoreSnapshot) -> Value {

@@ -1,7 +1,7 @@
-//! `validator promises verify`.
+//! `validator vote-history verify`.
 
 use {
-    super::{FileTower, describe, named_identity, read_file, slot_or_none, subject_of},
+    super::{FileTower, Source, describe, named_identity, read_file, slot_or_none, subject_of},
     crate::{
         args::TowerVerifyArgs,
         commands::{
@@ -48,8 +48,9 @@ fn stored(
     args: &TowerVerifyArgs,
     findings: &mut Vec<Finding>,
 ) -> Result<Option<(Pubkey, Option<Slot>)>, Failure> {
-    let place = Place::new(ledger, &args.place)?;
-    let mut store = place.open(Access::Look, Pubkey::default())?;
+    let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
+    let place = &source.place;
+    let mut store = source.open(Access::Look, Pubkey::default())?;
     match store.read() {
         Ok(snapshot) => {
             if let Some(record) = snapshot.record() {
@@ -65,7 +66,8 @@ fn stored(
             ));
         }
         Err(error) => {
-            let remedy = "validator promises diff store FILE, with the last tower you exported; do not delete anything";
+            let remedy =
+                "validator vote-history diff store FILE, with the last tower you exported; do not delete anything";
             findings.push(Finding::fail("tower", store.describe(), error, remedy));
         }
     }

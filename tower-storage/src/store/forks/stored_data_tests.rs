@@ -1,13 +1,14 @@
 //! Opens stores and `Known` files in the exact format of version 5d4af12, which keyed chains by hard fork slot alone.
 
 use {
-    super::{
-        ballot_tests::{A, refused},
-        tests::claim,
-        *,
-    },
+    super::tests::{BEFORE, RESTARTED},
     crate::{
         FileKv, FileLook,
+        store::{
+            ballot_tests::{A, refused},
+            tests::claim,
+            *,
+        },
         testing::{FakePace, SharedKv, TestSigner, open, vote_account},
         tower::TowerSigner,
     },
@@ -15,8 +16,6 @@ use {
     tandem_bls::Ballot::{Notarize, Skip},
 };
 
-const FIRST: ChainFork = ChainFork { last: None, previous: None, is_new: false };
-const RESTARTED: ChainFork = ChainFork { last: Some(20), previous: None, is_new: true };
 const INSTANCE: &str = "01010101010101010101010101010101";
 const REVISION: u64 = 9;
 
@@ -55,7 +54,7 @@ pub(super) fn stored_by_5d4af12() -> SharedKv {
 }
 
 fn assert_both_chains_bind(open: impl Fn(u8) -> PromiseStore) {
-    for (node, chain, slot, watermark) in [(2, RESTARTED, 22, 21), (3, FIRST, 30, 29), (4, RESTARTED, 22, 21)] {
+    for (node, chain, slot, watermark) in [(2, RESTARTED, 22, 21), (3, BEFORE, 30, 29), (4, RESTARTED, 22, 21)] {
         let mut store = open(node).in_chain(chain);
         assert_eq!(claim(&mut store).window.map(|window| window.watermark), Some(watermark));
         assert_eq!(store.open_ballots(0).unwrap().ballots, [Skip { slot }]);

@@ -1,0 +1,105 @@
+//! Holds the rules that pick a chain from the vote account's record. They do no I/O.
+
+use {
+    super::{ChainFork, IMPORT_HOST, User},
+    tandem_fence::{ballots::BallotHead, protocol::StoreView, records::ChainRecord},
+    tandem_types::Slot,
+};
+
+/// The chain that a user of the store gets.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Resolved {
+    /// The list as this user's claim would leave it. It is empty as long as nobody has named a chain.
+    pub chains: Vec<ChainRecord>,
+    /// The position of the user's chain in the list.
+    pub index: usize,
+    /// The last vote of an unnamed import that begins before the restart under way and ends after it.
+    pub undecided_import: Option<Slot>,
+}
+
+impl ChainFork {
+    /// Returns whether `chain` is this chain, and not just possibly so.
+    pub(super) fn is_certainly(&self, chain: &ChainRecord) -> bool {
+        chain.fork == self.last && (self.last.is_none() || chain.shred_version == self.shred_version)
+    }
+
+    /// Finds this chain in the list. A history of unknown shred version is shared by all chains at its slot.
+    fn position(&self, chains: &[ChainRecord]) -> Option<usize> {
+        let may_be = |chain: &ChainRecord| {
+            chain.fork == self.last && (chain.shred_version.is_none() || self.shred_version.is_none())
+        };
+        chains.iter().position(|chain| self.is_certainly(chain)).or_else(|| chains.iter().position(may_be))
+    }
+}
+
+/// Returns the chains that the store lists. A claim by an older version keeps only their hard fork slots.
+pub(super) fn listed(view: &StoreView) -> Vec<ChainRecord> {
+    let Some(account) = view.account.as_ref().map(|account| &account.value) else { return Vec::new() };
+    if !account.chains.is_empty() {
+        return account.chains.clone();
+    }
+    let mut chains: Vec<_> =
+        account.forks.iter().map(|fork| ChainRecord { fork: *fork, ..ChainRecord::default() }).collect();
+    // An older version always imported into the last chain of the list.
+    if let Some(last) = chains.last_mut() {
+        last.is_unconfirmed = view.owner.as_ref().is_some_and(|owner| owner.value.host == IMPORT_HOST);
+    }
+    chains
+}
+
+/// Returns the position of the chain in which the identity was last claimed or, failing that, last voted.
+pub(super) fn current(chains: &[ChainRecord], heads: &[Option<BallotHead>]) -> usize {
+    let term = |index: &usize| heads.get(*index).copied().flatten().map(|head| head.term);
+    chains.iter().position(|chain| chain.is_current).or_else(|| (0..chains.len()).max_by_key(term)).unwrap_or(0)
+}
+
+/// Picks the chain of `user`. `saw_later_chain` says that this machine has used keys with a suffix before.
+pub(super) fn resolve(user: User, view: &StoreView, heads: &[Option<BallotHead>], saw_later_chain: bool) -> Resolved {
+    let mut chains = listed(view);
+    let (own, is_validator) = match user {
+        User::Validator(own) => (own, true),
+        User::Tool(own) | User::Follower(own) => (own, false),
+        User::ToolWithoutChain => {
+            let index = current(&chains, heads);
+            if let Some(chain) = chains.get_mut(index) {
+                chain.is_unconfirmed = true;
+            }
+            return Resolved { chains, index, undecided_import: None };
+        }
+    };
+    for chain in &mut chains {
+        chain.is_current = false;
+        // An operator who names a chain settles where the imported votes belong.
+        chain.is_unconfirmed &= !matches!(user, User::Tool(_));
+    }
+
+    // Without a list, votes under the keys without a suffix come from an import that named no chain.
+    let mut unnamed = heads.first().copied().flatten().filter(|_| chains.is_empty());
+    if let Some(fork) = own.last.filter(|_| chains.is_empty()) {
+        let ends_before_fork = |head: BallotHead| head.closed <= fork && head.newest <= Some(fork);
+        if unnamed.map_or(own.is_new || saw_later_chain, ends_before_fork) {
+            let is_unconfirmed = unnamed.take().is_some();
+            let earlier = ChainRecord { fork: own.previous, is_import_only: true, ..ChainRecord::default() };
+            chains.push(ChainRecord { is_unconfirmed, ..earlier });
+        }
+    }
+    let adopted_in_restart = unnamed.filter(|_| is_validator && own.is_new);
+
+    let index = own.position(&chains).unwrap_or_else(|| {
+        let new = ChainRecord { fork: own.last, shred_version: own.shred_version, ..ChainRecord::default() };
+        chains.push(ChainRecord { is_import_only: true, ..new });
+        chains.len() - 1
+    });
+    // A history without a shred version is this chain's own unless another restart may have used the slot: the hard
+    // fork was applied twice, or the history followed another chain than this one does.
+    let has_same_parent = index == 0 || chains[index - 1].fork == own.previous;
+    let chain = &mut chains[index];
+    chain.is_current = true;
+    if !own.is_repeated && (has_same_parent || matches!(user, User::Tool(_))) {
+        chain.shred_version = chain.shred_version.or(own.shred_version);
+    }
+    chain.is_import_only &= !is_validator;
+    chain.is_unconfirmed = matches!(user, User::Follower(_));
+    let undecided_import = adopted_in_restart.filter(|head| Some(head.closed) < own.last).and_then(|head| head.newest);
+    Resolved { chains, index, undecided_import }
+}

@@ -1,0 +1,41 @@
+//! `validator vote-history assign` names the chain of a stored history whose chain is unknown. It changes no vote.
+
+use {
+    super::{
+        import, slot_or_none,
+        source::{Chain, Source},
+    },
+    crate::{
+        args::TowerPlaceArgs,
+        commands::place::{Access, Place, store_failure},
+    },
+    std::path::Path,
+    tandem_env::{exit::Failure, wall_clock},
+    tandem_tower_storage::{ChainFork, chain_flags},
+    tandem_types::Pubkey,
+};
+
+/// Records the chain that the flags name, under a claim of its own.
+pub fn assign(ledger: &Path, args: &TowerPlaceArgs, take_from_owner: bool) -> Result<(), Failure> {
+    let mut source = Source::find(ledger, args, Place::new(ledger, args)?)?;
+    let Chain::Named(chain) = source.chain else {
+        return Err(Failure::usage("no chain is named")
+            .remedy("give --hard-fork SLOT --shred-version VERSION, or --hard-fork none"));
+    };
+    // The operator vouches that no other restart at this slot has votes in the history.
+    source.chain = Chain::Named(ChainFork { is_repeated: false, ..chain });
+    let flags = chain_flags(chain.last, chain.shred_version);
+    // Opening a file store for writing would create it.
+    if source.open(Access::Look, Pubkey::default())?.read().map_err(|error| store_failure(&error))?.ballots.is_none() {
+        return Err(Failure::refused(format!("the store has no vote history that can belong to `{flags}`"))
+            .remedy("see its chains with `validator vote-history show`; to put votes into a chain, import them"));
+    }
+    let mut store = source.open(Access::Write, Pubkey::default())?;
+    let snapshot = store.read().map_err(|error| store_failure(&error))?;
+    import::may_claim(&snapshot, take_from_owner)?;
+    let last_vote = snapshot.last_vote();
+    import::claim(&mut store, &snapshot, last_vote.unwrap_or(0), format!("vote history assigned to {flags}"))?;
+    store.release(wall_clock()).map_err(|error| store_failure(&error))?;
+    println!("The vote history with last vote {} now belongs to the chain `{flags}`", slot_or_none(last_vote));
+    Ok(())
+}
