@@ -21,8 +21,12 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Health {
     Ok,
-    Behind { slots: u64 },
+    Behind {
+        slots: u64,
+    },
     Unknown,
+    /// The node is caught up, but its votes or blocks do not reach the chain.
+    Unhealthy,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -69,6 +69,7 @@ impl Site {
             Health::Ok => "ok",
             Health::Behind { .. } => "behind",
             Health::Unknown => "unknown",
+            Health::Unhealthy => "unhealthy",
         };
         match path {
             "/health" => Some(health((self.context.health)()).to_owned()),

@@ -1,46 +1,61 @@
-//! Errands to the store that nobody waits for and nothing is decided by: a beat, a look at the owner, a word to the other machines.
-//! They go beside the records, so that no vote waits for them.
+//! Store calls that inform automatic failover and never decide who may sign. They run beside the promise store, so
+//! that no vote waits for them.
 
 use {
     crate::orders::FailoverInput,
     std::time::Duration,
-    tandem_fence::{Keys, hints::PresenceRecord, kv::Kv},
+    tandem_fence::{
+        Keys,
+        hints::PresenceRecord,
+        kv::Kv,
+        protocol::{Operation, ReadPulse},
+    },
     tandem_tower_storage::{Beater, SignOfLife, Skipped, announce, look},
-    tandem_types::{InstanceId, Tick, UnixMillis},
+    tandem_types::{InstanceId, Term, Tick, UnixMillis},
 };
 
+/// One call to the store. `asked` is when the role shell asked for it.
 pub enum Errand {
-    Beat {
-        beater: Beater,
-        sign: SignOfLife,
-    },
-    /// This machine is here, and so it stands.
-    Announce(Box<PresenceRecord>),
-    /// Does the owner still write? With the moment it was asked.
-    Look {
-        asked: Tick,
-    },
+    /// Writes the owner's heartbeat.
+    Beat { asked: Tick, deadline: Duration, beater: Beater, sign: SignOfLife },
+    /// Writes this machine's presence record.
+    Announce { asked: Tick, presence: Box<PresenceRecord> },
+    /// Reads the owner, the hold and the other machines' presence records.
+    Look { asked: Tick },
+    /// Does both in one transaction, and also reads why the owner of `term` released the identity, if it has.
+    Probe { asked: Tick, deadline: Duration, presence: Box<PresenceRecord>, term: Term },
 }
 
-/// An errand that takes longer is worth nothing any more.
-const DEADLINE: Duration = Duration::from_millis(400);
+/// Is long, so that these calls succeed and measure the latency even when it has suddenly grown.
+const PRESENCE_DEADLINE: Duration = Duration::from_secs(2);
 
 impl Errand {
-    /// Blocks until the store has answered, or too long. What the role shell is to hear of it, if anything.
+    /// Blocks until the store has answered or the deadline has passed. Returns what the role shell is to be told.
     pub fn run(self, kv: &mut dyn Kv, keys: &Keys, instance: InstanceId, wall: UnixMillis) -> Option<FailoverInput> {
         match self {
-            Errand::Beat { beater, sign } => match beater.beat(kv, DEADLINE, sign, wall) {
-                Err(Skipped::Fenced { by }) => Some(FailoverInput::BeatFenced { term: beater.term(), by }),
-                // The next one comes soon.
-                Ok(()) | Err(Skipped::NoAnswer { .. }) => None,
-            },
-            Errand::Announce(presence) => {
-                // The next one comes in a second.
-                let _ = announce(kv, keys, instance, &presence, DEADLINE);
-                None
+            Errand::Beat { asked, deadline, beater, sign } => {
+                let first = beater.beat(kv, deadline, sign, wall);
+                let is_timed = first.is_ok();
+                // After a failure the client prefers another etcd member, so a second attempt is worth making at once.
+                let outcome = match first {
+                    Err(Skipped::NoAnswer { .. }) => beater.beat(kv, deadline, sign, wall),
+                    answered => answered,
+                };
+                match outcome {
+                    Err(Skipped::Fenced { by }) => Some(FailoverInput::BeatFenced { term: beater.term(), by }),
+                    Ok(()) | Err(Skipped::NoAnswer { .. }) => is_timed.then_some(FailoverInput::Written { asked }),
+                }
+            }
+            Errand::Announce { asked, presence } => {
+                announce(kv, keys, instance, &presence, PRESENCE_DEADLINE).then_some(FailoverInput::Written { asked })
             }
             Errand::Look { asked } => {
-                Some(FailoverInput::Looked { asked, pulse: look(kv, keys, DEADLINE).map(Box::new) })
+                look(kv, keys, PRESENCE_DEADLINE).map(|pulse| FailoverInput::Looked { asked, pulse: Box::new(pulse) })
+            }
+            Errand::Probe { asked, deadline, presence, term } => {
+                let probe = ReadPulse::probe(keys, instance, &presence, term);
+                let pulse = kv.txn(probe.txn(), deadline).ok().and_then(|reply| probe.interpret(&reply).ok());
+                Some(FailoverInput::Probed { asked, pulse: pulse.map(Box::new) })
             }
         }
     }

@@ -25,7 +25,7 @@ pub use {
     errand::Errand,
     lead::{LeadPort, LeadShell},
     promise::{MissedVote, PromisePort, PromiseSetup, PromiseShell},
-    role::{AutoSetup, Outlook, RolePort, RoleShell},
+    role::{AutoSetup, Fitness, Outlook, RolePort, RoleShell},
     store_worker::{
         Keeper, OpenStore, OwnerInfo, StoreRequest, StoreResult, StoreSetup, StoreWorker, When, first_look,
     },

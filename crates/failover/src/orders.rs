@@ -2,7 +2,11 @@
 
 use {
     crate::{store_worker::StoreResult, upcoming::UpcomingSlots, voter::VoteRequestId},
-    tandem_fence::{hints::HoldRecord, kv::Revision, protocol::Pulse},
+    tandem_fence::{
+        hints::{HoldRecord, ReleaseCause},
+        kv::Revision,
+        protocol::Pulse,
+    },
     tandem_identity::Permit,
     tandem_role::event::{OwnerSign, ReadId},
     tandem_tower_storage::{Cast, LeaderSlotClaim, NotForgotten, StoreError, Tower},
@@ -123,8 +127,22 @@ pub enum FailoverInput {
         revision: Revision,
     },
     Hold(Box<HoldRecord>),
-    /// The answer to a look at the store; nothing if there was none.
+    /// The audit entry of a released term says why it ended.
+    Released {
+        term: Term,
+        cause: ReleaseCause,
+    },
+    /// The store has committed a heartbeat or presence record that was asked for at this time.
+    Written {
+        asked: Tick,
+    },
+    /// The answer to `Errand::Look`.
     Looked {
+        asked: Tick,
+        pulse: Box<Pulse>,
+    },
+    /// The answer to `Errand::Probe`. There is no pulse if the store did not answer in time.
+    Probed {
         asked: Tick,
         pulse: Option<Box<Pulse>>,
     },

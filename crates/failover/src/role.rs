@@ -29,7 +29,7 @@ use {
 };
 
 pub use {
-    auto::{AutoSetup, Outlook},
+    auto::{AutoSetup, Fitness, Outlook},
     port::RolePort,
 };
 
@@ -284,7 +284,10 @@ impl RoleShell {
             Effect::Lock => {
                 self.vault.lock();
             }
-            Effect::Release { term: _, reason } => port.store(StoreCommand::Release { reason })?,
+            Effect::Release { term: _, reason } => {
+                self.auto.note_release(&reason);
+                port.store(StoreCommand::Release { reason })?;
+            }
             Effect::SwitchNodeIdentity(to) => {
                 port.phase("adopt");
                 self.switch(to, port)?;

@@ -4,9 +4,9 @@ use {
     crate::orders::FailoverInput,
     tandem_fence::{
         Keys,
-        hints::{BeatRecord, HoldRecord},
+        hints::{BeatRecord, HoldRecord, ReleaseCause},
         kv::{KeyValue, WatchEvent},
-        records::{IntentRecord, OwnerRecord, Record},
+        records::{IntentRecord, LogRecord, OwnerRecord, Record},
     },
     tandem_role::event::{Event, OwnerSign},
 };
@@ -23,6 +23,8 @@ pub struct Watched {
     intent: String,
     hold: String,
     alive: String,
+    /// The prefix of the audit entries.
+    logs: String,
     /// Whatever only the owner writes.
     signs: [String; 3],
     /// An agave node takes the identity by this key alone.
@@ -36,6 +38,7 @@ impl Watched {
             intent: keys.intent(),
             hold: keys.hold(),
             alive: keys.alive(),
+            logs: keys.logs(),
             signs: [keys.alive(), keys.tower(), keys.window()],
             agave: keys.agave().map(|agave| agave.instance.clone()),
         }
@@ -70,6 +73,9 @@ impl Watched {
         } else if entry.key == self.owner {
             let owner = OwnerRecord::decode(&entry.value).ok()?;
             Some(FailoverInput::Owner { term: owner.term, released: owner.released, revision })
+        } else if entry.key.starts_with(&self.logs) {
+            let log = LogRecord::decode(&entry.value).ok()?;
+            Some(FailoverInput::Released { term: log.term, cause: ReleaseCause::of(&log)? })
         } else {
             None
         }

@@ -2,7 +2,7 @@
 //! loses or forges them can cost liveness, never safety.
 
 use {
-    crate::records::Record,
+    crate::records::{LogRecord, Record},
     serde::{Deserialize, Serialize},
     tandem_types::{Slot, Term, UnixMillis},
 };
@@ -66,7 +66,7 @@ pub struct NoteRecord {
 }
 
 /// A machine that has the store open, by its own word, on a lease.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PresenceRecord {
     pub host: String,
     pub version: String,
@@ -79,6 +79,56 @@ pub struct PresenceRecord {
     pub auto: Option<String>,
     /// Wall clock of that machine; only for people.
     pub at: UnixMillis,
+    /// The machine's current problems, each as "what; remedy".
+    #[serde(default)]
+    pub problems: Vec<String>,
+    /// Is true if one of the problems would cost the machine votes or blocks as the owner.
+    #[serde(default)]
+    pub is_unfit: bool,
+    /// Is true if the machine is the owner and the chain shows that its votes or blocks are lost.
+    #[serde(default)]
+    pub asks_for_handover: bool,
+    /// How long a write to the store usually takes from that machine.
+    #[serde(default)]
+    pub store_latency_ms: u64,
+}
+
+/// Why an owner released the identity. It is stored as a `cause=NAME; ` prefix of [`LogRecord::ended`], in the same
+/// transaction as the release. Earlier versions only display that text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReleaseCause {
+    /// An operator decided it, so no standby promotes itself.
+    Operator,
+    /// A restarted primary asked for the identity. A standby promotes itself only if that primary does not claim it.
+    Failback,
+    /// The owner could not go on, or its host stopped it. A standby promotes itself at once.
+    Failure,
+}
+
+impl ReleaseCause {
+    /// Returns the text for the audit entry: this cause, followed by the reason in words.
+    pub fn label(self, reason: &str) -> String {
+        format!("{}{reason}", self.prefix())
+    }
+
+    /// Reads the cause from such a text. A missing or unknown cause counts as an operator's decision.
+    pub fn parse(text: &str) -> Self {
+        let is_named = |cause: &Self| text.starts_with(cause.prefix());
+        [Self::Failback, Self::Failure].into_iter().find(is_named).unwrap_or(Self::Operator)
+    }
+
+    /// Returns the cause in the audit entry of a term, or `None` if the term was not released.
+    pub fn of(log: &LogRecord) -> Option<Self> {
+        log.released_at.map(|_| Self::parse(log.ended.as_deref().unwrap_or_default()))
+    }
+
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Operator => "cause=operator; ",
+            Self::Failback => "cause=failback; ",
+            Self::Failure => "cause=failure; ",
+        }
+    }
 }
 
 /// Where a machine answers the other of its pair, which lacks the genesis or a snapshot.
@@ -112,6 +162,23 @@ impl Record for PresenceRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_release_without_a_known_cause_is_an_operators_decision() {
+        for cause in [ReleaseCause::Operator, ReleaseCause::Failback, ReleaseCause::Failure] {
+            assert_eq!(ReleaseCause::parse(&cause.label("cause=failure; why")), cause);
+        }
+        for text in ["", "asked to stop", "cause=later; why", "failure"] {
+            assert_eq!(ReleaseCause::parse(text), ReleaseCause::Operator, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_presence_record_of_an_earlier_version_has_no_problems() {
+        let old = br#"{"host":"a","version":"1","role":"ACTIVE","identity":"I","tip":5,"caught_up":true,"at":3}"#;
+        let record = PresenceRecord::decode(old).expect("it can be read");
+        assert!(record.problems.is_empty() && !record.is_unfit && !record.asks_for_handover);
+    }
 
     #[test]
     fn a_hold_ends_by_itself_or_by_hand() {

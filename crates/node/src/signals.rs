@@ -7,6 +7,9 @@
 //! | HUP | the same, and read the etcd certificate files again |
 //! | USR2, ALRM and whatever else ends a process by default | nothing |
 //!
+//! INT and QUIT come from a person at a terminal, so they count as an operator's decision, like `validator exit`. After
+//! TERM, PWR and XCPU a standby with `--failover auto` takes over, because a host that shuts down sends TERM too.
+//!
 //! Signals are held back from all threads, and one thread waits for them: no handler runs in the middle of anything. Those
 //! that a fault raises (SEGV, BUS, ILL, FPE, ABRT, TRAP, SYS) keep their meaning.
 
@@ -21,6 +24,7 @@ use {
         Waits,
         exit::{Failure, Status},
     },
+    tandem_role::event::Event,
     tandem_telemetry::logging,
     tokio::sync::oneshot,
 };
@@ -84,6 +88,12 @@ pub fn forward(role: Waits<RoleInput>) {
     let _set_before_by_nobody = ROLE.set(role);
 }
 
+/// Tells the role stage to release the identity so that a standby may take over, and then to end the node. Returns
+/// false if there is no role stage.
+pub(crate) fn give_up(reason: String) -> bool {
+    ROLE.get().is_some_and(|role| role.send(RoleInput::Event(Event::GiveUp { reason })).is_ok())
+}
+
 /// Calls `handler` instead of exiting on SIGINT, SIGTERM and the like. Only for a node that never claims an identity.
 pub fn on_end(handler: Box<dyn Fn() + Send + Sync>) {
     let _the_first_handler_stays = ON_END.set(handler);
@@ -114,6 +124,10 @@ fn end(signal: libc::c_int) {
     match ROLE.get() {
         Some(role) => {
             tracing::info!("{name}: releasing the identity, then ending");
+            if !matches!(signal, libc::SIGINT | libc::SIGQUIT) {
+                give_up(format!("asked to stop by {name}"));
+                return;
+            }
             let (reply, _) = oneshot::channel();
             // If the role stage has gone, the node is ending already.
             let _ = role.send(RoleInput::Request(RoleRequest::Exit { reply }));

@@ -6,7 +6,7 @@ pub use crate::{
 };
 
 use {
-    crate::status::ExitStatus,
+    crate::{auto::Trigger, status::ExitStatus},
     tandem_fence::{
         kv::Revision,
         records::{IntentRecord, OwnerRecord},
@@ -61,9 +61,10 @@ pub enum Event {
     IntentWritten,
     /// `set-identity`.
     SetIdentity(SetIdentity),
-    /// The watchdog (`auto.rs`) found the owner of this term dead.
+    /// The watchdog (`auto.rs`) has decided to take over from the owner of this term.
     Promote {
         term: Term,
+        trigger: Trigger,
         candidate: Candidate,
     },
     /// Answer to `Claim`.
@@ -128,7 +129,12 @@ pub enum Event {
         slot: Slot,
         voter_stopped: bool,
     },
+    /// An operator has told this node to exit. No standby takes over by itself.
     Shutdown,
+    /// The process must end although no operator has decided that the identity should stop voting.
+    GiveUp {
+        reason: String,
+    },
     /// This version executes blocks otherwise than the cluster, or is about to: it can be of no use any more, to any identity.
     CannotFollow {
         reason: String,
@@ -309,6 +315,7 @@ pub enum Effect {
     /// Every signature for the identity fails from now on.
     Lock,
     /// Give the identity back in the store. Answer: `Released` or `ReleaseFailed`.
+    /// `reason` begins with the cause, as `ReleaseCause::label` writes it.
     Release {
         term: Term,
         reason: String,

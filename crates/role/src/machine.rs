@@ -21,6 +21,7 @@
 //!   moment in which two machines could sign. When the fence was lost we come here at once.
 
 mod account;
+mod automatic;
 mod fitness;
 mod join;
 mod leader_gap;
@@ -52,10 +53,9 @@ use {
     join::Joined,
     owner::Active,
     pursuit::Pursuit,
-    std::collections::BTreeMap,
+    std::{collections::BTreeMap, time::Duration},
     stepdown::StepDown,
     takeover::Takeover,
-    tandem_fence::records::OwnerRecord,
     tandem_types::{InstanceId, Pubkey, Slot, Term, Tick},
     turn::Seen,
 };
@@ -112,6 +112,8 @@ pub struct Machine {
     /// When a standby looks at the store next.
     poll_at: Option<Tick>,
     joined: Joined,
+    /// How long a store call usually takes.
+    store_latency: Duration,
 }
 
 #[derive(Debug)]
@@ -161,6 +163,7 @@ impl Machine {
             set_aside: BTreeMap::new(),
             poll_at: None,
             joined: Joined::default(),
+            store_latency: Duration::ZERO,
         }
     }
 
@@ -276,7 +279,7 @@ impl Machine {
             }
             Event::IntentWritten => self.standby_intent_written(now, out),
             Event::SetIdentity(wish) => self.set_identity(now, wish, out),
-            Event::Promote { term, candidate } => self.promote(now, term, &candidate, out),
+            Event::Promote { term, trigger, candidate } => self.promote(now, (term, trigger), &candidate, out),
             Event::ClaimDone(claim) => self.claim_done(now, &claim, out),
             Event::ClaimRefused(facts) => {
                 self.learn(&facts);
@@ -302,7 +305,8 @@ impl Machine {
             Event::Released | Event::ReleaseFailed { .. } => self.released(now, out),
             Event::SeenElsewhere { alive } => self.seen_elsewhere(now, alive, out),
             Event::VoteElsewhere { slot, voter_stopped } => self.vote_elsewhere(now, slot, voter_stopped, out),
-            Event::Shutdown => self.end(now, ExitStatus::Done, "asked to stop", out),
+            Event::Shutdown => self.shut_down(now, out),
+            Event::GiveUp { reason } => self.end(now, ExitStatus::Done, &reason, out),
             Event::CannotFollow { reason } => self.end(now, ExitStatus::Refused, &reason, out),
             Event::Timer => {}
         }
@@ -348,15 +352,6 @@ impl Machine {
         (self.chain.slots_behind <= near && !self.chain.arrives || self.chain.is_silent && is_needed)
             && (self.chain.root_advancing || is_needed)
             && owner.is_none_or(|owner| owner.tip <= self.chain.tip.saturating_add(near))
-    }
-
-    fn is_me(&self, owner: &OwnerRecord) -> bool {
-        owner.instance == self.instance
-    }
-
-    /// The same host too: a ledger folder that was copied to another machine names runs of the one it came from.
-    fn is_dead_run_of_ours(&self, owner: &OwnerRecord) -> bool {
-        owner.host == self.config.host && self.dead_runs.contains(&owner.instance)
     }
 
     fn read_store(&mut self, out: &mut Vec<Effect>) -> ReadId {

@@ -115,7 +115,7 @@ pub fn check_health(context: &Context) -> Reply<()> {
     match (context.health)() {
         Health::Ok => Ok(()),
         Health::Behind { slots } => Err(unhealthy(Some(slots))),
-        Health::Unknown => Err(unhealthy(None)),
+        Health::Unknown | Health::Unhealthy => Err(unhealthy(None)),
     }
 }
 

@@ -561,6 +561,7 @@ fn machines_say_that_they_are_there() {
         caught_up: true,
         auto: None,
         at: UnixMillis(3),
+        ..PresenceRecord::default()
     };
     assert!(announce(&mut kv.clone(), &keys, InstanceId([2; 16]), &presence, DEADLINE));
     assert_eq!(open(&kv, 1).pulse().unwrap().machines, [presence]);

@@ -3,10 +3,10 @@
 use {
     super::{Fault, Operation, Quarantine, Versioned, get, raw, record, unchanged},
     crate::{
-        hints::{BeatRecord, HoldRecord, NoteRecord, PresenceRecord},
+        hints::{BeatRecord, HoldRecord, NoteRecord, PresenceRecord, ReleaseCause},
         keys::Keys,
         kv::{KeyValue, Op, Revision, Txn, TxnReply},
-        records::{OwnerRecord, Record},
+        records::{LogRecord, OwnerRecord, Record},
     },
     tandem_types::{InstanceId, Term},
 };
@@ -22,11 +22,17 @@ pub struct Pulse {
     /// Revision of the newest change that only an owner makes.
     pub newest_sign: Revision,
     pub revision: Revision,
+    /// Why the owner released the identity. Only [`ReadPulse::probe`] reads it.
+    pub release_cause: Option<ReleaseCause>,
+    /// The revision of the newest recorded Alpenglow vote. Only [`ReadPulse::probe`] reads it.
+    pub vote_revision: Revision,
 }
 
 #[derive(Clone, Debug)]
 pub struct ReadPulse {
     txn: Txn,
+    /// The term whose audit entry a probe reads.
+    probed_term: Option<Term>,
 }
 
 impl ReadPulse {
@@ -34,7 +40,18 @@ impl ReadPulse {
         let machines = Op::GetPrefix { prefix: keys.machines(), limit: MACHINES_MAX };
         let mut then = [keys.owner(), keys.tower(), keys.window(), keys.alive(), keys.hold()].map(get).to_vec();
         then.push(machines);
-        Self { txn: Txn { compares: vec![], then, otherwise: vec![] } }
+        Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, probed_term: None }
+    }
+
+    /// Also reads the audit entry of `term` and the vote record, and writes this machine's presence record, so that an
+    /// answer proves that the store commits writes.
+    pub fn probe(keys: &Keys, instance: InstanceId, presence: &PresenceRecord, term: Term) -> Self {
+        // The chain in which the account was first claimed has its votes under the keys without a fork.
+        let unforked = keys.clone().of_fork(None);
+        let mut txn = Self::new(&unforked).txn;
+        txn.then.extend([keys.log(term), unforked.ballots(), keys.ballots()].map(get));
+        txn.then.push(Op::PutLeased { key: keys.machine(instance), value: presence.encode() });
+        Self { txn, probed_term: Some(term) }
     }
 }
 
@@ -46,11 +63,11 @@ impl Operation for ReadPulse {
     }
 
     fn writes(&self) -> bool {
-        false
+        self.probed_term.is_some()
     }
 
     fn interpret(&self, reply: &TxnReply) -> Result<Pulse, Fault> {
-        let [owner, tower, window, alive, hold, machines] = reply.reads.as_slice() else {
+        let [owner, tower, window, alive, hold, machines, rest @ ..] = reply.reads.as_slice() else {
             return Err(Quarantine::MalformedReply("a look at the owner has six reads").into());
         };
         let revision_of = |read: &[KeyValue]| read.first().map_or(0, |entry| entry.mod_revision);
@@ -62,8 +79,16 @@ impl Operation for ReadPulse {
             value: HoldRecord::decode(&found.value).unwrap_or_else(|_| HoldRecord::unreadable()),
             mod_revision: found.mod_revision,
         });
+        let owner: Option<Versioned<OwnerRecord>> = record(owner)?;
+        let is_released = |owner: &OwnerRecord| owner.released && Some(owner.term) == self.probed_term;
+        let release_cause = owner.as_ref().filter(|owner| is_released(&owner.value)).map(|_| {
+            let log = rest.first().and_then(|log| record::<LogRecord>(log).ok().flatten());
+            log.and_then(|log| ReleaseCause::of(&log.value)).unwrap_or(ReleaseCause::Operator)
+        });
         Ok(Pulse {
-            owner: record(owner)?,
+            owner,
+            release_cause,
+            vote_revision: rest.iter().skip(1).take(2).map(|head| revision_of(head)).max().unwrap_or(0),
             // A beat of a later version may look different; that it changes is what counts.
             beat,
             hold,

@@ -4,6 +4,7 @@
 mod chain;
 mod errands;
 mod handover;
+mod problems;
 mod questions;
 mod status;
 mod supermajority;
@@ -18,6 +19,7 @@ use {
         topology::{RoleInput, RoleOut, Shared},
     },
     chain::ChainWatch,
+    problems::VoteCheck,
     std::{sync::Arc, time::Duration},
     tandem_admin::RoleRequest,
     tandem_env::{Rx, Waits, exit::Failure},
@@ -32,6 +34,7 @@ use {
 pub use {
     chain::ChainWatch as RoleChainWatch,
     errands::{Meet, Met},
+    problems::is_failing_as_owner,
     status::CAUGHT_UP_SLOTS_MAX,
 };
 
@@ -42,6 +45,7 @@ pub struct RoleStage {
     chain: ChainWatch,
     chain_at: Tick,
     status_at: Tick,
+    vote_check: VoteCheck,
 }
 
 /// How often the machine hears of the chain, and how often the status is published.
@@ -70,7 +74,15 @@ impl RoleStage {
         let mut wires = Wires::new(shared, out, exit, setup);
         let auto = met.and_then(|met| wires.go_on_errands(met));
         let shell = RoleShell::new(vault, machine, consensus, auto);
-        Self { inbox, shell, wires, chain, chain_at: Tick::ZERO, status_at: Tick::ZERO }
+        Self {
+            inbox,
+            shell,
+            wires,
+            chain,
+            chain_at: Tick::ZERO,
+            status_at: Tick::ZERO,
+            vote_check: VoteCheck::default(),
+        }
     }
 
     fn take(&mut self, now: Tick, input: RoleInput) -> Result<(), Failure> {
@@ -128,6 +140,7 @@ impl Stage for RoleStage {
         }
         if now >= self.status_at {
             self.status_at = now + STATUS_EVERY;
+            self.check_problems(now);
             self.publish_status(now);
         }
         self.shell.keep_watch(now, &mut self.wires)?;

@@ -2,7 +2,7 @@
 
 use {
     super::store::Store,
-    crate::{config::Config, topology::Writers},
+    crate::{config::Config, stages::role::is_failing_as_owner, topology::Writers},
     arc_swap::ArcSwap,
     solana_rpc_client_types::response::RpcContactInfo,
     std::{
@@ -42,6 +42,7 @@ pub fn start(
         Arc::new(move || {
             let status = views.status.load();
             match status.slots_behind {
+                _ if status.caught_up && is_failing_as_owner(&views) => Health::Unhealthy,
                 _ if status.caught_up => Health::Ok,
                 Some(slots) => Health::Behind { slots },
                 None => Health::Unknown,

@@ -2,13 +2,17 @@
 //! listens, and nothing is sent.
 
 use {
-    crate::stage::ExitLatch,
+    crate::{signals, stage::ExitLatch},
     arc_swap::ArcSwap,
     sd_notify::NotifyState,
     std::{fs::File, path::Path, sync::Arc, time::Duration},
     tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
+    tandem_role::event::RoleState,
 };
+
+/// How long a failed node waits for its release. After that the standby goes by the missing heartbeat.
+const RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 pub struct Service {
     status: Arc<ArcSwap<NodeStatus>>,
@@ -39,7 +43,18 @@ impl Service {
             self.look();
         };
         tell(&[NotifyState::Stopping]);
+        self.release_after_failure(&reason, exit);
         reason
+    }
+
+    /// Releases the identity if a stage has failed while this node owns it, so that a standby can take over at once.
+    fn release_after_failure(&self, failure: &Failure, exit: &ExitLatch) {
+        let status = self.status.load_full();
+        let owns = status.term.is_some() && status.role != RoleState::Locked.to_string();
+        if owns && signals::give_up(failure.to_string()) {
+            // The role stage asks for the end once more when it is done. The first failure stays the exit status.
+            drop(exit.wait(RELEASE_WAIT));
+        }
     }
 
     /// The watchdog is fed by the role stage's own work: a node whose failover stands still is better

@@ -1,6 +1,7 @@
 //! Each transition of the machine, as text. `text.rs` reads it, `states.rs` has the states that many begin in.
 
 mod account;
+mod automatic;
 mod fitness;
 mod leaving;
 mod order;

@@ -1,7 +1,7 @@
 //! An owner that is of no use to the identity does not keep it from a machine that would be.
 
 use {
-    super::{Machine, State},
+    super::{Machine, State, automatic::cause_of},
     crate::{
         event::{Effect, RefusedKind},
         status::ExitStatus,
@@ -31,6 +31,7 @@ impl Machine {
         if intent.term_seen == takeover.term && intent.instance != self.instance {
             let reason = format!("{} asked for the identity ({})", intent.to, intent.reason);
             self.back_out(now, RefusedKind::TakenMeanwhile, &reason, out);
+            self.set_release_cause(cause_of(intent), out);
         }
     }
 

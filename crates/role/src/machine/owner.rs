@@ -1,7 +1,9 @@
 //! An owner that signs: what it keeps in mind.
 
 use {
+    super::Machine,
     crate::event::RequestId,
+    tandem_fence::records::OwnerRecord,
     tandem_types::{Pubkey, Slot, Term, Tick},
 };
 
@@ -32,4 +34,15 @@ pub(super) enum Doubt {
     Tower(String),
     /// Somebody else has voted for this slot.
     Twin { slot: Slot, voter_stopped: bool },
+}
+
+impl Machine {
+    pub(super) fn is_me(&self, owner: &OwnerRecord) -> bool {
+        owner.instance == self.instance
+    }
+
+    /// The same host too: a ledger folder that was copied to another machine names runs of the one it came from.
+    pub(super) fn is_dead_run_of_ours(&self, owner: &OwnerRecord) -> bool {
+        owner.host == self.config.host && self.dead_runs.contains(&owner.instance)
+    }
 }

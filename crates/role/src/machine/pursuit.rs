@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        auto::BEAT_EVERY,
+        auto::{BEAT_EVERY, Trigger},
         event::{Phases, ReadId, RequestId, StoreFacts},
     },
     std::time::Duration,
@@ -41,8 +41,8 @@ pub(super) enum Why {
     Resumed,
     /// The store that we had to stand by for answers again, and still names us.
     StoreBack,
-    /// The owner of this term was found dead.
-    Automatic(Term),
+    /// The watchdog has decided to take over from the owner of this term.
+    Automatic(Term, Trigger),
 }
 
 #[derive(Debug)]
@@ -80,13 +80,15 @@ impl Pursuit {
         }
     }
 
-    /// The store was read. True: its owner has been silent for longer than one that lives is.
-    pub fn is_silent(&mut self, now: Tick, facts: &StoreFacts) -> bool {
+    /// Notes a read of the store. Returns true if the owner has been silent for longer than a living one can be when
+    /// a store call takes `latency`.
+    pub fn is_silent(&mut self, now: Tick, facts: &StoreFacts, latency: Duration) -> bool {
         if facts.beat != self.heard.0 {
             self.heard = (facts.beat, now);
         }
         // Where no beat is left, the last one is seconds old.
-        now.since(self.heard.1) >= if facts.beat == 0 { BEAT_EVERY } else { SILENCE }
+        let silence = if facts.beat == 0 { BEAT_EVERY } else { SILENCE };
+        now.since(self.heard.1) >= silence + 4 * latency
     }
 
     /// Ends a phase: the milliseconds since the last mark.
@@ -104,10 +106,10 @@ impl Pursuit {
     pub fn reason(&self) -> &'static str {
         match self.why {
             Why::Operator => "set-identity",
-            Why::Restart => "restart",
+            Why::Restart => FAILBACK_REASON,
             Why::Resumed => "claim found done",
             Why::StoreBack => "the store is back and still names this machine",
-            Why::Automatic(_) => "automatic: the owner is silent",
+            Why::Automatic(_, trigger) => trigger.reason(),
         }
     }
 
@@ -124,6 +126,9 @@ pub(super) fn millis(now: Tick, since: Tick) -> u64 {
 pub(super) fn slots_missed(last_vote: Option<Slot>, tip: Slot) -> u64 {
     last_vote.map_or(0, |vote| tip.saturating_sub(vote).saturating_sub(1))
 }
+
+/// The reason that a restarted primary gives when it asks for the identity.
+pub(super) const FAILBACK_REASON: &str = "restart";
 
 /// An owner that lives beats four times meanwhile, and has answered long before.
 const SILENCE: Duration = BEAT_EVERY.saturating_mul(4);

@@ -9,6 +9,7 @@ use {
         unrecorded::LISTEN,
     },
     crate::{
+        auto::Trigger,
         config::Failback,
         event::{
             Candidate, Effect, HandoverReport, NodeIdentity, Phases, ReadId, RefusedKind, RequestId, RoleState,
@@ -94,19 +95,6 @@ impl Machine {
         }
     }
 
-    /// The watchdog found the owner of `term` dead. Nobody is asked to let go, and nobody is answered.
-    pub(super) fn promote(&mut self, now: Tick, term: Term, candidate: &Candidate, out: &mut Vec<Effect>) {
-        self.chain.candidate = *candidate;
-        let (State::Standby(None), Some(identity)) = (&self.state, self.identity) else { return };
-        match self.admissible(&identity, candidate) {
-            Ok(()) => self.pursue(now, identity, None, false, Why::Automatic(term), out),
-            Err(objection) => {
-                let why = format!("no automatic failover: {}; {}", objection.reason, objection.remedy);
-                self.enter(State::Standby(None), &why, out);
-            }
-        }
-    }
-
     /// Everything that can be said against becoming active without asking the store.
     pub(super) fn admissible(&self, identity: &Pubkey, candidate: &Candidate) -> Result<(), Objection> {
         let object = |kind, reason: String, remedy| Err(Objection { kind, reason, remedy });
@@ -136,7 +124,7 @@ impl Machine {
         Ok(())
     }
 
-    fn pursue(
+    pub(super) fn pursue(
         &mut self,
         now: Tick,
         identity: Pubkey,
@@ -263,7 +251,7 @@ impl Machine {
             }
             return;
         };
-        let is_silent = pursuit.is_silent(now, facts);
+        let is_silent = pursuit.is_silent(now, facts, self.store_latency);
         match &mut pursuit.step {
             Step::Reading(asked) if *asked == read => {
                 pursuit.phases.read_ms = pursuit.lap(now);
@@ -342,10 +330,11 @@ impl Machine {
                     describe_owner(Some(owner))
                 ));
             }
-            Why::Automatic(term) if term == owner.term => return Approach::Claim,
-            Why::Automatic(term) => {
+            Why::Automatic(term, Trigger::Unhealthy) if term == owner.term => true,
+            Why::Automatic(term, Trigger::Silent) if term == owner.term => return Approach::Claim,
+            Why::Automatic(term, _) => {
                 return Approach::LeaveAlone(format!(
-                    "no automatic failover: the owner of term {term} was silent, but {}",
+                    "no automatic failover: the owner of term {term} was to be replaced, but {}",
                     describe_owner(Some(owner))
                 ));
             }

@@ -7,6 +7,7 @@ use {
         status::ExitStatus,
     },
     std::time::Duration,
+    tandem_fence::hints::ReleaseCause,
     tandem_types::{Pubkey, Slot, Term, Tick},
 };
 
@@ -16,6 +17,8 @@ pub(super) struct StepDown {
     pub term: Term,
     identity: Pubkey,
     pub reason: String,
+    /// Tells a standby whether it may take over by itself.
+    pub cause: ReleaseCause,
     pub last_vote: Option<Slot>,
     /// When patience ends in the present state.
     pub deadline: Option<Tick>,
@@ -61,6 +64,7 @@ impl StepDown {
             term,
             identity,
             reason: String::new(),
+            cause: ReleaseCause::Failure,
             last_vote: None,
             deadline: None,
             patience: Duration::ZERO,
@@ -233,7 +237,7 @@ impl Machine {
     pub(super) fn lock_and_release(&mut self, out: &mut Vec<Effect>) {
         let State::Locked(down) = &self.state else { return };
         out.push(Effect::Lock);
-        out.push(Effect::Release { term: down.term, reason: down.reason.clone() });
+        out.push(Effect::Release { term: down.term, reason: down.cause.label(&down.reason) });
     }
 
     pub(super) fn released(&mut self, now: Tick, out: &mut Vec<Effect>) {

@@ -18,11 +18,7 @@ use {
         event::{ClaimFacts, Effect, NodeIdentity, Phases, RefusedKind, RequestId, StoreFacts, TowerSource},
         status::ExitStatus,
     },
-    std::time::Duration,
-    tandem_fence::{
-        protocol::describe_owner,
-        records::{IntentRecord, OwnerRecord},
-    },
+    tandem_fence::{hints::ReleaseCause, protocol::describe_owner, records::OwnerRecord},
     tandem_types::{Pubkey, Slot, Term, Tick},
 };
 
@@ -91,7 +87,7 @@ impl Machine {
         let State::Standby(pursuit) = &mut self.state else { return };
         let Some(mut pursuit) = pursuit.take_if(|pursuit| pursuit.is_claiming()) else {
             // The pursuit was given up while the claim was out. What nobody will use must not keep others waiting.
-            let reason = "the claim came too late to be used".into();
+            let reason = ReleaseCause::Failure.label("the claim came too late to be used");
             out.push(Effect::Release { term: claim.term, reason });
             return;
         };
@@ -368,17 +364,6 @@ impl Machine {
             State::Standby(_) | State::Acquired(_) | State::Recovered(_) | State::CaughtUp(_) | State::Ended(_) => {}
         }
         self.tower_seen = self.tower_seen.max(Some(slot));
-    }
-
-    pub(super) fn active_intent(&mut self, now: Tick, intent: &IntentRecord, out: &mut Vec<Effect>) {
-        let State::Active(active) = &self.state else { return };
-        if intent.term_seen != active.term || intent.instance == self.instance {
-            return;
-        }
-        let budget = Duration::from_millis(intent.deadline_ms);
-        let reason = format!("{} asked for the identity ({})", intent.to, intent.reason);
-        let end = self.end_after_loss(self.config.on_identity_loss, ExitStatus::Fenced, &reason);
-        self.leave_politely(now, budget, end, &reason, out);
     }
 
     pub(super) fn owner_changed(&mut self, now: Tick, owner: Option<&OwnerRecord>, out: &mut Vec<Effect>) {

@@ -7,6 +7,7 @@ use {
         config::ConfiguredRole,
         event::{Effect, Event, HandoverReport, NodeIdentity, Phases, ReadId, RefusedKind, RoleState, SetIdentity},
     },
+    tandem_fence::hints::ReleaseCause,
     tandem_types::{Pubkey, Slot, Term, Tick},
 };
 
@@ -84,6 +85,7 @@ impl Machine {
         let reason = format!("an operator set the identity to {}", wish.identity);
         let end = End::Standby(Some(name));
         self.leave_politely(now, self.config.intent_deadline, end, &reason, out);
+        self.set_release_cause(ReleaseCause::Operator, out);
         if let State::HaltLead(down) = &mut self.state {
             down.report = Some(wish.request);
         }
@@ -136,6 +138,7 @@ impl Machine {
             | Event::SeenElsewhere { .. }
             | Event::VoteElsewhere { .. }
             | Event::Shutdown
+            | Event::GiveUp { .. }
             | Event::CannotFollow { .. }
             | Event::Timer => false,
         }

@@ -1,10 +1,11 @@
-//! A thread that goes to the store for the role shell, beside the records: beats, looks, presence.
+//! The threads that call the store for the role shell. Heartbeats, probes and presence records have threads of their
+//! own, so that a slow call of one kind does not delay the others.
 
 use {
     super::wires::Wires,
     crate::topology::RoleInput,
-    crossbeam_channel::{Receiver, bounded},
-    std::thread,
+    crossbeam_channel::{Sender, bounded},
+    std::{io, thread},
     tandem_env::{Waits, exit::Failure, wall_clock},
     tandem_etcd::EtcdKv,
     tandem_failover::{AutoSetup, Errand},
@@ -26,29 +27,69 @@ pub struct Met {
 /// Makes ready for another identity: its watch, its hints. Nothing with a store that no other machine shares.
 pub type Meet = Box<dyn FnMut(Pubkey) -> Result<Option<Met>, Failure> + Send>;
 
-const ERRANDS_WAITING_MAX: usize = 4;
+/// The queues of the threads. Dropping them ends the threads.
+pub(super) struct Errands {
+    beats: Sender<Errand>,
+    probes: Sender<Errand>,
+    presence: Sender<Errand>,
+}
 
-impl Wires {
-    /// Without the thread there is no heartbeat and no automatic failover, and the node goes on.
-    pub(super) fn go_on_errands(&mut self, met: Met) -> Option<AutoSetup> {
-        let Met { kv, keys, instance, host, config } = met;
-        let (errands, inbox) = bounded(ERRANDS_WAITING_MAX);
-        let role = self.heard.clone();
-        let go = move || go(&inbox, kv, &keys, instance, &role);
-        if let Err(error) = thread::Builder::new().name("heart".into()).spawn(go) {
-            tracing::error!("no heartbeat and no automatic failover: starting their thread: {error}");
-            return None;
-        }
-        self.errands = Some(errands);
-        Some(AutoSetup { host, version: env!("CARGO_PKG_VERSION").to_owned(), config })
+/// Heartbeats overlap, so that they keep their interval when one call takes longer than that.
+const BEAT_THREADS: usize = 6;
+
+impl Errands {
+    /// `vote_keys` are the keys that also name the record of the vote account's votes.
+    fn start(met: &Met, vote_keys: &Keys, role: &Waits<RoleInput>) -> io::Result<Self> {
+        let spawn = |name: &str, keys: &Keys, threads: usize, capacity: usize| -> io::Result<Sender<Errand>> {
+            let (queue, inbox) = bounded::<Errand>(capacity);
+            for _ in 0..threads {
+                let (inbox, role) = (inbox.clone(), role.clone());
+                let (mut kv, keys, instance) = (met.kv.clone(), keys.clone(), met.instance);
+                thread::Builder::new().name(name.into()).spawn(move || {
+                    for errand in inbox {
+                        let answer = errand.run(&mut kv, &keys, instance, wall_clock());
+                        if answer.is_some_and(|answer| role.send(RoleInput::Failover(answer)).is_err()) {
+                            return;
+                        }
+                    }
+                })?;
+            }
+            Ok(queue)
+        };
+        Ok(Self {
+            beats: spawn("heartbeat", &met.keys, BEAT_THREADS, 1)?,
+            probes: spawn("store-probe", vote_keys, usize::from(met.config.is_some()), 1)?,
+            presence: spawn("presence", &met.keys, 1, 2)?,
+        })
+    }
+
+    /// Queues an errand. Returns false if its queue is full and it was dropped.
+    pub(super) fn offer(&self, errand: Errand) -> bool {
+        let queue = match errand {
+            Errand::Beat { .. } => &self.beats,
+            Errand::Probe { .. } => &self.probes,
+            Errand::Announce { .. } | Errand::Look { .. } => &self.presence,
+        };
+        queue.try_send(errand).is_ok()
     }
 }
 
-fn go(inbox: &Receiver<Errand>, mut kv: EtcdKv, keys: &Keys, instance: InstanceId, role: &Waits<RoleInput>) {
-    for errand in inbox {
-        let heard = errand.run(&mut kv, keys, instance, wall_clock());
-        if heard.is_some_and(|heard| role.send(RoleInput::Failover(heard)).is_err()) {
-            return;
+impl Wires {
+    /// Starts the threads. If that fails, the node runs without a heartbeat and without automatic failover.
+    pub(super) fn go_on_errands(&mut self, met: Met) -> Option<AutoSetup> {
+        let views = &self.shared.views;
+        let fork = views.chain.load().finalized.hard_forks().into_iter().map(|(slot, _)| slot).max();
+        let vote_keys = match views.vote_account {
+            Some(account) => met.keys.clone().for_account(&account).of_fork(fork),
+            None => met.keys.clone(),
+        };
+        match Errands::start(&met, &vote_keys, &self.heard) {
+            Ok(errands) => self.errands = Some(errands),
+            Err(error) => {
+                tracing::error!("no heartbeat and no automatic failover: starting their threads: {error}");
+                return None;
+            }
         }
+        Some(AutoSetup { host: met.host, version: env!("CARGO_PKG_VERSION").to_owned(), config: met.config })
     }
 }

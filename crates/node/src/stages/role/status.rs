@@ -81,7 +81,11 @@ impl RoleStage {
                     let Some(reply) = self.wires.replies.remove(&request) else { continue };
                     self.answer(now, reply, outcome);
                 }
-                News::End(status, reason) => self.wires.request_end(status, &reason),
+                News::End(status, reason) => {
+                    // The main thread reads from the status that there is nothing left to release.
+                    self.publish_status(now);
+                    self.wires.request_end(status, &reason);
+                }
             }
         }
     }

@@ -3,7 +3,7 @@
 use {
     super::{
         chain::{self, Brought},
-        errands::Meet,
+        errands::{Errands, Meet},
         handover::Stopwatch,
         tower,
     },
@@ -11,7 +11,6 @@ use {
         stage::ExitLatch,
         topology::{GossipCommand, ProducerInput, RoleInput, RoleOut, Shared},
     },
-    crossbeam_channel::Sender,
     std::{
         collections::BTreeMap,
         sync::{Arc, atomic::Ordering::Relaxed},
@@ -54,7 +53,7 @@ pub struct Wires {
     tls: TpuIdentity,
     pub store_name: String,
     pub(super) meet: Meet,
-    pub(super) errands: Option<Sender<Errand>>,
+    pub(super) errands: Option<Errands>,
     pub stopwatch: Stopwatch,
     pub replies: BTreeMap<RequestId, Reply>,
     pub exits: Vec<oneshot::Sender<()>>,
@@ -181,7 +180,7 @@ impl RolePort for Wires {
     }
 
     fn errand(&mut self, errand: Errand) -> bool {
-        self.errands.as_ref().is_some_and(|errands| errands.try_send(errand).is_ok())
+        self.errands.as_ref().is_some_and(|errands| errands.offer(errand))
     }
 
     fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure> {

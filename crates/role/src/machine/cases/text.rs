@@ -5,6 +5,7 @@ mod words;
 
 use {
     crate::{
+        auto::Trigger,
         config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, LISTEN_SLOTS, OnLoss},
         event::{
             Candidate, ChainStatus, ClaimFacts, Effect, Event, NodeIdentity, OwnerSign, ReadId, RefusedKind, RequestId,
@@ -13,7 +14,7 @@ use {
         machine::Machine,
     },
     std::{collections::BTreeSet, time::Duration},
-    tandem_fence::records::IntentRecord,
+    tandem_fence::{hints::ReleaseCause, records::IntentRecord},
     tandem_types::{InstanceId, Pubkey, Term, Tick},
     told::{report_text, slot, text},
     words::Words,
@@ -66,6 +67,7 @@ struct Oracle {
     claim_asked: bool,
     answered: BTreeSet<RequestId>,
     ended: bool,
+    cause: Option<ReleaseCause>,
 }
 
 impl Oracle {
@@ -78,7 +80,10 @@ impl Oracle {
                     self.unlocked = true;
                 }
                 Effect::Lock => (self.unlocked, self.claimed) = (false, None),
-                Effect::Release { .. } => assert!(!self.unlocked, "ORACLE given back before it was locked"),
+                Effect::Release { reason, .. } => {
+                    assert!(!self.unlocked, "ORACLE given back before it was locked");
+                    self.cause = Some(ReleaseCause::parse(reason));
+                }
                 Effect::Claim { .. } => {
                     assert!(!self.unlocked, "ORACLE claimed while active");
                     self.claim_asked = true;
@@ -137,6 +142,10 @@ impl Harness {
             self.opens_by_hand = words.has("opens-by-hand");
             return String::new();
         }
+        if let (Some(machine), "latency") = (&mut self.machine, name) {
+            machine.set_store_latency(Duration::from_millis(words.number("ms").expect("milliseconds")));
+            return String::new();
+        }
         if name == "report" {
             let machine = self.machine.as_ref().expect("the first line makes the node");
             return machine.last_takeover().map_or("none".into(), report_text);
@@ -169,6 +178,7 @@ impl Harness {
     fn look(&self, name: &str, words: &Words) -> Option<String> {
         let machine = self.machine.as_ref().expect("the first line makes the node");
         match name {
+            "cause" => Some(format!("{:?}", self.oracle.cause.expect("the identity was released"))),
             "plan" => {
                 let plan = machine.plan(&identity(), &candidate(words), &words.facts());
                 let refused = plan.refused.iter().map(|(kind, _, _)| format!(", refused {kind:?}"));
@@ -256,7 +266,13 @@ impl Harness {
             "owner-changed" => Event::OwnerChanged(words.owner().map(Box::new)),
             "intent" => {
                 let (deadline_ms, term) = (words.number("deadline").unwrap_or(2000), words.number("term").unwrap_or(1));
-                Event::IntentSeen(Box::new(intent(words.has("mine"), deadline_ms, term)))
+                let reason = match (words.has("unhealthy"), words.has("failback")) {
+                    (true, _) => Trigger::Unhealthy.reason(),
+                    (false, true) => "restart",
+                    (false, false) => "set-identity",
+                };
+                let intent = intent(words.has("mine"), deadline_ms, term);
+                Event::IntentSeen(Box::new(IntentRecord { reason: reason.into(), ..intent }))
             }
             "intent-written" => Event::IntentWritten,
             "set-identity" => {
@@ -276,7 +292,9 @@ impl Harness {
                 })
             }
             "promote" => {
-                Event::Promote { term: Term(words.number("term").expect("a term")), candidate: candidate(words) }
+                let trigger = if words.has("unhealthy") { Trigger::Unhealthy } else { Trigger::Silent };
+                let term = Term(words.number("term").expect("a term"));
+                Event::Promote { term, trigger, candidate: candidate(words) }
             }
             "claimed" => Event::ClaimDone(Box::new(ClaimFacts {
                 term: Term(words.number("term").expect("a term")),
@@ -312,6 +330,7 @@ impl Harness {
                 voter_stopped: words.has("voter-stopped"),
             },
             "shutdown" => Event::Shutdown,
+            "give-up" => Event::GiveUp { reason: "SIGPWR".into() },
             "cannot-follow" => Event::CannotFollow { reason: "Alpenglow".into() },
             other => panic!("unknown event `{other}`"),
         }

@@ -1,0 +1,59 @@
+//! Measures how long a store call takes, so that timeouts and thresholds can follow the distance to etcd.
+
+use std::{collections::VecDeque, time::Duration};
+
+/// Holds the durations of this machine's latest successful writes to the store.
+#[derive(Debug, Default)]
+pub struct StoreLatency {
+    samples: VecDeque<Duration>,
+}
+
+impl StoreLatency {
+    /// The largest latency that thresholds follow.
+    pub const MAX: Duration = Duration::from_secs(1);
+
+    /// Adds the duration of a successful call.
+    pub fn note(&mut self, took: Duration) {
+        if self.samples.len() == SAMPLES {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(took.min(Self::MAX));
+    }
+
+    /// Returns the upper quartile, which ignores a hiccup. Two slow calls in a row raise the result at once.
+    pub fn usual(&self) -> Duration {
+        let Some(latest) = self.samples.iter().rev().take(2).min() else { return UNMEASURED };
+        let mut sorted: Vec<Duration> = self.samples.iter().copied().collect();
+        sorted.sort_unstable();
+        sorted[(sorted.len() - 1) * 3 / 4].max(*latest)
+    }
+
+    /// Returns how long a heartbeat or probe waits for one etcd member.
+    pub fn call_deadline(&self) -> Duration {
+        Duration::from_millis(200) + 2 * self.usual()
+    }
+}
+
+const SAMPLES: usize = 16;
+/// Is assumed until the first call has been answered.
+const UNMEASURED: Duration = Duration::from_millis(300);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latency_ignores_a_hiccup_and_follows_a_lasting_change() {
+        let mut latency = StoreLatency::default();
+        let mut after = |calls: &[u64]| {
+            calls.iter().for_each(|ms| latency.note(Duration::from_millis(*ms)));
+            (latency.usual().as_millis(), latency.call_deadline().as_millis())
+        };
+        assert_eq!(after(&[]), (300, 800));
+        assert_eq!(after(&[2; 16]), (2, 204));
+        assert_eq!(after(&[1_900]), (2, 204));
+        assert_eq!(after(&[2, 320, 320]), (320, 840));
+        assert_eq!(after(&[60_000; 16]), (1_000, 2_200));
+        assert_eq!(after(&[2; 12]), (2, 204));
+    }
+}
