@@ -27,6 +27,7 @@ pub(super) struct Silence {
 }
 
 impl Silence {
+    /// Starts counting at `now`, with `base` as the threshold for a store without latency.
     pub fn new(base: Duration, now: Tick) -> Self {
         Self {
             base,
@@ -54,10 +55,12 @@ impl Silence {
         self.counted_from = self.counted_from.max(now);
     }
 
+    /// Notes that a probe was sent.
     pub fn sent(&mut self, now: Tick) {
         (self.sent_at, self.is_waiting) = (now, true);
     }
 
+    /// Notes the answer to a probe that was sent at `asked`.
     pub fn answered(&mut self, asked: Tick, now: Tick) {
         // If this process was stopped, the store may have been stopped with it.
         let was_unobserved = asked.since(self.probed_at.max(self.heard_at)) > 2 * LATE_AFTER + self.latency;
@@ -65,7 +68,7 @@ impl Silence {
         if !self.store_answers || was_unobserved {
             self.disturbed_at = Some(now);
             self.restart(now);
-        } else if took > 2 * self.latency + SLOW_MARGIN {
+        } else if took > self.latency * 3 / 2 + SLOW_MARGIN {
             self.disturbed_at = Some(now);
             self.counted_from = (self.counted_from + took).min(now);
         }
@@ -73,12 +76,14 @@ impl Silence {
         (self.probed_at, self.is_waiting, self.store_answers) = (now, false, true);
     }
 
+    /// Notes that a probe got no answer in time.
     pub fn failed(&mut self, now: Tick) {
         (self.probed_at, self.is_waiting, self.store_answers) = (now, false, false);
         (self.disturbed_at, self.failed_at) = (Some(now), Some(now));
         self.restart(now);
     }
 
+    /// Returns false if the latest probe failed.
     pub fn store_answers(&self) -> bool {
         self.store_answers
     }
@@ -88,10 +93,12 @@ impl Silence {
         self.failed_at.is_some_and(|at| now.since(at) < OUTAGE_SHOWS_FOR)
     }
 
+    /// Returns when the newest answered probe was sent.
     pub fn confirmed_at(&self) -> Tick {
         self.confirmed_at
     }
 
+    /// Returns the silence that probes have confirmed.
     pub fn counted(&self) -> Duration {
         self.confirmed_at.since(self.counted_from)
     }
@@ -104,6 +111,7 @@ impl Silence {
         if is_recovering { 2 * usual } else { usual }
     }
 
+    /// Returns true if the confirmed silence has reached the threshold.
     pub fn is_long_enough(&self) -> bool {
         self.counted() >= self.threshold()
     }
@@ -127,7 +135,7 @@ impl Silence {
 /// A heartbeat is late when this much time has passed since the one before.
 const LATE_AFTER: Duration = Duration::from_millis(250);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-/// A probe is slow when it takes this much longer than two usual calls.
+/// A probe is slow when it takes this much longer than one and a half usual calls.
 const SLOW_MARGIN: Duration = Duration::from_millis(100);
 /// A silence that begins this soon after a disturbance gets the longer threshold too.
 const RECOVERS_FOR: Duration = Duration::from_secs(2);

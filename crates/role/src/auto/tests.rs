@@ -116,8 +116,11 @@ impl Model {
         let tip = ms.min(self.halts_at) / SLOT_MS;
         let vote = (self.voted_until() / SLOT_MS).min(tip.saturating_sub(self.vote_lag));
         self.dog.chain(now, tip, Some(vote), self.is_needed);
+        let served_from = if ms >= self.outage.start { self.outage.end } else { 0 };
         match self.probe_sent_at {
-            Some(sent) if is_up && ms >= sent + self.call_ms => self.dog.probed(at(sent), now, &self.pulse(true)),
+            Some(sent) if ms >= sent.max(served_from) + self.call_ms => {
+                self.dog.probed(at(sent), now, &self.pulse(true))
+            }
             Some(sent) if ms >= sent + 200 + 2 * self.call_ms => self.dog.probe_failed(now),
             Some(_) => return,
             None => {}

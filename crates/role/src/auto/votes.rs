@@ -38,6 +38,7 @@ pub(super) enum Missing {
 }
 
 impl Votes {
+    /// Starts with no block and no vote seen.
     pub fn new(now: Tick) -> Self {
         Self {
             tip: 0,
@@ -51,6 +52,7 @@ impl Votes {
         }
     }
 
+    /// Notes the tip and the identity's newest vote.
     pub fn note(&mut self, now: Tick, tip: Slot, newest_vote: Option<Slot>) {
         if tip > self.tip {
             (self.tip, self.tip_moved_at) = (tip, now);
@@ -71,10 +73,12 @@ impl Votes {
         }
     }
 
+    /// Notes a heartbeat or a recorded vote of the owner.
     pub fn owner_wrote(&mut self) {
         (self.tip_at_write, self.block_after_write_at) = (self.tip, None);
     }
 
+    /// Returns how long the tip has not moved.
     pub fn no_block_for(&self, now: Tick) -> Duration {
         now.since(self.tip_moved_at)
     }
@@ -84,18 +88,20 @@ impl Votes {
     pub fn missing(&self, now: Tick, confirmed_at: Tick, silence: Duration, config: &AutoConfig) -> Option<Missing> {
         let usual = self.delays.iter().max().copied();
         let is_behind = self.tip.saturating_sub(self.newest_vote.unwrap_or(0)) >= config.missed_slots;
+        // Certificates come with blocks, so a vote gets no later while the chain stands still.
+        let chain_time = now.min(self.tip_moved_at + config.missed_for);
         if let (Some(&(slot, at)), Some(usual)) = (self.unvoted.front(), usual)
             && is_behind
-            && now.since(at) >= usual + config.missed_for
+            && chain_time.since(at) >= usual + config.missed_for
         {
             return Some(Missing::Overdue { slot, waited: now.since(at), usual });
         }
         let waited = now.since(self.tip_moved_at);
-        // A vote for a slot well after the owner's last known write shows that this node's view of the store misleads.
-        let has_voted_since = self.newest_vote > Some(self.tip_at_write.saturating_add(VOTES_AHEAD_MAX));
         if waited >= silence && now.since(self.vote_seen_at) >= silence {
             return Some(Missing::Stalled { tip: self.tip, waited });
         }
+        // A vote for a slot well after the owner's last known write shows that this node's view of the store misleads.
+        let has_voted_since = self.newest_vote > Some(self.tip_at_write.saturating_add(VOTES_AHEAD_MAX));
         let shows_late = usual.is_none_or(|usual| usual + config.missed_for > silence);
         let is_unrecorded = self.block_after_write_at.is_some_and(|at| confirmed_at.since(at) >= config.missed_for);
         (shows_late && is_behind && is_unrecorded && !has_voted_since)

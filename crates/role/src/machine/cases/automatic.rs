@@ -1,6 +1,9 @@
 //! Why the identity is released, the handover from an unhealthy owner, and handovers with a distant store.
 
-use super::states::{active_primary, secondary};
+use super::{
+    states::{active_primary, secondary},
+    text::check,
+};
 
 #[test]
 fn a_release_says_whether_an_operator_decided_it() {
@@ -36,9 +39,9 @@ fn a_release_says_whether_an_operator_decided_it() {
 
 #[test]
 fn an_unhealthy_owner_is_asked_and_then_stands_by_instead_of_exiting() {
-    secondary(
-        "set-identity                                     => read
-         unavailable                                      => refuse 1 StoreUnavailable
+    check(
+        "node secondary knows
+         chain tip=100
          promote term=1 unhealthy                         => read
          store owner=alpha term=1 rev=5 tower=98 beat=7   => intent alpha term=1 rev=5 2000ms",
     );
@@ -62,7 +65,7 @@ fn a_planned_handover_waits_longer_for_an_owner_when_the_store_is_far_away() {
          intent-written
          at 1200                                        => read
          store owner=alpha term=1 rev=5 tower=98 beat=7
-         at 1250                                        => read
+         at 1300                                        => read
          store owner=alpha term=1 rev=5 tower=98 beat=7 => claim over term=1 rev=5",
     );
 }
