@@ -51,7 +51,8 @@ impl Service {
     fn release_after_failure(&self, failure: &Failure, exit: &ExitLatch) {
         let status = self.status.load_full();
         let owns = status.term.is_some() && status.role != RoleState::Locked.to_string();
-        if owns && signals::give_up(failure.to_string()) {
+        // No other machine can see a folder, so a release there would only delay the exit.
+        if owns && status.store.starts_with("etcd") && signals::give_up(failure.to_string()) {
             // The role stage asks for the end once more when it is done. The first failure stays the exit status.
             drop(exit.wait(RELEASE_WAIT));
         }

@@ -21,9 +21,11 @@ pub(super) struct VoteCheck {
     landing: Landing,
     /// When this node, as the owner, last found that its votes were not landing.
     failed_at: Option<Tick>,
+    /// When this node last asked for a handover, unless it has been a healthy owner since.
+    asked_at: Option<Tick>,
 }
 
-/// A former owner keeps its problem this long, so that two unfit machines do not pass the identity back and forth.
+/// A former owner counts as unfit this long, so that two unfit machines do not pass the identity back and forth.
 const UNFIT_FOR: Duration = Duration::from_secs(600);
 
 /// Returns true if the chain shows that this node, as the owner, loses its votes or blocks.
@@ -56,12 +58,22 @@ impl RoleStage {
         } else {
             problems.clear(ProblemKind::PromotionBudgetSpent);
         }
+        let asks_for_handover = is_failing_as_owner(views);
+        let asked_at = &mut self.vote_check.asked_at;
+        if self.shell.machine().role() == RoleState::Active {
+            *asked_at = asks_for_handover.then_some(now);
+        }
         let all = problems.all();
-        self.shell.set_fitness(Fitness {
+        let mut fitness = Fitness {
             problems: all.iter().map(|problem| format!("{}; {}", problem.what, problem.remedy)).collect(),
             is_unfit: all.iter().any(|problem| problem.prevents_duty),
-            asks_for_handover: is_failing_as_owner(views),
-        });
+            asks_for_handover,
+        };
+        if !fitness.is_unfit && asked_at.is_some_and(|at| now.since(at) < UNFIT_FOR) {
+            fitness.is_unfit = true;
+            fitness.problems.push("it lost votes or blocks as the owner a few minutes ago; see its log".into());
+        }
+        self.shell.set_fitness(fitness);
     }
 
     fn check_votes(&mut self, now: Tick) {
