@@ -86,7 +86,8 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
     let members = time::timeout(deadline, cluster.member_list()).await.map_err(late)?.map_err(say)?;
     let mut reads = Vec::with_capacity(SAMPLES);
     let mut transactions = Vec::with_capacity(SAMPLES);
-    for _ in 0..SAMPLES {
+    let began = Instant::now();
+    while reads.len() < SAMPLES_MIN || (reads.len() < SAMPLES && began.elapsed() < SAMPLING_TIME) {
         let started = Instant::now();
         time::timeout(deadline, kv.get(PROBE_KEY, None)).await.map_err(late)?.map_err(say)?;
         reads.push(started.elapsed());
@@ -133,3 +134,6 @@ fn latency(mut samples: Vec<Duration>) -> Latency {
 }
 
 const SAMPLES: usize = 30;
+/// A distant member gets fewer samples, so that `doctor` does not take a minute.
+const SAMPLES_MIN: usize = 3;
+const SAMPLING_TIME: Duration = Duration::from_secs(2);

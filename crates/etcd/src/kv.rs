@@ -7,6 +7,7 @@
 use {
     crate::{
         classify::{Failure, classify},
+        latency::Schedule,
         lease::Lease,
         lineage::Lineage,
         member::{EndpointFigures, Member, Network, Session, Tcp},
@@ -46,6 +47,7 @@ pub(crate) struct Core {
     pub tls: Option<Arc<TlsFiles>>,
     pub lease: Lease,
     pub lineage: Lineage,
+    pub schedule: Schedule,
     best: AtomicUsize,
 }
 
@@ -164,26 +166,46 @@ impl Core {
             members.push(Arc::new(Member::new(address, &options, tls.clone(), network.clone()).await?));
         }
         let lease = Lease::new(options.lease_ttl);
-        Ok(Self { options, members, tls, lease, lineage: Lineage::default(), best: AtomicUsize::new(0) })
+        Ok(Self {
+            options,
+            members,
+            tls,
+            lease,
+            lineage: Lineage::default(),
+            schedule: Schedule::new(),
+            best: AtomicUsize::new(0),
+        })
     }
 
     /// A transaction without a word to the caller's thread: a read is hedged, a write goes to one member at a time.
     pub(crate) async fn txn(self: Arc<Self>, store: Option<u64>, txn: &Txn, end: Instant) -> Result<TxnReply, KvError> {
+        self.measure_if_due();
         let reads_only = txn.then.iter().chain(&txn.otherwise).all(is_read);
         if reads_only { self.read(store, txn, end).await } else { self.write(store, txn, end).await }
     }
 
-    /// Members in the order to ask them: the last good one first, then those that were slow lately, then those that failed.
+    /// Returns the members in the order to ask them: the preferred one, then the others by speed. Members that were
+    /// slow lately come after those, and members that failed come last.
     pub(crate) fn order(&self) -> Vec<Arc<Member>> {
-        let best = self.best.load(Ordering::Relaxed);
-        let count = self.members.len();
-        let mut order: Vec<_> = (0..count).map(|n| self.members[(best + n) % count].clone()).collect();
-        order.sort_by_key(|member| (member.is_suspect(), member.is_slow()));
+        let best = &self.members[self.best.load(Ordering::Relaxed)];
+        let mut order = self.members.clone();
+        order.sort_by_cached_key(|member| {
+            let round_trip = member.round_trips.usual().unwrap_or(Duration::MAX);
+            (member.is_suspect(), member.is_slow(), !Arc::ptr_eq(member, best), round_trip)
+        });
         order
     }
 
+    /// Records an answer. The member becomes the preferred one only if that one has failed or is slow.
     pub(crate) fn answered(&self, member: &Arc<Member>) {
         member.answered();
+        let best = &self.members[self.best.load(Ordering::Relaxed)];
+        if best.is_suspect() || best.is_slow() {
+            self.prefer(member);
+        }
+    }
+
+    pub(crate) fn prefer(&self, member: &Arc<Member>) {
         if let Some(index) = self.members.iter().position(|other| Arc::ptr_eq(other, member)) {
             self.best.store(index, Ordering::Relaxed);
         }
@@ -195,7 +217,10 @@ impl Core {
 
     async fn read(self: &Arc<Self>, store: Option<u64>, txn: &Txn, end: Instant) -> Result<TxnReply, KvError> {
         let request = to_etcd(txn, None);
-        let mut waiting = self.order().into_iter();
+        let order = self.order();
+        let first = order.first().cloned();
+        let mut waiting = order.into_iter();
+        let hedge_after = self.options.hedge_after.max(self.expected_latency());
         let mut asked = JoinSet::new();
         let mut failed = KvError::Unavailable { endpoint: "etcd".into(), reason: "no member answered in time".into() };
         loop {
@@ -212,7 +237,7 @@ impl Core {
             if asked.is_empty() || now >= end {
                 return Err(failed);
             }
-            let hedge_at = if waiting.len() == 0 { end } else { end.min(now + self.options.hedge_after) };
+            let hedge_at = if waiting.len() == 0 { end } else { end.min(now + hedge_after) };
             let Ok(Some(Ok((member, result)))) = time::timeout_at(hedge_at, asked.join_next()).await else {
                 continue;
             };
@@ -220,6 +245,10 @@ impl Core {
             match result.map_err(|error| self.classify(&error)) {
                 Ok(response) => {
                     self.answered(&member);
+                    if first.as_ref().is_some_and(|first| !Arc::ptr_eq(first, &member)) {
+                        // The first member may hang without having failed yet.
+                        self.prefer(&member);
+                    }
                     let reply = match response {
                         Read::Answer(response) => to_reply(&response, txn),
                         Read::Restored(store) => Ok(TxnReply::of_a_restored_store(store)),

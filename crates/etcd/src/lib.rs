@@ -11,6 +11,8 @@ mod check;
 mod classify;
 mod examine;
 mod kv;
+mod latency;
+mod leadership;
 mod lease;
 mod lineage;
 mod member;
@@ -28,6 +30,7 @@ pub use {
     check::{CheckError, CheckReport, MemberReport},
     examine::{Examination, Latency, MemberFacts},
     kv::EtcdKv,
+    leadership::LeadershipMove,
     member::EndpointFigures,
     options::{EtcdOptions, OpenError},
     pair::PairTls,

@@ -8,6 +8,7 @@
 
 use {
     crate::{
+        latency::RoundTrips,
         lineage::{Lineage, Origin},
         options::{Address, EtcdOptions},
         tls::TlsFiles,
@@ -40,6 +41,7 @@ use {
 pub(crate) struct Member {
     /// As the operator wrote it, with scheme and port.
     pub name: String,
+    pub round_trips: RoundTrips,
     endpoint: Endpoint,
     dial: Arc<Dial>,
     session: Mutex<Arc<Session>>,
@@ -153,7 +155,8 @@ impl Member {
         });
         let session = Mutex::new(Arc::new(Session::new(&endpoint, &dial).await?));
         let (answers, failures) = (Histogram::of_times(), AtomicU64::new(0));
-        Ok(Self { name, endpoint, dial, session, health, born: Instant::now(), answers, failures })
+        let round_trips = RoundTrips::default();
+        Ok(Self { name, round_trips, endpoint, dial, session, health, born: Instant::now(), answers, failures })
     }
 
     /// The connection that is there, or the next one.

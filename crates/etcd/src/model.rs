@@ -2,6 +2,7 @@
 //! memory, and time passes only when everybody waits. Judged by what truly happened in the store.
 
 mod cluster;
+mod distance;
 mod leases;
 mod maintenance;
 mod restored;

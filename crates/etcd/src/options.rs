@@ -18,14 +18,16 @@ pub struct EtcdOptions {
     pub domain_name: Option<String>,
     /// For TCP and TLS together, for each endpoint.
     pub connect_timeout: Duration,
-    /// How long a read waits for one endpoint before it asks the next too.
+    /// The shortest time that a read waits for one endpoint before it asks the next too. A distant store gets longer.
     pub hedge_after: Duration,
     /// Lifetime of what `PutLeased` wrote, without renewal.
     pub lease_ttl: Duration,
+    /// Is true if the first endpoint is the member on this machine, and the owner may make it etcd's leader.
+    pub leader_follows_owner: bool,
 }
 
 impl EtcdOptions {
-    /// Timings for endpoints in one region; the rest is the operator's. A list may end in a comma.
+    /// Returns options with timings for members that are up to 300 ms apart. The list may end in a comma.
     pub fn new(mut endpoints: Vec<String>) -> Self {
         endpoints.retain(|endpoint| !endpoint.trim().is_empty());
         Self {
@@ -34,9 +36,10 @@ impl EtcdOptions {
             cert_file: None,
             key_file: None,
             domain_name: None,
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: Duration::from_secs(2),
             hedge_after: Duration::from_millis(100),
             lease_ttl: Duration::from_secs(3),
+            leader_follows_owner: false,
         }
     }
 }

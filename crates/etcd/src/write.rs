@@ -81,13 +81,18 @@ impl Core {
                 Ok(Ok(response)) => {
                     self.answered(&member);
                     // As a read would have gone to the next one too. A write cannot; the next write can.
-                    member.wrote(asked.elapsed() > self.options.hedge_after);
+                    member.wrote(self.was_slow(&member, asked.elapsed()));
                     return to_reply(&response, txn).map_err(|reason| {
                         // It answered, but not as etcd does: what it did with the write is anyone's guess.
                         WriteError::Kv(KvError::Unknown { endpoint: endpoint(), reason: reason.into() })
                     });
                 }
                 Ok(Err(error)) => self.classify(&error),
+                // No member could have answered in so short a time, so this one keeps its place.
+                Err(_elapsed) if asked.elapsed() < self.expected_latency() => {
+                    let reason = "the deadline passed".to_owned();
+                    return Err(WriteError::Kv(KvError::Unknown { endpoint: endpoint(), reason }));
+                }
                 Err(_elapsed) => Failure::Unknown("the deadline passed".to_owned()),
             };
             match error {

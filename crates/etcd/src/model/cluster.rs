@@ -131,7 +131,8 @@ impl Truth {
         if leases.iter().any(|id| !self.leases.lives(*id)) {
             return Err(Status::not_found("etcdserver: requested lease not found"));
         }
-        self.index += 1;
+        // A transaction that only reads does not go through the log.
+        self.index += u64::from(txn.then.iter().any(|op| matches!(op, Op::Put { .. })));
         let before = self.store.revision;
         let no_space = || Err(Status::resource_exhausted("etcdserver: mvcc: database space exceeded"));
         let writes = txn.then.iter().any(|op| matches!(op, Op::Put { .. }));
@@ -178,7 +179,7 @@ impl Member {
             State::Slow => time::sleep(SLOW).await,
             _commits => {}
         }
-        time::sleep(COMMIT).await;
+        time::sleep(COMMIT + self.link.quorum_delay()).await;
         if truth(&self.cluster).restores != asked {
             // The process that was asked is gone, and what it had not decided with it.
             return future::pending().await;
@@ -201,6 +202,7 @@ impl PbKvService for Member {
     type RangeStreamStream = BoxStream<PbRangeStreamResponse>;
 
     async fn txn(&self, request: Request<PbTxnRequest>) -> Result<Response<PbTxnResponse>, Status> {
+        self.link.count_transaction();
         let request = request.into_inner();
         let (txn, leases) = (from_wire(&request), leases_of(&request));
         let (done, answer) = oneshot::channel();

@@ -46,6 +46,7 @@ impl PbLeaseService for Member {
 
     async fn lease_grant(&self, _: Request<PbLeaseGrantRequest>) -> Result<Response<PbLeaseGrantResponse>, Status> {
         self.ready().await?;
+        tokio::time::sleep(self.link.quorum_delay()).await;
         let id = truth(&self.cluster).leases.grant();
         Ok(Response::new(PbLeaseGrantResponse {
             id,

@@ -6,7 +6,15 @@ use {
         member::{Connecting, Io, Network},
         options::Address,
     },
-    std::{future, io, pin::Pin, sync::Arc, time::Duration},
+    std::{
+        future, io,
+        pin::Pin,
+        sync::{
+            Arc,
+            atomic::{AtomicU64, Ordering::Relaxed},
+        },
+        time::Duration,
+    },
     tokio::{
         io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split},
         sync::{mpsc, watch},
@@ -19,6 +27,9 @@ pub struct Link {
     state: watch::Sender<State>,
     /// Counts how often all connections broke.
     breaks: watch::Sender<u64>,
+    /// The one-way delay to the member, and the time that the member needs to reach a quorum.
+    distance: watch::Sender<(Duration, Duration)>,
+    transactions: AtomicU64,
     accepted: mpsc::UnboundedSender<io::Result<DuplexStream>>,
 }
 
@@ -27,7 +38,29 @@ impl Link {
     pub fn new() -> (Arc<Self>, mpsc::UnboundedReceiver<io::Result<DuplexStream>>) {
         let (accepted, incoming) = mpsc::unbounded_channel();
         let (state, breaks) = (watch::Sender::new(State::Well), watch::Sender::new(0));
-        (Arc::new(Self { state, breaks, accepted }), incoming)
+        let (distance, transactions) = (watch::Sender::new((LATENCY, Duration::ZERO)), AtomicU64::new(0));
+        (Arc::new(Self { state, breaks, distance, transactions, accepted }), incoming)
+    }
+
+    pub fn set_distance(&self, one_way: Duration, quorum: Duration) {
+        self.distance.send_replace((one_way, quorum));
+    }
+
+    fn one_way_delay(&self) -> Duration {
+        self.distance.borrow().0
+    }
+
+    pub fn quorum_delay(&self) -> Duration {
+        self.distance.borrow().1
+    }
+
+    pub fn count_transaction(&self) {
+        self.transactions.fetch_add(1, Relaxed);
+    }
+
+    /// Returns how many transactions the member has received.
+    pub fn transactions(&self) -> u64 {
+        self.transactions.load(Relaxed)
     }
 
     pub fn state(&self) -> State {
@@ -52,7 +85,7 @@ impl Link {
 
     async fn connect(self: Arc<Self>) -> io::Result<Pin<Box<dyn Io>>> {
         self.until(|state| state != State::Unreachable).await;
-        time::sleep(LATENCY * 2).await;
+        time::sleep(self.one_way_delay() * 2).await;
         if self.state() == State::Dead {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
@@ -78,7 +111,7 @@ impl Link {
             let mut bytes = vec![0; BUFFER];
             while let Ok(count @ 1..) = from.read(&mut bytes).await {
                 self.until(passes).await;
-                time::sleep(LATENCY).await;
+                time::sleep(self.one_way_delay()).await;
                 if to.write_all(&bytes[..count]).await.is_err() {
                     break;
                 }

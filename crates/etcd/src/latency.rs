@@ -1,0 +1,116 @@
+//! Measures how fast each member answers, so that the client uses the fastest one and its timeouts follow the distance.
+//!
+//! The measurement is a linearizable read. Like a write, it travels from the member to the leader and on to a quorum,
+//! so a member that is paused or cut off cannot answer it. It also keeps a checked connection open to every member,
+//! which saves five round trips when the client has to switch.
+
+use {
+    crate::{kv::Core, lineage::PROBE_KEY, member::Member},
+    etcd_client::{Txn, TxnOp},
+    std::{
+        sync::{Arc, Mutex, MutexGuard, PoisonError},
+        time::Duration,
+    },
+    tokio::{
+        task::JoinSet,
+        time::{self, Instant},
+    },
+};
+
+/// The last two measurements of one member.
+#[derive(Default)]
+pub(crate) struct RoundTrips(Mutex<[Option<Duration>; 2]>);
+
+impl RoundTrips {
+    /// Returns the shorter of the last two measurements, so that one lost packet changes nothing.
+    pub(crate) fn usual(&self) -> Option<Duration> {
+        lock(&self.0).iter().flatten().min().copied()
+    }
+
+    fn record(&self, measured: Option<Duration>) {
+        let mut last = lock(&self.0);
+        *last = [measured, measured.and(last[0])];
+    }
+}
+
+/// The time at which the members are measured next.
+pub(crate) struct Schedule(Mutex<Instant>);
+
+impl Schedule {
+    /// Delays the first measurement, so that a command that makes a few calls and exits sends nothing extra.
+    pub(crate) fn new() -> Self {
+        Self(Mutex::new(Instant::now() + FIRST_AFTER))
+    }
+
+    fn take_turn(&self) -> bool {
+        let (mut next, now) = (lock(&self.0), Instant::now());
+        let is_due = now >= *next;
+        if is_due {
+            *next = now + MEASURE_EVERY;
+        }
+        is_due
+    }
+}
+
+impl Core {
+    /// Starts a measurement of all members in the background, if one is due.
+    pub(crate) fn measure_if_due(self: &Arc<Self>) {
+        if self.members.len() > 1 && self.schedule.take_turn() {
+            tokio::spawn(self.clone().measure_all());
+        }
+    }
+
+    /// Returns the time within which a healthy store answers. It is zero before the first measurement.
+    pub(crate) fn expected_latency(&self) -> Duration {
+        let fastest = self.members.iter().filter_map(|member| member.round_trips.usual()).min();
+        fastest.unwrap_or_default() * 3 / 2
+    }
+
+    /// Returns true if a write took so long at `member` that another member would clearly have been faster.
+    pub(crate) fn was_slow(&self, member: &Arc<Member>, took: Duration) -> bool {
+        let others = self.members.iter().filter(|other| !Arc::ptr_eq(other, member));
+        let fastest = others.filter_map(|other| other.round_trips.usual()).min();
+        took > self.options.hedge_after && fastest.is_some_and(|fastest| took > fastest * 2)
+    }
+
+    /// Prefers the first endpoint among those that are about as fast as the fastest.
+    async fn measure_all(self: Arc<Self>) {
+        let mut measurements = JoinSet::new();
+        for member in &self.members {
+            let (core, member) = (self.clone(), member.clone());
+            measurements.spawn(async move {
+                let measured = time::timeout(MEASUREMENT_TIMEOUT, core.measure(&member)).await.ok().flatten();
+                member.round_trips.record(measured);
+                if measured.is_none() {
+                    member.failed();
+                }
+            });
+        }
+        measurements.join_all().await;
+        let healthy = self.members.iter().filter(|member| !member.is_suspect() && !member.is_slow());
+        let measured: Vec<_> = healthy.filter_map(|member| Some((member, member.round_trips.usual()?))).collect();
+        let Some(fastest) = measured.iter().map(|(_, took)| *took).min() else { return };
+        if let Some((member, _)) = measured.iter().find(|(_, took)| *took <= fastest + fastest / 4 + NOISE) {
+            self.prefer(member);
+        }
+    }
+
+    async fn measure(&self, member: &Member) -> Option<Duration> {
+        let session = member.session().await;
+        session.ask_origin(&self.lineage).await.ok()?;
+        let asked = Instant::now();
+        session.client.clone().txn(Txn::new().and_then([TxnOp::get(PROBE_KEY, None)])).await.ok()?;
+        Some(asked.elapsed())
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const FIRST_AFTER: Duration = Duration::from_millis(500);
+const MEASURE_EVERY: Duration = Duration::from_secs(2);
+/// The first measurement also connects, which takes seven round trips in all.
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Members that differ by less than this count as equally fast.
+const NOISE: Duration = Duration::from_millis(10);

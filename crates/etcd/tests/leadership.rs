@@ -1,0 +1,71 @@
+//! Moves the leadership of a real etcd. Where none is installed the test prints a line and passes.
+#![allow(clippy::unwrap_used)]
+
+use {
+    std::time::{Duration, Instant},
+    tandem_etcd::{EtcdKv, LeadershipMove},
+    tandem_lab::harness::{
+        etcd::{self, Etcd},
+        process,
+    },
+};
+
+/// Opens the store as the machine of `member` does, with that member first.
+fn client_beside(cluster: &Etcd, member: usize) -> EtcdKv {
+    let mut options = cluster.options();
+    options.endpoints.rotate_left(member);
+    EtcdKv::open(options).unwrap()
+}
+
+/// Retries, because a busy machine can cause an election at any time.
+fn until(kv: &EtcdKv, is_good_moment: bool, wanted: LeadershipMove) {
+    let end = Instant::now() + Duration::from_secs(20);
+    loop {
+        let outcome = kv.move_leadership_here(move || is_good_moment);
+        if outcome == Ok(wanted) {
+            return;
+        }
+        assert!(Instant::now() < end, "{outcome:?} instead of {wanted:?}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn leadership_moves_to_the_first_endpoint_also_with_authentication() {
+    if !etcd::is_installed("leadership_moves_to_the_first_endpoint_also_with_authentication") {
+        return;
+    }
+    let mut cluster = Etcd::alone(3).unwrap();
+    let follower = (cluster.leader().unwrap() + 1) % 3;
+    let kv = client_beside(&cluster, follower);
+    until(&kv, false, LeadershipMove::Postponed);
+    assert_ne!(cluster.leader().unwrap(), follower);
+    until(&kv, true, LeadershipMove::Moved);
+    assert_eq!(cluster.leader().unwrap(), follower);
+    until(&kv, true, LeadershipMove::AlreadyHere);
+
+    // The validator gets the role that the book describes, which is not root.
+    let pki = cluster.plan().pki.clone().unwrap();
+    for line in [
+        "user add root --no-password",
+        "user grant-role root root",
+        "role add tandem",
+        "role grant-permission tandem --prefix=true readwrite /tandem/",
+        "user add validator --no-password",
+        "user grant-role validator tandem",
+        "auth enable",
+    ] {
+        let mut command = cluster.ctl_program();
+        command.arg("--endpoints").arg(&cluster.endpoints[follower]).arg("--cacert").arg(&pki.ca);
+        command.arg("--cert").arg(&pki.client.cert).arg("--key").arg(&pki.client.key).args(line.split(' '));
+        process::output(command, Duration::from_secs(20)).unwrap();
+    }
+    let (next, dead) = ((follower + 1) % 3, (follower + 2) % 3);
+    cluster.kill(dead);
+    let kv = client_beside(&cluster, next);
+    until(&kv, true, LeadershipMove::Moved);
+    until(&kv, true, LeadershipMove::AlreadyHere);
+
+    let error = client_beside(&cluster, dead).move_leadership_here(|| true).unwrap_err();
+    assert!(error.contains(&cluster.endpoints[dead]), "{error}");
+}
