@@ -1,6 +1,7 @@
 """Shows the screen of a program that wants a terminal of 80 columns: presses keys, and prints the text that stands there at last.
 
 Usage: screen.py KEYS SECONDS PROGRAM [ARGUMENT …]   one key after each second; SECONDS at least
+The key # types the confirmation code that the screen shows, and Enter.
 """
 
 import fcntl
@@ -65,8 +66,13 @@ def main(keys: str, seconds: float, program: list[str]) -> int:
     screen, started, pressed = Screen(), time.monotonic(), 0
     while (now := time.monotonic() - started) < max(seconds, len(keys) + 1.5):
         if pressed < len(keys) and now > pressed + 1:
-            os.write(terminal, keys[pressed].encode())
-            pressed += 1
+            code = re.search(r"type (\d+) and Enter", screen.text())
+            if keys[pressed] != "#":
+                os.write(terminal, keys[pressed].encode())
+                pressed += 1
+            elif code:
+                os.write(terminal, f"{code[1]}\n".encode())
+                pressed += 1
         if select.select([terminal], [], [], 0.1)[0]:
             screen.feed(os.read(terminal, 65536).decode(errors="replace"))
     shown = screen.text()

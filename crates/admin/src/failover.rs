@@ -10,7 +10,12 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_env::exit::{Failure, Status},
     tandem_failover::orders::Vouch,
-    tandem_fence::hints::HoldRecord,
+    tandem_fence::{
+        hints::{FilesRecord, HoldRecord},
+        keys,
+        kv::{Kv, Op, Txn},
+        records::Record,
+    },
     tandem_role::{config::CHAIN_TOWER_HOLD_SLOTS, machine::Recovery},
     tandem_types::Pubkey,
     tokio::{sync::oneshot, task::spawn_blocking},
@@ -20,6 +25,9 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
     module.register_async_method("tandemPair", |_, context, _| async move {
         let pair = context.pair.clone();
         spawn_blocking(move || pair.look()).await.map_err(|_| stopping())
+    })?;
+    module.register_async_method("tandemPairAddresses", |_, context, _| async move {
+        at_desk::<Vec<FilesRecord>>(&context, addresses).await
     })?;
     module.register_async_method("tandemFailoverStore", |_, context, _| async move {
         at_desk::<StoreReport>(&context, |desk| desk.view()).await
@@ -47,7 +55,8 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
         let identity = params.sequence().optional_next::<String>()?;
         let identity = identity.and_then(|identity| identity.parse::<Pubkey>().ok());
         let facts = Box::new(at_desk(&context, |desk| desk.facts()).await?);
-        ask::<PlanReport>(&context, |reply| Question::Plan { identity, facts, reply }).await
+        let plan = ask::<PlanReport>(&context, |reply| Question::Plan { identity, facts, reply }).await?;
+        Reply::Ok(PlanReport { problems: context.status.load().problems.clone(), ..plan })
     })?;
     module.register_async_method("tandemFailoverRecover", |_, context, _| async move {
         let known = ask::<Recovery>(&context, |reply| Question::Recovery { reply }).await?;
@@ -81,6 +90,15 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
 
 /// An operator's rounds are done within the patience of a client.
 const ROUNDS_MAX: u32 = 1_000;
+
+/// Reads the addresses that the machines of this vote account have announced to each other.
+fn addresses(desk: &Desk) -> Result<Vec<FilesRecord>, Failure> {
+    let Some(vote_account) = desk.vote_account else { return Ok(Vec::new()) };
+    let all = Txn { then: vec![Op::GetPrefix { prefix: keys::files(&vote_account), limit: 256 }], ..Txn::default() };
+    let reply = desk.kv.clone().txn(&all, Duration::from_secs(2));
+    let reply = reply.map_err(|error| Failure::caused(Status::StoreLost, &error))?;
+    Ok(reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok()).collect())
+}
 
 /// What stands in the way of signing.
 async fn recovery(context: &AdminContext, known: &Recovery) -> Reply<RecoverReport> {

@@ -7,6 +7,7 @@ use {
             Desk,
             report::{HistoryEntry, StoreReport},
         },
+        problem::{PeerProblems, ProblemKind},
         status::NodeStatus,
     },
     arc_swap::ArcSwap,
@@ -65,6 +66,12 @@ pub struct MachineLine {
     /// Whether it would promote itself; nothing when that is off there.
     pub auto: Option<String>,
     pub version: Option<String>,
+    /// Lists what the machine has found wrong with itself.
+    #[serde(default)]
+    pub problems: Vec<String>,
+    /// Is true if the machine would lose votes or blocks as the owner.
+    #[serde(default)]
+    pub is_unfit: bool,
 }
 
 /// What became of one slot, as the final chain has it: whichever machine voted and led.
@@ -151,7 +158,23 @@ impl PairReport {
         serde_json::to_vec(self).expect("invariant: all its keys are texts")
     }
 
+    /// Says who votes, followed by the most serious problem of either machine or by a hold.
     fn headline(&self) -> Headline {
+        let state = self.state();
+        let troubled = self.machines.iter().filter(|machine| !machine.problems.is_empty());
+        let is_held = self.store.as_ref().is_some_and(|store| store.held);
+        let (level, problem) = match troubled.min_by_key(|machine| !machine.is_unfit) {
+            Some(machine) if machine.is_unfit => {
+                (Level::Bad, format!("{} is unfit: {}", machine.host, machine.problems[0]))
+            }
+            _ if is_held => (Level::Warn, "automatic failover is on hold".to_owned()),
+            Some(machine) => (Level::Warn, format!("{}: {}", machine.host, machine.problems[0])),
+            None => return state,
+        };
+        Headline { level: level.max(state.level), text: format!("{}; {problem}", state.text) }
+    }
+
+    fn state(&self) -> Headline {
         let say = |level, text| Headline { level, text };
         let node = &self.node;
         if let Some(reason) = &node.quarantine {
@@ -194,7 +217,8 @@ impl PairReport {
         let term = |host: &str| owner.filter(|owner| owner.host == host).map(|owner| owner.term.0);
         let present = self.store.iter().flat_map(|store| &store.machines);
         let mut machines: Vec<MachineLine> = present
-            .map(|machine| MachineLine {
+            .map(|machine| (machine, PeerProblems::from_presence(machine)))
+            .map(|(machine, reported)| MachineLine {
                 host: machine.host.clone(),
                 is_here: machine.identity == node.identity,
                 role: machine.role.clone(),
@@ -204,6 +228,8 @@ impl PairReport {
                 term: term(&machine.host),
                 auto: machine.auto.clone(),
                 version: Some(machine.version.clone()),
+                problems: reported.summary().into_iter().collect(),
+                is_unfit: reported.is_unfit,
             })
             .collect();
         let line = |host: &str, is_here, role: &str, identity: &str, tip, version| MachineLine {
@@ -216,6 +242,8 @@ impl PairReport {
             term: term(host),
             auto: None,
             version,
+            problems: Vec::new(),
+            is_unfit: false,
         };
         if !machines.iter().any(|machine| machine.is_here) {
             machines.push(line("this machine", true, &node.role, &node.identity, Some(node.tip), None));
@@ -224,6 +252,14 @@ impl PairReport {
             && !machines.iter().any(|machine| machine.host == owner.host)
         {
             machines.push(line(&owner.host, false, "SILENT", &store.identity, None, Some(owner.version.clone())));
+        }
+        if let Some(here) = machines.iter_mut().find(|machine| machine.is_here) {
+            // The hold concerns the whole pair, and is shown from the store.
+            let own = node.problems.iter().filter(|problem| problem.kind != ProblemKind::FailoverHeld.name());
+            let mut own: Vec<_> = own.collect();
+            own.sort_by_key(|problem| !problem.prevents_duty);
+            here.is_unfit = own.iter().any(|problem| problem.prevents_duty);
+            here.problems = own.iter().map(|problem| format!("{}; {}", problem.what, problem.remedy)).collect();
         }
         machines.sort_by(|one, other| other.is_here.cmp(&one.is_here).then_with(|| one.host.cmp(&other.host)));
         machines
@@ -292,6 +328,18 @@ pub(crate) mod tests {
         assert_eq!(report.headline.level, Level::Warn);
         assert!(report.headline.text.contains("there is no pair"), "{:?}", report.headline);
         assert!(matches!(report.machines.as_slice(), [only] if only.is_here));
+    }
+
+    #[test]
+    fn the_headline_names_the_most_serious_problem() {
+        let mut report = (*view().look()).clone();
+        for (what, prevents_duty, level) in [("small buffers", false, Level::Warn), ("port 8001", true, Level::Bad)] {
+            let (kind, remedy) = (String::new(), "fix it".to_owned());
+            report.node.problems.push(crate::problem::Problem { kind, what: what.into(), remedy, prevents_duty });
+            report.machines = report.machines();
+            let headline = report.headline();
+            assert!(headline.level == level && headline.text.contains(what), "{headline:?}");
+        }
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! Problems that a running node has found with itself. They are part of its status, so that the log, `doctor`,
 //! `pair check`, `failover plan` and the metrics all report the same thing.
 
-use serde::{Deserialize, Serialize};
+use {
+    serde::{Deserialize, Serialize},
+    tandem_fence::hints::PresenceRecord,
+};
 
 /// One lasting condition that an operator should fix.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -14,6 +17,31 @@ pub struct Problem {
     pub remedy: String,
     /// Is true if this machine would lose votes or blocks as the owner.
     pub prevents_duty: bool,
+}
+
+/// The problems that a machine of the pair publishes in the store.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct PeerProblems {
+    pub problems: Vec<String>,
+    /// Is true if that machine would lose votes or blocks as the owner.
+    pub is_unfit: bool,
+}
+
+impl PeerProblems {
+    /// Takes the fields of the same names from a machine's record. An older version publishes neither.
+    pub fn from_presence(record: &PresenceRecord) -> Self {
+        serde_json::to_value(record).and_then(serde_json::from_value).unwrap_or_default()
+    }
+
+    /// Returns the problems as one line, or `None` if the machine reports nothing.
+    pub fn summary(&self) -> Option<String> {
+        match (self.problems.is_empty(), self.is_unfit) {
+            (true, false) => None,
+            (true, true) => Some("it is unfit to be the owner".to_owned()),
+            (false, _) => Some(self.problems.join("; ")),
+        }
+    }
 }
 
 /// The conditions that a node watches for. A node has at most one problem of each kind.

@@ -64,7 +64,7 @@ pub struct StatusArgs {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit status 0: a handover now would go through, as far as can be told from here. Otherwise the status that \
-                        set-identity would end with."
+                        set-identity would end with. The problems of this machine are listed too; they refuse no handover."
 )]
 pub struct PlanArgs {
     /// Identity to become, an address or a keypair file [default: that of the vote account]

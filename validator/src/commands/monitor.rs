@@ -1,5 +1,6 @@
 //! `validator monitor`: a screen for the pair in a terminal; elsewhere one plain line, then one a second.
 
+mod confirm;
 mod frame;
 mod screen;
 mod terminal;
@@ -66,8 +67,10 @@ fn line(status: &NodeStatus) -> String {
         format!(" | votes of {lost} of the last {} slots were lost", in_certificate + in_reward + lost)
     });
     let twin = status.twin.as_ref().map_or("", |_| " | TWIN: see the log, or `validator doctor`");
+    let problems: Vec<String> = status.problems.iter().map(|problem| format!(" | PROBLEM: {}", problem.what)).collect();
+    let problems = problems.concat();
     format!(
-        "{} {} | term {} | tip {} ({behind}) | confirmed {} | root {} | last vote {} | next leader slot {} | peers {} | {}{awaited}{fates}{quarantine}{objection}{uncounted}{next}{twin}",
+        "{} {} | term {} | tip {} ({behind}) | confirmed {} | root {} | last vote {} | next leader slot {} | peers {} | {}{awaited}{fates}{quarantine}{objection}{uncounted}{next}{twin}{problems}",
         status.role,
         status.identity,
         or_dash(status.term),

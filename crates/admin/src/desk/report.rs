@@ -1,6 +1,7 @@
 //! What the commands of `validator failover` print, as data: the admin socket carries it, `--output json` shows it.
 
 use {
+    crate::problem::Problem,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, iter},
     tandem_fence::{
@@ -71,6 +72,9 @@ pub struct PlanReport {
     /// It would go through, and be of less use than it should.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// Lists the problems of the machine that would take over. They do not stop a handover.
+    #[serde(default)]
+    pub problems: Vec<Problem>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -101,7 +105,13 @@ impl PlanReport {
             steps: steps.collect(),
             refused: refused.collect(),
             warnings: Vec::new(),
+            problems: Vec::new(),
         }
+    }
+
+    /// Returns true if the machine that would take over has a problem that prevents duty.
+    pub fn is_unfit(&self) -> bool {
+        self.problems.iter().any(|problem| problem.prevents_duty)
     }
 }
 

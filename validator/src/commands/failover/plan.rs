@@ -28,10 +28,13 @@ pub fn plan(ledger: &Path, args: &PlanArgs) -> Result<(), Failure> {
         for warning in &report.warnings {
             println!("but {warning}");
         }
-        if report.would_succeed {
-            // As it can be typed.
+        for problem in &report.problems {
+            println!("but {}; {}", problem.what, problem.remedy);
+        }
+        if let Some(verdict) = verdict(&report) {
+            // The command is printed so that it can be pasted.
             let keypair = keypair_of_pair(&mut client).map_or(" --identity KEYPAIR".to_owned(), |_| String::new());
-            println!("nothing speaks against it now: validator --ledger {} failover run{keypair}", ledger.display());
+            println!("{verdict}: validator --ledger {} failover run{keypair}", ledger.display());
         }
     }
     match report.refused.into_iter().next() {
@@ -40,5 +43,35 @@ pub fn plan(ledger: &Path, args: &PlanArgs) -> Result<(), Failure> {
             Err(Failure::new(Status::from_code(refusal.status), format!("it would be refused: {}", refusal.reason))
                 .remedy(refusal.remedy))
         }
+    }
+}
+
+/// Returns the words before the command that starts the handover, or `None` if the handover would be refused.
+fn verdict(report: &PlanReport) -> Option<&'static str> {
+    report.would_succeed.then_some(if report.is_unfit() {
+        "this machine would LOSE VOTES OR BLOCKS as the owner, so fix that first; to hand over regardless"
+    } else if report.warnings.is_empty() && report.problems.is_empty() {
+        "nothing speaks against it now"
+    } else {
+        "it would go through now"
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_for_an_unfit_machine_advises_against_the_handover() {
+        let plan = |problems| {
+            let plan =
+                json!({ "identity": "I", "would_succeed": true, "steps": [], "refused": [], "problems": problems });
+            verdict(&serde_json::from_value(plan).unwrap()).unwrap()
+        };
+        let problem =
+            |prevents_duty| json!([{ "kind": "k", "what": "w", "remedy": "r", "prevents_duty": prevents_duty }]);
+        assert_eq!(plan(json!([])), "nothing speaks against it now");
+        assert_eq!(plan(problem(false)), "it would go through now");
+        assert!(plan(problem(true)).contains("LOSE VOTES"));
     }
 }

@@ -7,6 +7,7 @@ use {
     std::path::Path,
     tandem_admin::{
         desk::report::{HistoryReport, RecoverReport, StoreReport},
+        problem::PeerProblems,
         status::NodeStatus,
     },
     tandem_env::exit::{Failure, Status},
@@ -73,7 +74,15 @@ fn print_store(store: &StoreReport) {
             Some(outlook) => println!("           automatic failover: {outlook}"),
             None => println!("           automatic failover: off"),
         }
+        let reported = PeerProblems::from_presence(machine);
+        if let Some(problems) = reported.summary() {
+            println!("           {}: {problems}", problem_label(reported.is_unfit));
+        }
     }
+}
+
+fn problem_label(prevents_duty: bool) -> &'static str {
+    if prevents_duty { "UNFIT" } else { "warning" }
 }
 
 fn print_node(node: &NodeStatus) {
@@ -89,6 +98,9 @@ fn print_node(node: &NodeStatus) {
     }
     if let Some(twin) = &node.twin {
         println!("           TWIN, seen {} s ago: {}", twin.seconds_ago, twin.reason);
+    }
+    for problem in &node.problems {
+        println!("           {}: {}; {}", problem_label(problem.prevents_duty), problem.what, problem.remedy);
     }
     if let Some(outlook) = &node.failover.outlook {
         let left = node.failover.promotions_left.unwrap_or_default();

@@ -26,7 +26,7 @@ pub fn lines(report: &PairReport, width: usize, height: usize, notice: &[String]
     lines.extend(facts(report).into_iter().map(|line| fit(&line, width)));
     lines.push(String::new());
     let room = height.saturating_sub(lines.len() + 2);
-    let below = if notice.is_empty() { events(report) } else { notice.to_vec() };
+    let below = if notice.is_empty() { [problems(report), events(report)].concat() } else { notice.to_vec() };
     lines.extend(below.iter().flat_map(|line| wrapped(line, width)).take(room));
     lines.resize(height.saturating_sub(1).max(lines.len()), String::new());
     lines.push(fit("p plan   h take over here   o forbid or allow automatic failover   q quit", width));
@@ -106,8 +106,19 @@ fn facts(report: &PairReport) -> Vec<String> {
         format!("votes of {} slots: {counted} counted, {paid} paid, {lost} lost", counted + paid + lost)
     });
     let hold = report.store.as_ref().filter(|store| store.held).and_then(|store| store.hold.as_ref());
-    let hold = hold.map(|hold| format!("automatic failover is forbidden by {}: {}", hold.by, hold.reason));
+    let hold = hold.map(|hold| {
+        let until = hold.until.map_or("with no end".to_owned(), |until| format!("until {}", date(until)));
+        format!("automatic failover is forbidden {until} by {}: {}", hold.by, hold.reason)
+    });
     [Some(chain), votes, hold].into_iter().flatten().collect()
+}
+
+fn problems(report: &PairReport) -> Vec<String> {
+    let lines = report
+        .machines
+        .iter()
+        .flat_map(|machine| machine.problems.iter().map(|problem| format!("PROBLEM on {}: {problem}", machine.host)));
+    lines.collect()
 }
 
 fn events(report: &PairReport) -> Vec<String> {
@@ -169,6 +180,8 @@ mod tests {
             term: (role == "ACTIVE").then_some(3),
             auto: None,
             version: None,
+            problems: Vec::new(),
+            is_unfit: false,
         }
     }
 
@@ -204,6 +217,15 @@ mod tests {
             let row = plain.iter().find(|line| line.starts_with("tandem-b ") && line.contains('+')).unwrap();
             assert!(row.ends_with("X+++++++++++........"), "{row}");
         }
+    }
+
+    #[test]
+    fn the_problems_of_the_other_machine_are_shown() {
+        let mut report = report();
+        report.machines[1].problems.push("UDP port 8001 is not reachable".into());
+        assert!(
+            lines(&report, 80, 24, &[]).contains(&"PROBLEM on tandem-a: UDP port 8001 is not reachable".to_owned())
+        );
     }
 
     #[test]

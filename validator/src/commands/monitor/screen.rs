@@ -2,10 +2,11 @@
 
 use {
     super::{
+        confirm::{Answer, Confirmation},
         frame,
         terminal::{Key, Terminal},
     },
-    crate::commands::doctor::keypair_of_pair,
+    crate::commands::{date, doctor::keypair_of_pair},
     serde_json::json,
     std::{
         path::{Path, PathBuf, absolute},
@@ -18,6 +19,7 @@ use {
         pair::{Headline, Level, PairReport},
     },
     tandem_env::exit::Failure,
+    tandem_fence::hints::HoldRecord,
 };
 
 /// Whether the validator at this ledger knows what the screen asks for.
@@ -33,27 +35,23 @@ pub fn show(ledger: &Path) -> Result<(), Failure> {
     let mut view = View { ledger, report, looked_at: Instant::now(), notice: Vec::new() };
     let mut terminal = Terminal::take()?;
     let mut size = terminal.size();
-    // The keypair to take over with, while its user thinks about it.
-    let mut asked: Option<PathBuf> = None;
+    let mut question: Option<Confirmation<Action>> = None;
     loop {
         if terminal.size() != size {
             size = terminal.size();
             terminal.forget();
         }
-        terminal.show(frame::lines(&view.report, size.0, size.1, &view.notice))?;
-        let key = terminal.key()?;
-        match (key, asked.take()) {
-            (Key::None, thinking) => asked = thinking,
-            (Key::Letter('q'), _) => return Ok(()),
-            (Key::Letter('y'), Some(keypair)) => view.take_over(&keypair),
-            (Key::Letter('p'), _) => view.notice = said(view.plan()),
-            (Key::Letter('o'), _) => view.notice = said(view.hold()),
-            (Key::Letter('h'), _) => match view.ask_for_handover() {
-                Ok(keypair) => asked = Some(keypair),
-                Err(failure) => view.notice = vec![failure.to_string()],
-            },
-            (Key::Letter(_), _) => view.notice.clear(),
-        }
+        let notice: Vec<String> = question.iter().map(Confirmation::prompt).chain(view.notice.clone()).collect();
+        terminal.show(frame::lines(&view.report, size.0, size.1, &notice))?;
+        let key = match terminal.key()? {
+            Key::Letter('q') => return Ok(()),
+            Key::Letter(letter) => Some(letter),
+            Key::None => None,
+        };
+        question = match question {
+            Some(question) => view.answer(question, key),
+            None => view.press(key).map(|action| Confirmation::new(action, Instant::now())),
+        };
         view.look_again();
     }
 }
@@ -61,6 +59,17 @@ pub fn show(ledger: &Path) -> Result<(), Failure> {
 fn said(lines: Result<Vec<String>, Failure>) -> Vec<String> {
     lines.unwrap_or_else(|failure| vec![failure.to_string()])
 }
+
+/// What a key may change, once the operator has confirmed it.
+enum Action {
+    /// Holds the file of the identity's keypair.
+    TakeOver(PathBuf),
+    Hold,
+    EndHold,
+}
+
+/// A hold that is set on the screen ends by itself, so that it cannot be forgotten.
+const HOLD_LASTS: Duration = Duration::from_secs(3_600);
 
 struct View {
     ledger: PathBuf,
@@ -87,20 +96,64 @@ impl View {
         let plan: PlanReport = client.call("tandemFailoverPlan", json!([self.report.node.pair_identity]))?;
         let steps = (1..).zip(&plan.steps).map(|(number, step)| format!("{number}. {}", step.what));
         let refused = plan.refused.iter().map(|refusal| format!("REFUSED: {}; {}", refusal.reason, refusal.remedy));
+        // Problems come first, because a small terminal cuts off the end.
+        let problems = plan.problems.iter().map(|problem| format!("PROBLEM: {}; {}", problem.what, problem.remedy));
         let title = "A handover to this machine would".to_owned();
-        Ok([title].into_iter().chain(steps).chain(refused).chain(plan.warnings).collect())
+        Ok(problems.chain([title]).chain(steps).chain(refused).chain(plan.warnings).collect())
     }
 
-    fn hold(&self) -> Result<Vec<String>, Failure> {
-        let is_held = self.report.store.as_ref().is_some_and(|store| store.held);
-        let mut client = AdminClient::connect(&self.ledger)?;
-        client.call::<serde_json::Value>("tandemFailoverHold", json!([!is_held, "by hand, on the screen"]))?;
-        let now = if is_held { "allowed again" } else { "forbidden on both machines, until o is pressed again" };
-        Ok(vec![format!("Automatic failover is {now}.")])
+    /// Handles a key while no question is open. It changes nothing, and returns the action to confirm, if any.
+    fn press(&mut self, key: Option<char>) -> Option<Action> {
+        match key? {
+            'p' => self.notice = said(self.plan()),
+            'o' if self.is_held() => {
+                self.notice = vec!["End the hold, and allow automatic failover again?".to_owned()];
+                return Some(Action::EndHold);
+            }
+            'o' => {
+                self.notice = vec!["Forbid automatic failover on both machines for one hour?".to_owned()];
+                return Some(Action::Hold);
+            }
+            'h' => match self.ask_for_handover() {
+                Ok(action) => return Some(action),
+                Err(failure) => self.notice = vec![failure.to_string()],
+            },
+            _ => self.notice.clear(),
+        }
+        None
     }
 
-    /// The keypair to take over with, once its user can read what that does.
-    fn ask_for_handover(&mut self) -> Result<PathBuf, Failure> {
+    /// Handles a key while a question is open, and returns the question if it still is.
+    fn answer(&mut self, question: Confirmation<Action>, key: Option<char>) -> Option<Confirmation<Action>> {
+        match question.answer(key, Instant::now()) {
+            Answer::Pending(question) => return Some(question),
+            Answer::Cancelled => self.notice = vec!["Cancelled: nothing was changed.".to_owned()],
+            Answer::Confirmed(Action::TakeOver(keypair)) => self.take_over(&keypair),
+            // Somebody set a hold while the question was open, and it must not be shortened.
+            Answer::Confirmed(Action::Hold) if self.is_held() => {
+                self.notice = vec!["It is on hold already.".to_owned()]
+            }
+            Answer::Confirmed(Action::Hold) => self.notice = said(self.set_hold(true)),
+            Answer::Confirmed(Action::EndHold) => self.notice = said(self.set_hold(false)),
+        }
+        None
+    }
+
+    fn is_held(&self) -> bool {
+        self.report.store.as_ref().is_some_and(|store| store.held)
+    }
+
+    fn set_hold(&self, on: bool) -> Result<Vec<String>, Failure> {
+        let params = json!([on, "by hand, on the screen", HOLD_LASTS.as_secs() * 1_000]);
+        let hold: HoldRecord = AdminClient::connect(&self.ledger)?.call("tandemFailoverHold", params)?;
+        Ok(vec![match hold.until {
+            Some(until) => format!("Automatic failover is forbidden on both machines until {}.", date(until)),
+            None => "Automatic failover is allowed again.".to_owned(),
+        }])
+    }
+
+    /// Shows the plan of a takeover, and returns the action to confirm.
+    fn ask_for_handover(&mut self) -> Result<Action, Failure> {
         if self.report.node.role == "ACTIVE" {
             return Err(Failure::refused("this machine has the identity already").remedy("press h on the other one"));
         }
@@ -109,8 +162,8 @@ impl View {
                 .remedy("validator set-identity KEYPAIR")
         })?;
         self.notice = self.plan()?;
-        self.notice.push("y does it now, whatever the next own slots are; any other key does not.".to_owned());
-        Ok(keypair)
+        self.notice.insert(0, "Take over now, whatever the next own slots are?".to_owned());
+        Ok(Action::TakeOver(keypair))
     }
 
     /// The command that its user could have typed, and its own words.
