@@ -93,7 +93,7 @@ groups:
           summary: "{{ $labels.instance }} lacks {{ $value }} feature(s) that wait on chain for the next epoch"
           remedy: "validator doctor names them; upgrade both machines before the epoch ends"
       - alert: TandemSlowStore
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(tandem_vote_seconds_bucket{stage="record"}[5m]))) > 0.15
+        expr: histogram_quantile(0.99, sum by (instance, le) (rate(tandem_vote_seconds_bucket{stage="record"}[5m]))) > 0.4
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -119,3 +119,57 @@ groups:
         annotations:
           summary: "On {{ $labels.instance }} the link {{ $labels.link }} is full again and again"
           remedy: "the stage that reads it does not keep up: look for a busy processor or a slow disk"
+      - alert: TandemFailoverHeld
+        expr: tandem_problem{kind="failover_held"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} sees a hold on automatic failover: no standby promotes itself"
+          remedy: "validator failover hold show says who set it; validator failover hold off ends it"
+      - alert: TandemPromotionBudgetSpent
+        expr: tandem_problem{kind="promotion_budget_spent"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has used up its automatic promotions for this hour"
+          remedy: "validator failover history says why it took over; use validator set-identity if the owner is dead"
+      - alert: TandemPortUnreachable
+        expr: tandem_problem{kind="port_unreachable"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} announces a port that other nodes cannot reach"
+          remedy: "validator doctor names the port; open it in the firewall"
+      - alert: TandemWrongAddress
+        expr: tandem_problem{kind="wrong_address"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} announces an address at which other nodes do not reach it"
+          remedy: "validator doctor names the address; correct --gossip-host"
+      - alert: TandemSmallSocketBuffers
+        expr: tandem_problem{kind="small_socket_buffers"} == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has smaller socket buffers than it asked for"
+          remedy: "validator doctor names the sysctl; set it and restart the validator"
+      - alert: TandemStoreTooSlow
+        expr: tandem_problem{kind="store_slow"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} waits so long for its store that votes miss their reward"
+          remedy: "validator doctor measures each etcd member; look at their disks and the lines between them"
+      - alert: TandemVotesNotLanding
+        expr: tandem_problem{kind="votes_not_landing"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is the owner, and its votes do not reach the chain"
+          remedy: "hand over to the other machine, then run validator doctor on this one"
+      - alert: TandemLeaderWindowsLost
+        expr: tandem_problem{kind="leader_slots_lost"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has no finalized block in its latest leader windows"
+          remedy: "the log names the cause of each lost window; hand over if the other machine is fit"

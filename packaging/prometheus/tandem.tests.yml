@@ -126,9 +126,9 @@ tests:
         values: '0 5 60x20'
       - series: 'tandem_role{instance="a", state="ACTIVE"}'
         values: '1x20'
-      - series: 'tandem_vote_seconds_bucket{instance="a", stage="record", le="0.15"}'
+      - series: 'tandem_vote_seconds_bucket{instance="a", stage="record", le="0.4"}'
         values: '0+97x20'
-      - series: 'tandem_vote_seconds_bucket{instance="a", stage="record", le="0.2"}'
+      - series: 'tandem_vote_seconds_bucket{instance="a", stage="record", le="0.8"}'
         values: '0+100x20'
       - series: 'tandem_vote_seconds_bucket{instance="a", stage="record", le="+Inf"}'
         values: '0+100x20'
@@ -159,3 +159,35 @@ tests:
           - { labels: '{alertname="TandemUnknownFeatures"}', value: 1 }
           - { labels: '{alertname="TandemVotesDoNotCount"}', value: 1 }
           - { labels: '{alertname="TandemVotesLandLate"}', value: 1 }
+  - name: each problem of a node has its alert, on the machine that has it
+    interval: 15s
+    input_series:
+      - { series: 'tandem_problem{instance="a", kind="failover_held"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="failover_held"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="promotion_budget_spent"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="promotion_budget_spent"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="port_unreachable"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="port_unreachable"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="wrong_address"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="wrong_address"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="small_socket_buffers"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="small_socket_buffers"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="store_slow"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="store_slow"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="votes_not_landing"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="votes_not_landing"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="leader_slots_lost"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="leader_slots_lost"}', values: '0x80' }
+    promql_expr_test:
+      - expr: count by (alertname, instance, kind) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="TandemFailoverHeld", instance="a", kind="failover_held"}', value: 1 }
+          - { labels: '{alertname="TandemPromotionBudgetSpent", instance="a", kind="promotion_budget_spent"}', value: 1 }
+          - { labels: '{alertname="TandemPortUnreachable", instance="a", kind="port_unreachable"}', value: 1 }
+          - { labels: '{alertname="TandemWrongAddress", instance="a", kind="wrong_address"}', value: 1 }
+          - { labels: '{alertname="TandemSmallSocketBuffers", instance="a", kind="small_socket_buffers"}', value: 1 }
+          - { labels: '{alertname="TandemStoreTooSlow", instance="a", kind="store_slow"}', value: 1 }
+          - { labels: '{alertname="TandemVotesNotLanding", instance="a", kind="votes_not_landing"}', value: 1 }
+          - { labels: '{alertname="TandemLeaderWindowsLost", instance="a", kind="leader_slots_lost"}', value: 1 }
+      - { expr: ALERTS, eval_time: 18m, exp_samples: [] }

@@ -5,7 +5,10 @@ mod solana;
 use {
     crate::{figures::Figures, views::Views},
     std::sync::atomic::Ordering::Relaxed,
-    tandem_admin::status::NodeStatus,
+    tandem_admin::{
+        problem::{Problem, ProblemKind},
+        status::NodeStatus,
+    },
     tandem_etcd::EndpointFigures,
     tandem_telemetry::{Histogram, Page},
 };
@@ -48,6 +51,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     for (name, value) in &status.counters {
         page.counter(name, "Counted since this process started", *value);
     }
+    problems(&mut page, &status.problems);
     show_links(&mut page, links);
     slots(&mut page, &views.figures);
     if views.chain.load().finalized.is_alpenglow() {
@@ -60,6 +64,13 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
 /// No rule fires by a figure that is not there, and no curve shows a 0 that nobody knows of.
 fn behind(status: &NodeStatus) -> f64 {
     status.slots_behind.map_or(f64::NAN, |slots| slots as f64)
+}
+
+/// Adds one series for each kind of problem, so that an alert can tell an absent problem from an absent node.
+fn problems(page: &mut Page, present: &[Problem]) {
+    let is_present = |name: &str| present.iter().any(|problem| problem.kind == name);
+    let series = ProblemKind::ALL.map(|kind| (kind.name(), u64::from(is_present(kind.name()))));
+    page.gauges_by("problem", "1 while the node has this problem; `validator doctor` describes it", "kind", &series);
 }
 
 /// Why a slot was missed, or late.
@@ -168,4 +179,23 @@ fn gauges(status: &NodeStatus) -> Vec<(&'static str, &'static str, u64)> {
         ("vote_record_p50_microseconds", "The store's commit of a vote, median", path.record_p50_us),
         ("vote_record_p99_microseconds", "The same, 99th percentile", path.record_p99_us),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::problems::Problems};
+
+    #[test]
+    fn each_kind_of_problem_has_a_series() {
+        let present = Problems::default();
+        present.raise(ProblemKind::FailoverHeld, "held".into(), "resume".into());
+        let mut page = Page::new("tandem");
+        problems(&mut page, &present.all());
+        let text = Page::text(&[page]);
+        for kind in ProblemKind::ALL {
+            let line =
+                format!("tandem_problem{{kind=\"{}\"}} {}", kind.name(), u8::from(kind == ProblemKind::FailoverHeld));
+            assert!(text.contains(&line), "{line} is not in {text}");
+        }
+    }
 }
