@@ -1,5 +1,6 @@
 //! `validator pair`: two machines and what lies between them, set up and looked at as one thing.
 
+mod addresses;
 mod answers;
 mod check;
 mod init;

@@ -15,10 +15,11 @@ use {
 
 type Question = fn(&mut Pair) -> Result<(), Failure>;
 
-const QUESTIONS: [(&str, Question); 6] = [
+const QUESTIONS: [(&str, Question); 7] = [
     ("the admission ticket", ticket),
     ("failover recover", recover),
     ("doctor", doctor),
+    ("a hold", hold),
     ("what was promised", promised),
     ("a voter that stutters", stutter),
     ("--require-tower", required),
@@ -95,6 +96,25 @@ fn recover(pair: &mut Pair) -> Result<(), Failure> {
 fn doctor(pair: &mut Pair) -> Result<(), Failure> {
     let is_well = |found: &Value| found["subject"] == "ballots" && found["verdict"] == "ok";
     pair.both_say("doctor", |said| said["findings"].as_array().is_some_and(|findings| findings.iter().any(is_well)))
+}
+
+/// The pair runs without `--failover auto`, and the hold must show all the same.
+fn hold(pair: &mut Pair) -> Result<(), Failure> {
+    let has = |said: &Value, subject: &str, verdict: &str| {
+        let mut findings = said["findings"].as_array().into_iter().flatten();
+        findings.any(|found| {
+            found["subject"].as_str().is_some_and(|it| it.starts_with(subject)) && found["verdict"] == verdict
+        })
+    };
+    pair.both_say("failover hold on --for 1h", |said| said["held"] == true)?;
+    let is_complete = |said: &Value| {
+        has(said, "failover held", "warn") && has(said, "address of", "ok") && has(said, "store round trip", "ok")
+    };
+    // On a busy machine the standby can be behind for a moment, which fails the check.
+    until("pair check names the hold", LIMIT, &mut [], || {
+        pair.both_say("pair check", is_complete).map_err(|failure| failure.to_string())
+    })?;
+    pair.both_say("failover hold off", |said| said["held"] == false)
 }
 
 fn promised(pair: &mut Pair) -> Result<(), Failure> {

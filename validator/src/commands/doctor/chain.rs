@@ -1,7 +1,7 @@
 //! What the cluster says: whose the vote account is, who may vote for it, how fresh the tower is, what time it is.
 
 use {
-    super::{Finding, Patient, features, files::KeysFound, running::Running},
+    super::{Finding, Patient, etcd, features, files::KeysFound, running::Running},
     crate::commands::{on_chain, tower::freshness},
     serde_json::{Value, json},
     tandem_admin::rpc_client::RpcClient,
@@ -41,6 +41,9 @@ pub fn look(
     promised: Option<&StoreSnapshot>,
     findings: &mut Vec<Finding>,
 ) {
+    if let Some(identity) = identity {
+        etcd::hold::look(patient, identity, findings);
+    }
     let rpc = match on_chain::rpc(&patient.ledger, patient.url) {
         Ok(rpc) => rpc,
         Err(failure) => {
@@ -53,7 +56,7 @@ pub fn look(
             return;
         }
     };
-    findings.push(clock(&rpc));
+    findings.push(clock(patient, &rpc));
     findings.push(features::look(&rpc));
     let Some(vote_account) = keys.vote_account else { return };
     match on_chain::ask(&patient.ledger, patient.url, Some(vote_account), None) {
@@ -154,7 +157,7 @@ fn voter_of(rpc: &RpcClient, vote_account: Pubkey) -> Option<Voter> {
 }
 
 /// The cluster's own time, in whole seconds, is a median of what voters say.
-fn clock(rpc: &RpcClient) -> Finding {
+fn clock(patient: &Patient<'_>, rpc: &RpcClient) -> Finding {
     let time = || -> Option<i64> {
         let slot: u64 = rpc.call("getSlot", json!([{ "commitment": "confirmed" }])).ok()?;
         rpc.call::<Option<i64>>("getBlockTime", json!([slot])).ok()?
@@ -164,7 +167,23 @@ fn clock(rpc: &RpcClient) -> Finding {
         return Finding::warn("clock", "not compared", "the node asked does not say the cluster's time", remedy);
     };
     let here = i64::try_from(wall_clock().0 / 1_000).unwrap_or(i64::MAX);
-    let apart = here - chain;
+    let is_caught_up = match patient.url {
+        None => on_chain::running(&patient.ledger).is_some_and(|status| status.caught_up),
+        Some(_) => rpc.call::<Value>("getHealth", json!([])).is_ok(),
+    };
+    judge_clock(here.saturating_sub(chain), is_caught_up)
+}
+
+/// `apart` is this machine's time minus that of the newest confirmed block of the node that was asked, in seconds.
+fn judge_clock(apart: i64, is_caught_up: bool) -> Finding {
+    if apart > CLOCK_APART_MAX_S && !is_caught_up {
+        return Finding::warn(
+            "clock",
+            "not compared",
+            format!("the node asked is behind the cluster: its newest confirmed block is {apart} s old"),
+            "ask again when it has caught up, or name another node with --url http://HOST:8899",
+        );
+    }
     let fact = format!("{apart} s ahead of the cluster's last confirmed block");
     if apart.abs() > CLOCK_APART_MAX_S {
         return Finding::warn(
@@ -186,6 +205,16 @@ mod tests {
         super::*, crate::commands::finding::Verdict, tandem_bls::BallotSecret, tandem_types::Keypair,
         tandem_types::Signer,
     };
+
+    #[test]
+    fn a_node_that_is_behind_is_not_called_a_wrong_clock() {
+        let blames_clock = |apart, is_caught_up| {
+            judge_clock(apart, is_caught_up).remedy.is_some_and(|remedy| remedy.contains("timedatectl"))
+        };
+        assert!(!blames_clock(90, false) && !blames_clock(2, true));
+        assert!(blames_clock(90, true));
+        assert!(blames_clock(-90, false), "no block comes from the future");
+    }
 
     #[test]
     fn a_vote_account_with_the_key_of_another_is_found() {

@@ -1,5 +1,8 @@
 //! Each etcd endpoint, and the cluster they make.
 
+pub mod hold;
+mod pre_vote;
+
 use {
     super::{Finding, Patient},
     crate::{args::TowerStorageKind, config::tower_storage},
@@ -64,6 +67,24 @@ fn cluster(all: &[Examination], flags: &str, findings: &mut Vec<Finding>) {
     if let Some(first) = good.first() {
         quorum(first, &good, all.len(), findings);
     }
+    // A member with an alarm refuses writes, and so has no measurement.
+    let measured = good.iter().map(|facts| facts.transaction.p50_ms).filter(|ms| *ms > 0.0);
+    findings.extend(measured.min_by(f64::total_cmp).map(round_trip));
+    findings.extend(pre_vote::look(all));
+}
+
+/// Judges the time of a write at the fastest member, which is the one that the validator uses.
+fn round_trip(write_ms: f64) -> Finding {
+    let subject = "store round trip";
+    let fact = format!("a write takes {write_ms:.1} ms at the fastest member; votes allow {WRITE_MAX_MS:.0} ms");
+    if write_ms > WRITE_MAX_MS {
+        let reason = "votes miss their reward: each may wait for two writes, and has 8 slots of 200 ms to arrive";
+        Finding::fail(subject, fact, reason, SLOW_REMEDY)
+    } else if write_ms > WRITE_WARN_MS {
+        Finding::warn(subject, fact, "at twice this time, votes miss their reward", SLOW_REMEDY)
+    } else {
+        Finding::ok(subject, fact)
+    }
 }
 
 fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
@@ -101,12 +122,12 @@ fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
         read.p50_ms, read.p99_ms, txn.p50_ms, txn.p99_ms
     );
     let subject = format!("latency of {}", subject.trim_start_matches("etcd "));
-    findings.push(if txn.p50_ms > TXN_WARN_MS {
+    findings.push(if txn.p50_ms > WRITE_MAX_MS {
         Finding::warn(
             subject,
             fact,
-            "every vote waits for one such transaction; a vote that lands a slot later earns less",
-            "give etcd a disk of its own (fsync under 10 ms) and members near both machines",
+            "votes miss their reward whenever the validator has to use this member",
+            SLOW_REMEDY,
         )
     } else {
         Finding::ok(subject, fact)
@@ -187,12 +208,21 @@ fn quorum(first: &MemberFacts, good: &[&MemberFacts], named: usize, findings: &m
 
 const CALL_DEADLINE: Duration = Duration::from_secs(3);
 const DB_WARN_BYTES: i64 = 1 << 30;
-/// A twentieth of a slot.
-const TXN_WARN_MS: f64 = 20.0;
+/// A vote has 8 slots of 200 ms to be rewarded. It may wait for one write, and then needs its own.
+const WRITE_MAX_MS: f64 = 8.0 * 200.0 / 2.0;
+const WRITE_WARN_MS: f64 = WRITE_MAX_MS / 2.0;
+const SLOW_REMEDY: &str = "give etcd a disk of its own (fsync under 10 ms), and bring its members closer together; \
+                           see \"A pair in two cities\" in the book";
 
 #[cfg(test)]
 mod tests {
     use {super::*, crate::commands::finding::Verdict};
+
+    #[test]
+    fn a_store_is_wrong_when_two_writes_take_more_than_eight_slots() {
+        let verdicts = [2.0, 330.0, 401.0, 801.0].map(|ms| round_trip(ms).verdict);
+        assert_eq!(verdicts, [Verdict::Ok, Verdict::Ok, Verdict::Warn, Verdict::Fail]);
+    }
 
     #[test]
     fn versions_with_known_faults_are_named() {

@@ -18,6 +18,7 @@ use {
     },
     tandem_admin::{
         client::AdminClient,
+        problem::Problem,
         socket_path,
         status::{NextIdentity, NodeStatus, StandingReport, VoteFates},
     },
@@ -75,6 +76,7 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
                     "solana vote-account ADDRESS, and validator doctor's flags --vote-account and --identity",
                 ));
             }
+            findings.extend(status.problems.iter().map(problem));
             findings.extend(status.standing.as_ref().map(standing));
             findings.extend(status.standing.as_ref().and_then(|standing| arrival(standing.recent)));
             findings
@@ -138,6 +140,20 @@ pub fn of_process(pid: u32) -> Option<RunArgs> {
     Some(cli.run_args().ok()??.clone())
 }
 
+/// Returns the subject of the finding for a kind of problem, such as "port unreachable".
+pub fn problem_subject(kind: &str) -> String {
+    kind.replace('_', " ")
+}
+
+fn problem(problem: &Problem) -> Finding {
+    let (subject, Problem { what, remedy, .. }) = (problem_subject(&problem.kind), problem);
+    if problem.prevents_duty {
+        Finding::fail(subject, what, "this machine loses votes or blocks as the owner", remedy)
+    } else {
+        Finding::warn(subject, what, "this machine can be the owner, but the pair is less reliable", remedy)
+    }
+}
+
 /// Of those that should.
 fn arrival(recent: VoteFates) -> Option<Finding> {
     let VoteFates { in_certificate, in_reward, lost } = recent;
@@ -177,4 +193,19 @@ fn standing(standing: &StandingReport) -> Finding {
         );
     };
     Finding::fail(subject, format!("not from epoch {from} on; now it is {}", standing.epoch), reason, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::commands::finding::Verdict};
+
+    #[test]
+    fn a_problem_is_wrong_if_it_prevents_duty() {
+        for (prevents_duty, verdict) in [(true, Verdict::Fail), (false, Verdict::Warn)] {
+            let (kind, what, remedy) = ("port_unreachable".into(), "UDP 8001".into(), "open it".into());
+            let found = problem(&Problem { kind, what, remedy, prevents_duty });
+            assert_eq!((found.verdict, found.subject.as_str()), (verdict, "port unreachable"));
+            assert_eq!((found.fact.as_str(), found.remedy.as_deref()), ("UDP 8001", Some("open it")));
+        }
+    }
 }

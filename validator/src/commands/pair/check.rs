@@ -1,6 +1,7 @@
 //! `validator pair check`: what `doctor` looks at, and then the pair as this machine sees it.
 
 use {
+    super::addresses,
     crate::{
         args::DoctorArgs,
         commands::{
@@ -13,6 +14,7 @@ use {
     tandem_admin::{
         client::AdminClient,
         desk::report::{PlanReport, StoreReport},
+        problem::PeerProblems,
         status::NodeStatus,
     },
     tandem_env::{exit::Failure, wall_clock},
@@ -37,12 +39,16 @@ pub fn check(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
 fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
     let mut client = AdminClient::connect(ledger)?;
     let status: NodeStatus = client.call("tandemStatus", json!([]))?;
-    let mut others = BTreeMap::new();
+    let (mut others, mut here) = (BTreeMap::new(), None);
     // Each machine says once a second that it is there, and when by its own clock.
     for _ in 0..SAMPLES {
         let store: StoreReport = client.call("tandemFailoverStore", json!([]))?;
         let now = i128::from(wall_clock().0);
-        for machine in store.machines.into_iter().filter(|machine| machine.identity != status.identity) {
+        for machine in store.machines {
+            if machine.identity == status.identity {
+                here = Some(machine.host);
+                continue;
+            }
             let age = now - i128::from(machine.at.0);
             let youngest = others.entry(machine.identity.clone()).or_insert((age, machine.clone()));
             *youngest = (age.min(youngest.0), machine);
@@ -57,7 +63,11 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
             "start it, with the same etcd and vote account; its own `validator pair check` says what it lacks",
         ));
     }
-    findings.extend(others.values().flat_map(|(age, machine)| other(machine, *age)));
+    for (age, machine) in others.values() {
+        findings.extend(other(machine, *age));
+        findings.extend(problems_of(&machine.host, &PeerProblems::from_presence(machine)));
+        findings.push(addresses::compare(ledger, &mut client, here.as_deref(), machine));
+    }
     findings.push(takeover(&mut client, &status)?);
     Ok(())
 }
@@ -86,11 +96,26 @@ fn other(machine: &PresenceRecord, age_ms: i128) -> [Finding; 2] {
     [state, clock]
 }
 
+fn problems_of(host: &str, reported: &PeerProblems) -> Option<Finding> {
+    let (subject, fact) = (format!("problems of {host}"), reported.summary()?);
+    let remedy = "run `validator doctor` on that machine";
+    Some(if reported.is_unfit {
+        Finding::fail(subject, fact, "that machine would lose votes or blocks as the owner", remedy)
+    } else {
+        Finding::warn(subject, fact, "that machine can be the owner, but needs attention", remedy)
+    })
+}
+
 fn takeover(client: &mut AdminClient, status: &NodeStatus) -> Result<Finding, Failure> {
     if status.role == "ACTIVE" {
         return Ok(Finding::ok("takeover", "this machine has the identity; ask the other whether it could take over"));
     }
     let plan: PlanReport = client.call("tandemFailoverPlan", json!([status.pair_identity]))?;
+    let unfit = status.problems.iter().find(|problem| problem.prevents_duty);
+    if let Some(problem) = unfit.filter(|_| plan.refused.is_empty()) {
+        let fact = "this machine would lose votes or blocks as the owner";
+        return Ok(Finding::fail("takeover", fact, &problem.what, &problem.remedy));
+    }
     Ok(match plan.refused.first() {
         Some(refusal) => Finding::fail("takeover", "would be refused", &refusal.reason, &refusal.remedy),
         None => match plan.warnings.first() {
@@ -110,20 +135,25 @@ const CLOCK_MS: i128 = 500;
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::commands::finding::Verdict, tandem_types::UnixMillis};
+    use {super::*, crate::commands::finding::Verdict};
+
+    #[test]
+    fn another_machine_that_is_unfit_is_wrong() {
+        let verdict = |problems: &[&str], is_unfit| {
+            let problems = problems.iter().map(|problem| (*problem).to_owned()).collect();
+            problems_of("b", &PeerProblems { problems, is_unfit }).map(|finding| finding.verdict)
+        };
+        assert_eq!(verdict(&[], false), None);
+        assert_eq!(verdict(&["small buffers"], false), Some(Verdict::Warn));
+        assert_eq!([verdict(&["port 8001"], true), verdict(&[], true)], [Some(Verdict::Fail); 2]);
+    }
 
     #[test]
     fn a_clock_is_off_by_more_than_it_takes_to_say_so() {
-        let machine = PresenceRecord {
-            host: "b".into(),
-            version: "1".into(),
-            role: "STANDBY".into(),
-            identity: "I".into(),
-            tip: 7,
-            caught_up: true,
-            auto: None,
-            at: UnixMillis(0),
-        };
+        let record = json!({
+            "host": "b", "version": "1", "role": "STANDBY", "identity": "I", "tip": 7, "caught_up": true, "at": 0
+        });
+        let machine: PresenceRecord = serde_json::from_value(record).unwrap();
         let clock = |age| other(&machine, age)[1].clone();
         for fine in [0, 900, 1_500, -500] {
             assert_eq!(clock(fine).verdict, Verdict::Ok, "{fine}");

@@ -1,0 +1,68 @@
+//! Reads the hold on automatic failover from the store, so that it also shows while no validator runs.
+
+use {
+    super::CALL_DEADLINE,
+    crate::{
+        commands::{
+            date,
+            doctor::{Patient, running::problem_subject},
+            finding::Finding,
+            place::genesis_hash,
+        },
+        config::tower_storage,
+    },
+    tandem_admin::problem::ProblemKind,
+    tandem_env::wall_clock,
+    tandem_etcd::EtcdKv,
+    tandem_fence::{
+        Keys,
+        hints::HoldRecord,
+        kv::{Kv, Op, Txn},
+        records::Record,
+    },
+    tandem_node::config::TowerStorage,
+    tandem_types::{Pubkey, UnixMillis},
+};
+
+/// Reports the hold, in place of what the running node says of it. Other findings name a store that cannot be read.
+pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>) {
+    let Some(finding) = read(patient, identity) else { return };
+    findings.retain(|other| other.subject != finding.subject);
+    findings.push(finding);
+}
+
+fn read(patient: &Patient<'_>, identity: Pubkey) -> Option<Finding> {
+    let run = patient.run.with_cluster_defaults();
+    let TowerStorage::Etcd { options, .. } = tower_storage(&patient.ledger, &run.store).ok()? else { return None };
+    let keys = Keys::new(&genesis_hash(&patient.ledger, run.expected_genesis_hash.as_deref()).ok()?, &identity);
+    let get = Txn { then: vec![Op::Get { key: keys.hold() }], ..Txn::default() };
+    let reply = EtcdKv::open(options).ok()?.txn(&get, CALL_DEADLINE).ok()?;
+    let entry = reply.reads.iter().flatten().next();
+    let hold = entry.map(|entry| HoldRecord::decode(&entry.value).unwrap_or_else(|_| HoldRecord::unreadable()));
+    Some(judge(hold, wall_clock()))
+}
+
+fn judge(hold: Option<HoldRecord>, now: UnixMillis) -> Finding {
+    let subject = problem_subject(ProblemKind::FailoverHeld.name());
+    let Some(hold) = hold.filter(|hold| hold.holds(now)) else { return Finding::ok(subject, "no") };
+    let until = hold.until.map_or("with no end".to_owned(), |until| format!("until {}", date(until)));
+    Finding::warn(
+        subject,
+        format!("since {}, {until}, by {}: {}", date(hold.at), hold.by, hold.reason),
+        "no standby promotes itself when the owner dies",
+        "validator failover hold off",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::commands::finding::Verdict};
+
+    #[test]
+    fn a_hold_is_a_warning_until_it_expires() {
+        let hold = HoldRecord { until: Some(UnixMillis(60_000)), ..HoldRecord::unreadable() };
+        let held = judge(Some(hold.clone()), UnixMillis(0));
+        assert!(held.verdict == Verdict::Warn && held.fact.contains("until 1970-01-01 00:01:00Z"), "{held:?}");
+        assert_eq!(judge(Some(hold), UnixMillis(60_000)).verdict, Verdict::Ok);
+    }
+}
