@@ -9,6 +9,7 @@
 
 pub mod client;
 pub mod desk;
+pub mod etcd_leader;
 mod failover;
 mod framing;
 mod methods;

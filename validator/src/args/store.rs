@@ -40,6 +40,12 @@ pub struct StoreArgs {
     /// node of the pair, or to none
     #[arg(long)]
     pub etcd_mirror_agave_keys: bool,
+
+    /// While this machine is the owner, move etcd's leadership to the first --etcd-endpoint, which must be the member
+    /// on this machine. A write then takes one round trip between members instead of two. Use it only with an etcd
+    /// that serves this pair alone; `pair init` sets it for the etcd that it makes
+    #[arg(long)]
+    pub etcd_leader_follows_owner: bool,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]

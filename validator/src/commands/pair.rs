@@ -3,6 +3,8 @@
 mod addresses;
 mod answers;
 mod check;
+#[cfg(test)]
+mod etcd_tests;
 mod init;
 mod machine;
 

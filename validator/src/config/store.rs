@@ -25,6 +25,7 @@ pub fn tower_storage(ledger: &Path, args: &StoreArgs) -> Result<TowerStorage, Fa
                 cert_file: args.etcd_cert_file.clone(),
                 key_file: args.etcd_key_file.clone(),
                 domain_name: args.etcd_domain_name.clone(),
+                leader_follows_owner: args.etcd_leader_follows_owner,
                 ..EtcdOptions::new(args.etcd_endpoint.clone())
             };
             // Reads and judges the files, connects to nothing; the node opens its own.
@@ -42,6 +43,7 @@ fn etcd_flag(args: &StoreArgs) -> Option<&'static str> {
         ("--etcd-key-file", args.etcd_key_file.is_some()),
         ("--etcd-domain-name", args.etcd_domain_name.is_some()),
         ("--etcd-mirror-agave-keys", args.etcd_mirror_agave_keys),
+        ("--etcd-leader-follows-owner", args.etcd_leader_follows_owner),
     ];
     flags.into_iter().find(|(_, given)| *given).map(|(flag, _)| flag)
 }

@@ -29,6 +29,12 @@ pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str) -> String 
         ("PEER_TRUSTED_CA_FILE", "/etc/etcd/etcd-ca.pem".to_owned()),
         ("PEER_CERT_FILE", "/etc/etcd/member.pem".to_owned()),
         ("PEER_KEY_FILE", "/etc/etcd/member-key.pem".to_owned()),
+        // Without pre-vote, a member that was cut off forces an election when it returns.
+        ("PRE_VOTE", "true".to_owned()),
+        // An election with pre-vote takes two round trips. The timeout is almost four times that at 160 ms. etcd
+        // waits up to twice the timeout, which still leaves half of the validator's --etcd-write-timeout.
+        ("HEARTBEAT_INTERVAL", "120".to_owned()),
+        ("ELECTION_TIMEOUT", "1200".to_owned()),
         // Each vote is a revision; nobody reads old ones.
         ("AUTO_COMPACTION_MODE", "revision".to_owned()),
         ("AUTO_COMPACTION_RETENTION", "1000".to_owned()),
@@ -43,9 +49,14 @@ pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str) -> String 
 
 /// The file of --config. `more`: lines of the operator's own.
 pub fn validator_toml(answers: &Answers, is_primary: bool, more: &str) -> String {
-    let endpoints = match &answers.etcd {
-        Etcd::New { .. } => answers.machines().iter().map(|(_, host)| https(host, 2379)).collect(),
-        Etcd::There { endpoints, .. } => endpoints.clone(),
+    let (endpoints, follows_owner) = match &answers.etcd {
+        Etcd::New { .. } => {
+            let mut endpoints: Vec<String> = answers.machines().iter().map(|(_, host)| https(host, 2379)).collect();
+            // Each machine lists its own member first.
+            endpoints.swap(0, usize::from(!is_primary));
+            (endpoints, "etcd-leader-follows-owner = true\n")
+        }
+        Etcd::There { endpoints, .. } => (endpoints.clone(), ""),
     };
     let identity = match is_primary {
         true => "identity = \"/etc/tandem/validator-keypair.json\"\n",
@@ -67,6 +78,7 @@ pub fn validator_toml(answers: &Answers, is_primary: bool, more: &str) -> String
          [store]\n\
          tower-storage = \"etcd\"\n\
          etcd-endpoint = {:?}\n\
+         {follows_owner}\
          etcd-cacert-file = \"/etc/tandem/etcd-ca.pem\"\n\
          etcd-cert-file = \"/etc/tandem/validator.pem\"\n\
          etcd-key-file = \"/etc/tandem/validator-key.pem\"\n\n\

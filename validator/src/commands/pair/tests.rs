@@ -48,8 +48,10 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     init::init(&desk.args(&format!("{ALL} --flags @/start.sh"))).unwrap();
     let read = |name: &str| fs::read_to_string(desk.path(&format!("pair/{name}"))).unwrap();
     let [primary, secondary] = ["primary", "secondary"].map(|name| read(&format!("{name}/tandem/validator.toml")));
+    assert!(primary.contains("https://10.0.0.1:2379,https://b.example:2379,https://10.0.0.3:2379"), "{primary}");
+    assert!(secondary.contains("https://b.example:2379,https://10.0.0.1:2379,https://10.0.0.3:2379"), "{secondary}");
     for toml in [&primary, &secondary] {
-        assert!(toml.contains("https://10.0.0.1:2379,https://b.example:2379,https://10.0.0.3:2379"), "{toml}");
+        assert!(toml.contains("\netcd-leader-follows-owner = true\n"), "{toml}");
         assert!(
             toml.contains("[more]\nledger = \"/mnt/ledger\"\nlog = \"~/log\"\nprivate-rpc = true\nrpc-port = 8899\n"),
             "{toml}"
@@ -58,6 +60,7 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     }
     assert!(secondary.contains("no-check-vote-account = true") && !primary.contains("no-check-vote-account"));
     assert!(read("third/etcd/default").contains("ETCD_NAME=third\n"));
+    assert!(read("third/etcd/default").contains("ETCD_PRE_VOTE=true\n"));
     // Through the links.
     for file in ["primary/tandem/validator-key.pem", "secondary/etcd/member-key.pem", "third/etcd/etcd-ca.pem"] {
         assert!(read(file).contains("-----BEGIN"), "{file}");
@@ -79,6 +82,7 @@ fn an_etcd_that_is_there_is_used_as_it_is() {
     let pair = desk.path("pair");
     assert!(!pair.join("third").exists() && !pair.join("certs").exists() && !pair.join("primary/etcd").exists());
     assert_eq!(fs::read_to_string(pair.join("secondary/tandem/validator-key.pem")).unwrap(), "client-key.pem");
+    assert!(!fs::read_to_string(pair.join("primary/tandem/validator.toml")).unwrap().contains("follows-owner"));
 }
 
 #[test]

@@ -1,0 +1,121 @@
+//! Keeps etcd's leadership on the owner's machine, for `--etcd-leader-follows-owner`.
+//!
+//! This only makes writes faster. Nothing waits for it, and a failure is only logged.
+
+use {
+    crate::status::NodeStatus,
+    arc_swap::ArcSwap,
+    std::{
+        sync::{Arc, Weak},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::Failure,
+    tandem_etcd::{EtcdKv, LeadershipMove},
+};
+
+/// Starts the background thread if the store's options ask for it. The thread ends when `status` is dropped.
+pub fn follow_owner(kv: &EtcdKv, status: &Arc<ArcSwap<NodeStatus>>) -> Result<(), Failure> {
+    if !kv.leader_follows_owner() {
+        return Ok(());
+    }
+    let (kv, status) = (kv.clone(), Arc::downgrade(status));
+    let spawned = thread::Builder::new().name("etcd-leader".into()).spawn(move || run(&kv, &status));
+    spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread that moves etcd's leader: {error}")))
+}
+
+fn run(kv: &EtcdKv, status: &Weak<ArcSwap<NodeStatus>>) {
+    let mut schedule = Schedule::default();
+    while let Some(status) = status.upgrade() {
+        let is_due = schedule.is_due(&status.load(), Instant::now());
+        if is_due {
+            let outcome = kv.move_leadership_here(move || is_good_moment(&status.load()));
+            match &outcome {
+                Ok(LeadershipMove::Moved) => tracing::info!("moved etcd's leadership to the member on this machine"),
+                Ok(LeadershipMove::AlreadyHere | LeadershipMove::Postponed) => {}
+                Err(error) => tracing::warn!("could not move etcd's leadership to this machine: {error}"),
+            }
+            schedule.record(outcome.ok(), Instant::now());
+        }
+        thread::sleep(POLL_EVERY);
+    }
+}
+
+/// Decides when the owner next looks where etcd's leader is.
+#[derive(Default)]
+struct Schedule {
+    /// The term in which this node is ACTIVE, and the earliest time for the next attempt.
+    next: Option<(Option<u64>, Instant)>,
+}
+
+impl Schedule {
+    fn is_due(&mut self, status: &NodeStatus, now: Instant) -> bool {
+        match self.next {
+            _ if status.role != "ACTIVE" => self.next = None,
+            Some((term, at)) if term == status.term => return now >= at && is_good_moment(status),
+            Some(_) | None => self.next = Some((status.term, now + AFTER_TAKEOVER)),
+        }
+        false
+    }
+
+    /// Schedules the next attempt. `outcome` is `None` after a failure.
+    fn record(&mut self, outcome: Option<LeadershipMove>, now: Instant) {
+        let pause = match outcome {
+            Some(LeadershipMove::Postponed) => POLL_EVERY,
+            Some(LeadershipMove::AlreadyHere) => LOOK_EVERY,
+            Some(LeadershipMove::Moved) | None => BETWEEN_MOVES,
+        };
+        if let Some((_, at)) = &mut self.next {
+            *at = now + pause;
+        }
+    }
+}
+
+/// Returns true if this node is the owner and is neither in a leader window nor shortly before one.
+fn is_good_moment(status: &NodeStatus) -> bool {
+    let now = status.tip.max(status.cluster_tip);
+    status.role == "ACTIVE" && status.next_leader_slot.is_none_or(|slot| slot.saturating_sub(now) > QUIET_SLOTS)
+}
+
+const POLL_EVERY: Duration = Duration::from_millis(200);
+/// The first votes of a new owner, and the old owner's last writes, must not be disturbed.
+const AFTER_TAKEOVER: Duration = Duration::from_secs(3);
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// A transfer delays votes, so a leadership that keeps drifting away is not chased more often than this.
+const BETWEEN_MOVES: Duration = Duration::from_secs(60);
+/// Covers a transfer and one write that is lost in it, at slots of 200 ms.
+const QUIET_SLOTS: u64 = 8;
+
+#[cfg(test)]
+mod tests {
+    use {super::*, tandem_identity::Vault, tandem_types::Keypair};
+
+    fn status(role: &str, term: u64, next_leader_slot: u64) -> NodeStatus {
+        let starting = NodeStatus::starting(&Vault::new(Keypair::new()));
+        let (term, next_leader_slot) = (Some(term), Some(next_leader_slot));
+        NodeStatus { role: role.into(), term, tip: 100, next_leader_slot, ..starting }
+    }
+
+    #[test]
+    fn only_a_settled_owner_moves_the_leadership_and_not_near_its_leader_window() {
+        let (mut schedule, start) = (Schedule::default(), Instant::now());
+        let mut is_due = |status, seconds| schedule.is_due(&status, start + Duration::from_secs(seconds));
+        assert!(!is_due(status("STANDBY", 1, 200), 0) && !is_due(status("STANDBY", 1, 200), 10));
+        assert!(!is_due(status("ACTIVE", 2, 200), 10) && !is_due(status("ACTIVE", 2, 200), 12));
+        assert!(!is_due(status("ACTIVE", 2, 101), 13) && !is_due(status("ACTIVE", 2, 108), 13));
+        assert!(is_due(status("ACTIVE", 2, 109), 13));
+        assert!(!is_due(status("ACTIVE", 4, 200), 14), "a new term waits again");
+    }
+
+    #[test]
+    fn a_move_or_a_failure_is_not_repeated_within_a_minute() {
+        for (outcome, pause) in [(Some(LeadershipMove::Moved), 60), (None, 60), (Some(LeadershipMove::AlreadyHere), 5)]
+        {
+            let (mut schedule, start, owner) = (Schedule::default(), Instant::now(), status("ACTIVE", 1, 200));
+            schedule.is_due(&owner, start);
+            schedule.record(outcome, start);
+            assert!(!schedule.is_due(&owner, start + Duration::from_secs(pause - 1)));
+            assert!(schedule.is_due(&owner, start + Duration::from_secs(pause)));
+        }
+    }
+}

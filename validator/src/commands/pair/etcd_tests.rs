@@ -1,0 +1,69 @@
+//! Runs a real etcd with the settings that `pair init` writes. Where none is installed the test is skipped.
+
+use {
+    super::machine::etcd_defaults,
+    arc_swap::ArcSwap,
+    serde_json::Value,
+    std::{sync::Arc, time::Duration},
+    tandem_admin::{etcd_leader::follow_owner, status::NodeStatus},
+    tandem_etcd::{EtcdKv, EtcdOptions},
+    tandem_identity::Vault,
+    tandem_lab::harness::{
+        Signal,
+        etcd::{self, Etcd},
+        until,
+    },
+    tandem_types::Keypair,
+};
+
+const LIMIT: Duration = Duration::from_secs(40);
+
+/// Returns the settings for elections as flags.
+fn election_flags() -> Vec<String> {
+    let defaults = etcd_defaults("primary", &[("primary", "10.0.0.1")], "token");
+    let flags = defaults.lines().filter_map(|line| line.strip_prefix("ETCD_"));
+    let flags = flags.map(|setting| format!("--{}", setting.to_lowercase().replace('_', "-")));
+    flags.filter(|flag| ["--pre-vote", "--heartbeat", "--election"].iter().any(|name| flag.starts_with(name))).collect()
+}
+
+fn status(cluster: &Etcd, member: usize) -> Result<Value, String> {
+    let member = u16::try_from(member).unwrap();
+    let text = cluster.ctl(Some(member), &["endpoint", "status", "-w", "json"]).map_err(|error| error.to_string())?;
+    Ok(serde_json::from_str::<Value>(&text).unwrap()[0]["Status"].clone())
+}
+
+#[test]
+fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election() {
+    if !etcd::is_installed("the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election") {
+        return;
+    }
+    let mut cluster = Etcd::alone(3).unwrap();
+    cluster.restart_with(&election_flags()).unwrap();
+    let own = (cluster.leader().unwrap() + 1) % 3;
+    let mut options = EtcdOptions { leader_follows_owner: true, ..cluster.options() };
+    options.endpoints.swap(0, own);
+    let owner = NodeStatus { role: "ACTIVE".into(), ..NodeStatus::starting(&Vault::new(Keypair::new())) };
+    let owner = Arc::new(ArcSwap::from_pointee(owner));
+    follow_owner(&EtcdKv::open(options).unwrap(), &owner).unwrap();
+    until("the owner's member leads", LIMIT, &mut [], || {
+        let leader = cluster.leader().ok();
+        (leader == Some(own)).then_some(()).ok_or_else(|| format!("the leader is {leader:?}"))
+    })
+    .unwrap();
+    drop(owner);
+
+    // With the other two paused, the third member hears nobody. A higher term would depose the leader on its return.
+    let (other, third) = ((own + 1) % 3, (own + 2) % 3);
+    let term = until("the third member knows the leader", LIMIT, &mut [], || {
+        let (leader, third) = (status(&cluster, own)?, status(&cluster, third)?);
+        (third["leader"] == leader["header"]["member_id"]).then(|| third["raftTerm"].clone()).ok_or(third.to_string())
+    })
+    .unwrap();
+    [own, other].into_iter().for_each(|member| cluster.signal(member, Signal::STOP));
+    let alone = until("the third member misses its leader", LIMIT, &mut [], || {
+        let status = status(&cluster, third)?;
+        if status["leader"].as_u64().unwrap_or(0) == 0 { Ok(status) } else { Err(status.to_string()) }
+    });
+    [own, other].into_iter().for_each(|member| cluster.signal(member, Signal::CONT));
+    assert_eq!(alone.unwrap()["raftTerm"], term);
+}
