@@ -32,6 +32,15 @@ fn status(cluster: &Etcd, member: usize) -> Result<Value, String> {
     Ok(serde_json::from_str::<Value>(&text).unwrap()[0]["Status"].clone())
 }
 
+/// Writes through the member first, because etcd reports the term of the last entry that it has applied.
+fn current_term(cluster: &Etcd, member: usize) -> u64 {
+    let status = until("the member takes a write", LIMIT, &mut [], || {
+        cluster.ctl(u16::try_from(member).ok(), &["put", "/k", "1"]).map_err(|error| error.to_string())?;
+        status(cluster, member)
+    });
+    status.unwrap()["raftTerm"].as_u64().unwrap()
+}
+
 #[test]
 fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election() {
     if !etcd::is_installed("the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election") {
@@ -52,18 +61,15 @@ fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election(
     .unwrap();
     drop(owner);
 
-    // With the other two paused, the third member hears nobody. A higher term would depose the leader on its return.
+    // With the other two paused, the third member hears nobody. Without pre-vote its return would begin a new term.
     let (other, third) = ((own + 1) % 3, (own + 2) % 3);
-    let term = until("the third member knows the leader", LIMIT, &mut [], || {
-        let (leader, third) = (status(&cluster, own)?, status(&cluster, third)?);
-        (third["leader"] == leader["header"]["member_id"]).then(|| third["raftTerm"].clone()).ok_or(third.to_string())
-    })
-    .unwrap();
+    let term = current_term(&cluster, third);
     [own, other].into_iter().for_each(|member| cluster.signal(member, Signal::STOP));
     let alone = until("the third member misses its leader", LIMIT, &mut [], || {
         let status = status(&cluster, third)?;
         if status["leader"].as_u64().unwrap_or(0) == 0 { Ok(status) } else { Err(status.to_string()) }
     });
     [own, other].into_iter().for_each(|member| cluster.signal(member, Signal::CONT));
-    assert_eq!(alone.unwrap()["raftTerm"], term);
+    alone.unwrap();
+    assert_eq!(current_term(&cluster, third), term);
 }
