@@ -1,6 +1,7 @@
 //! Sends Alpenglow's votes: one connection to each voter, kept open, and every message goes to all of them. Nothing comes back this way: what others have
 //! to say they send over connections of their own (`datagram_server.rs`).
 
+mod recent;
 #[cfg(test)]
 mod tests;
 
@@ -14,8 +15,9 @@ use {
     },
     bytes::Bytes,
     quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, TokioRuntime, crypto::rustls::QuicClientConfig},
+    recent::{Kind, Recent},
     std::{
-        collections::{HashMap, VecDeque},
+        collections::HashMap,
         net::{SocketAddr, UdpSocket},
         slice,
         sync::{
@@ -39,7 +41,7 @@ pub type Voters = HashMap<Pubkey, SocketAddr>;
 /// Sends to all voters at once. Clones share the connections; when the last one is gone, they are closed.
 #[derive(Clone)]
 pub struct DatagramSender {
-    queue: mpsc::Sender<Bytes>,
+    queue: mpsc::Sender<(Kind, Bytes)>,
     voters: Arc<watch::Sender<Voters>>,
     counters: Arc<DatagramSenderCounters>,
 }
@@ -79,7 +81,7 @@ impl DatagramSender {
             identity: identity.clone(),
             links: HashMap::new(),
             attempts: JoinSet::new(),
-            recent: VecDeque::new(),
+            recent: Recent::default(),
             counters: counters.clone(),
         };
         handle.spawn(sending.run(messages, wanted));
@@ -97,7 +99,16 @@ impl DatagramSender {
 
     /// To all that are connected now. Never waits; what finds no room is dropped and counted.
     pub fn send(&self, message: impl Into<Bytes>) {
-        if self.queue.try_send(message.into()).is_err() {
+        self.enqueue(Kind::Vote, message.into());
+    }
+
+    /// Sends like [`Self::send`], but votes take precedence when recent messages are repeated on a new connection.
+    pub fn send_certificate(&self, message: impl Into<Bytes>) {
+        self.enqueue(Kind::Certificate, message.into());
+    }
+
+    fn enqueue(&self, kind: Kind, message: Bytes) {
+        if self.queue.try_send((kind, message)).is_err() {
             self.counters.dropped_full.fetch_add(1, Relaxed);
         }
     }
@@ -109,7 +120,7 @@ struct Sending {
     links: HashMap<Pubkey, Link>,
     attempts: JoinSet<Attempt>,
     /// What was sent lately: a vote is sent once, and whoever is reached a moment later is to have it too. A node that takes over has no connections yet.
-    recent: VecDeque<(Instant, Bytes)>,
+    recent: Recent,
     counters: Arc<DatagramSenderCounters>,
 }
 
@@ -126,24 +137,26 @@ struct Attempt {
 }
 
 impl Sending {
-    async fn run(mut self, mut messages: mpsc::Receiver<Bytes>, mut wanted: watch::Receiver<Voters>) {
+    async fn run(mut self, mut messages: mpsc::Receiver<(Kind, Bytes)>, mut wanted: watch::Receiver<Voters>) {
         let mut identity = self.identity.changes();
         let mut look = time::interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut quick_looks = 0;
         loop {
             tokio::select! {
                 // What comes after a change of identity is said under the new one.
                 biased;
                 Ok(()) = identity.changed() => {
                     // They know us by the old name.
-                    self.recent.clear();
+                    self.recent = Recent::default();
+                    quick_looks = QUICK_LOOKS;
                     self.attempts.abort_all();
                     self.links.drain().for_each(|(_, link)| link.end(IDENTITY_CHANGED));
                 }
                 Ok(()) = wanted.changed() => {}
                 message = messages.recv() => match message {
-                    Some(message) => {
-                        self.send(&message);
+                    Some((kind, message)) => {
+                        self.send(kind, &message);
                         continue;
                     }
                     None => break,
@@ -157,17 +170,17 @@ impl Sending {
             }
             let voters = wanted.borrow_and_update().clone();
             self.look(&voters);
+            if quick_looks > 0 {
+                quick_looks -= 1;
+                look.reset_after(QUICK_LOOK_EVERY);
+            }
         }
         self.links.drain().for_each(|(_, link)| link.end(STOPPED));
         self.endpoint.close(STOPPED.code, STOPPED.reason);
     }
 
-    fn send(&mut self, message: &Bytes) {
-        let now = Instant::now();
-        self.recent.push_back((now, message.clone()));
-        while self.recent.len() > RECENT_MAX || self.recent.front().is_some_and(|(at, _)| now - *at > RECENT_FOR) {
-            self.recent.pop_front();
-        }
+    fn send(&mut self, kind: Kind, message: &Bytes) {
+        self.recent.add(Instant::now(), kind, message.clone());
         for connection in self.links.values().filter_map(|link| link.connection.as_ref()) {
             // One that is lost is opened anew at the next look.
             if connection.send_datagram(message.clone()).is_ok() {
@@ -200,7 +213,7 @@ impl Sending {
         let link = self.links.get_mut(&peer).filter(|link| link.to == to && link.connection.is_none());
         match (link, connection) {
             (Some(link), Some(connection)) => {
-                for (_, message) in self.recent.iter().filter(|(at, _)| at.elapsed() < RECENT_FOR) {
+                for message in self.recent.to_repeat(Instant::now()) {
                     let _lost_again = connection.send_datagram(message.clone());
                 }
                 link.connection = Some(connection);
@@ -254,8 +267,8 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
 
 /// Two ballots and some certificates a slot.
 const QUEUE_MAX: usize = 1_024;
-/// Longer than it takes to find and reach the others, and less than they take at once.
-const RECENT_FOR: Duration = Duration::from_secs(2);
-const RECENT_MAX: usize = 32;
 /// For connections that were lost or failed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// After a change of identity, a refused or failed connection is retried this often, so that no vote misses its reward.
+const QUICK_LOOK_EVERY: Duration = Duration::from_millis(200);
+const QUICK_LOOKS: u32 = 15;

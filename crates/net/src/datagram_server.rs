@@ -148,8 +148,12 @@ async fn accept(server: Arc<Server>, endpoint: Endpoint) {
         let incoming = tokio::select! {
             incoming = endpoint.accept() => incoming,
             Ok(()) = identity.changed() => {
-                // They were told that we are somebody else.
-                IDENTITY_CHANGED.close(&server.peers.admission().connections());
+                // Peers keep sending to the old identity until they learn its new address, and this node relays that.
+                let connections = server.peers.admission().connections();
+                tokio::spawn(async move {
+                    time::sleep(OLD_IDENTITY_GRACE).await;
+                    IDENTITY_CHANGED.close(&connections);
+                });
                 continue;
             }
         };
@@ -228,6 +232,8 @@ fn bump(counter: &AtomicU64) {
 }
 
 const BAN: Duration = Duration::from_secs(10);
+/// How long connections that were opened to a former identity stay open. Peers close them sooner when they move.
+const OLD_IDENTITY_GRACE: Duration = Duration::from_secs(3);
 const HANDSHAKES_MAX: usize = 4_000;
 /// Attempts that wait to be looked at.
 const INCOMING_MAX: usize = 400;

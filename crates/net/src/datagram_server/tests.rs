@@ -115,6 +115,7 @@ fn who_is_not_wanted_is_told_why() {
     let last = case.connect(3);
     case.sends(&last, &[4]);
     case.identity.set(&key(201));
+    assert_eq!(case.sends(&last, &[6]).bytes[..], [6], "a peer is heard until it has found the identity's new address");
     assert_eq!(case.closed(&last), 7);
     let again = case.connect(3);
     case.sends(&again, &[5]);
