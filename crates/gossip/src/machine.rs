@@ -3,6 +3,7 @@
 //! `impl Gossip` is spread over files by what starts the work: a packet (`receive`, and `serve` for pull requests),
 //! the clock (`tick`), or our own node (`originate`).
 
+mod announce;
 mod originate;
 mod receive;
 mod serve;
@@ -24,6 +25,7 @@ use {
         table::{Entry, Table},
         verified::Verified,
     },
+    announce::Announcement,
     rand::SeedableRng,
     rand_chacha::ChaChaRng,
     std::{
@@ -69,6 +71,7 @@ pub struct Gossip {
     first_pulls: usize,
     /// Addresses that get our contact info soon (see `config::GREET_AFTER`).
     greetings: VecDeque<(Tick, SocketAddr)>,
+    announcement: Announcement,
     at: Deadlines,
     elsewhere: Option<Elsewhere>,
     /// The wall clock of the last event, for readers.
@@ -131,6 +134,7 @@ impl Gossip {
             parts: (0, Vec::new()),
             first_pulls: 0,
             greetings: VecDeque::new(),
+            announcement: Announcement::default(),
             at: Deadlines {
                 refresh: Tick::ZERO,
                 pull: Tick::ZERO,
@@ -155,6 +159,7 @@ impl Gossip {
             Event::Packet { from, bytes } => self.handle_packet(&mut step, from, &bytes),
             Event::Timer => self.handle_timer(&mut step),
             Event::SetIdentity { contact } => self.handle_identity(&mut step, *contact),
+            Event::Announce { leaders } => self.handle_announce(&mut step, &leaders),
             Event::PublishVote { slot, transaction } => self.handle_vote(&mut step, slot, transaction),
             Event::Publish(publication) => self.handle_publication(&mut step, publication),
             Event::Stakes(stakes) => {
@@ -167,7 +172,13 @@ impl Gossip {
     pub fn next_deadline(&self) -> Option<Tick> {
         let regular = [self.at.refresh, self.at.pull, self.at.purge];
         let greeting = self.greetings.front().map(|(at, _)| *at);
-        regular.into_iter().chain(self.at.push).chain(self.at.rotate).chain(greeting).min()
+        regular
+            .into_iter()
+            .chain(self.at.push)
+            .chain(self.at.rotate)
+            .chain(greeting)
+            .chain(self.announcement.next_deadline())
+            .min()
     }
 
     /// Ourselves, as we announce it.

@@ -25,6 +25,10 @@ pub enum Event {
     SetIdentity {
         contact: Box<ContactInfo>,
     },
+    /// Sends our contact info directly to these upcoming leaders and to the largest stakes. Follows `SetIdentity`.
+    Announce {
+        leaders: Vec<Pubkey>,
+    },
     /// A vote of ours, as sent to the leaders. `slot` is the newest slot it votes for; a refreshed vote has the same.
     PublishVote {
         slot: Slot,

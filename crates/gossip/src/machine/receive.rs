@@ -317,6 +317,7 @@ impl Gossip {
         let Some(signer) = self.signer(step) else { return };
         let pong = Pong::answering(ping, self.me.pubkey, |bytes| signer.sign(bytes));
         step.send(from, &Protocol::PongMessage(pong));
+        self.announcement.answered_ping(step.now, from);
         // Only to addresses we know for other reasons: a forged ping must not make us send more than a pong.
         let known = self.table.contact(&ping.from).and_then(ContactInfo::gossip) == Some(from);
         if (known || self.config.entrypoints.contains(&from)) && self.greetings.len() < GREETINGS_MAX {

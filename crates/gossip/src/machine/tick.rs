@@ -36,6 +36,7 @@ impl Gossip {
             self.push(step);
         }
         self.greet(step);
+        self.repeat_announcement(step);
         if self.at.pull <= step.now {
             self.pull(step);
         }
@@ -106,7 +107,7 @@ impl Gossip {
     }
 
     /// Our contact info as a push message of its own.
-    fn send_contact(&self, step: &mut Step, addr: SocketAddr) {
+    pub(super) fn send_contact(&self, step: &mut Step, addr: SocketAddr) {
         let own = self.table.contact_entry(&self.me.pubkey).map(|entry| Arc::clone(&entry.value));
         if let Some(own) = own {
             step.send(addr, &Protocol::PushMessage(self.me.pubkey, vec![own]));

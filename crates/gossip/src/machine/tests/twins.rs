@@ -61,3 +61,34 @@ fn the_echo_of_a_run_that_ended_is_never_alive() {
     let told = elsewhere(&net, 1);
     assert!(!told.is_empty() && told.iter().all(|alive| !alive), "{told:?}");
 }
+
+#[test]
+fn a_new_owner_tells_the_next_leaders_first_and_repeats_it_after_their_ping() {
+    let mut net = Net::new(5);
+    net.run(4_000);
+    net.stakes(&[(0, 10), (1, 30), (2, 20), (3, 5)]);
+    // Returns the receivers of an announcement that the given node makes for leader 0.
+    let announce = |net: &mut Net, at| {
+        let before = net.sent;
+        net.handle(at, Event::Announce { leaders: vec![net.pubkey(0)] });
+        let sent = net.flying.iter().filter(|((_, number), _)| *number > before);
+        sent.map(|(_, (_, to, _))| *to).collect::<Vec<_>>()
+    };
+    assert!(announce(&mut net, 4).is_empty(), "an unstaked node announces nothing");
+
+    net.nodes[3].up = false;
+    net.nodes[4].key = Key(net.nodes[3].key.0.insecure_clone());
+    let contact = contact(&net.nodes[4].key, addr_of(4), net.outset(), SHRED_VERSION);
+    net.handle(4, Event::SetIdentity { contact: Box::new(contact) });
+    assert_eq!(announce(&mut net, 4), [0, 1, 2].map(addr_of));
+    let pushes = |net: &Net| {
+        let messages = net.flying.values().filter(|(from, to, _)| (*from, *to) == (addr_of(4), addr_of(1)));
+        messages.filter(|(.., bytes)| matches!(Protocol::decode(bytes), Ok(Protocol::PushMessage(..)))).count()
+    };
+    // The ping arrives after 2 ms, and the repeat leaves 5 ms later.
+    net.run(7);
+    assert!(pushes(&net) > 0);
+    for at in 0..3 {
+        assert_eq!(net.nodes[at].gossip.contact(&net.pubkey(4)).and_then(ContactInfo::gossip), Some(addr_of(4)));
+    }
+}

@@ -1,0 +1,67 @@
+//! Sends our contact info directly to the nodes that matter most after a change of identity.
+//!
+//! agave drops a contact info whose identity and address have not answered a ping, and pings them. The contact info
+//! is therefore sent again right after each pong, and a few more times in case a packet is lost.
+
+use {
+    super::{Gossip, Step},
+    std::{cmp::Reverse, collections::BTreeSet, net::SocketAddr, time::Duration},
+    tandem_types::{Pubkey, Tick},
+};
+
+#[derive(Default)]
+pub(super) struct Announcement {
+    /// The addresses that were announced to and have not pinged since. Each ping counts once, so forged pings cannot
+    /// make this node send more.
+    not_pinged: BTreeSet<SocketAddr>,
+    repeats: BTreeSet<(Tick, SocketAddr)>,
+}
+
+impl Announcement {
+    /// Returns when the next repeat is due.
+    pub fn next_deadline(&self) -> Option<Tick> {
+        self.repeats.first().map(|(at, _)| *at)
+    }
+
+    /// Schedules a repeat for a node that was just sent a pong.
+    pub fn answered_ping(&mut self, now: Tick, from: SocketAddr) {
+        if self.not_pinged.remove(&from) {
+            self.repeats.extend(AFTER_PONG.map(|delay| (now + delay, from)));
+        }
+    }
+}
+
+impl Gossip {
+    /// Announces to `leaders`, then to the largest stakes. An unstaked identity is left to ordinary gossip.
+    pub(super) fn handle_announce(&mut self, step: &mut Step, leaders: &[Pubkey]) {
+        self.announcement = Announcement::default();
+        if self.stakes.get(&self.me.pubkey).is_none_or(|stake| *stake == 0) {
+            return;
+        }
+        let mut staked: Vec<_> = self.stakes.iter().map(|(node, stake)| (Reverse(*stake), *node)).collect();
+        staked.sort_unstable();
+        let nodes = leaders.iter().chain(staked.iter().map(|(_, node)| node));
+        let addresses = nodes.filter_map(|node| self.table.contact(node)?.gossip());
+        let mut chosen = BTreeSet::new();
+        let addresses = addresses.filter(|addr| self.is_sendable(addr) && Some(*addr) != self.me.gossip());
+        for addr in addresses.filter(|addr| chosen.insert(*addr)).take(NODES_MAX) {
+            self.send_contact(step, addr);
+        }
+        let repeats = chosen.iter().flat_map(|addr| REPEATS.map(|delay| (step.now + delay, *addr))).collect();
+        self.announcement = Announcement { not_pinged: chosen, repeats };
+    }
+
+    pub(super) fn repeat_announcement(&mut self, step: &mut Step) {
+        while self.announcement.next_deadline().is_some_and(|at| at <= step.now)
+            && let Some((_, addr)) = self.announcement.repeats.pop_first()
+        {
+            self.send_contact(step, addr);
+        }
+    }
+}
+
+/// The number of nodes that are told directly. The others learn the address from them.
+const NODES_MAX: usize = 200;
+/// agave verifies the pushes in a batch of packets before it handles the pongs, so the repeat must come a bit later.
+const AFTER_PONG: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(30)];
+const REPEATS: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(600)];
