@@ -9,6 +9,7 @@ pub mod history;
 pub mod observe;
 pub mod producer;
 pub mod promise;
+pub mod relay;
 pub mod repair;
 pub mod replay;
 pub mod role;

@@ -9,8 +9,8 @@
 mod inputs;
 
 pub use inputs::{
-    BallotInput, Disagreed, GossipCommand, ProducerInput, RepairInput, ReplayInput, RoleInput, ShredInput,
-    SnapshotOrder, VerifiedTransaction, VoteInput,
+    BallotInput, Disagreed, GossipCommand, ProducerInput, RelayedMessage, RepairInput, ReplayInput, RoleInput,
+    ShredInput, SnapshotOrder, VerifiedTransaction, VoteInput,
 };
 
 use {
@@ -141,6 +141,8 @@ links! {
     /// From the network: ballots and certificates of Alpenglow. Six a slot of each voter.
     ballot_packets: PeerDatagram, 16_384 => ballots;
     ballots: BallotInput, 1_024 => ballots;
+    /// Votes and certificates from the other machine of the pair.
+    relayed: RelayedMessage, 16_384 => ballots;
     /// From JSON-RPC, which tells the client when it is full.
     courier: Submission, 8_192 => courier;
     /// One more than is being written.
@@ -242,6 +244,10 @@ outs! {
         /// Asked for again as long as it is missing.
         repair: Drops<RepairInput> => repair,
     }
+    relay writes RelayOut {
+        messages: Drops<RelayedMessage> => relayed,
+        shreds: Drops<ShredInput> => shreds,
+    }
     courier writes CourierOut {
         transactions: Drops<VerifiedTransaction> => transactions,
     }
@@ -254,4 +260,5 @@ pub struct Shared {
     pub release: Arc<ReleaseRecorder>,
     pub clock: tandem_env::MonotonicClock,
     pub probe: crate::shadow::Probe,
+    pub relay: crate::stages::relay::Relay,
 }

@@ -8,6 +8,7 @@ mod files;
 mod last_store;
 mod memory;
 mod pair;
+mod relay;
 mod restart;
 mod roles;
 mod rpc;
@@ -30,6 +31,7 @@ use {
         shadow::Probe,
         signals,
         stage::ExitLatch,
+        stages::relay::drain,
         topology::{self, Bells, RoleInput, Shared},
     },
     arc_swap::{ArcSwap, ArcSwapOption},
@@ -152,7 +154,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         lacks_rules: Default::default(),
     });
     probe.started(&views, &exit, &writers, &root);
-    let shared = Shared { views: views.clone(), release: Arc::new(release), clock, probe };
+    let shared = Shared { views: views.clone(), release: Arc::new(release), clock, probe, relay: Default::default() };
     let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
     let desk = kv.desk((genesis.hash, fork), whose.clone(), &config).map(Arc::new);
     views.history.root(&[(root.slot(), root.clock().unix_timestamp)]);
@@ -161,7 +163,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.
     let clients = runtime::start_for_clients()?;
     let rpc = rpc::start(&config, files.rpc, &clients, &views, &writers, &kv)?;
-    pair::serve(&config, &kv, &views, &runtime)?;
+    pair::serve(&config, &kv, &shared, (&writers, instance), &runtime)?;
     let strip = views.clone();
     let strip = Box::new(move || strip.figures.strip.newest());
     let pair_view = Arc::new(PairView::new(views.status.clone(), desk.clone(), strip));
@@ -177,7 +179,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     // Stages, from the wire inwards. A stage may be fed before its reader runs: links hold.
     let parts = Parts {
         config: &config,
-        shared,
+        shared: shared.clone(),
         vault: &vault,
         writers: &writers,
         readers,
@@ -232,6 +234,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     drop(admin);
     drop(rpc);
     drop(quic);
+    drain(&shared, &exit, &reason);
     drop(ballots);
     drop(echo);
     exit.stop_stages();

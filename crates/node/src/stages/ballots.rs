@@ -4,6 +4,7 @@
 
 mod checks;
 mod footer;
+mod handover;
 mod intake;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ pub use voters::block_of;
 use {
     crate::{
         stage::{Progress, Stage},
-        topology::{BallotInput, BallotsOut, ProducerInput, Shared},
+        topology::{BallotInput, BallotsOut, ProducerInput, RelayedMessage, Shared},
     },
     checks::{Checks, Stakes},
     footer::footer,
@@ -88,12 +89,18 @@ impl BallotStage {
         })
     }
 
+    /// Makes the stage also read the votes and certificates that the other machine of the pair forwards.
+    pub fn with_relayed(mut self, relayed: Rx<RelayedMessage>) -> Self {
+        self.intake.relayed = Some(relayed);
+        self
+    }
+
     /// Who votes changes with the epochs, where they are at any time.
     fn look(&mut self, now: Tick, root: &Bank) -> Result<(), Failure> {
         self.next_look = now + LOOK_EVERY;
         let senders = senders(root);
         self.peers.admit(&senders);
-        self.wires.connect(voters(&self.wires.shared.views, &senders));
+        self.wires.connect(voters(&self.wires.shared, &senders));
         self.intake.forget(root.slot());
         self.intake.checks.forget(now);
         self.pay.forget(root.slot().saturating_sub(PAID_AFTER));
@@ -136,6 +143,7 @@ impl BallotStage {
     fn count_own(&mut self, now: Tick, root: &Bank, ballots: &SignedBallots) -> Result<(), Failure> {
         let own = self.wires.shared.views.vote_account;
         for (ballot, signature) in ballots.ballots() {
+            self.intake.relay_own_vote(root, *ballot, *signature);
             let Ok(ranks) = root.ranks(ballot.slot()) else { continue };
             let rank = ranks.voters().iter().position(|voter| Some(voter.vote) == own);
             if let Some((rank, signature)) = rank.zip(SignatureSum::of_verified(*signature)) {

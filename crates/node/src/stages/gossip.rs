@@ -1,6 +1,7 @@
 //! The gossip stage: the shell of `tandem_gossip::Gossip`. Packets and our own records come in; packets, contacts and the votes of
 //! others go out.
 
+mod leaders;
 mod trouble;
 
 use {
@@ -87,7 +88,10 @@ impl GossipStage {
             GossipCommand::SetIdentity(contact) => {
                 // The new name has published nothing yet.
                 self.published = 0;
-                Event::SetIdentity { contact }
+                // The key may have changed since this step began.
+                self.signer = NodeSigner::of(&self.shared.views.speaker);
+                self.handle(now, wall, Event::SetIdentity { contact });
+                Event::Announce { leaders: leaders::next_leaders(&self.shared.views.chain.load().processed) }
             }
             GossipCommand::PublishVote { slot, transaction } => Event::PublishVote { slot, transaction },
             GossipCommand::Publish(publication) => Event::Publish(publication),
@@ -241,6 +245,11 @@ impl GossipStage {
 
 impl Stage for GossipStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+        if self.shared.relay.is_draining() {
+            // The identity belongs to the other machine now, so this one must not gossip under it.
+            while self.commands.pop().is_some() {}
+            return Ok(Progress::Idle(None));
+        }
         let wall = wall_clock();
         self.signer = NodeSigner::of(&self.shared.views.speaker);
         let mut taken = 0;

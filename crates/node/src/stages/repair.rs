@@ -7,7 +7,7 @@ mod tests;
 mod versions;
 
 use {
-    super::signer::NodeSigner,
+    super::{relay::Ownership, signer::NodeSigner},
     crate::{
         stage::{Progress, Stage},
         topology::{RepairInput, RepairOut, ReplayInput, Shared, ShredInput},
@@ -66,6 +66,7 @@ pub struct RepairStage {
     /// What the machines were told: stakes of this epoch, this leader.
     epoch: Option<Epoch>,
     leader: Option<Pubkey>,
+    ownership: Ownership,
 }
 
 struct Whole {
@@ -111,6 +112,7 @@ impl RepairStage {
             peers: 0,
             epoch: None,
             leader: None,
+            ownership: Ownership::default(),
         }
     }
 
@@ -150,9 +152,13 @@ impl RepairStage {
     }
 
     fn look(&mut self, now: Tick, wall: UnixMillis, signer: &NodeSigner) {
-        self.next_plan = now + PLAN_EVERY;
         let views = &self.shared.views;
         let bank = views.chain.load().processed.clone();
+        // Turbine still sends a new owner's shreds to the old one, which may be dead.
+        self.ownership.update(now, views.speaker.is_owner() && bank.is_alpenglow());
+        let is_eager = self.ownership.is_new_owner(now);
+        self.client.set_eager(is_eager);
+        self.next_plan = now + if is_eager { EAGER_PLAN_EVERY } else { PLAN_EVERY };
         let tip = bank.slot().max(views.cluster_tip.load(Relaxed));
         let leader = bank.leader_at(tip.saturating_add(1)).map(|leader| leader.identity);
         // Who has only begun to hear of others cannot wait for the next look: there is nobody to ask yet.
@@ -196,6 +202,7 @@ impl RepairStage {
             views.others_asked.store(true, Relaxed);
         }
         let outlook = Outlook { root, tip, behind_for, quiet_for, wanted: &self.wanted };
+        let outlook = if self.ownership.is_new_owner(now) { outlook.eager() } else { outlook };
         // Without its leader a shred cannot be verified, and would be asked for again and again.
         let gaps = plan::gaps(&outlook, &known, |slot| bank.leader_at(slot).is_some());
         tracing::trace!(root, tip = outlook.tip, wanted = self.wanted.len(), ?gaps, "repair plan");
@@ -383,6 +390,7 @@ fn send(port: &UdpPort, packets: &[(SocketAddr, Vec<u8>)]) -> u64 {
 
 const PACKETS_A_STEP: usize = 256;
 const PLAN_EVERY: Duration = Duration::from_millis(50);
+const EAGER_PLAN_EVERY: Duration = Duration::from_millis(20);
 const PEERS_EVERY: Duration = Duration::from_secs(1);
 const PEERS_FEW: usize = 8;
 const WANTED_MAX: usize = 1_024;

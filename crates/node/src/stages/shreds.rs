@@ -102,18 +102,36 @@ impl ShredStage {
         views.counters.add("shreds_received", packets.len() as u64);
         let mut shreds = self.admission.admit(&views, bank, packets);
         shreds.retain(|shred| self.deduper.admit(shred));
-        for shred in &shreds {
+        self.note_first_shreds(&shreds);
+        // Others wait for them.
+        self.turbine.retransmit(&views, bank, &shreds);
+        self.shared.relay.turbine_shreds(&shreds);
+        let mut recovered = self.insert(shreds, Source::Turbine)?;
+        recovered.retain(|shred| self.deduper.admit(shred));
+        self.turbine.retransmit(&views, bank, &recovered);
+        self.shared.relay.turbine_shreds(&recovered);
+        Ok(true)
+    }
+
+    /// Stores shreds from the other machine of the pair. That machine has retransmitted them, so this one does not.
+    /// They bypass the deduper, so that a copy that Turbine sends here is still retransmitted.
+    fn take_relayed(&mut self, bank: &Bank, mut relayed: Vec<Shred>) -> Result<(), Failure> {
+        relayed.retain(|shred| !self.own.contains_key(&shred.slot()));
+        if relayed.is_empty() {
+            return Ok(());
+        }
+        let genuine = self.admission.verify(&self.shared.views, bank, relayed);
+        self.note_first_shreds(&genuine);
+        self.insert(genuine, Source::Turbine).map(|_recovered| ())
+    }
+
+    fn note_first_shreds(&mut self, shreds: &[Shred]) {
+        for shred in shreds {
             if let Entry::Vacant(slot) = self.begun.entry(shred.slot()) {
                 slot.insert(self.shared.clock.now());
                 self.tell(ChainEvent::FirstShred(shred.slot()));
             }
         }
-        // Others wait for them.
-        self.turbine.retransmit(&views, bank, &shreds);
-        let mut recovered = self.insert(shreds, Source::Turbine)?;
-        recovered.retain(|shred| self.deduper.admit(shred));
-        self.turbine.retransmit(&views, bank, &recovered);
-        Ok(true)
     }
 
     fn take_repaired(&mut self, bank: &Bank, repaired: Vec<Shred>) -> Result<(), Failure> {
@@ -242,6 +260,7 @@ impl ShredStage {
         // Logged before the first of them is sent: what was not logged was not sent.
         shreds.iter().try_for_each(|shred| self.shared.release.shred(at, shred.payload()))?;
         self.turbine.broadcast(&self.shared.views, bank, &shreds);
+        self.shared.relay.own_shreds(&shreds);
         Ok(())
     }
 
@@ -270,7 +289,7 @@ impl ShredStage {
     }
 
     fn take_inbox(&mut self, bank: &Bank) -> Result<bool, Failure> {
-        let mut repaired = Vec::new();
+        let (mut repaired, mut relayed) = (Vec::new(), Vec::new());
         let mut taken = 0;
         while taken < INPUTS_A_STEP
             && let Some(input) = self.inbox.pop()
@@ -278,6 +297,7 @@ impl ShredStage {
             taken += 1;
             match input {
                 ShredInput::Repaired(shred) => repaired.push(shred),
+                ShredInput::Relayed(shred) => relayed.push(shred),
                 ShredInput::Own { slot, at, data, code } => {
                     let shreds = data.into_iter().chain(code).collect();
                     self.take_own(bank, slot, at, shreds)?;
@@ -292,10 +312,12 @@ impl ShredStage {
                 ShredInput::Dead(slot) => self.ledger.mark_dead(slot).map_err(broken)?,
                 // What came before is of the version that goes.
                 ShredInput::Dump(slot) => {
+                    relayed.retain(|shred| shred.slot() != slot);
                     self.take_repaired(bank, std::mem::take(&mut repaired))?;
                     self.forget(slot)?;
                 }
                 ShredInput::Replace { slot, shreds } => {
+                    relayed.retain(|shred| shred.slot() != slot);
                     self.take_repaired(bank, std::mem::take(&mut repaired))?;
                     self.forget(slot)?;
                     self.take_repaired(bank, shreds)?;
@@ -303,6 +325,7 @@ impl ShredStage {
             }
         }
         self.take_repaired(bank, repaired)?;
+        self.take_relayed(bank, relayed)?;
         Ok(taken > 0)
     }
 

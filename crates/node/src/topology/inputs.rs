@@ -33,6 +33,8 @@ pub enum GossipCommand {
 pub enum ShredInput {
     /// A repair answer whose nonce was ours.
     Repaired(Shred),
+    /// The other machine of the pair forwarded this shred. It is not verified yet.
+    Relayed(Shred),
     /// Cut and signed here, under a leader-slot claim: kept, then sent.
     Own {
         slot: Slot,
@@ -56,6 +58,14 @@ pub enum ShredInput {
         slot: Slot,
         shreds: Vec<Shred>,
     },
+}
+
+/// An Alpenglow message that the other machine of the pair forwarded. It is not verified yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RelayedMessage {
+    /// The identity that cast the vote, or `None` for a certificate.
+    pub voter: Option<Pubkey>,
+    pub bytes: Vec<u8>,
 }
 
 /// To repair.

@@ -1,28 +1,36 @@
 //! The genesis and snapshots for the other machine of the pair, over TLS with the certificates that both have for etcd: no JSON-RPC port has to be open
 //! for it. Where a machine listens stands in etcd.
+//!
+//! The same listener carries the relay (`relay.rs`).
 
 use {
-    super::store::{CALL_DEADLINE, Store},
-    crate::config::{Config, TowerStorage},
+    super::{
+        relay::{self, Connections, Lookup},
+        store::{CALL_DEADLINE, Store},
+    },
+    crate::{
+        config::{Config, TowerStorage},
+        stages::relay::{Hello, RelayLink},
+        topology::{RelayOut, Shared, Writers},
+    },
     hyper::{Request, body::Incoming, server::conn::http1, service::service_fn},
     hyper_util::rt::{TokioIo, TokioTimer},
-    std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration},
+    std::{cmp::Reverse, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration},
     tandem_bootstrap::Server,
     tandem_env::{exit::Failure, wall_clock},
     tandem_etcd::{EtcdKv, PairTls},
     tandem_fence::{
         hints::FilesRecord,
         keys::files,
-        kv::{Kv, Op, Txn},
+        kv::{Kv, KvError, Op, Txn},
         records::Record,
     },
     tandem_rpc::Files,
-    tandem_types::{Hash, Pubkey},
-    tandem_views::Views,
+    tandem_types::{Hash, InstanceId, Pubkey},
     tokio::{
         net::{TcpListener, TcpStream},
         runtime::Runtime,
-        sync::Semaphore,
+        sync::{OwnedSemaphorePermit, Semaphore},
         time::{sleep, timeout},
     },
     tokio_rustls::TlsAcceptor,
@@ -49,17 +57,14 @@ impl Pair {
 /// Where the other machine answers, if it has ever run. `genesis_hash`: of the cluster that is wanted, if that is known.
 pub fn others(config: &Config, store: &Store, genesis_hash: Option<Hash>) -> Vec<Server> {
     let Some(Pair { mut kv, tls, vote_account }) = Pair::of(config, store) else { return Vec::new() };
-    let all = Op::GetPrefix { prefix: files(&vote_account), limit: MACHINES_MAX };
-    let reply = match kv.txn(&Txn { then: vec![all], ..Txn::default() }, CALL_DEADLINE) {
-        Ok(reply) => reply,
+    let mut found = match records(&mut kv, &vote_account) {
+        Ok(records) => records,
         Err(error) => {
             tracing::warn!("whether the other machine of the pair has files for this one is not known: {error}");
             return Vec::new();
         }
     };
-    let entries = reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok());
-    let is_other = |record: &FilesRecord| record.host != config.roles.host || !is_here(&record.address);
-    let mut found: Vec<FilesRecord> = entries.filter(is_other).collect();
+    found.retain(|record| record.host != config.roles.host || !is_here(&record.address));
     match genesis_hash.map(|hash| hash.to_string()) {
         Some(wanted) => found.retain(|record| record.genesis_hash == wanted),
         None if found.iter().any(|record| record.genesis_hash != found[0].genesis_hash) => {
@@ -82,8 +87,33 @@ pub fn others(config: &Config, store: &Store, genesis_hash: Option<Hash>) -> Vec
     addresses.map(|address| Server { address, tls: Some(client.clone()) }).collect()
 }
 
-/// Listens for the other machine until the runtime ends, and says in etcd where.
-pub fn serve(config: &Config, store: &Store, views: &Views, runtime: &Runtime) -> Result<(), Failure> {
+/// Reads the addresses that the machines of this vote account have published.
+fn records(kv: &mut EtcdKv, vote_account: &Pubkey) -> Result<Vec<FilesRecord>, KvError> {
+    let all = Op::GetPrefix { prefix: files(vote_account), limit: MACHINES_MAX };
+    let reply = kv.txn(&Txn { then: vec![all], ..Txn::default() }, CALL_DEADLINE)?;
+    Ok(reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok()).collect())
+}
+
+/// Returns a lookup for the other machines on the cluster of `own`, the one that started last first.
+fn relay_lookup(kv: EtcdKv, vote_account: Pubkey, own: FilesRecord) -> Lookup {
+    Arc::new(move || {
+        let mut found = records(&mut kv.clone(), &vote_account).ok()?;
+        found.retain(|record| record.genesis_hash == own.genesis_hash && record.address != own.address);
+        found.sort_by_key(|record| Reverse(record.at));
+        Some(found.iter().filter_map(|record| record.address.parse().ok()).take(relay::TASKS_MAX).collect())
+    })
+}
+
+/// Listens for the other machine until the runtime ends, and publishes the address in etcd. Under Alpenglow it also
+/// starts the relay.
+pub fn serve(
+    config: &Config,
+    store: &Store,
+    shared: &Shared,
+    (writers, instance): (&Writers, InstanceId),
+    runtime: &Runtime,
+) -> Result<(), Failure> {
+    let views = &shared.views;
     let Some(Pair { mut kv, tls, vote_account }) = Pair::of(config, store) else { return Ok(()) };
     let listener = runtime.block_on(listen(config))?;
     let port =
@@ -91,7 +121,11 @@ pub fn serve(config: &Config, store: &Store, views: &Views, runtime: &Runtime) -
     let shown = views.contact.load().gossip().map_or(config.network.bind, |gossip| gossip.ip());
     let address = config.network.pair.unwrap_or(SocketAddr::new(shown, port));
     let archives = Files { ledger: config.ledger.clone(), archives: config.archives.clone() };
-    runtime.spawn(accept(listener, tls, archives));
+    let relay = views.chain.load().finalized.is_alpenglow().then(|| {
+        let hello = Hello { genesis_hash: views.genesis_hash, vote_account, instance };
+        Connections::new(RelayLink::new(shared, RelayOut::of(writers), hello), tls.clone())
+    });
+    runtime.spawn(accept(listener, tls, archives, relay.clone()));
 
     let host = config.roles.host.clone();
     // Both machines may have the same name, and one whose port has changed is still the same.
@@ -110,6 +144,10 @@ pub fn serve(config: &Config, store: &Store, views: &Views, runtime: &Runtime) -
                 "the other machine of the pair may not find the snapshots of this one until the next start: {error}"
             );
         }
+    }
+    // The address is published first, because the other machine looks it up as soon as this one subscribes.
+    if let Some(relay) = relay {
+        runtime.spawn(relay.keep_subscribed(relay_lookup(kv, vote_account, record)));
     }
     Ok(())
 }
@@ -137,28 +175,39 @@ async fn listen(config: &Config) -> Result<TcpListener, Failure> {
         .remedy("choose a free port with --pair-address"))
 }
 
-async fn accept(listener: TcpListener, tls: PairTls, archives: Files) {
+async fn accept(listener: TcpListener, tls: PairTls, archives: Files, relay: Option<Arc<Connections>>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(place) = places.clone().acquire_owned().await {
         let Ok((stream, from)) = listener.accept().await else {
             sleep(ACCEPT_AGAIN_AFTER).await;
             continue;
         };
-        let (tls, archives) = (tls.clone(), archives.clone());
+        let (tls, archives, relay) = (tls.clone(), archives.clone(), relay.clone());
         tokio::spawn(async move {
-            if let Err(reason) = answer(stream, &tls, archives).await {
-                tracing::debug!(%from, "somebody who asked for the pair's files got nothing more: {reason}");
+            if let Err(reason) = answer((stream, place), &tls, archives, relay).await {
+                tracing::debug!(%from, "a connection to the pair's port ended: {reason}");
             }
-            drop(place);
         });
     }
 }
 
-/// One request, of who shows a certificate of our authority.
-async fn answer(stream: TcpStream, tls: &PairTls, archives: Files) -> Result<(), String> {
-    let acceptor = TlsAcceptor::from(tls.server().map_err(|error| error.to_string())?);
+/// Serves one file request or one relay subscription to a client with a certificate of the pair's authority.
+async fn answer(
+    (stream, place): (TcpStream, OwnedSemaphorePermit),
+    tls: &PairTls,
+    archives: Files,
+    relay: Option<Arc<Connections>>,
+) -> Result<(), String> {
+    let mut config = Arc::unwrap_or_clone(tls.server().map_err(|error| error.to_string())?);
+    if relay.is_some() {
+        config.alpn_protocols = vec![relay::ALPN.to_vec(), b"http/1.1".to_vec()];
+    }
+    let acceptor = TlsAcceptor::from(Arc::new(config));
     let stream = timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await;
     let stream = stream.map_err(|late| late.to_string())?.map_err(|error| error.to_string())?;
+    if let Some(relay) = relay.filter(|_| stream.get_ref().1.alpn_protocol() == Some(relay::ALPN)) {
+        return relay.serve(stream, place).await.map_err(|error| error.to_string());
+    }
     let service = service_fn(move |request: Request<Incoming>| {
         let (parts, archives) = (request.into_parts().0, archives.clone());
         async move { Ok::<_, Infallible>(archives.respond(parts.method, parts.uri.path(), parts.headers).await) }

@@ -144,7 +144,7 @@ impl Parts<'_> {
                 let votor =
                     BallotStage::new(shared.clone(), BallotsOut::of(writers), links, ports, &bells.voter, &root)
                         .map_err(|error| no_threads("ballots", &error))?;
-                spawn("ballots", Box::new(votor), &bells.voter)?;
+                spawn("ballots", Box::new(votor.with_relayed(readers.relayed)), &bells.voter)?;
             }
             Consensus::TowerBft => {
                 let config = tandem_vote::Config {

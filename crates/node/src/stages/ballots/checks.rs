@@ -31,7 +31,8 @@ pub struct Checks {
 /// One voter's word.
 pub struct Cast {
     pub rank: usize,
-    pub sender: Pubkey,
+    /// The peer that is banned if the signature is false. `None` for a vote that the pair's other machine relayed.
+    pub sender: Option<Pubkey>,
     pub key: BallotKey,
     pub signature: [u8; 192],
     /// It speaks for our own account.
@@ -236,7 +237,7 @@ mod tests {
 
     fn hear(checks: &mut Checks, ballot: Ballot, rank: usize, stake: u64) -> bool {
         let key = BallotKey::read(tandem_genesis::bls_pubkey(&leader()).unwrap()).unwrap();
-        let cast = Cast { rank, sender: Pubkey::default(), key, signature: [0; 192], is_own: false, is_paid: false };
+        let cast = Cast { rank, sender: None, key, signature: [0; 192], is_own: false, is_paid: false };
         checks.add(now(), ballot, cast, percent(stake));
         begins(checks)
     }

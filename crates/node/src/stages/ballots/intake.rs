@@ -3,9 +3,13 @@
 use {
     super::{
         checks::{Cast, Checked, Checks, Stakes},
+        handover::HandoverWatch,
         voters::SLOTS_AHEAD_MAX,
     },
-    crate::topology::Shared,
+    crate::{
+        stages::relay::is_own_leader,
+        topology::{RelayedMessage, Shared},
+    },
     std::{collections::HashSet, sync::atomic::Ordering::Relaxed},
     tandem_bank::Bank,
     tandem_bls::{AggregateError, Ballot, Certificate, Certified, Message, MessageError, SignatureSum},
@@ -24,6 +28,9 @@ pub struct Intake {
     /// The newest vote of our own account that came from another machine.
     own: Option<Slot>,
     pub checks: Checks,
+    /// Messages from the other machine of the pair.
+    pub relayed: Option<Rx<RelayedMessage>>,
+    handover: HandoverWatch,
 }
 
 /// Why a message is of no use. None but the last is its sender's fault: it may be in another place than we are.
@@ -41,12 +48,21 @@ enum Refused {
 impl Intake {
     /// `peers`: who may send to this node.
     pub fn new(shared: Shared, peers: DatagramPeers, checks: Checks) -> Self {
-        Self { shared, peers, proven: HashSet::new(), own: None, checks }
+        Self {
+            shared,
+            peers,
+            proven: HashSet::new(),
+            own: None,
+            checks,
+            relayed: None,
+            handover: HandoverWatch::default(),
+        }
     }
 
     /// Drops what was proven of slots below the root.
     pub fn forget(&mut self, root: Slot) {
         self.proven.retain(|proven| proven.slot() >= root);
+        self.shared.relay.forget(root);
     }
 
     /// The newest vote of our own account that has come since the last call.
@@ -64,13 +80,23 @@ impl Intake {
         packets: &Rx<PeerDatagram>,
         admits: impl Fn(&[usize], Ballot) -> bool,
     ) -> Option<Vec<Event<SignatureSum>>> {
+        self.handover.update(now, &self.shared);
         let (mut events, mut has_read) = (Vec::new(), false);
         for _ in 0..DATAGRAMS_AT_ONCE {
             let Some(datagram) = self.checks.has_room().then(|| packets.pop()).flatten() else { break };
             has_read = true;
             match self.take(now, (root, finalized), &datagram) {
                 Ok(event) => events.extend(event),
-                Err(refused) => self.refuse(&datagram.peer, &refused),
+                Err(refused) => self.refuse(Some(datagram.peer), &refused),
+            }
+        }
+        for _ in 0..DATAGRAMS_AT_ONCE {
+            let relayed = self.relayed.as_ref().filter(|_| self.checks.has_room());
+            let Some(message) = relayed.and_then(Rx::pop) else { break };
+            has_read = true;
+            match self.take_relayed(now, (root, finalized), &message) {
+                Ok(event) => events.extend(event),
+                Err(refused) => self.refuse(None, &refused),
             }
         }
         // A certificate is counted first: it may save us the ballots.
@@ -95,27 +121,86 @@ impl Intake {
         match message {
             Message::Certificate(certificate) => self.take_certificate(now, root, certificate),
             Message::Ballot { ballot, signature } => {
-                let is_paid = self.pays(root, ballot);
-                if !is_paid || !is_late(root, ballot) {
-                    is_near(root, ballot.slot())?;
+                let (cast, stakes) = self.attribute(root, &datagram.peer, ballot, signature)?;
+                // A vote of our own account that arrives directly is a twin's, so it is not relayed.
+                if !cast.is_own {
+                    self.handover.direct_vote(now, &self.shared.views, &datagram.peer);
+                    self.shared.relay.vote(datagram.peer, &datagram.bytes, cast.is_paid);
                 }
-                let ranks = root.ranks(ballot.slot()).map_err(|_| Refused::Epoch)?;
-                let rank = ranks.rank_of(&datagram.peer).ok_or(Refused::NoVoter)?;
-                let voter = &ranks.voters()[rank];
-                let is_own = Some(voter.vote) == self.shared.views.vote_account;
-                let cast = Cast { rank, sender: datagram.peer, key: voter.key, signature, is_own, is_paid };
                 if cast.matters(ballot, finalized) {
-                    self.checks.add(now, ballot, cast, Stakes { voter: voter.stake, total: ranks.total_stake() });
+                    self.checks.add(now, ballot, cast, stakes);
                 }
                 Ok(None)
             }
         }
     }
 
-    /// Whether a block of ours is to pay it.
+    /// Verifies a message from the other machine of the pair. It says nothing about twins or about whether our votes
+    /// reach the cluster, because that machine also forwards its own votes and the certificates that it built of them.
+    fn take_relayed(
+        &mut self,
+        now: Tick,
+        (root, finalized): (&Bank, Slot),
+        relayed: &RelayedMessage,
+    ) -> Result<Option<Event<SignatureSum>>, Refused> {
+        let shred_version = self.shared.views.shred_version;
+        match Message::read(&relayed.bytes, shred_version).map_err(Refused::Message)? {
+            Message::Certificate(certificate) => {
+                let proves = certificate.proves;
+                is_near(root, proves.slot())?;
+                if self.proven.contains(&proves) || self.shared.relay.was_exchanged(proves) {
+                    return Ok(None);
+                }
+                let ranks = root.ranks(proves.slot()).map_err(|_| Refused::Epoch)?;
+                ranks.certifiers(proves, certificate.votes(), shred_version).map_err(Refused::Untrue)?;
+                self.shared.relay.note_received(proves);
+                Ok(event_of(certificate))
+            }
+            Message::Ballot { ballot, signature } => {
+                let voter = relayed.voter.ok_or(Refused::NoVoter)?;
+                let (cast, stakes) = self.attribute(root, &voter, ballot, signature)?;
+                let cast = Cast { sender: None, is_own: false, ..cast };
+                if cast.matters(ballot, finalized) {
+                    self.checks.add(now, ballot, cast, stakes);
+                }
+                Ok(None)
+            }
+        }
+    }
+
+    /// Looks up the rank, BLS key and stake of the identity `node`, against which its vote is verified.
+    fn attribute(
+        &self,
+        root: &Bank,
+        node: &Pubkey,
+        ballot: Ballot,
+        signature: [u8; 192],
+    ) -> Result<(Cast, Stakes), Refused> {
+        let is_paid = self.pays(root, ballot);
+        if !is_paid || !is_late(root, ballot) {
+            is_near(root, ballot.slot())?;
+        }
+        let ranks = root.ranks(ballot.slot()).map_err(|_| Refused::Epoch)?;
+        let rank = ranks.rank_of(node).ok_or(Refused::NoVoter)?;
+        let voter = &ranks.voters()[rank];
+        let is_own = Some(voter.vote) == self.shared.views.vote_account;
+        let cast = Cast { rank, sender: Some(*node), key: voter.key, signature, is_own, is_paid };
+        Ok((cast, Stakes { voter: voter.stake, total: ranks.total_stake() }))
+    }
+
+    /// Forwards a vote that this machine has sent, so that a block of the other machine can reward it after a handover.
+    pub fn relay_own_vote(&self, root: &Bank, ballot: Ballot, signature: [u8; 192]) {
+        let Shared { views, relay, .. } = &self.shared;
+        if relay.has_subscriber() {
+            let bytes = Message::Ballot { ballot, signature }.write(views.shred_version);
+            relay.vote(**views.identity.load(), &bytes, self.pays(root, ballot));
+        }
+    }
+
+    /// Returns true if a block of the pair will reward this vote, whichever machine produces it.
     pub fn pays(&self, root: &Bank, ballot: Ballot) -> bool {
         let payer = root.leader_at(ballot.slot().saturating_add(PAID_AFTER)).filter(|_| earns(ballot));
-        payer.is_some_and(|leader| leader.identity == **self.shared.views.identity.load())
+        payer.is_some_and(|leader| is_own_leader(&self.shared.views, &leader))
     }
 
     fn take_certificate(
@@ -144,9 +229,7 @@ impl Intake {
             let key = BlockKey::new(slot, Hash::default());
             views.saw_votes(now, root, &voters.iter().map(|voter| (voter.vote, key)).collect::<Vec<_>>());
         }
-        let signature = SignatureSum::of_verified(certificate.signature);
-        Ok(signature
-            .map(|signature| Event::Certificate(Proof { proves, signature, signers: certificate.signers.into() })))
+        Ok(event_of(certificate))
     }
 
     fn take_checked(
@@ -169,7 +252,7 @@ impl Intake {
                 self.shared.views.counters.add("ballots_checked_apart", cast.len() as u64);
                 for (cast, signature) in cast {
                     let Some(signature) = signature else {
-                        self.refuse(&cast.sender, &Refused::Untrue(AggregateError::Signature.into()));
+                        self.refuse(cast.sender, &Refused::Untrue(AggregateError::Signature.into()));
                         continue;
                     };
                     self.note_own(&cast, ballot);
@@ -187,13 +270,20 @@ impl Intake {
         }
     }
 
-    fn refuse(&self, sender: &Pubkey, refused: &Refused) {
+    fn refuse(&self, sender: Option<Pubkey>, refused: &Refused) {
         self.shared.views.figures.alpenglow_refused.add(reason(refused));
-        if let Refused::Untrue(error) = refused {
+        if let (Refused::Untrue(error), Some(sender)) = (refused, sender) {
             tracing::info!(peer = %sender, "sent a vote or a certificate that is not true ({error}), and is not heard for a while");
-            self.peers.ban(sender);
+            self.peers.ban(&sender);
         }
     }
+}
+
+/// Converts a verified certificate into the voter's event.
+fn event_of(certificate: Certificate) -> Option<Event<SignatureSum>> {
+    let Certificate { proves, signature, signers } = certificate;
+    let signature = SignatureSum::of_verified(signature)?;
+    Some(Event::Certificate(Proof { proves, signature, signers: signers.into() }))
 }
 
 /// Whether it comes too late to decide anything, and in time for the next blocks to pay it.

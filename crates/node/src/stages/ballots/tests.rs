@@ -1,3 +1,4 @@
+mod relayed;
 mod together;
 
 use {
@@ -56,6 +57,7 @@ impl Case {
         );
         let stage =
             BallotStage::new(world.shared.clone(), out, links, ports, &world.bells.ballots, &world.root).unwrap();
+        let stage = stage.with_relayed(readers.relayed);
         let Readers { vote: voter, promise, role, producer, .. } = readers;
         Self { world, stage, voter, promise, role, producer, _runtime: runtime }
     }

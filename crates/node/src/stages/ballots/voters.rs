@@ -1,6 +1,7 @@
 //! Who may vote, and where they are.
 
 use {
+    crate::topology::Shared,
     std::{
         collections::{BTreeSet, HashSet},
         time::Duration,
@@ -8,7 +9,6 @@ use {
     tandem_bank::Bank,
     tandem_net::datagram_client::Voters,
     tandem_types::{Epoch, Pubkey, Slot},
-    tandem_views::Views,
     tandem_votor::{self as votor, Block, PAID_AFTER, Stakes},
     tandem_wire::contact_info::SocketTag,
 };
@@ -40,8 +40,10 @@ pub fn senders(root: &Bank) -> HashSet<Pubkey> {
 }
 
 /// Where they take messages. Nobody, as long as this node is none of them: they would not let it in.
-pub fn voters(views: &Views, senders: &HashSet<Pubkey>) -> Voters {
-    if !senders.contains(&**views.identity.load()) {
+/// An old owner that is about to exit connects to nobody either, because it would use up the new owner's rate limit.
+pub fn voters(shared: &Shared, senders: &HashSet<Pubkey>) -> Voters {
+    let views = &shared.views;
+    if shared.relay.is_draining() || !senders.contains(&**views.identity.load()) {
         return Voters::new();
     }
     let peers = views.peers.load();

@@ -62,7 +62,11 @@ impl BallotPort for Wires {
         }
         let (signature, signers) = (signature.to_bytes(), signers.to_vec());
         let message = Message::Certificate(SentCertificate { proves: *proves, signature, signers });
-        self.sender.send(message.write(self.shared.views.shred_version));
+        let bytes = message.write(self.shared.views.shred_version);
+        self.shared.relay.certificate(*proves, &bytes);
+        if !self.shared.relay.is_draining() {
+            self.sender.send_certificate(bytes);
+        }
         Ok(())
     }
 

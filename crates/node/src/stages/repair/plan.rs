@@ -49,6 +49,15 @@ pub(super) struct Outlook<'a> {
     pub wanted: &'a BTreeSet<Slot>,
 }
 
+impl Outlook<'_> {
+    /// Shortens the waits for Turbine, for a node that Turbine may not reach: a certified slot is requested at once,
+    /// and the next slots as soon as a block is overdue.
+    pub fn eager(self) -> Self {
+        let quiet_for = if self.quiet_for >= EAGER_QUIET_AFTER { QUIET_AFTER } else { self.quiet_for };
+        Self { behind_for: TURBINE_TIME, quiet_for, ..self }
+    }
+}
+
 /// `can_ask`: an answer could be verified.
 pub(super) fn gaps(
     outlook: &Outlook<'_>,
@@ -152,6 +161,8 @@ pub(super) const HOLES_MAX: usize = 1_024;
 const GAPS_MAX: usize = 1_024;
 /// A cluster that goes on brings something sooner, though two leaders in a row are absent.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
+/// A little longer than a slot of 200 ms.
+const EAGER_QUIET_AFTER: Duration = Duration::from_millis(250);
 const FEELERS_NEAR: u64 = 8;
 /// A quarter of an hour of slots, or more. Who was away for longer hears of the cluster in other ways, or begins from a snapshot.
 const FEELERS_FAR: u64 = 4_096;
@@ -268,6 +279,19 @@ mod tests {
         assert_eq!(plan(&[], 0, 1), "1? 2? 3? 4? 5? 6? 7? 8? 16? 32? 64? 128?");
         assert_eq!(plan(&[1, 2], 2, 1), "3? 4? 5? 6? 7? 8? 9? 10? 18? 34? 66? 130?");
         assert_eq!(plan(&[1, 2], 2, 0), "");
+    }
+
+    #[test]
+    fn a_new_owner_does_not_wait_for_turbine() {
+        let known = BTreeMap::from([(11, Known::complete(10, Duration::MAX))]);
+        let plans = |tip, quiet_ms| {
+            let (behind_for, quiet_for) = (Duration::ZERO, Duration::from_millis(quiet_ms));
+            let outlook = || Outlook { root: 10, tip, behind_for, quiet_for, wanted: &NOTHING };
+            [outlook(), outlook().eager()].map(|outlook| text(&gaps(&outlook, &known, |slot| slot < 15)))
+        };
+        assert_eq!(plans(13, 0), ["", "12? 13?^"]);
+        assert_eq!(plans(11, 200), ["", ""]);
+        assert_eq!(plans(11, 250), ["", "12? 13? 14?"]);
     }
 
     static NOTHING: BTreeSet<Slot> = BTreeSet::new();

@@ -127,7 +127,7 @@ impl Case {
             ShredInput::Dead(slot) => format!("dead {slot}"),
             ShredInput::Dump(slot) => format!("dump {slot}"),
             ShredInput::Replace { slot, .. } => format!("replace {slot}"),
-            ShredInput::Repaired(_) | ShredInput::Own { .. } => "not from replay".into(),
+            ShredInput::Repaired(_) | ShredInput::Relayed(_) | ShredInput::Own { .. } => "not from replay".into(),
         };
         std::iter::from_fn(|| self.shreds.pop()).map(name).collect()
     }

@@ -1,4 +1,5 @@
 mod crowd;
+mod relayed;
 mod strict;
 
 use {

@@ -110,6 +110,7 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
         release: Arc::new(release),
         clock: MonotonicClock::start(),
         probe: Default::default(),
+        relay: Default::default(),
     }
 }
 

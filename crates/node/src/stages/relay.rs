@@ -1,0 +1,145 @@
+//! The relay between the two machines of a pair, under Alpenglow.
+//!
+//! Other validators keep sending to the old owner for a while after a handover (docs/protocol.md, 7.10). The machine
+//! that receives their certificates, votes and shreds therefore forwards them to the other machine, which verifies
+//! them like anything else from the network.
+//!
+//! The stages hand data to a [`Relay`] and never wait for it. `policy.rs` decides what is forwarded, `frame.rs` is the
+//! wire format, `link.rs` runs one connection, and `drain.rs` keeps forwarding after this node has lost the identity.
+
+mod drain;
+mod frame;
+mod link;
+mod policy;
+#[cfg(test)]
+mod tests;
+
+use {
+    crate::topology::RelayedMessage,
+    frame::Frame,
+    std::{
+        collections::HashSet,
+        sync::{
+            Arc, Mutex, MutexGuard, PoisonError,
+            atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        },
+    },
+    tandem_bls::Certified,
+    tandem_shred::Shred,
+    tandem_types::{Pubkey, Slot},
+    tokio::sync::broadcast,
+};
+pub use {
+    drain::drain,
+    frame::Hello,
+    link::RelayLink,
+    policy::{Ownership, is_own_leader, relays_everything},
+};
+
+/// The sending side of the relay. Clones share the queues. It does nothing while no machine has subscribed.
+#[derive(Clone, Default)]
+pub struct Relay(Arc<State>);
+
+struct State {
+    /// Certificates and votes have their own queue, so that they do not wait behind a large block.
+    messages: broadcast::Sender<Frame>,
+    shreds: broadcast::Sender<Frame>,
+    subscribers: AtomicUsize,
+    /// Whether all votes and shreds are forwarded at the moment.
+    everything: AtomicBool,
+    draining: AtomicBool,
+    /// The certificates that have crossed the link in either direction. Only the vote stage locks this.
+    exchanged: Mutex<HashSet<Certified>>,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self {
+            messages: broadcast::Sender::new(QUEUE_MAX),
+            shreds: broadcast::Sender::new(QUEUE_MAX),
+            subscribers: AtomicUsize::new(0),
+            everything: AtomicBool::new(false),
+            draining: AtomicBool::new(false),
+            exchanged: Mutex::default(),
+        }
+    }
+}
+
+impl Relay {
+    /// Returns true while another machine receives what this one forwards.
+    pub fn has_subscriber(&self) -> bool {
+        self.0.subscribers.load(Relaxed) > 0
+    }
+
+    /// Returns true once this node has lost the identity and only forwards until it exits.
+    pub fn is_draining(&self) -> bool {
+        self.0.draining.load(Relaxed)
+    }
+
+    /// Turns the forwarding of all votes and of other leaders' shreds on or off.
+    pub fn set_everything(&self, everything: bool) {
+        self.0.everything.store(everything, Relaxed);
+    }
+
+    /// Forwards a certificate, unless it was forwarded before or came from the other machine.
+    pub fn certificate(&self, proves: Certified, bytes: &[u8]) {
+        if self.has_subscriber() && self.exchanged().insert(proves) {
+            self.message(None, bytes);
+        }
+    }
+
+    /// Forwards a vote that `voter` sent to this machine, or that this machine cast as `voter`.
+    /// `is_rewarded` says that a block of the pair will reward it; such a vote is always forwarded.
+    pub fn vote(&self, voter: Pubkey, bytes: &[u8], is_rewarded: bool) {
+        if self.has_subscriber() && (is_rewarded || self.0.everything.load(Relaxed)) {
+            self.message(Some(voter), bytes);
+        }
+    }
+
+    /// Forwards shreds of a block that this machine produces.
+    pub fn own_shreds(&self, shreds: &[Shred]) {
+        self.shreds(shreds);
+    }
+
+    /// Forwards verified shreds that came by Turbine, if everything is forwarded at the moment.
+    pub fn turbine_shreds(&self, shreds: &[Shred]) {
+        if self.0.everything.load(Relaxed) {
+            self.shreds(shreds);
+        }
+    }
+
+    /// Returns true if this certificate has already crossed the link.
+    pub fn was_exchanged(&self, proves: Certified) -> bool {
+        self.exchanged().contains(&proves)
+    }
+
+    /// Records a verified certificate from the other machine, so that it is not sent back.
+    pub fn note_received(&self, proves: Certified) {
+        self.exchanged().insert(proves);
+    }
+
+    /// Forgets the certificates of slots below `root`.
+    pub fn forget(&self, root: Slot) {
+        self.exchanged().retain(|proves| proves.slot() >= root);
+    }
+
+    fn exchanged(&self) -> MutexGuard<'_, HashSet<Certified>> {
+        self.0.exchanged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn message(&self, voter: Option<Pubkey>, bytes: &[u8]) {
+        let _subscriber_left = self.0.messages.send(Frame::Message(RelayedMessage { voter, bytes: bytes.to_vec() }));
+    }
+
+    /// Coding shreds are left out, because TCP loses nothing and recovered data shreds are forwarded too.
+    fn shreds(&self, shreds: &[Shred]) {
+        if self.has_subscriber() {
+            for shred in shreds.iter().filter(|shred| shred.is_data()) {
+                let _subscriber_left = self.0.shreds.send(Frame::Shred(shred.clone()));
+            }
+        }
+    }
+}
+
+/// The frames that each queue holds. A subscriber that falls further behind loses the oldest.
+const QUEUE_MAX: usize = 8_192;

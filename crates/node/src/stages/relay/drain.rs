@@ -1,0 +1,60 @@
+//! Keeps the old owner forwarding after a handover, until the other validators send to the new owner.
+//!
+//! An immediate exit would lose what they still send here. It would also make agave dial the closed port, and agave
+//! ignores the new address during the 2 s that this attempt takes. The identity is already given up and the keys are
+//! locked, so the handover does not depend on any of this.
+
+use {
+    super::policy::{PEERS_MOVE_WITHIN, is_own_leader},
+    crate::{stage::ExitLatch, topology::Shared},
+    std::{sync::atomic::Ordering::Relaxed, time::Duration},
+    tandem_env::exit::{Failure, Status},
+    tandem_types::Tick,
+};
+
+/// Decides when the peers have moved, from the number of packets that they have sent to this machine.
+pub(super) struct Drain {
+    started_at: Tick,
+    active_at: Tick,
+    received: u64,
+}
+
+impl Drain {
+    pub fn new(now: Tick) -> Self {
+        Self { started_at: now, active_at: now, received: 0 }
+    }
+
+    /// Silence during the pair's leader window proves nothing, because Turbine sends a leader none of its own shreds.
+    pub fn is_over(&mut self, now: Tick, received: u64, is_own_window: bool) -> bool {
+        if received != self.received || is_own_window {
+            (self.active_at, self.received) = (now, received);
+        }
+        now >= self.active_at + QUIET_FOR || now >= self.started_at + PEERS_MOVE_WITHIN
+    }
+}
+
+/// Blocks while the stages forward to the new owner, for 6 s at most. Returns at once if the node exits for another
+/// reason than a takeover, and as soon as no machine is subscribed.
+pub fn drain(shared: &Shared, exit: &ExitLatch, reason: &Failure) {
+    let Shared { views, relay, clock, .. } = shared;
+    if reason.status != Status::Fenced || !relay.has_subscriber() {
+        return;
+    }
+    tracing::info!("forwarding votes and shreds to the new owner until the other validators have moved to it");
+    relay.0.draining.store(true, Relaxed);
+    let mut drain = Drain::new(clock.now());
+    while relay.has_subscriber() && exit.wait(CHECK_EVERY).is_none() {
+        let shreds = views.counters.all().get("shreds_received").copied().unwrap_or(0);
+        let received = shreds + views.counters.alpenglow.received.load(Relaxed);
+        let bank = views.chain.load().processed.clone();
+        let is_own_window = bank.leader_at(bank.slot() + 1).is_some_and(|leader| is_own_leader(views, &leader));
+        if drain.is_over(clock.now(), received, is_own_window) {
+            break;
+        }
+    }
+    tracing::info!(ms = clock.now().since(drain.started_at).as_millis(), "stopped forwarding to the new owner");
+}
+
+/// Longer than a slot, so that the pause between two blocks does not end the forwarding.
+const QUIET_FOR: Duration = Duration::from_millis(600);
+const CHECK_EVERY: Duration = Duration::from_millis(50);

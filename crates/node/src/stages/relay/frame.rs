@@ -1,0 +1,91 @@
+//! The relay's wire format. A frame is a kind (u8), a length (u16, little-endian) and that many bytes.
+
+use {
+    crate::topology::RelayedMessage,
+    std::io,
+    tandem_shred::Shred,
+    tandem_types::{Hash, InstanceId, Pubkey},
+    tokio::io::{AsyncRead, AsyncReadExt},
+};
+
+/// The first frame in each direction. It tells the other machine of the pair from other holders of a certificate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Hello {
+    pub genesis_hash: Hash,
+    pub vote_account: Pubkey,
+    pub instance: InstanceId,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Frame {
+    Hello(Hello),
+    Heartbeat,
+    Message(RelayedMessage),
+    Shred(Shred),
+}
+
+impl Frame {
+    /// Appends the frame to `out`. Returns false and appends nothing if the receiver would refuse it as too long.
+    pub fn write(&self, out: &mut Vec<u8>) -> bool {
+        let mut append = |kind: u8, parts: &[&[u8]]| {
+            let length: usize = parts.iter().map(|part| part.len()).sum();
+            let Some(length) = u16::try_from(length).ok().filter(|length| *length <= BODY_MAX) else { return false };
+            out.push(kind);
+            out.extend_from_slice(&length.to_le_bytes());
+            parts.iter().for_each(|part| out.extend_from_slice(part));
+            true
+        };
+        match self {
+            Self::Hello(Hello { genesis_hash, vote_account, instance }) => {
+                append(HELLO, &[genesis_hash.as_ref(), vote_account.as_ref(), &instance.0])
+            }
+            Self::Heartbeat => append(HEARTBEAT, &[]),
+            Self::Message(RelayedMessage { voter: None, bytes }) => append(CERTIFICATE, &[bytes]),
+            Self::Message(RelayedMessage { voter: Some(voter), bytes }) => append(VOTE, &[voter.as_ref(), bytes]),
+            Self::Shred(shred) => append(SHRED, &[shred.payload()]),
+        }
+    }
+
+    /// Reads one frame. Returns `None` for a malformed one and for a kind that a later version may have added.
+    /// A length above the limit is an error.
+    pub async fn read(input: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Self>> {
+        let (kind, length) = (input.read_u8().await?, input.read_u16_le().await?);
+        if length > BODY_MAX {
+            return Err(io::Error::other(format!("a frame of {length} bytes exceeds the limit of {BODY_MAX}")));
+        }
+        let mut body = vec![0; usize::from(length)];
+        input.read_exact(&mut body).await?;
+        Ok(Self::parse(kind, body))
+    }
+
+    fn parse(kind: u8, body: Vec<u8>) -> Option<Self> {
+        match kind {
+            HELLO => {
+                let (genesis_hash, rest) = body.split_first_chunk()?;
+                let (vote_account, rest) = rest.split_first_chunk()?;
+                Some(Self::Hello(Hello {
+                    genesis_hash: Hash::new_from_array(*genesis_hash),
+                    vote_account: Pubkey::new_from_array(*vote_account),
+                    instance: InstanceId(*rest.first_chunk()?),
+                }))
+            }
+            HEARTBEAT => Some(Self::Heartbeat),
+            CERTIFICATE => Some(Self::Message(RelayedMessage { voter: None, bytes: body })),
+            VOTE => {
+                let (voter, bytes) = body.split_first_chunk()?;
+                let voter = Some(Pubkey::new_from_array(*voter));
+                Some(Self::Message(RelayedMessage { voter, bytes: bytes.to_vec() }))
+            }
+            SHRED => Shred::parse(body).ok().map(Self::Shred),
+            _ => None,
+        }
+    }
+}
+
+const HELLO: u8 = 1;
+const HEARTBEAT: u8 = 2;
+const CERTIFICATE: u8 = 3;
+const VOTE: u8 = 4;
+const SHRED: u8 = 5;
+/// Every shred and every Alpenglow message fits into one network packet, and so into this.
+pub(super) const BODY_MAX: u16 = 1_536;

@@ -1,0 +1,199 @@
+//! Runs the relay over one authenticated connection.
+//!
+//! Each machine connects to the other and subscribes, so a pair has two connections and data flows one way on each.
+//! Both ends send heartbeats, and every read and write has a deadline.
+
+use {
+    super::{
+        Relay,
+        frame::{Frame, Hello},
+    },
+    crate::topology::{RelayOut, Shared, ShredInput},
+    std::{
+        convert::Infallible,
+        io,
+        sync::{Arc, atomic::Ordering::Relaxed},
+        time::Duration,
+    },
+    tandem_views::Views,
+    tokio::{
+        io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, split},
+        sync::broadcast::{
+            Receiver,
+            error::{RecvError, TryRecvError},
+        },
+        time::{interval, sleep, timeout},
+    },
+};
+
+/// Connects the relay's queues and the stages' inputs to connections with the other machine.
+pub struct RelayLink {
+    hello: Hello,
+    relay: Relay,
+    views: Arc<Views>,
+    out: RelayOut,
+}
+
+/// Holds one of the places for subscribers, and the reading ends of the queues.
+struct Subscription {
+    relay: Relay,
+    messages: Receiver<Frame>,
+    shreds: Receiver<Frame>,
+}
+
+impl RelayLink {
+    /// `hello` describes this process.
+    pub fn new(shared: &Shared, out: RelayOut, hello: Hello) -> Self {
+        Self { hello, relay: shared.relay.clone(), views: shared.views.clone(), out }
+    }
+
+    /// Exchanges the first frames. Fails unless the other end is another process of this validator on this cluster.
+    pub async fn handshake(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+        write_frame(stream, &Frame::Hello(self.hello)).await?;
+        let refusal = match read_frame(stream).await? {
+            Some(Frame::Hello(other)) if other.genesis_hash != self.hello.genesis_hash => "is on another cluster",
+            Some(Frame::Hello(other)) if other.vote_account != self.hello.vote_account => "has another vote account",
+            Some(Frame::Hello(other)) if other.instance == self.hello.instance => "is this process",
+            Some(Frame::Hello(_)) => return Ok(()),
+            _ => "did not introduce itself",
+        };
+        Err(io::Error::other(format!("the other end {refusal}")))
+    }
+
+    /// Sends what the stages relay to a subscriber until the connection fails. Returns the reason.
+    pub async fn serve(&self, stream: impl AsyncRead + AsyncWrite) -> io::Error {
+        let Some(mut subscription) = Subscription::new(&self.relay) else {
+            return io::Error::other(format!("{SUBSCRIBERS_MAX} machines have subscribed already"));
+        };
+        let (mut input, mut output) = split(stream);
+        let Err(error) = tokio::select! {
+            ended = self.send_queued(&mut subscription, &mut output) => ended,
+            ended = expect_heartbeats(&mut input) => ended,
+        };
+        error
+    }
+
+    /// Hands what the other machine relays to the stages until the connection fails. Returns the reason.
+    pub async fn subscribe(&self, stream: impl AsyncRead + AsyncWrite) -> io::Error {
+        self.views.counters.add("relay_connections", 1);
+        let (input, mut output) = split(stream);
+        let mut input = BufReader::with_capacity(BATCH_BYTES, input);
+        let Err(error) = tokio::select! {
+            ended = self.receive(&mut input) => ended,
+            ended = send_heartbeats(&mut output) => ended,
+        };
+        error
+    }
+
+    async fn receive(&self, input: &mut (impl AsyncRead + Unpin)) -> io::Result<Infallible> {
+        loop {
+            // A full queue drops the item and counts it in its own metric.
+            let counter = match read_frame(input).await? {
+                Some(Frame::Heartbeat) => continue,
+                Some(Frame::Message(message)) => {
+                    let is_vote = message.voter.is_some();
+                    self.out.messages.offer(message);
+                    if is_vote { "relay_votes_received" } else { "relay_certificates_received" }
+                }
+                Some(Frame::Shred(shred)) => {
+                    self.out.shreds.offer(ShredInput::Relayed(shred));
+                    "relay_shreds_received"
+                }
+                Some(Frame::Hello(_)) | None => "relay_frames_ignored",
+            };
+            self.views.counters.add(counter, 1);
+        }
+    }
+
+    async fn send_queued(
+        &self,
+        subscription: &mut Subscription,
+        output: &mut (impl AsyncWrite + Unpin),
+    ) -> io::Result<Infallible> {
+        let Subscription { messages, shreds, .. } = subscription;
+        let (mut heartbeat, mut batch) = (interval(HEARTBEAT_EVERY), Vec::new());
+        loop {
+            let first = tokio::select! {
+                biased;
+                frame = messages.recv() => frame,
+                frame = shreds.recv() => frame,
+                _ = heartbeat.tick() => Ok(Frame::Heartbeat),
+            };
+            let mut dropped = match first {
+                Ok(frame) => u64::from(!frame.write(&mut batch)),
+                Err(RecvError::Lagged(count)) => count,
+                Err(closed @ RecvError::Closed) => return Err(io::Error::other(closed)),
+            };
+            dropped += fill(&mut batch, messages) + fill(&mut batch, shreds);
+            self.views.counters.add("relay_frames_dropped", dropped);
+            write(output, &batch).await?;
+            self.views.counters.add("relay_bytes_sent", batch.len() as u64);
+            batch.clear();
+        }
+    }
+}
+
+impl Subscription {
+    fn new(relay: &Relay) -> Option<Self> {
+        let (messages, shreds) = (relay.0.messages.subscribe(), relay.0.shreds.subscribe());
+        let subscription = Self { relay: relay.clone(), messages, shreds };
+        (relay.0.subscribers.fetch_add(1, Relaxed) < SUBSCRIBERS_MAX).then_some(subscription)
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.relay.0.subscribers.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Moves waiting frames into `batch` until it is full. Returns how many frames were lost.
+fn fill(batch: &mut Vec<u8>, queue: &mut Receiver<Frame>) -> u64 {
+    let mut dropped = 0;
+    while batch.len() < BATCH_BYTES {
+        match queue.try_recv() {
+            Ok(frame) => dropped += u64::from(!frame.write(batch)),
+            Err(TryRecvError::Lagged(count)) => dropped += count,
+            Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+        }
+    }
+    dropped
+}
+
+async fn send_heartbeats(output: &mut (impl AsyncWrite + Unpin)) -> io::Result<Infallible> {
+    loop {
+        write_frame(output, &Frame::Heartbeat).await?;
+        sleep(HEARTBEAT_EVERY).await;
+    }
+}
+
+async fn expect_heartbeats(input: &mut (impl AsyncRead + Unpin)) -> io::Result<Infallible> {
+    loop {
+        read_frame(input).await?;
+    }
+}
+
+async fn read_frame(input: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Frame>> {
+    timeout(DEADLINE, Frame::read(input)).await?
+}
+
+async fn write_frame(output: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    frame.write(&mut bytes);
+    write(output, &bytes).await
+}
+
+async fn write(output: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    let written = async {
+        output.write_all(bytes).await?;
+        output.flush().await
+    };
+    timeout(DEADLINE, written).await?
+}
+
+/// One place is for the other machine, and one for its next process while the old connection times out.
+pub(super) const SUBSCRIBERS_MAX: usize = 2;
+const BATCH_BYTES: usize = 64 << 10;
+const HEARTBEAT_EVERY: Duration = Duration::from_millis(500);
+/// The time allowed for reading one frame and for writing one batch.
+const DEADLINE: Duration = Duration::from_secs(3);

@@ -1,0 +1,127 @@
+//! Connects the relay (`stages/relay.rs`) to the other machine of the pair: finds it in etcd, subscribes to it,
+//! reconnects, and serves its subscription.
+//!
+//! The relay shares the listener of `pair.rs` and is chosen by ALPN. An older version selects no protocol, so it is
+//! never sent a frame.
+
+use {
+    crate::stages::relay::RelayLink,
+    std::{
+        collections::HashMap,
+        io,
+        net::SocketAddr,
+        sync::{
+            Arc,
+            atomic::{AtomicUsize, Ordering::Relaxed},
+        },
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_etcd::PairTls,
+    tokio::{
+        net::TcpStream,
+        sync::{Notify, OwnedSemaphorePermit, oneshot},
+        task::JoinHandle,
+        time::{sleep, timeout},
+    },
+    tokio_rustls::{TlsConnector, client, rustls::pki_types::ServerName, server},
+};
+
+/// Reads the addresses of the other machines from etcd. It blocks, and returns `None` if etcd does not answer.
+pub type Lookup = Arc<dyn Fn() -> Option<Vec<SocketAddr>> + Send + Sync>;
+
+pub struct Connections {
+    link: RelayLink,
+    tls: PairTls,
+    /// The number of machines to which this one is subscribed.
+    subscribed: AtomicUsize,
+    /// Notified when a machine subscribes here: it has just started, perhaps on a new port.
+    peer_seen: Notify,
+}
+
+impl Connections {
+    /// Connects to nobody until [`Self::keep_subscribed`] runs.
+    pub fn new(link: RelayLink, tls: PairTls) -> Arc<Self> {
+        Arc::new(Self { link, tls, subscribed: AtomicUsize::new(0), peer_seen: Notify::new() })
+    }
+
+    /// Serves a machine that has connected and selected [`ALPN`], until the connection fails. The listener's `place`
+    /// is freed after the handshake, because subscribers have a limit of their own.
+    pub async fn serve(&self, mut stream: server::TlsStream<TcpStream>, place: OwnedSemaphorePermit) -> io::Result<()> {
+        stream.get_ref().0.set_nodelay(true)?;
+        self.link.handshake(&mut stream).await?;
+        drop(place);
+        self.peer_seen.notify_one();
+        Err(self.link.serve(stream).await)
+    }
+
+    /// Keeps a subscription to the other machine until the runtime ends. etcd is read only while there is no
+    /// subscription, and when a machine has just connected.
+    pub async fn keep_subscribed(self: Arc<Self>, lookup: Lookup) {
+        let mut tasks: HashMap<SocketAddr, JoinHandle<()>> = HashMap::new();
+        let (mut addresses, mut peer_seen) = (Vec::new(), false);
+        loop {
+            if peer_seen || self.subscribed.load(Relaxed) == 0 {
+                // The last known addresses are tried while etcd is down.
+                addresses = look_up(lookup.clone()).await.unwrap_or(addresses);
+                tasks.retain(|_, task| !task.is_finished());
+                for address in &addresses {
+                    if tasks.len() < TASKS_MAX {
+                        tasks.entry(*address).or_insert_with(|| tokio::spawn(self.clone().subscribe(*address)));
+                    }
+                }
+            }
+            peer_seen = timeout(LOOK_UP_EVERY, self.peer_seen.notified()).await.is_ok();
+            // Two machines that refuse each other must not wake each other without a pause.
+            sleep(RECONNECT_AFTER).await;
+        }
+    }
+
+    /// Subscribes to `address` and reconnects after each loss. Ends when connecting fails or a connection is brief.
+    async fn subscribe(self: Arc<Self>, address: SocketAddr) {
+        loop {
+            let connected = timeout(CONNECT_WITHIN, self.connect(address)).await;
+            let stream = match connected.unwrap_or_else(|late| Err(late.into())) {
+                Ok(stream) => stream,
+                Err(error) => return tracing::debug!(%address, "cannot subscribe to the pair's relay: {error}"),
+            };
+            tracing::info!(%address, "the relay from the other machine of the pair is connected");
+            self.subscribed.fetch_add(1, Relaxed);
+            let (connected_at, error) = (Instant::now(), self.link.subscribe(stream).await);
+            self.subscribed.fetch_sub(1, Relaxed);
+            tracing::info!(%address, "the relay from the other machine of the pair is disconnected: {error}");
+            if connected_at.elapsed() < LOOK_UP_EVERY {
+                return;
+            }
+            sleep(RECONNECT_AFTER).await;
+        }
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<client::TlsStream<TcpStream>> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        // The files are read for each connection, so that renewed certificates are used.
+        let mut config = Arc::unwrap_or_clone(self.tls.client().map_err(|error| io::Error::other(error.to_string()))?);
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        let mut stream = TlsConnector::from(Arc::new(config)).connect(ServerName::from(address.ip()), stream).await?;
+        if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
+            return Err(io::Error::other("the other machine only serves files"));
+        }
+        self.link.handshake(&mut stream).await?;
+        Ok(stream)
+    }
+}
+
+/// Runs `lookup` on a thread of its own, because the runtime would wait for a blocking task when the node exits.
+async fn look_up(lookup: Lookup) -> Option<Vec<SocketAddr>> {
+    let (reply, answer) = oneshot::channel();
+    thread::Builder::new().name("pair-lookup".into()).spawn(move || _ = reply.send(lookup())).ok()?;
+    answer.await.ok()?
+}
+
+pub const ALPN: &[u8] = b"tandem-relay/1";
+/// The number of addresses that are dialed or subscribed to at a time. Each takes a file descriptor.
+pub const TASKS_MAX: usize = 3;
+const LOOK_UP_EVERY: Duration = Duration::from_secs(3);
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+const RECONNECT_AFTER: Duration = Duration::from_millis(200);
