@@ -79,8 +79,8 @@ use {
 pub struct Opening {
     pub genesis_hash: Hash,
     pub identity: Pubkey,
-    /// Whose votes are recorded: part of the fence. The default: nobody's, for tools that only look.
-    pub vote_account: Pubkey,
+    /// Whose votes are recorded: part of the fence. Tools that only look need none.
+    pub vote_account: Option<Pubkey>,
     pub instance: InstanceId,
     pub limits: Limits,
 }
@@ -179,13 +179,12 @@ enum Ended {
 impl PromiseStore {
     pub fn open(kv: Box<dyn Kv>, pace: Box<dyn Pace>, opening: Opening) -> Self {
         let keys = Keys::new(&opening.genesis_hash, &opening.identity);
-        let is_for_votes = opening.vote_account != Pubkey::default();
         Self {
             kv,
             pace,
-            keys: if is_for_votes { keys.for_account(&opening.vote_account) } else { keys },
+            keys: opening.vote_account.iter().fold(keys, Keys::for_account),
             identity: opening.identity,
-            vote_account: opening.vote_account,
+            vote_account: opening.vote_account.unwrap_or_default(),
             finds_account: false,
             chain: forks::Selection::default(),
             instance: opening.instance,

@@ -188,7 +188,7 @@ pub fn open_with(kv: &SharedKv, node: u8, genesis_hash: Hash) -> PromiseStore {
     let opening = Opening {
         genesis_hash,
         identity: TestSigner::new().identity(),
-        vote_account: vote_account(),
+        vote_account: Some(vote_account()),
         instance: InstanceId([node; 16]),
         limits: Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) },
     };

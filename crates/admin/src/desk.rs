@@ -68,7 +68,7 @@ impl Desk {
         let opening = Opening {
             genesis_hash: self.genesis_hash,
             identity: self.identity()?,
-            vote_account: self.vote_account.unwrap_or_default(),
+            vote_account: self.vote_account,
             instance: random_instance_id(),
             limits: LIMITS,
         };

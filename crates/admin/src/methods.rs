@@ -216,6 +216,7 @@ fn contact_info(contact: &ContactInfo) -> Value {
         "tpu_quic": contact.socket(SocketTag::TpuQuic),
         "tpu_forwards": socket(SocketTag::TpuForwardsQuic),
         "tpu_vote": socket(SocketTag::TpuVote),
+        "alpenglow": contact.socket(SocketTag::Alpenglow),
         "rpc": socket(SocketTag::Rpc),
         "rpc_pubsub": socket(SocketTag::RpcPubsub),
         "serve_repair": socket(SocketTag::ServeRepair),

@@ -20,8 +20,7 @@ pub struct Problem {
 }
 
 /// The problems that a machine of the pair publishes in the store.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
-#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PeerProblems {
     pub problems: Vec<String>,
     /// Is true if that machine would lose votes or blocks as the owner.
@@ -31,7 +30,7 @@ pub struct PeerProblems {
 impl PeerProblems {
     /// Takes the fields of the same names from a machine's record. An older version publishes neither.
     pub fn from_presence(record: &PresenceRecord) -> Self {
-        serde_json::to_value(record).and_then(serde_json::from_value).unwrap_or_default()
+        Self { problems: record.problems.clone(), is_unfit: record.is_unfit }
     }
 
     /// Returns the problems as one line, or `None` if the machine reports nothing.

@@ -36,7 +36,7 @@ fn open(cluster: &Etcd, node: u8) -> PromiseStore {
     let opening = Opening {
         genesis_hash: Hash::default(),
         identity: key().identity(),
-        vote_account: Pubkey::default(),
+        vote_account: None,
         instance: InstanceId([node; 16]),
         limits: Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(3) },
     };

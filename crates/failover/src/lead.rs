@@ -28,7 +28,7 @@ pub trait LeadPort {
     /// Begin the block, and take transactions. Its end is told by `Event::Frozen` or `Event::Broken`.
     fn begin(&mut self, now: Tick, parent: Block, signer: BlockSigner) -> Result<(), Failure>;
     /// Make it no further.
-    fn give_up(&mut self, now: Tick, why: Why) -> Result<(), Failure>;
+    fn give_up(&mut self, now: Tick, slot: Slot, why: Why) -> Result<(), Failure>;
     /// Counts a leader slot that stays without a block.
     fn missed(&mut self, slot: Slot, why: Why);
     /// No slot is in production, and none will be until the role machine lets us lead again.
@@ -239,7 +239,7 @@ impl LeadShell {
             Effect::End { slot } => port.end(now, slot)?,
             Effect::Abandon { slot, why } => {
                 tracing::info!(slot, ?why, "own block abandoned");
-                port.give_up(now, why)?;
+                port.give_up(now, slot, why)?;
             }
             Effect::Missed { slot, why } => {
                 tracing::debug!(slot, ?why, "own leader slot missed");

@@ -14,7 +14,9 @@ use {
 
 #[derive(Debug, Error)]
 pub enum KeypairFileError {
-    #[error("there is no key file {name}; make one with `solana-keygen new -o {name}`")]
+    #[error(
+        "there is no key file {name}; check the path or copy the key there (`solana-keygen new` is only for a new identity)"
+    )]
     Missing { name: String },
     #[error("the key file {name} may not be read by this user; `chmod 600` it and make this user its owner")]
     Permission { name: String },

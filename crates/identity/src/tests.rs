@@ -60,7 +60,7 @@ fn store(term: u64) -> PromiseStore {
     let opening = Opening {
         genesis_hash: Hash::default(),
         identity: key(IDENTITY).pubkey(),
-        vote_account: key(9).pubkey(),
+        vote_account: Some(key(9).pubkey()),
         instance: InstanceId([0; 16]),
         limits: Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(1) },
     };

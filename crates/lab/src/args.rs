@@ -1,7 +1,7 @@
 //! Flags of the playground and of the fault tests.
 
 use {
-    crate::harness::Genesis,
+    crate::{distance::DistanceArgs, harness::Genesis},
     clap::{Args, Parser, Subcommand},
     std::{path::PathBuf, time::Duration},
 };
@@ -20,6 +20,8 @@ pub enum Command {
     Dev(DevArgs),
     /// Break a cluster on this machine again and again, and report what stayed SAFE and LIVE (ci/faults)
     FaultTests(FaultTestsArgs),
+    /// Measure what the distance between two cities costs a pair, counted from the finalized chain
+    Distance(DistanceArgs),
 }
 
 #[derive(Args, Debug)]
@@ -173,7 +175,7 @@ mod tests {
     fn a_cluster_votes_by_alpenglow_unless_told_otherwise() {
         let genesis = |line| match parse(line).expect(line).command {
             Command::Dev(args) => args.genesis(),
-            Command::FaultTests(_) => panic!("{line}"),
+            Command::FaultTests(_) | Command::Distance(_) => panic!("{line}"),
         };
         assert_eq!(genesis("dev"), Genesis::Alpenglow);
         assert_eq!(genesis("dev --alpenglow"), Genesis::Alpenglow);

@@ -7,6 +7,7 @@ pub mod cities;
 pub mod cluster;
 pub mod etcd;
 mod etcdctl;
+pub mod finalized;
 mod genesis;
 pub mod network;
 mod nodes;

@@ -12,6 +12,7 @@ extern crate tandem_env;
 pub mod args;
 
 mod by_hand;
+pub mod distance;
 pub mod evidence;
 pub mod faults;
 pub mod harness;

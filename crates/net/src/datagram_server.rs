@@ -16,9 +16,7 @@ use {
         tls::{self, TpuIdentity},
     },
     admission::{Admission, Admitted, Refusal, Verdict},
-    quinn::{
-        Connection, Endpoint, EndpointConfig, Incoming, ServerConfig, TokioRuntime, crypto::rustls::QuicServerConfig,
-    },
+    quinn::{Connection, Endpoint, Incoming, ServerConfig, crypto::rustls::QuicServerConfig},
     std::{
         collections::HashSet,
         net::UdpSocket,
@@ -102,8 +100,7 @@ impl DatagramServer {
         let local = socket.local_addr().map_err(|source| NetError::Start { what: what(), source })?;
         let endpoint = {
             let _context = handle.enter();
-            Endpoint::new(EndpointConfig::default(), Some(config), socket, Arc::new(TokioRuntime))
-                .map_err(|source| BindError::new(local, source))?
+            crate::arrivals::server_endpoint(config, socket).map_err(|source| BindError::new(local, source))?
         };
         let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         let server = Arc::new(Server { peers, handshakes, identity, out, counters });

@@ -172,6 +172,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     // From here on the identity may be claimed, and whoever ends the node must have it released.
     signals::forward(writers.role.waits());
     if let store::Store::Etcd { kv: etcd, .. } = &kv {
+        tandem_admin::etcd_leader::follow_owner(etcd, &views.status)?;
         let etcd = etcd.clone();
         signals::on_reload(Box::new(move || etcd.reload_certificates()));
     }

@@ -148,7 +148,7 @@ impl LeadPort for Wires<'_> {
         Ok(())
     }
 
-    fn give_up(&mut self, _now: Tick, _why: Why) -> Result<(), Failure> {
+    fn give_up(&mut self, _now: Tick, _slot: Slot, _why: Why) -> Result<(), Failure> {
         if self.producing.take().is_some_and(|producing| producing.began_early) {
             self.said.push(Said::GivenUpEarly);
         }

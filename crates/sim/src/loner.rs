@@ -49,7 +49,7 @@ impl Loner {
         let opening = Opening {
             genesis_hash: Hash::default(),
             identity: identity(),
-            vote_account: chain::vote_account(),
+            vote_account: Some(chain::vote_account()),
             instance: LONER,
             limits: LIMITS,
         };

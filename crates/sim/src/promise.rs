@@ -133,8 +133,13 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
                 "one store: that of {identity} is opened, and the one before was not let go"
             )));
         }
-        let opening =
-            Opening { genesis_hash: Hash::default(), identity: *identity, vote_account, instance, limits: LIMITS };
+        let opening = Opening {
+            genesis_hash: Hash::default(),
+            identity: *identity,
+            vote_account: Some(vote_account),
+            instance,
+            limits: LIMITS,
+        };
         let mut store = PromiseStore::open(Box::new(SimKv { _lock: Some(lock.clone()) }), Box::new(SimPace), opening);
         let known = memory.known(identity);
         known.iter().for_each(|known| store.remember(known));

@@ -287,7 +287,7 @@ fn live(disk: &ModelDisk, life: u8, given: &mut Given) -> Result<(), String> {
     let opening = Opening {
         genesis_hash: Hash::default(),
         identity: signer.identity(),
-        vote_account: vote_account(),
+        vote_account: Some(vote_account()),
         instance: InstanceId([life; 16]),
         limits: Limits { call_deadline: Duration::from_millis(1), write_timeout: Duration::from_millis(12) },
     };

@@ -28,7 +28,7 @@ fn opening(node: u8, letter: u8, vote_account: Pubkey) -> Opening {
     Opening {
         genesis_hash: Hash::default(),
         identity: key(letter).identity(),
-        vote_account,
+        vote_account: Some(vote_account).filter(|account| *account != Pubkey::default()),
         instance: InstanceId([node; 16]),
         limits: Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) },
     }

@@ -413,7 +413,7 @@ fn on_disk_and_back_and_out_to_agave() {
     let opening = |node: u8| Opening {
         genesis_hash: Hash::default(),
         identity,
-        vote_account: crate::testing::vote_account(),
+        vote_account: Some(crate::testing::vote_account()),
         instance: InstanceId([node; 16]),
         limits: Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_millis(50) },
     };

@@ -11,8 +11,8 @@ pub(super) const KNOWN_VALIDATORS: &str = "known_validators";
 
 #[derive(Args, Debug, Clone, PartialEq)]
 pub struct RunArgs {
-    /// Take these flags from a TOML file too, each under its own name: `rpc-port = 8899`, `entrypoint = ["HOST:PORT"]`, `private-rpc = true`. Tables are for you. A flag
-    /// on the command line wins. `validator config` shows and makes such files. A start script of agave's will do, too. Before a command it names the ledger
+    /// Take flags from a TOML file (`rpc-port = 8899`), a start script or the unit's flags file. A flag on the command
+    /// line wins. `validator config` shows and makes such files
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
@@ -134,9 +134,9 @@ pub struct RunArgs {
     #[arg(long, value_enum, default_value = "preferred")]
     pub failback: Failback,
 
-    /// Whether this node, while it stands by, promotes itself when the owner is dead: silent in the store, and the
-    /// identity's votes have stopped while the cluster moved on. It needs --tower-storage etcd and the identity's
-    /// keypair on this machine (a secondary names it with --authorized-voter). `failover hold on` forbids it for a while
+    /// Whether this node, while it stands by, promotes itself when the owner dies, gives up (SIGTERM included) or loses
+    /// its votes or blocks. It needs --tower-storage etcd and the identity's keypair on this machine (a secondary names
+    /// it with --authorized-voter). `failover hold on` forbids it for a while
     #[arg(long, value_enum, default_value = "off")]
     pub failover: FailoverMode,
 

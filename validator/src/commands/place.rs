@@ -51,7 +51,7 @@ impl Place {
         Ok(Self { genesis_hash, identity: config.keys.identity.pubkey(), storage: config.tower_storage.clone() })
     }
 
-    pub fn open(&self, access: Access, vote_account: Pubkey) -> Result<PromiseStore, Failure> {
+    pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<PromiseStore, Failure> {
         let (kv, mirror): (Box<dyn Kv>, bool) = match (&self.storage, access) {
             (TowerStorage::File { dir }, Access::Look) => (Box::new(FileLook::new(dir)), false),
             (TowerStorage::File { dir }, Access::Write) => {

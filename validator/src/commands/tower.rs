@@ -124,7 +124,7 @@ fn slot_or_none(slot: Option<Slot>) -> String {
 
 /// The store's record and watermark.
 fn read_store(source: &Source) -> Result<StoreSnapshot, Failure> {
-    source.open(Access::Look, Pubkey::default())?.read().map_err(|error| store_failure(&error))
+    source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))
 }
 
 /// Where the file is to go, and what is said of it.

@@ -186,7 +186,7 @@ fn start_scripts_become_a_file() {
 
 #[test]
 fn a_start_script_is_taken_as_it_is_unless_something_of_it_would_be_lost() {
-    let script = "#!/bin/bash\nset -e\n\n# mainnet\nexec agave-validator \\\n  --ledger ~/ledger \\\n  --rpc-port 8899 --no-port-check\n";
+    let script = "#!/bin/bash\nset -e\n\n# mainnet\nexec agave-validator \\\n  --ledger ~/ledger \\\n  --rpc-port 8899 --no-poh-speed-test\n";
     let (_folder, file) = written(script);
     let words = vec!["validator".into(), "--config".into(), file.into_os_string()];
     let read = expand_on(&Machine::current(Some("/home/sol")), words).unwrap().taken;
@@ -215,8 +215,8 @@ fn before_a_command_the_file_says_which_validator_is_meant() {
 
 #[test]
 fn what_has_no_meaning_here_becomes_a_comment() {
-    let made = to_toml(["--no-port-check", "--rpc-port", "1"].map(str::to_owned).to_vec()).unwrap();
-    assert!(made.contains("rpc-port = 1\n") && made.contains("# no-port-check: "), "{made}");
+    let made = to_toml(["--no-poh-speed-test", "--rpc-port", "1"].map(str::to_owned).to_vec()).unwrap();
+    assert!(made.contains("rpc-port = 1\n") && made.contains("# no-poh-speed-test: "), "{made}");
     assert!(to_toml(vec!["--idennity".to_owned()]).unwrap_err().what.contains("--identity"));
 }
 

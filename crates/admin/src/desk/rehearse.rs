@@ -43,7 +43,7 @@ fn open(desk: &Desk, shadow: &Shadow) -> Result<PromiseStore, Failure> {
     let opening = Opening {
         genesis_hash: desk.genesis_hash,
         identity: desk.identity()?,
-        vote_account: Pubkey::default(),
+        vote_account: None,
         instance: random_instance_id(),
         limits: LIMITS,
     };

@@ -147,7 +147,6 @@ impl Store {
                 Store::Etcd { kv, .. } => Box::new(kv.clone()),
             };
             let mirror = matches!(place, Store::Etcd { mirror_agave_keys: true, .. });
-            let vote_account = vote_account.unwrap_or_default();
             let opening = Opening { genesis_hash, identity: *identity, vote_account, instance, limits };
             let mut store = PromiseStore::open(kv, Box::new(SystemPace::start()), opening).in_chain(fork);
             if mirror {

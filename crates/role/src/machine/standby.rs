@@ -373,7 +373,7 @@ impl Machine {
             return Some(Objection {
                 kind: RefusedKind::TowerMissing,
                 reason: "the store has no votes of this identity on record".into(),
-                remedy: "bring its tower (`validator promises import`), or leave --require-tower away; nothing was claimed",
+                remedy: "bring its tower (`validator vote-history import`), or leave --require-tower away; nothing was claimed",
             });
         }
         if let Some(reason) = self.unexpected_void(facts.has_record, floor) {
@@ -647,7 +647,7 @@ impl Machine {
 }
 
 pub(super) const ADOPT: &str = "if this identity never used this store, start once with --adopt-chain-tower; if its tower is \
-     elsewhere, bring it (`validator promises import`) or point this node at the right store; if it is lost, see `failover recover`; \
+     elsewhere, bring it (`validator vote-history import`) or point this node at the right store; if it is lost, see `failover recover`; \
      nothing was claimed";
 
 pub(super) const RECOVER: &str =

@@ -90,7 +90,7 @@ fn a_file_store_of_5d4af12_opens_with_both_chains() {
         let opening = Opening {
             genesis_hash: Hash::default(),
             identity: TestSigner::new().identity(),
-            vote_account: vote_account(),
+            vote_account: Some(vote_account()),
             instance: InstanceId([node; 16]),
             limits: Limits { call_deadline: Duration::from_secs(5), write_timeout: Duration::from_secs(5) },
         };

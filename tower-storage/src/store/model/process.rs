@@ -108,7 +108,7 @@ impl Process {
         let opening = Opening {
             genesis_hash: BankHash::default(),
             identity: signer(identity).identity(),
-            vote_account: vote_account(),
+            vote_account: Some(vote_account()),
             instance,
             limits: LIMITS,
         };

@@ -28,7 +28,7 @@ pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>
     let opened = Place::of(&patient.ledger, &args, identity)
         .and_then(|place| Source::find(&patient.ledger, &args, place))
         .and_then(|source| {
-            let store = source.open(Access::Look, account.unwrap_or_default())?;
+            let store = source.open(Access::Look, account)?;
             // The doctor must see what the running validator sees, including an import that it refuses.
             Ok(if let Chain::Running(chain) = source.chain { store.in_chain(chain) } else { store })
         });

@@ -12,7 +12,6 @@ use {
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},
     tandem_tower_storage::{ChainFork, chain_flags},
-    tandem_types::Pubkey,
 };
 
 /// Records the chain that the flags name, under a claim of its own.
@@ -26,11 +25,11 @@ pub fn assign(ledger: &Path, args: &TowerPlaceArgs, take_from_owner: bool) -> Re
     source.chain = Chain::Named(ChainFork { is_repeated: false, ..chain });
     let flags = chain_flags(chain.last, chain.shred_version);
     // Opening a file store for writing would create it.
-    if source.open(Access::Look, Pubkey::default())?.read().map_err(|error| store_failure(&error))?.ballots.is_none() {
+    if source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))?.ballots.is_none() {
         return Err(Failure::refused(format!("the store has no vote history that can belong to `{flags}`"))
             .remedy("see its chains with `validator vote-history show`; to put votes into a chain, import them"));
     }
-    let mut store = source.open(Access::Write, Pubkey::default())?;
+    let mut store = source.open(Access::Write, None)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     import::may_claim(&snapshot, take_from_owner)?;
     let last_vote = snapshot.last_vote();

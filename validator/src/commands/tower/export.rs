@@ -17,7 +17,7 @@ pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
     let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
     let place = &source.place;
     let vote_account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
-    let mut store = source.open(Access::Look, vote_account.unwrap_or_default())?;
+    let mut store = source.open(Access::Look, vote_account)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     source.check_export(&mut store, &snapshot)?;
     let is_owned = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);

@@ -66,7 +66,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> R
     let identity = history.node;
     let source = Source::find(ledger, &args.place, Place::of(ledger, &args.place, identity)?)?;
     let account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
-    let mut store = source.open(Access::Write, account.unwrap_or_default())?;
+    let mut store = source.open(Access::Write, account)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     if store.vote_account().is_none() {
         return Err(Failure::usage(format!(

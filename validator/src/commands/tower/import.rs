@@ -37,7 +37,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
         .remedy("name the ledger folder or the --genesis-hash of the cluster that the tower voted on"));
     }
     believable(&file, args)?;
-    let mut store = place.open(Access::Write, file.vote_account.unwrap_or_default())?;
+    let mut store = place.open(Access::Write, file.vote_account)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     takes_towers(ledger, &place, &snapshot, args)?;
     let is_there = is_there(snapshot.tower.as_ref(), &file, args)?;

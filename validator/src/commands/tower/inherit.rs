@@ -57,7 +57,7 @@ fn put_on_record(config: &Config, account: Pubkey, file: &Path) -> Result<Outcom
     let history = history::read(file, Some(place.identity));
     let chain = history.as_ref().ok().and_then(Option::as_ref).map(|history| chain_of(config, history)).transpose()?;
     let source = Source { place, chain: chain.unwrap_or(Chain::Unknown) };
-    let mut store = source.open(Access::Write, account)?;
+    let mut store = source.open(Access::Write, Some(account))?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     let recorded = store.look_at_ballots().map_err(|error| store_failure(&error))?;
     let history = match history {

@@ -10,12 +10,12 @@ use {
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},
     tandem_tower_storage::{StoreSnapshot, StoredChain, StoredTower, chain_flags},
-    tandem_types::{Pubkey, Slot},
+    tandem_types::Slot,
 };
 
 pub fn show(ledger: &Path, args: &TowerShowArgs) -> Result<(), Failure> {
     let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
-    let mut store = source.open(Access::Look, Pubkey::default())?;
+    let mut store = source.open(Access::Look, None)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     let chains = store.chains().map_err(|error| store_failure(&error))?;
     let mut value = describe(&source.place, &snapshot);

@@ -52,7 +52,7 @@ impl Source {
     }
 
     /// Opens the store in the chain, if that is certain, and otherwise in the one where the identity was last used.
-    pub fn open(&self, access: Access, vote_account: Pubkey) -> Result<PromiseStore, Failure> {
+    pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<PromiseStore, Failure> {
         let store = self.place.open(access, vote_account)?;
         Ok(match self.chain {
             Chain::Named(chain) => store.in_named_chain(chain),

@@ -50,7 +50,7 @@ fn stored(
 ) -> Result<Option<(Pubkey, Option<Slot>)>, Failure> {
     let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
     let place = &source.place;
-    let mut store = source.open(Access::Look, Pubkey::default())?;
+    let mut store = source.open(Access::Look, None)?;
     match store.read() {
         Ok(snapshot) => {
             if let Some(record) = snapshot.record() {

@@ -83,6 +83,7 @@ impl Rig {
         let (vote_account, instance, kv) = (Pubkey::new_from_array([9; 32]), InstanceId([number; 16]), store.clone());
         let open = move |identity: &Pubkey| {
             let limits = Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(1) };
+            let vote_account = Some(vote_account);
             let opening =
                 Opening { genesis_hash: Hash::default(), identity: *identity, vote_account, instance, limits };
             let store = PromiseStore::open(Box::new(kv.clone()), Box::new(SystemPace::start()), opening);

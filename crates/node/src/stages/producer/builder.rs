@@ -310,8 +310,14 @@ impl Builder {
         }
     }
 
-    fn lose(&mut self, now: Tick, slot: Slot, why: &'static str) -> Result<(), Failure> {
+    /// Counts a leader slot that gets no block, and keeps the cause for the log line of its window.
+    pub(super) fn count_lost(&self, slot: Slot, why: &'static str) {
         self.shared.views.figures.leader_slots_lost.add(why);
+        self.shared.views.figures.leader_slots.missed(slot, why);
+    }
+
+    fn lose(&mut self, now: Tick, slot: Slot, why: &'static str) -> Result<(), Failure> {
+        self.count_lost(slot, why);
         self.news.push(Event::Broken { slot });
         self.drop_block(now)
     }
@@ -326,6 +332,7 @@ impl Builder {
         let (bank, records) = making.finish();
         self.last = Some((block_of(&bank), last_root));
         self.shared.views.counters.add("blocks_produced", 1);
+        self.shared.views.figures.leader_slots.made(bank.slot());
         self.shared.views.figures.build.took(self.shared.clock.now().since(begun_at));
         self.learn(bank.clone());
         self.out.replay.send(ReplayInput::OwnFrozen { bank, records })

@@ -32,17 +32,17 @@ impl LeadPort for Builder {
         self.open_block(now, parent, signer, false)
     }
 
-    fn give_up(&mut self, now: Tick, why: Why) -> Result<(), Failure> {
-        self.shared.views.figures.leader_slots_lost.add(reasons::of_slot(why));
+    fn give_up(&mut self, now: Tick, slot: Slot, why: Why) -> Result<(), Failure> {
+        self.count_lost(slot, reasons::of_slot(why));
         if !matches!(why, Why::Exists | Why::Slept) {
             self.abort_block(now)?;
         }
         self.drop_block(now)
     }
 
-    fn missed(&mut self, _slot: Slot, why: Why) {
+    fn missed(&mut self, slot: Slot, why: Why) {
         self.shared.views.counters.add("leader_slots_missed", 1);
-        self.shared.views.figures.leader_slots_lost.add(reasons::of_slot(why));
+        self.count_lost(slot, reasons::of_slot(why));
     }
 
     fn halted(&mut self) -> Result<(), Failure> {

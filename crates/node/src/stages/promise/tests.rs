@@ -376,7 +376,7 @@ fn folder_for_all_but(stranger: Pubkey) -> Case {
             let opening = Opening {
                 genesis_hash: Hash::default(),
                 identity: *identity,
-                vote_account: VOTE,
+                vote_account: Some(VOTE),
                 instance: InstanceId([THIS; 16]),
                 limits,
             };

@@ -93,7 +93,7 @@ impl TestKv {
         let opening = Opening {
             genesis_hash: self.inside(|inside| inside.genesis_hash),
             identity: leader().pubkey(),
-            vote_account: VOTE,
+            vote_account: Some(VOTE),
             instance: InstanceId([node; 16]),
             limits: Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) },
         };
