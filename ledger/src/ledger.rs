@@ -28,7 +28,7 @@ use {
         sync::Arc,
     },
     tandem_shred::{CODE_PAYLOAD_BYTES, DATA_PAYLOAD_BYTES, Shred},
-    tandem_types::{Hash, Slot, UnixMillis, UnixTimestamp},
+    tandem_types::{Hash, Slot, UnixMillis},
     tracing::warn,
 };
 
@@ -211,14 +211,6 @@ impl Ledger {
 
     pub fn set_bank_hash(&mut self, slot: Slot, hash: Hash) -> Result<(), LedgerError> {
         self.add(Fact::BankHash(slot, hash))
-    }
-
-    pub fn set_block_time(&mut self, slot: Slot, time: UnixTimestamp) -> Result<(), LedgerError> {
-        self.add(Fact::BlockTime(slot, time))
-    }
-
-    pub fn set_block_height(&mut self, slot: Slot, height: u64) -> Result<(), LedgerError> {
-        self.add(Fact::BlockHeight(slot, height))
     }
 
     fn add(&mut self, fact: Fact) -> Result<(), LedgerError> {

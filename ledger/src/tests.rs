@@ -116,7 +116,6 @@ fn everything_is_there_again_after_a_restart() {
     run.ledger().mark_root(2).unwrap();
     run.ledger().mark_dead(5).unwrap();
     run.ledger().set_bank_hash(2, Hash::new_from_array([1; 32])).unwrap();
-    run.ledger().set_block_time(2, 1234).unwrap();
     for _ in 0..2 {
         for (slot, made) in &blocks {
             run.assert_holds(*slot, made);
@@ -128,7 +127,6 @@ fn everything_is_there_again_after_a_restart() {
         assert_eq!(reader.slot_meta(7).unwrap().first_shred_at, NOW);
         assert!(reader.is_dead(5) && !reader.is_dead(4));
         assert_eq!(reader.bank_hash(2), Some(Hash::new_from_array([1; 32])));
-        assert_eq!(reader.block_time(2), Some(1234));
         assert_eq!((reader.lowest_slot(), reader.highest_slot()), (Some(1), Some(7)));
         run.reopen();
     }

@@ -36,22 +36,6 @@ impl Lease {
     }
 }
 
-impl EtcdKv {
-    /// Ends the lease: what `PutLeased` wrote is gone at once. For a polite stop; the next `PutLeased` starts anew.
-    pub fn revoke_lease(&self, deadline: Duration) {
-        let core = self.core.clone();
-        let revoke = async move {
-            let Some(id) = core.lease.id.lock().await.take() else { return };
-            for member in core.order() {
-                if member.client().await.lease_client().revoke(id).await.is_ok() {
-                    return;
-                }
-            }
-        };
-        let _politeness_only = self.threads.run(deadline, revoke);
-    }
-}
-
 impl Core {
     pub(crate) async fn lease_id(self: &Arc<Self>, end: Instant) -> Result<i64, KvError> {
         let late =

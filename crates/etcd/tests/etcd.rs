@@ -373,9 +373,6 @@ fn a_leased_key_lives_while_it_is_renewed() {
     assert!(kv.txn(&beat, DEADLINE).unwrap().succeeded);
     assert!(read(&mut observer, "/beat").is_some());
 
-    kv.revoke_lease(DEADLINE);
-    assert_eq!(read(&mut observer, "/beat"), None, "a polite stop");
-    kv.txn(&beat, DEADLINE).unwrap();
     drop(kv);
     let end = Instant::now() + Duration::from_secs(5);
     while read(&mut observer, "/beat").is_some() {

@@ -85,7 +85,7 @@ impl Window {
             Event::ParentReady(_) | Event::OptimisticParent(_) | Event::Broken { .. } | Event::Timer | Event::Allow => {
             }
             Event::SlotClaimed { .. } | Event::SlotRefused { .. } => {}
-            Event::Reset(_) | Event::Run(_) | Event::PendingForks(_) => {}
+            Event::Reset(_) | Event::Run(_) => {}
         }
         turn.advance(seat, out);
     }

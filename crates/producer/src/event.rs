@@ -46,8 +46,6 @@ pub enum Event {
     Reset(Reset),
     /// Tower BFT, the answer to `WantRun`: my first run that has a slot at `from` or above it, cut off below `from`.
     Run(Run),
-    /// Tower BFT: blocks under way above the parent that could soon become the better parent.
-    PendingForks(Vec<Slot>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -53,7 +53,7 @@ impl Seat {
             }
             Event::Frozen(_) | Event::Broken { .. } | Event::BlockExists { .. } | Event::Allow | Event::Timer => {}
             Event::ParentReady(_) | Event::OptimisticParent(_) => {}
-            Event::Reset(_) | Event::Run(_) | Event::PendingForks(_) => {}
+            Event::Reset(_) | Event::Run(_) => {}
         }
     }
 

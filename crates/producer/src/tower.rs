@@ -24,8 +24,6 @@ use {
 
 #[derive(Clone, Copy, Debug)]
 pub struct WindowConfig {
-    /// Wait the grace ticks out while a block of the previous leader is still being received or replayed.
-    pub delay_for_pending_fork: bool,
     /// How long before a slot may start its claim is requested: the store's round trip, with room for a retry.
     pub claim_lead: Duration,
 }
@@ -59,7 +57,6 @@ pub(crate) struct Window {
     config: WindowConfig,
     anchor: Option<Anchor>,
     existing: BTreeSet<Slot>,
-    pending_forks: Vec<Slot>,
     /// My own block that has just been finished, and how long nothing is built on its parent: what it is replaced by is news
     /// that may not come (the block came too late, or another fork is heavier).
     settling: Option<(Slot, Tick)>,
@@ -89,7 +86,6 @@ impl Window {
             config,
             anchor: None,
             existing: BTreeSet::new(),
-            pending_forks: Vec::new(),
             settling: None,
             wanted: None,
             accounted: None,
@@ -106,7 +102,6 @@ impl Window {
             Event::Reset(reset) => self.handle_reset(seat, reset, out),
             Event::Run(run) => self.handle_run(seat, &run, out),
             Event::BlockExists { slot } | Event::Broken { slot } => self.handle_exists(slot),
-            Event::PendingForks(slots) => self.pending_forks = slots,
             Event::Frozen(block) if has_ended => self.handle_finished(seat, block.slot),
             Event::Frozen(_) | Event::Timer | Event::Allow | Event::Halt(_) | Event::Slept => {}
             Event::SlotClaimed { .. } | Event::SlotRefused { .. } => {}
@@ -153,7 +148,6 @@ impl Window {
             Some(anchor) if anchor.is_on(&reset) => anchor.reset = reset,
             Some(_) | None => {
                 self.settling = None;
-                self.pending_forks.clear();
                 self.held_by = None;
                 self.anchor_on(seat, reset, out);
             }
@@ -289,12 +283,8 @@ impl Window {
         }
         let slot = anchor.slot_at(seat.now());
         let previous_window = slot.saturating_sub(NUM_CONSECUTIVE_LEADER_SLOTS)..slot;
-        if previous_window.contains(&reset.parent) {
-            // The previous leader may have more blocks on the way, unless this was its last.
-            return reset.others_slot_before == Some(reset.parent);
-        }
-        let newer_parent_coming = self.pending_forks.iter().any(|pending| *pending < slot);
-        !newer_parent_coming || !self.config.delay_for_pending_fork
+        // The previous leader may have more blocks on the way, unless this was its last.
+        !previous_window.contains(&reset.parent) || reset.others_slot_before == Some(reset.parent)
     }
 
     fn claim_ahead(&self, seat: &mut Seat, out: &mut Vec<Effect>) {

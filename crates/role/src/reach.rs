@@ -44,8 +44,8 @@ impl Reach {
 
     /// The same by the word of the others alone. Whoever measures itself by the cluster must not be measured by itself: with a third of
     /// the stake its own votes of before would be all it takes.
-    pub fn slot_of_others(&self, own: &Pubkey, stake_of: impl Fn(&Pubkey) -> u64, total: u64) -> Slot {
-        self.reached(|vote_account| if vote_account == own { 0 } else { stake_of(vote_account) }, total)
+    pub fn slot_of_others(&self, own: Option<&Pubkey>, stake_of: impl Fn(&Pubkey) -> u64, total: u64) -> Slot {
+        self.reached(|vote_account| if Some(vote_account) == own { 0 } else { stake_of(vote_account) }, total)
     }
 
     fn reached(&self, stake_of: impl Fn(&Pubkey) -> u64, total: u64) -> Slot {
@@ -128,9 +128,9 @@ mod tests {
         reach.note(Tick::ZERO, voter(1), 90);
         reach.note(Tick::ZERO, voter(2), 95);
         assert_eq!(reach.slot(stake_of, 100), 90);
-        assert_eq!(reach.slot_of_others(&voter(1), stake_of, 100), 0, "a fifth of the stake is not a third");
+        assert_eq!(reach.slot_of_others(Some(&voter(1)), stake_of, 100), 0, "a fifth of the stake is not a third");
         reach.note(Tick::ZERO, voter(3), 93);
-        assert_eq!(reach.slot_of_others(&voter(1), stake_of, 100), 93);
+        assert_eq!(reach.slot_of_others(Some(&voter(1)), stake_of, 100), 93);
         assert_eq!(reach.slot(stake_of, 100), 93, "and nobody was forgotten");
     }
 

@@ -311,4 +311,4 @@ pub fn pace(now: Tick) -> Duration {
 /// Without a new root for so long, a node does not call itself caught up (`joining.rs` in `crates/role`).
 pub const ROOT_STALE: Time = 15_000_000_000;
 /// As the node's (`stages/producer.rs` in `crates/node`).
-const WINDOW: WindowConfig = WindowConfig { delay_for_pending_fork: true, claim_lead: Duration::from_millis(150) };
+const WINDOW: WindowConfig = WindowConfig { claim_lead: Duration::from_millis(150) };

@@ -79,7 +79,7 @@ impl Sight {
     /// How far a third of the stake has got, by the others' word. 0: they were not heard.
     pub fn others(&self, chain: &Chain) -> Slot {
         let stake_of = |account: &Pubkey| chain.stake_of(account);
-        self.reach.slot_of_others(&chain::vote_account(), stake_of, chain.total_stake())
+        self.reach.slot_of_others(Some(&chain::vote_account()), stake_of, chain.total_stake())
     }
 
     /// What the role machine judges by (`stages/role/chain.rs` in `crates/node`).

@@ -91,8 +91,8 @@ impl Views {
         }
         let stake_of = |vote_account: &Pubkey| stakes.vote_account_stake(vote_account);
         let tip = reach.slot(stake_of, stakes.total_stake());
-        let own = self.vote_account.unwrap_or_default();
-        self.others_tip.store(reach.slot_of_others(&own, stake_of, stakes.total_stake()), Relaxed);
+        self.others_tip
+            .store(reach.slot_of_others(self.vote_account.as_ref(), stake_of, stakes.total_stake()), Relaxed);
         // Under the lock: what was computed later is written later.
         self.cluster_tip.store(tip, Relaxed);
     }

@@ -6,11 +6,7 @@ use {
 };
 
 /// Written and tested, and not called yet: what waits for them. One that is used, or gone, is a breach as well.
-const KNOWN: [(&str, &str); 3] = [
-    ("set_block_height", "blocks of the past from the ledger, for JSON-RPC"),
-    ("set_block_time", "blocks of the past from the ledger, for JSON-RPC"),
-    ("revoke_lease", "a heartbeat that ends with its process"),
-];
+const KNOWN: [(&str, &str); 0] = [];
 
 const ITEMS: [&str; 9] = [
     "pub fn ",

@@ -50,7 +50,7 @@ impl ProducerStage {
     ) -> io::Result<Self> {
         let leader = match root.is_alpenglow() {
             true => Leader::alpenglow(),
-            false => Leader::tower(WindowConfig { delay_for_pending_fork: true, claim_lead: CLAIM_LEAD }),
+            false => Leader::tower(WindowConfig { claim_lead: CLAIM_LEAD }),
         };
         let (lead, builder) = (LeadShell::new(keys, leader), Builder::new(shared, out, bell, root)?);
         Ok(Self { inbox, transactions, lead, builder, slept: Seen::default() })

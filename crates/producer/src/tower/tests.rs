@@ -10,11 +10,7 @@ use {
 
 /// 10 ms a tick, 4 ticks a slot.
 fn allowed() -> Run {
-    allowed_with(true)
-}
-
-fn allowed_with(delay_for_pending_fork: bool) -> Run {
-    Run::of(Leader::tower(WindowConfig { delay_for_pending_fork, claim_lead: Duration::from_millis(15) }))
+    Run::of(Leader::tower(WindowConfig { claim_lead: Duration::from_millis(15) }))
 }
 
 const PARAMS: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: None, ns_per_slot: 40_000_000 };
@@ -111,25 +107,11 @@ fn grace_ends_when_the_previous_leaders_last_block_arrives() {
 }
 
 #[test]
-fn no_grace_after_an_absent_leader_unless_its_fork_is_pending() {
+fn no_grace_after_an_absent_leader() {
     let far = || reset(3, (12, 15));
     let mut run = allowed();
     run.at(0, far(), "anchor 16");
     run.at(310, Event::Timer, "claim 12");
-    run.at(311, claimed(12), "");
-    run.at(320, Event::Timer, "start 12 on 3, claim 13");
-
-    let mut run = allowed();
-    run.at(0, far(), "anchor 16");
-    run.at(310, Event::Timer, "claim 12");
-    run.at(311, claimed(12), "");
-    run.at(312, Event::PendingForks(vec![11]), "");
-    run.at(320, Event::Timer, "");
-    run.at(330, Event::PendingForks(vec![]), "start 12 on 3, claim 13");
-
-    let mut run = allowed_with(false);
-    run.at(0, far(), "anchor 16");
-    run.at(310, Event::PendingForks(vec![11]), "claim 12");
     run.at(311, claimed(12), "");
     run.at(320, Event::Timer, "start 12 on 3, claim 13");
 }

@@ -8,7 +8,7 @@ proptest! {
     /// Whatever happens in whatever order: a slot is started only when allowed, on its own claim, above its parent, once.
     #[test]
     fn never_starts_what_it_may_not(steps in proptest::collection::vec((0u64..60, event()), 1..200)) {
-        let mut window = Leader::tower(WindowConfig { delay_for_pending_fork: true, claim_lead: Duration::from_millis(15) });
+        let mut window = Leader::tower(WindowConfig { claim_lead: Duration::from_millis(15) });
         let (mut now, mut allowed) = (0, true);
         window.handle(Tick::ZERO, Event::Allow, &mut Vec::new());
         let (mut requested, mut granted) = (BTreeSet::new(), BTreeSet::new());
@@ -62,7 +62,7 @@ proptest! {
                 }
                 Event::Reset(reset) => existing = existing.split_off(&(reset.parent + 1)),
                 Event::BlockExists { slot } => { existing.insert(*slot); }
-                Event::Timer | Event::PendingForks(_) | Event::Run(_) => {}
+                Event::Timer | Event::Run(_) => {}
                 Event::ParentReady(_) | Event::OptimisticParent(_) => {}
             }
             let told_parent = match &event { Event::Reset(reset) => Some(reset.parent), _ => None };
@@ -131,7 +131,6 @@ fn event() -> impl Strategy<Value = Event> {
         4 => (slot(), slot(), proptest::option::of((slot(), slot()))).prop_map(|(parent, from, mine)| {
             Event::Run(super::super::Run { parent, from, mine, others_slot_before: None })
         }),
-        1 => proptest::collection::vec(slot(), 0..3).prop_map(Event::PendingForks),
         4 => slot().prop_map(finished),
         1 => slot().prop_map(|slot| Event::Broken { slot }),
         3 => Just(Event::Allow),
