@@ -1,45 +1,8 @@
 //! How every command ends: an exit status that monitoring can act on, and one line for a person.
 
-use std::{error::Error, fmt, process::ExitCode};
+use std::{error::Error, fmt};
 
-/// Exit statuses; docs/book has a runbook for each.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Status {
-    Done = 0,
-    Failed = 1,
-    Usage = 2,
-    Refused = 5,
-    TimedOut = 6,
-    Fenced = 7,
-    StoreLost = 8,
-    TowerMissing = 9,
-    Twin = 10,
-    /// The cluster has rules that this version lacks.
-    CannotFollow = 11,
-}
-
-impl Status {
-    pub fn from_code(code: u8) -> Status {
-        match code {
-            0 => Status::Done,
-            2 => Status::Usage,
-            5 => Status::Refused,
-            6 => Status::TimedOut,
-            7 => Status::Fenced,
-            8 => Status::StoreLost,
-            9 => Status::TowerMissing,
-            10 => Status::Twin,
-            11 => Status::CannotFollow,
-            _ => Status::Failed,
-        }
-    }
-}
-
-impl From<Status> for ExitCode {
-    fn from(status: Status) -> ExitCode {
-        ExitCode::from(status as u8)
-    }
-}
+pub use tandem_types::ExitStatus as Status;
 
 /// Why a command did not do what was asked: what was tried, the reason, and the command or change that mends it.
 #[derive(Debug)]

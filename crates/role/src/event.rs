@@ -6,7 +6,7 @@ pub use crate::{
 };
 
 use {
-    crate::{auto::Trigger, status::ExitStatus},
+    crate::{ExitStatus, auto::Trigger},
     tandem_fence::{
         kv::Revision,
         records::{IntentRecord, OwnerRecord},

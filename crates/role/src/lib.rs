@@ -14,7 +14,6 @@ pub mod machine;
 pub mod reach;
 mod refusal;
 pub mod state;
-pub mod status;
 
 pub use {
     config::{Config, ConfiguredRole, Failback, OnLoss},
@@ -23,5 +22,5 @@ pub use {
         RefusedKind, RequestId, RoleState, SetIdentity, StoreCall, StoreFacts, TowerSource, Transition,
     },
     machine::Machine,
-    status::ExitStatus,
+    tandem_types::ExitStatus,
 };

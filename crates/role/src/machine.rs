@@ -43,12 +43,12 @@ pub use plan::{Plan, PlanStep, Recovery};
 
 use {
     crate::{
+        ExitStatus,
         config::{Config, ConfiguredRole},
         event::{
             ChainStatus, Effect, Event, HandoverReport, ReadId, Refused, RefusedKind, RequestId, RoleState,
             SetIdentity, StoreFacts, Transition,
         },
-        status::ExitStatus,
     },
     join::Joined,
     owner::Active,

@@ -1,6 +1,6 @@
 //! What a node says that does not become what it was told to be.
 
-use {crate::status::ExitStatus, std::fmt};
+use {crate::ExitStatus, std::fmt};
 
 /// Nothing was claimed, or what was claimed was given back; the node is as it was.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -347,7 +347,7 @@ impl World {
             Said::Count(_) => {}
             Said::Answer(request, outcome, unlocked) => self.answered(node, request, outcome, unlocked),
             Said::End(status) => {
-                self.note(node, "exit", status.code() as u64);
+                self.note(node, "exit", u64::from(status.code()));
                 self.count("exits");
                 if self.hosts[node].life.as_ref().is_some_and(|life| life.vault.is_unlocked()) {
                     self.oracle.violate("locked first", format!("node {node} ended with its keys unlocked"));

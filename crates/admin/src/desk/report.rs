@@ -94,7 +94,7 @@ pub struct Refusal {
 impl PlanReport {
     pub fn of(identity: Pubkey, plan: &Plan) -> Self {
         let refused = plan.refused.iter().map(|(kind, reason, remedy)| Refusal {
-            status: kind.exit_status().code() as u8,
+            status: kind.exit_status().code(),
             reason: reason.clone(),
             remedy: (*remedy).to_owned(),
         });

@@ -6,8 +6,8 @@ use {
     tandem_env::exit::Failure,
     tandem_identity::Permit,
     tandem_role::{
+        ExitStatus,
         event::{Candidate, HandoverReport, Refused, RequestId, Transition},
-        status::ExitStatus,
     },
     tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, Pubkey, Slot, Tick, UnixMillis},

@@ -101,7 +101,7 @@ impl RoleStage {
             RoleInput::Request(RoleRequest::Exit { reply }) => {
                 if wires.shared.relay.is_draining() {
                     // The role machine has ended. A request to exit now stops the forwarding to the new owner.
-                    wires.request_end(tandem_role::status::ExitStatus::Fenced, "asked to stop");
+                    wires.request_end(tandem_role::ExitStatus::Fenced, "asked to stop");
                 }
                 wires.exits.push(reply);
                 shell.event(now, Event::Shutdown, wires)

@@ -4,8 +4,8 @@
 use {
     super::{Machine, State},
     crate::{
+        ExitStatus,
         event::{Candidate, Effect, RefusedKind, RoleState},
-        status::ExitStatus,
     },
     tandem_types::{Pubkey, Tick},
 };

@@ -7,9 +7,9 @@ use {
         stepdown::End,
     },
     crate::{
+        ExitStatus,
         auto::Trigger,
         event::{Candidate, Effect},
-        status::ExitStatus,
     },
     std::time::Duration,
     tandem_fence::{hints::ReleaseCause, records::IntentRecord},

@@ -3,8 +3,8 @@
 use {
     super::{Machine, State, automatic::cause_of},
     crate::{
+        ExitStatus,
         event::{Effect, RefusedKind},
-        status::ExitStatus,
     },
     tandem_fence::records::IntentRecord,
     tandem_types::Tick,

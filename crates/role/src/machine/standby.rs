@@ -9,13 +9,13 @@ use {
         unrecorded::LISTEN,
     },
     crate::{
+        ExitStatus,
         auto::Trigger,
         config::Failback,
         event::{
             Candidate, Effect, HandoverReport, NodeIdentity, Phases, ReadId, RefusedKind, RequestId, RoleState,
             SetIdentity, StoreCall, StoreFacts,
         },
-        status::ExitStatus,
     },
     tandem_fence::{
         protocol::describe_owner,

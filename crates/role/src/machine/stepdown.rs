@@ -3,8 +3,8 @@
 use {
     super::{Machine, State, refuse},
     crate::{
+        ExitStatus,
         event::{Effect, HandoverReport, NodeIdentity, Phases, RefusedKind, RequestId, RoleState},
-        status::ExitStatus,
     },
     std::time::Duration,
     tandem_fence::hints::ReleaseCause,

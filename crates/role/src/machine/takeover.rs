@@ -14,9 +14,9 @@ use {
         twin,
     },
     crate::{
+        ExitStatus,
         config::OnLoss,
         event::{ClaimFacts, Effect, NodeIdentity, Phases, RefusedKind, RequestId, StoreFacts, TowerSource},
-        status::ExitStatus,
     },
     tandem_fence::{hints::ReleaseCause, protocol::describe_owner, records::OwnerRecord},
     tandem_types::{Pubkey, Slot, Term, Tick},

@@ -16,9 +16,9 @@ use {
         takeover::Takeover,
     },
     crate::{
+        ExitStatus,
         config::ConfiguredRole,
         event::{Effect, RefusedKind},
-        status::ExitStatus,
     },
     std::time::Duration,
     tandem_types::{Slot, Tick},

@@ -101,7 +101,7 @@ impl RoleStage {
                 Ok(report)
             }
             Err(refused) => Err(AdminError {
-                status: refused.kind.exit_status().code() as u8,
+                status: refused.kind.exit_status().code(),
                 reason: refused.reason,
                 remedy: Some(refused.remedy),
             }),

@@ -132,7 +132,7 @@ impl Wires {
             // The client may have gone.
             let _ = exit.send(());
         }
-        self.exit.request(Failure::new(Status::from_code(status.code() as u8), reason));
+        self.exit.request(Failure::new(status, reason));
     }
 
     /// Gossip shows this node as `pubkey`, started now.
