@@ -7,7 +7,7 @@
 
 use {
     crate::{
-        decision::{Tower, VoteDecision, VoteKind},
+        decision::{Tower, TowerVoteDecision, TowerVoteKind},
         tower::LastVote,
     },
     tandem_types::Slot,
@@ -51,14 +51,14 @@ pub(crate) fn slot_or_none(slot: Option<Slot>) -> String {
 }
 
 /// Checks a decision against the tower recorded last (or, before the first record, the one adopted from the chain).
-pub fn check(recorded: &Tower, last: Option<&LastVote>, decision: &VoteDecision) -> Result<(), Violation> {
+pub fn check(recorded: &Tower, last: Option<&LastVote>, decision: &TowerVoteDecision) -> Result<(), Violation> {
     well_formed(&decision.tower)?;
     if decision.tower.last_slot() != Some(decision.slot) {
         return Err(Violation::LastSlot { named: decision.slot, last: decision.tower.last_slot() });
     }
     match decision.kind {
-        VoteKind::Vote => check_vote(recorded, decision),
-        VoteKind::Refresh => check_refresh(recorded, last, decision),
+        TowerVoteKind::Vote => check_vote(recorded, decision),
+        TowerVoteKind::Refresh => check_refresh(recorded, last, decision),
     }
 }
 
@@ -81,7 +81,7 @@ pub fn well_formed(tower: &Tower) -> Result<(), Violation> {
     Ok(())
 }
 
-fn check_vote(recorded: &Tower, decision: &VoteDecision) -> Result<(), Violation> {
+fn check_vote(recorded: &Tower, decision: &TowerVoteDecision) -> Result<(), Violation> {
     let (slot, new) = (decision.slot, &decision.tower);
     if let Some(last) = recorded.last_slot().filter(|last| slot <= *last) {
         return Err(Violation::NotNewer { slot, last });
@@ -109,7 +109,7 @@ fn check_vote(recorded: &Tower, decision: &VoteDecision) -> Result<(), Violation
     Ok(())
 }
 
-fn check_refresh(recorded: &Tower, last: Option<&LastVote>, decision: &VoteDecision) -> Result<(), Violation> {
+fn check_refresh(recorded: &Tower, last: Option<&LastVote>, decision: &TowerVoteDecision) -> Result<(), Violation> {
     let slot = decision.slot;
     let Some(last) = last.filter(|last| last.slot == slot) else {
         return Err(Violation::RefreshSlot { slot, last: last.map(|last| last.slot) });
@@ -174,8 +174,8 @@ mod tests {
         tower
     }
 
-    fn decision(kind: VoteKind, tower: Tower) -> VoteDecision {
-        VoteDecision {
+    fn decision(kind: TowerVoteKind, tower: Tower) -> TowerVoteDecision {
+        TowerVoteDecision {
             identity: Pubkey::default(),
             vote_account: Pubkey::default(),
             kind,
@@ -194,7 +194,7 @@ mod tests {
         for line in cases.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (towers, expected) = line.split_once("=>").unwrap();
             let (recorded, new) = towers.split_once('|').unwrap();
-            let found = check(&tower(recorded), None, &decision(VoteKind::Vote, tower(new)));
+            let found = check(&tower(recorded), None, &decision(TowerVoteKind::Vote, tower(new)));
             let found = found.err().map_or("ok".to_string(), |violation| violation.to_string());
             assert!(found.contains(expected.trim()), "{line}\nfound: {found}");
         }
@@ -230,7 +230,7 @@ mod tests {
                                    | 5/0                     => confirmations
                                    | 5/32                    => confirmations",
         );
-        let bad_name = VoteDecision { slot: 3, ..decision(VoteKind::Vote, tower("1/2 2/1")) };
+        let bad_name = TowerVoteDecision { slot: 3, ..decision(TowerVoteKind::Vote, tower("1/2 2/1")) };
         assert_eq!(check(&tower("1/1"), None, &bad_name), Err(Violation::LastSlot { named: 3, last: Some(2) }));
     }
 
@@ -251,7 +251,7 @@ mod tests {
         assert_eq!((recorded.votes.len(), recorded.root, recorded.votes[0]), (31, None, (1, 31)));
         let next = after_vote(&recorded, 32);
         assert_eq!((next.votes.len(), next.root, next.votes[0]), (31, Some(1), (2, 31)));
-        assert_eq!(check(&recorded, None, &decision(VoteKind::Vote, next)), Ok(()));
+        assert_eq!(check(&recorded, None, &decision(TowerVoteKind::Vote, next)), Ok(()));
         let mut too_many = recorded.clone();
         too_many.votes.push((32, 1));
         assert_eq!(well_formed(&too_many), Err(Violation::TooManyVotes(32)));
@@ -260,19 +260,22 @@ mod tests {
     #[test]
     fn refreshes() {
         let recorded = tower("1/2 2/1");
-        let refresh = decision(VoteKind::Refresh, recorded.clone());
+        let refresh = decision(TowerVoteKind::Refresh, recorded.clone());
         let last = LastVote { slot: 2, hash: refresh.hash, block_id: refresh.block_id, timestamp: Some(1) };
-        let later =
-            VoteDecision { timestamp: Some(2), recent_blockhash: Hash::new_from_array([9; 32]), ..refresh.clone() };
+        let later = TowerVoteDecision {
+            timestamp: Some(2),
+            recent_blockhash: Hash::new_from_array([9; 32]),
+            ..refresh.clone()
+        };
         assert_eq!(check(&recorded, Some(&last), &later), Ok(()));
         assert_eq!(check(&recorded, None, &refresh), Err(Violation::RefreshSlot { slot: 2, last: None }));
-        let other_hash = VoteDecision { hash: Hash::new_from_array([7; 32]), ..refresh.clone() };
+        let other_hash = TowerVoteDecision { hash: Hash::new_from_array([7; 32]), ..refresh.clone() };
         assert_eq!(check(&recorded, Some(&last), &other_hash), Err(Violation::RefreshBlock(2)));
-        let other_id = VoteDecision { block_id: Hash::new_from_array([7; 32]), ..refresh.clone() };
+        let other_id = TowerVoteDecision { block_id: Hash::new_from_array([7; 32]), ..refresh.clone() };
         assert_eq!(check(&recorded, Some(&last), &other_id), Err(Violation::RefreshBlock(2)));
-        let other_tower = decision(VoteKind::Refresh, tower("1/3 2/1"));
+        let other_tower = decision(TowerVoteKind::Refresh, tower("1/3 2/1"));
         assert_eq!(check(&recorded, Some(&last), &other_tower), Err(Violation::RefreshTower(2)));
-        let newer = decision(VoteKind::Refresh, tower("1/3 2/2 3/1"));
+        let newer = decision(TowerVoteKind::Refresh, tower("1/3 2/2 3/1"));
         assert_eq!(check(&recorded, Some(&last), &newer), Err(Violation::RefreshSlot { slot: 3, last: Some(2) }));
     }
 
@@ -289,7 +292,7 @@ mod tests {
                 slot += if gap == 5 { 40 } else { gap };
                 let before = ours.clone();
                 ours = after_vote(&ours, slot);
-                prop_assert_eq!(check(&before, None, &decision(VoteKind::Vote, ours.clone())), Ok(()));
+                prop_assert_eq!(check(&before, None, &decision(TowerVoteKind::Vote, ours.clone())), Ok(()));
                 while theirs.last().is_some_and(|vote| !vote.is_locked_out_at_slot(slot)) {
                     theirs.pop();
                 }
@@ -324,7 +327,7 @@ mod tests {
             let mut votes = offered;
             votes.sort_unstable();
             let offered = Tower { votes, root };
-            let decision = decision(VoteKind::Vote, offered.clone());
+            let decision = decision(TowerVoteKind::Vote, offered.clone());
             if check(&recorded, None, &decision).is_ok() {
                 for (by, count) in &recorded.votes {
                     let kept = offered.votes.iter().any(|(slot, _)| slot == by);

@@ -3,7 +3,7 @@
 use tandem_types::{Hash, Pubkey, Slot, UnixTimestamp};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VoteKind {
+pub enum TowerVoteKind {
     Vote,
     /// The last vote again under a newer blockhash.
     Refresh,
@@ -23,10 +23,10 @@ impl Tower {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct VoteDecision {
+pub struct TowerVoteDecision {
     pub identity: Pubkey,
     pub vote_account: Pubkey,
-    pub kind: VoteKind,
+    pub kind: TowerVoteKind,
     pub slot: Slot,
     /// Bank hash of the block voted for.
     pub hash: Hash,

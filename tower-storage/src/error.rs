@@ -1,7 +1,7 @@
 //! What can go wrong, in words an operator can act on.
 
 use {
-    crate::{ballots::Contradicts, check::Violation, store::StoreSnapshot},
+    crate::{check::Violation, store::StoreSnapshot, votes::Contradicts},
     tandem_fence::kv::KvError,
     tandem_types::{Pubkey, Slot},
     thiserror::Error,
@@ -66,10 +66,10 @@ pub enum RecordError {
     NotOwner { why: String },
     #[error("the vote is not legal, nothing was recorded: {0}")]
     Violation(#[from] Violation),
-    #[error("the ballot is not legal, nothing was recorded: {0}")]
+    #[error("the vote is not legal, nothing was recorded: {0}")]
     Contradicts(#[from] Contradicts),
-    #[error("the ballots of this vote account were not read since the claim")]
-    BallotsNotOpen,
+    #[error("the votes of this vote account were not read since the claim")]
+    HistoryNotOpen,
     #[error(
         "nothing has been rooted since slot {closed}, and more slots are open than the store holds: nothing is voted on before a newer root"
     )]

@@ -22,7 +22,7 @@ pub struct Known {
     #[serde(default)]
     pub quarantine: Option<String>,
     /// A person has said that the chain has passed the lockouts of every vote the store may have lost: without a tower,
-    /// the chain's may be taken. No ballot is cast up to this slot.
+    /// the chain's may be taken. No vote is cast up to this slot.
     #[serde(default)]
     pub accepted: Option<Slot>,
     /// The hard fork slot in the keys of the chain that the slots above belong to.

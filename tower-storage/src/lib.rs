@@ -1,12 +1,11 @@
 //! The promise store: everything this identity has ever promised, checked, durable and fenced before it can be signed.
 //! Owns: the check of a vote against the stored tower, the write under the term, the file store.   Never knows: how to sign or send.
-//! In: `VoteDecision`, a leader slot.  Out: `Promised`, `PromisedBallots`, `LeaderSlotClaim`.  Invariant: one constructor each, after the fenced write.
-//! Read first: `store/promise.rs` (the two constructors), then `check.rs` and `store.rs`; under Alpenglow `store/ballots.rs` and `ballots/check.rs`; `file/` is the store on disk.
+//! In: `TowerVoteDecision`, a leader slot.  Out: `PromisedTowerVote`, `PromisedVotes`, `LeaderSlotClaim`.  Invariant: one constructor each, after the fenced write.
+//! Read first: `store/promise.rs` (the two constructors), then `check.rs` and `store.rs`; under Alpenglow `store/votes.rs` and `votes/check.rs`; `file/` is the store on disk.
 //! Must match: docs/failover.md, sections 1-4; agave's tower file (solana-core/src/consensus/tower_storage.rs, 4.4.0).
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod ballots;
 mod check;
 mod decision;
 mod descent;
@@ -20,11 +19,11 @@ mod store;
 #[cfg(test)]
 mod testing;
 mod tower;
+mod votes;
 
 pub use {
-    ballots::{BallotDecision, Cast, Contradicts},
     check::{Violation, check},
-    decision::{Tower, VoteDecision, VoteKind},
+    decision::{Tower, TowerVoteDecision, TowerVoteKind},
     descent::{Contradiction, Relation, relation},
     error::{ClaimError, NotForgotten, RecordError, StoreError},
     exchange::{ExchangeError, export_tower, import_tower},
@@ -34,8 +33,9 @@ pub use {
     pace::{Pace, SystemPace},
     store::{
         BATCH_DECISIONS_MAX, Batch, Beater, ChainFork, Claim, ClaimRequest, IMPORT_HOST, LeaderSlotClaim, Limits,
-        Opening, PromiseStore, Promised, PromisedAt, PromisedBallots, Record, Recorded, RecordedBatch, SignOfLife,
-        Skipped, StoreSnapshot, StoredChain, announce, chain_flags, look,
+        Opening, PromiseStore, PromisedAt, PromisedTowerVote, PromisedVotes, Record, Recorded, RecordedBatch,
+        SignOfLife, Skipped, StoreSnapshot, StoredChain, announce, chain_flags, look,
     },
     tower::{BadTower, LastVote, StoredTower, TowerSigner},
+    votes::{Cast, Contradicts, VoteDecision},
 };

@@ -6,9 +6,6 @@
 
 #[cfg(test)]
 mod account_tests;
-#[cfg(test)]
-mod ballot_tests;
-mod ballots;
 mod batch;
 #[cfg(test)]
 mod batch_tests;
@@ -35,14 +32,17 @@ mod snapshot;
 mod succession;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod vote_tests;
+mod votes;
 
 pub use {
-    ballots::{PromisedBallots, Recorded},
     batch::{BATCH_DECISIONS_MAX, Batch, RecordedBatch},
     forks::{ChainFork, IMPORT_HOST, StoredChain, chain_flags},
     hints::{Beater, SignOfLife, Skipped, announce, look},
-    promise::{LeaderSlotClaim, Promised, PromisedAt},
+    promise::{LeaderSlotClaim, PromisedAt, PromisedTowerVote},
     snapshot::{Record, StoreSnapshot},
+    votes::{PromisedVotes, Recorded},
 };
 
 use {
@@ -61,14 +61,14 @@ use {
     succession::Seen,
     tandem_fence::{
         agave_keys::AgaveView,
-        ballots::BallotHead,
         keys::Keys,
         kv::{Kv, KvError, Revision},
         protocol::{
             self, ClaimOutcome, Fault, Held, InFlight, IntentOutcome, Knowledge, Operation, Quarantine, ReadLogs,
-            RecordVote, Release, Step, StoreView, Versioned,
+            RecordTowerVote, Release, Step, StoreView, Versioned,
         },
         records::{AccountRecord, IntentRecord, LogRecord, OwnerRecord, Preference, WindowRecord},
+        votes::HistoryHead,
     },
     tandem_role::ClaimFacts,
     tandem_types::{Hash, InstanceId, Pubkey, Slot, Term, UnixMillis},
@@ -129,7 +129,7 @@ struct Tenure {
     /// What the first vote is checked against while the store has none.
     base: Tower,
     /// Under Alpenglow, once they were read.
-    ballots: Option<ballots::Ballots>,
+    votes: Option<votes::Votes>,
     leader_slots: LeaderSlots,
 }
 
@@ -154,7 +154,7 @@ pub struct Claim {
     pub term: Term,
     pub tower: Option<StoredTower>,
     pub window: Option<WindowRecord>,
-    pub ballots: Option<BallotHead>,
+    pub votes: Option<HistoryHead>,
     /// Signs of life under this claim.
     pub beater: Beater,
 }
@@ -163,8 +163,8 @@ impl Claim {
     pub fn facts(&self) -> ClaimFacts {
         ClaimFacts {
             term: self.term,
-            has_record: self.tower.is_some() || self.ballots.is_some(),
-            last_vote: last_vote(self.tower.as_ref(), self.ballots.as_ref()),
+            has_record: self.tower.is_some() || self.votes.is_some(),
+            last_vote: last_vote(self.tower.as_ref(), self.votes.as_ref()),
             watermark: self.window.map(|window| window.watermark),
         }
     }
@@ -331,7 +331,7 @@ impl PromiseStore {
             tower: found.tower,
             window: found.window,
             intent: None,
-            ballots: found.ballots,
+            votes: found.votes,
             agave: found.agave_tower.map(|tower| AgaveView { instance: None, tower: Some(tower) }),
             account: account.map(|value| Versioned { value, mod_revision: fence.owner_revision }),
             before: None,
@@ -350,10 +350,10 @@ impl PromiseStore {
                 return Err(claim_error(self.distrust(reason)));
             }
         };
-        let StoreSnapshot { tower, window, ballots, .. } = snapshot;
+        let StoreSnapshot { tower, window, votes, .. } = snapshot;
         let leader_slots = LeaderSlots::new(window.as_ref(), fence.term);
         let tenure =
-            Tenure { held, owner, log, tower: tower.clone(), base: Tower::default(), ballots: None, leader_slots };
+            Tenure { held, owner, log, tower: tower.clone(), base: Tower::default(), votes: None, leader_slots };
         let beater = Beater::of(&self.keys, &tenure);
         self.tenure = Ok(tenure);
         if let Some(tower) = &tower
@@ -362,14 +362,14 @@ impl PromiseStore {
         {
             self.bring_into_step(tower)?;
         }
-        Ok(Claim { term: fence.term, tower, window, ballots, beater })
+        Ok(Claim { term: fence.term, tower, window, votes, beater })
     }
 
     /// One of the two tower keys is behind, because an agave node has voted, or this software without the mirror. Both
     /// get the newer tower before the claim counts: an agave node that loads it from now on cannot find an older one.
     fn bring_into_step(&mut self, tower: &StoredTower) -> Result<(), ClaimError> {
         let Ok(tenure) = &mut self.tenure else { return Ok(()) };
-        let write = RecordVote::new(&self.keys, &tenure.held, tower.bytes().to_vec());
+        let write = RecordTowerVote::new(&self.keys, &tenure.held, tower.bytes().to_vec());
         match self.write(write) {
             Ok(revision) => {
                 if let Ok(tenure) = &mut self.tenure {
@@ -401,7 +401,7 @@ impl PromiseStore {
         if tenure.tower.as_ref().is_some_and(|present| present.last_slot() >= tower.last_slot()) {
             return Ok(false);
         }
-        let write = RecordVote::new(&self.keys, &tenure.held, tower.bytes().to_vec());
+        let write = RecordTowerVote::new(&self.keys, &tenure.held, tower.bytes().to_vec());
         let revision = self.write(write)?;
         self.newest_vote = self.newest_vote.max(tower.last_slot());
         let tenure = self.tenure_mut()?;
@@ -526,8 +526,8 @@ impl PromiseStore {
         let seen = self.seen_in(&view)?;
         // No tower was ever made in a chain that began with Alpenglow.
         let tower = seen.tower.clone().filter(|_| self.keys.chain().fork.is_none());
-        let ballots = view.ballots.as_ref().map(|ballots| ballots.value);
-        let last_vote = last_vote(tower.as_ref(), ballots.as_ref());
+        let votes = view.votes.as_ref().map(|votes| votes.value);
+        let last_vote = last_vote(tower.as_ref(), votes.as_ref());
         if let Some(known) = self.newest_vote.filter(|known| last_vote.is_none_or(|last| last < *known)) {
             return Err(format!(
                 "its record of votes ends with slot {last_vote:?}, and one that ended with slot {known} was there before"
@@ -552,7 +552,7 @@ impl PromiseStore {
             speaker,
             window: view.window.map(|window| window.value),
             intent: view.intent.map(|intent| intent.value),
-            ballots,
+            votes,
             has_earlier_chain: self.chain.has_earlier_chain(),
             beat: view.beat,
             revision: view.revision,

@@ -3,7 +3,7 @@
 use {
     crate::{
         check::after_vote,
-        decision::{Tower, VoteDecision, VoteKind},
+        decision::{Tower, TowerVoteDecision, TowerVoteKind},
         pace::Pace,
         store::{ClaimRequest, Limits, Opening, PromiseStore, StoreSnapshot},
         tower::TowerSigner,
@@ -212,13 +212,13 @@ pub fn request(snapshot: &StoreSnapshot) -> ClaimRequest {
 }
 
 /// A vote as a correct voter makes it on top of `tower`; `fork` makes its hash differ from that of other forks.
-pub fn vote(tower: &Tower, slot: Slot, fork: u8) -> VoteDecision {
+pub fn vote(tower: &Tower, slot: Slot, fork: u8) -> TowerVoteDecision {
     let mut hash = [fork; 32];
     hash[..8].copy_from_slice(&slot.to_le_bytes());
-    VoteDecision {
+    TowerVoteDecision {
         identity: TestSigner::new().identity(),
         vote_account: vote_account(),
-        kind: VoteKind::Vote,
+        kind: TowerVoteKind::Vote,
         slot,
         hash: Hash::new_from_array(hash),
         block_id: Hash::default(),

@@ -3,7 +3,7 @@
 use {
     crate::{
         check::{Violation, slot_or_none, well_formed},
-        decision::{Tower, VoteDecision},
+        decision::{Tower, TowerVoteDecision},
     },
     tandem_types::{Hash, Pubkey, Signature, Slot, UnixTimestamp},
     tandem_wire::{
@@ -80,11 +80,11 @@ impl StoredTower {
     /// The tower with a decision in it, signed. The decision must have passed the check: towers that did not cannot be
     /// encoded.
     pub(crate) fn of_decision(
-        decision: &VoteDecision,
+        decision: &TowerVoteDecision,
         before: Option<&StoredTower>,
         signer: &dyn TowerSigner,
     ) -> Option<Self> {
-        let VoteDecision { slot, hash, block_id, timestamp, tower, .. } = decision;
+        let TowerVoteDecision { slot, hash, block_id, timestamp, tower, .. } = decision;
         let update = LastUpdate { lockouts: tower.votes.clone(), root: tower.root, hash: *hash, timestamp: *timestamp };
         let last = tower_file::LastVote::TowerSync { update, block_id: *block_id };
         let votes = tower.votes.iter().copied().collect();

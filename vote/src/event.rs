@@ -32,7 +32,7 @@ pub enum Event {
     GossipVote { vote_account: Pubkey, block: BlockKey },
     /// A proof that the slot's leader made more than one block.
     DuplicateSlot(Slot),
-    /// The cluster agreed on this version of a slot, learned from somewhere else than votes (ancestor hashes).
+    /// The cluster agreed on this version of a slot, learned from somewhere else tha votes (ancestor hashes).
     DuplicateConfirmed(BlockKey),
     /// The decision is durable under our term: the tower now contains it.
     Recorded { id: DecisionId },

@@ -39,7 +39,7 @@ pub struct NodeStatus {
     /// Why this node may not claim, by what the chain's root says of its vote account.
     #[serde(default)]
     pub objection: Option<String>,
-    /// Whether the vote account's ballots count; nothing under Tower BFT.
+    /// Whether the vote account's votes count; nothing under Tower BFT.
     #[serde(default)]
     pub standing: Option<StandingReport>,
     #[serde(default)]
@@ -136,7 +136,7 @@ pub struct TwinReport {
     pub seconds_ago: u64,
 }
 
-/// What becomes of the vote account's ballots under Alpenglow.
+/// What becomes of the vote account's votes under Alpenglow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandingReport {
     pub epoch: u64,

@@ -1,7 +1,7 @@
-//! One signature for the ballots of many.
+//! One signature for the votes of many.
 
 use {
-    crate::{Ballot, BallotKey},
+    crate::{BlsPublicKey, Vote},
     solana_bls_signatures::{
         HashedMessage, PubkeyProjective, SignatureProjective, VerifySignature, signature::AsSignatureAffine,
     },
@@ -25,16 +25,16 @@ pub enum AggregateError {
 }
 
 impl<S: AsSignatureAffine> Aggregate<'_, S> {
-    /// Ranks of those who signed, out of `ranked` validators, each once and with what it signed: `ballot`, or `fallback` where that counts too.
+    /// Ranks of those who signed, out of `ranked` validators, each once and with what it signed: `vote`, or `fallback` where that counts too.
     pub fn signers(
         &self,
-        (ballot, fallback): (Ballot, Option<Ballot>),
+        (vote, fallback): (Vote, Option<Vote>),
         ranked: usize,
-    ) -> Result<Vec<(usize, Ballot)>, AggregateError> {
+    ) -> Result<Vec<(usize, Vote)>, AggregateError> {
         match (decode(self.signers, ranked), fallback) {
-            (Ok(Decoded::Base2(ranks)), _) => Ok(ranks.iter_ones().map(|rank| (rank, ballot)).collect()),
+            (Ok(Decoded::Base2(ranks)), _) => Ok(ranks.iter_ones().map(|rank| (rank, vote)).collect()),
             (Ok(Decoded::Base3(ranks, fallback_ranks)), Some(fallback)) => {
-                let first = ranks.iter_ones().map(|rank| (rank, ballot));
+                let first = ranks.iter_ones().map(|rank| (rank, vote));
                 Ok(first.chain(fallback_ranks.iter_ones().map(|rank| (rank, fallback))).collect())
             }
             (Ok(Decoded::Base3(..)), None) | (Err(_), _) => Err(AggregateError::Signers),
@@ -42,7 +42,7 @@ impl<S: AsSignatureAffine> Aggregate<'_, S> {
     }
 
     /// Whether the signature is the sum of those of all `signed`, who stand in the order of `signers`. That of nobody is none.
-    pub fn verify(&self, signed: &[(Ballot, BallotKey)], shred_version: u16) -> Result<(), AggregateError> {
+    pub fn verify(&self, signed: &[(Vote, BlsPublicKey)], shred_version: u16) -> Result<(), AggregateError> {
         let failed = |_| AggregateError::Signature;
         let keys = signed.iter().map(|(_, key)| &key.key);
         let same: Vec<_> = signed.chunk_by(|(one, _), (other, _)| one == other).collect();
@@ -50,8 +50,8 @@ impl<S: AsSignatureAffine> Aggregate<'_, S> {
             let sum = PubkeyProjective::aggregate(keys).map_err(failed)?;
             return sum.verify_signature(self.signature, &all[0].0.signed_bytes(shred_version)).map_err(failed);
         }
-        // Two ballots, one pairing check, which adds up the keys under each message by itself.
-        let hashed = |some: &[(Ballot, _)]| HashedMessage::new(&some[0].0.signed_bytes(shred_version));
+        // Two votes, one pairing check, which adds up the keys under each message by itself.
+        let hashed = |some: &[(Vote, _)]| HashedMessage::new(&some[0].0.signed_bytes(shred_version));
         let messages: Vec<_> = same.into_iter().flat_map(|some| repeat_n(hashed(some), some.len())).collect();
         SignatureProjective::verify_distinct_aggregated_pre_hashed(keys, self.signature, messages.iter())
             .map_err(failed)
@@ -67,19 +67,19 @@ mod tests {
     };
 
     const BLOCK: BlockId = BlockId(Hash::new_from_array([7; 32]));
-    const NOTARIZE: Ballot = Ballot::Notarize { slot: 5, block: BLOCK };
-    const FALLBACK: Ballot = Ballot::NotarizeFallback { slot: 5, block: BLOCK };
+    const NOTARIZE: Vote = Vote::Notarize { slot: 5, block: BLOCK };
+    const FALLBACK: Vote = Vote::NotarizeFallback { slot: 5, block: BLOCK };
 
     fn pair(n: u8) -> Keypair {
         Keypair::derive(&[n; 32]).unwrap()
     }
 
-    fn key(n: u8) -> BallotKey {
-        BallotKey::read(PubkeyCompressed::from(*pair(n).public).0).unwrap()
+    fn key(n: u8) -> BlsPublicKey {
+        BlsPublicKey::read(PubkeyCompressed::from(*pair(n).public).0).unwrap()
     }
 
-    fn sum(signed: &[(Ballot, u8)]) -> SignatureProjective {
-        let signatures: Vec<_> = signed.iter().map(|(ballot, n)| pair(*n).sign(&ballot.signed_bytes(9))).collect();
+    fn sum(signed: &[(Vote, u8)]) -> SignatureProjective {
+        let signatures: Vec<_> = signed.iter().map(|(vote, n)| pair(*n).sign(&vote.signed_bytes(9))).collect();
         SignatureProjective::aggregate(signatures.iter()).unwrap()
     }
 
@@ -87,8 +87,8 @@ mod tests {
     fn a_sum_of_signatures_holds_for_exactly_its_signers() {
         let sum = sum(&[(NOTARIZE, 1), (NOTARIZE, 2)]);
         let (short, long) = (SignatureCompressed::from(sum).0, Signature::from(sum).0);
-        let check = |ballot, version, keys: &[u8]| {
-            let signed: Vec<_> = keys.iter().map(|n| (ballot, key(*n))).collect();
+        let check = |vote, version, keys: &[u8]| {
+            let signed: Vec<_> = keys.iter().map(|n| (vote, key(*n))).collect();
             let said = Aggregate { signature: &short, signers: &[] }.verify(&signed, version);
             assert_eq!(Aggregate { signature: &long, signers: &[] }.verify(&signed, version), said);
             said
@@ -99,11 +99,11 @@ mod tests {
         assert_eq!(check(NOTARIZE, 9, &[1]), wrong);
         assert_eq!(check(NOTARIZE, 9, &[]), wrong);
         assert_eq!(check(NOTARIZE, 8, &[1, 2]), wrong);
-        assert_eq!(check(Ballot::Finalize { slot: 5 }, 9, &[1, 2]), wrong);
+        assert_eq!(check(Vote::Finalize { slot: 5 }, 9, &[1, 2]), wrong);
     }
 
     #[test]
-    fn two_kinds_of_ballots_add_up_to_one_signature() {
+    fn two_kinds_of_votes_add_up_to_one_signature() {
         let signature = Signature::from(sum(&[(NOTARIZE, 1), (NOTARIZE, 2), (FALLBACK, 3)])).0;
         let votes = Aggregate { signature: &signature, signers: &[] };
         let check = |first: &[u8], fallback: &[u8]| {

@@ -1,4 +1,4 @@
-//! Ballots of many voters for the same: checked together, which takes two pairings instead of two for each.
+//! Votes of many voters for the same: checked together, which takes two pairings instead of two for each.
 //!
 //! The plain sum shows that all have signed, and costs two additions for each. It shows nothing of a part: two voters can send signatures that make up for
 //! each other. So it serves only who counts all of them or none, and whoever needs each by itself pays several times as much:
@@ -11,40 +11,40 @@
 mod sums;
 
 use {
-    crate::{Ballot, BallotKey, SignatureSum},
+    crate::{AggregateSignature, BlsPublicKey, Vote},
     blst::{
         BLST_ERROR::BLST_SUCCESS,
         Pairing, blst_p1_affine, blst_p2_affine,
-        min_pk::{AggregatePublicKey, AggregateSignature, Signature},
+        min_pk::{AggregatePublicKey, AggregateSignature as BlstAggregate, Signature},
     },
     solana_bls_signatures::hash::HASH_TO_POINT_DST,
     std::iter,
     sums::{sum_of_keys, sum_of_signatures},
 };
 
-/// The sum of these, if it is that of the signatures of their keys under `ballot`.
-pub fn verify_sum(ballot: Ballot, shred_version: u16, signed: &[(BallotKey, [u8; 192])]) -> Option<SignatureSum> {
+/// The sum of these, if it is that of the signatures of their keys under `vote`.
+pub fn verify_sum(vote: Vote, shred_version: u16, signed: &[(BlsPublicKey, [u8; 192])]) -> Option<AggregateSignature> {
     let ((key, signature), others) = signed.split_first()?;
     let mut keys = AggregatePublicKey::from_public_key(&key.point);
-    let mut sum = AggregateSignature::from_signature(&Signature::deserialize(signature).ok()?);
+    let mut sum = BlstAggregate::from_signature(&Signature::deserialize(signature).ok()?);
     for (key, signature) in others {
         keys.add_public_key(&key.point, false).ok()?;
         sum.add_signature(&Signature::deserialize(signature).ok()?, false).ok()?;
     }
     let sum = sum.to_signature();
-    let is_true = holds(&keys.to_public_key().into(), &sum.into(), &ballot.signed_bytes(shred_version));
-    is_true.then(|| SignatureSum::of_verified(sum.serialize()))?
+    let is_true = holds(&keys.to_public_key().into(), &sum.into(), &vote.signed_bytes(shred_version));
+    is_true.then(|| AggregateSignature::of_verified(sum.serialize()))?
 }
 
-/// Which of these are signatures of their keys under `ballot`. `random`: bytes that nobody can foretell. Each signature counts as often as they say, so that
+/// Which of these are signatures of their keys under `vote`. `random`: bytes that nobody can foretell. Each signature counts as often as they say, so that
 /// false ones do not make up for each other.
 pub fn verify_each(
-    ballot: Ballot,
+    vote: Vote,
     shred_version: u16,
-    signed: &[(BallotKey, [u8; 192])],
+    signed: &[(BlsPublicKey, [u8; 192])],
     mut random: impl FnMut() -> [u8; 32],
 ) -> Vec<bool> {
-    let message = ballot.signed_bytes(shred_version);
+    let message = vote.signed_bytes(shred_version);
     let (mut places, mut batch) = (Vec::with_capacity(signed.len()), Batch::default());
     for (place, (key, signature)) in signed.iter().enumerate() {
         // That it lies on the curve is known now.
@@ -108,14 +108,14 @@ fn all_hold(
 }
 
 /// `None`: one of them is not of the group.
-fn sum_in_group(signatures: &[blst_p2_affine], weights: &[u64]) -> Option<AggregateSignature> {
+fn sum_in_group(signatures: &[blst_p2_affine], weights: &[u64]) -> Option<BlstAggregate> {
     if signatures.len() < FEW {
         let are_in_group = signatures.iter().all(|signature| Signature::from(*signature).validate(true).is_ok());
         return are_in_group.then(|| sum_of_signatures(signatures, weights, WEIGHT_BITS));
     }
     // As wide as blst takes them in one pass over so many points.
     let bits = (signatures.len().ilog2() - 2).min(DIGIT_BITS_MAX);
-    let mut sum: Option<AggregateSignature> = None;
+    let mut sum: Option<BlstAggregate> = None;
     for place in (0..WEIGHT_BITS.div_ceil(bits)).rev() {
         let digits: Vec<u64> = weights.iter().map(|weight| (weight >> (place * bits)) % (1 << bits)).collect();
         let mut part = sum_of_signatures(signatures, &digits, bits);
@@ -157,24 +157,24 @@ mod tests {
         tandem_types::{BlockId, Hash},
     };
 
-    const BALLOT: Ballot = Ballot::Notarize { slot: 5, block: BlockId(Hash::new_from_array([7; 32])) };
+    const VOTE: Vote = Vote::Notarize { slot: 5, block: BlockId(Hash::new_from_array([7; 32])) };
 
     fn pair(n: u8) -> Keypair {
         Keypair::derive(&[n; 32]).unwrap()
     }
 
-    fn key(n: u8) -> BallotKey {
-        BallotKey::read(PubkeyCompressed::from(*pair(n).public).0).unwrap()
+    fn key(n: u8) -> BlsPublicKey {
+        BlsPublicKey::read(PubkeyCompressed::from(*pair(n).public).0).unwrap()
     }
 
-    fn signature(n: u8, ballot: Ballot) -> SignatureProjective {
-        pair(n).sign(&ballot.signed_bytes(9))
+    fn signature(n: u8, vote: Vote) -> SignatureProjective {
+        pair(n).sign(&vote.signed_bytes(9))
     }
 
     fn check_bytes(signed: &[(u8, [u8; 192])]) -> Vec<bool> {
         let signed: Vec<_> = signed.iter().map(|(n, signature)| (key(*n), *signature)).collect();
         let mut next = 0_u8;
-        verify_each(BALLOT, 9, &signed, || {
+        verify_each(VOTE, 9, &signed, || {
             std::array::from_fn(|_| {
                 next = next.wrapping_mul(37).wrapping_add(101);
                 next
@@ -189,47 +189,47 @@ mod tests {
 
     #[test]
     fn true_ones_are_told_from_false_ones() {
-        let good = |n| (n, signature(n, BALLOT));
+        let good = |n| (n, signature(n, VOTE));
         assert_eq!(check(&[]), [false; 0]);
         assert_eq!(check(&[good(1)]), [true]);
         assert_eq!(check(&[good(1), good(2), good(3)]), [true; 3]);
-        let of_another = (2, signature(2, Ballot::Skip { slot: 5 }));
+        let of_another = (2, signature(2, Vote::Skip { slot: 5 }));
         assert_eq!(check(&[of_another]), [false]);
         assert_eq!(check(&[good(1), of_another, good(3)]), [true, false, true]);
-        assert_eq!(verify_each(BALLOT, 9, &[(key(1), [1; 192])], || [1; 32]), [false], "no point of the curve");
+        assert_eq!(verify_each(VOTE, 9, &[(key(1), [1; 192])], || [1; 32]), [false], "no point of the curve");
         let mut many: Vec<_> = (0..60).map(good).collect();
         assert_eq!(check(&many), [true; 60]);
         for place in [3, 4, 41] {
-            many[place].1 = signature(many[place].0, Ballot::Finalize { slot: 5 });
+            many[place].1 = signature(many[place].0, Vote::Finalize { slot: 5 });
         }
         let told: Vec<usize> =
             check(&many).iter().enumerate().filter(|(_, is_true)| !**is_true).map(|(n, _)| n).collect();
         assert_eq!(told, [3, 4, 41]);
     }
 
-    fn sum_of(signed: &[(u8, SignatureProjective)]) -> Option<SignatureSum> {
+    fn sum_of(signed: &[(u8, SignatureProjective)]) -> Option<AggregateSignature> {
         let bytes = |signature| solana_bls_signatures::Signature::from(signature).0;
-        verify_sum(BALLOT, 9, &signed.iter().map(|(n, signature)| (key(*n), bytes(*signature))).collect::<Vec<_>>())
+        verify_sum(VOTE, 9, &signed.iter().map(|(n, signature)| (key(*n), bytes(*signature))).collect::<Vec<_>>())
     }
 
     #[test]
     fn a_sum_holds_when_all_have_signed_whoever_has_sent_what() {
-        let [one, two, three] = [1, 2, 3].map(|n| signature(n, BALLOT));
-        let mut each = SignatureSum::default();
+        let [one, two, three] = [1, 2, 3].map(|n| signature(n, VOTE));
+        let mut each = AggregateSignature::default();
         [(1, one), (2, two), (3, three)].iter().for_each(|signed| each.add(&sum_of(&[*signed]).unwrap()));
         assert_eq!(sum_of(&[(1, one), (2, two), (3, three)]), Some(each));
         assert_eq!(sum_of(&[(1, two), (2, one), (3, three)]), Some(each));
         assert_eq!(sum_of(&[(1, one), (2, two), (4, three)]), None);
-        assert_eq!(sum_of(&[(1, one), (2, signature(2, Ballot::Skip { slot: 5 }))]), None);
+        assert_eq!(sum_of(&[(1, one), (2, signature(2, Vote::Skip { slot: 5 }))]), None);
         assert_eq!(sum_of(&[(1, one), (2, SignatureProjective::identity())]), None);
         assert_eq!(sum_of(&[]), None);
-        assert_eq!(verify_sum(BALLOT, 9, &[(key(1), [1; 192])]), None, "no point of the curve");
+        assert_eq!(verify_sum(VOTE, 9, &[(key(1), [1; 192])]), None, "no point of the curve");
     }
 
     /// Were it not, they would be checked one by one and still be told true.
     #[test]
     fn the_sum_by_digits_is_the_sum() {
-        let bytes = |n| solana_bls_signatures::Signature::from(signature(n, BALLOT)).0;
+        let bytes = |n| solana_bls_signatures::Signature::from(signature(n, VOTE)).0;
         let some: Vec<blst_p2_affine> = (0..7).map(|n| Signature::deserialize(&bytes(n)).unwrap().into()).collect();
         for count in [FEW, 64, 128, 256, 2_000] {
             let signatures: Vec<_> = some.iter().copied().cycle().take(count).collect();
@@ -243,8 +243,8 @@ mod tests {
     /// Two voters of one mind swap their signatures: the sum stays the same.
     #[test]
     fn false_ones_do_not_make_up_for_each_other() {
-        let [one, other] = [1, 2].map(|n| signature(n, BALLOT));
-        assert_eq!(check(&[(1, other), (2, one), (3, signature(3, BALLOT))]), [false, false, true]);
+        let [one, other] = [1, 2].map(|n| signature(n, VOTE));
+        assert_eq!(check(&[(1, other), (2, one), (3, signature(3, VOTE))]), [false, false, true]);
     }
 
     /// How many points the curve has, by 13 times 13.
@@ -257,16 +257,16 @@ mod tests {
         let stray = stray();
         for count in [1, 2, 30, 40, 100, 255] {
             let mut signed: Vec<_> =
-                (0..count).map(|n| (n, solana_bls_signatures::Signature::from(signature(n, BALLOT)).0)).collect();
+                (0..count).map(|n| (n, solana_bls_signatures::Signature::from(signature(n, VOTE)).0)).collect();
             let place = usize::from(count / 2);
-            let mut spoiled = AggregateSignature::from_signature(&Signature::deserialize(&signed[place].1).unwrap());
+            let mut spoiled = BlstAggregate::from_signature(&Signature::deserialize(&signed[place].1).unwrap());
             spoiled.add_signature(&stray, false).unwrap();
             signed[place].1 = spoiled.to_signature().serialize();
             let mut expected = vec![true; usize::from(count)];
             expected[place] = false;
             assert_eq!(check_bytes(&signed), expected, "{count}");
             let signed: Vec<_> = signed.into_iter().map(|(n, signature)| (key(n), signature)).collect();
-            assert_eq!(verify_sum(BALLOT, 9, &signed), None, "{count}");
+            assert_eq!(verify_sum(VOTE, 9, &signed), None, "{count}");
         }
     }
 
@@ -292,7 +292,7 @@ mod tests {
             let digit = digit.to_digit(16).unwrap();
             (0..4).rev().map(move |bit| digit >> bit & 1 == 1)
         });
-        let mut sum: Option<AggregateSignature> = None;
+        let mut sum: Option<BlstAggregate> = None;
         for bit in bits {
             if let Some(sum) = &mut sum {
                 let same = *sum;
@@ -300,7 +300,7 @@ mod tests {
             }
             match &mut sum {
                 Some(sum) if bit => sum.add_signature(point, false).unwrap(),
-                None if bit => sum = Some(AggregateSignature::from_signature(point)),
+                None if bit => sum = Some(BlstAggregate::from_signature(point)),
                 Some(_) | None => {}
             }
         }

@@ -2,13 +2,13 @@
 //! write it to hand one back.
 //!
 //! ```text
-//!   u32 0 | signature | u64 length | node | first votes | Notarize | its fallbacks | skip fallbacks | bad windows | Finalize | ballots | what others proved | root
+//!   u32 0 | signature | u64 length | node | first votes | Notarize | its fallbacks | skip fallbacks | bad windows | Finalize | votes | what others proved | root
 //! ```
-//! The ballots say all of the lists before them once more. Sets and maps are a count and their members, in any order.
+//! The votes say all of the lists before them once more. Sets and maps are a count and their members, in any order.
 
 use {
     crate::{
-        Ballot,
+        Vote,
         message::{MessageError, Reader},
     },
     std::collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ pub struct VoteHistory {
     /// Final, and nothing more is said up to there.
     pub root: Slot,
     /// Of each slot, in the order in which they were cast.
-    pub ballots: BTreeMap<Slot, Vec<Ballot>>,
+    pub votes: BTreeMap<Slot, Vec<Vote>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -51,7 +51,7 @@ pub fn history_file_name(identity: &Pubkey) -> String {
 impl VoteHistory {
     /// The highest slot that was voted in.
     pub fn newest(&self) -> Option<Slot> {
-        self.ballots.last_key_value().map(|(slot, _)| *slot)
+        self.votes.last_key_value().map(|(slot, _)| *slot)
     }
 
     /// Whose a file says that it is. `None`: it is no vote history.
@@ -90,20 +90,20 @@ impl VoteHistory {
         let _skip_fallbacks = input.list(8, Reader::slot)?;
         let _bad_windows = input.list(8, Reader::slot)?;
         let finalized = input.list(8, Reader::slot)?;
-        let of_slot = |input: &mut Reader<'_>| Ok((input.slot()?, input.list(11, Reader::ballot)?));
-        let ballots: BTreeMap<Slot, Vec<Ballot>> = input.list(16, of_slot)?.into_iter().collect();
+        let of_slot = |input: &mut Reader<'_>| Ok((input.slot()?, input.list(11, Reader::vote)?));
+        let votes: BTreeMap<Slot, Vec<Vote>> = input.list(16, of_slot)?.into_iter().collect();
         let _proven = input.list(40, Reader::block)?;
         let _ready = input.list(16, |input| Ok((input.slot()?, input.list(40, Reader::block)?)))?;
         let root = input.slot()?;
         if !input.0.is_empty() {
             return Err(HistoryError::Form);
         }
-        let history = Self { node, root, ballots };
+        let history = Self { node, root, votes };
         history.check(&first_votes, &notarized, &fallbacks, &finalized)?;
         Ok(history)
     }
 
-    /// A promise that only one of the lists has would be forgotten here. The block with which Alpenglow began counts as notarized without a ballot.
+    /// A promise that only one of the lists has would be forgotten here. The block with which Alpenglow began counts as notarized without a vote.
     fn check(
         &self,
         first_votes: &BTreeSet<Slot>,
@@ -111,26 +111,25 @@ impl VoteHistory {
         fallbacks: &[(Slot, Vec<BlockId>)],
         finalized: &[Slot],
     ) -> Result<(), HistoryError> {
-        let said = |slot: Slot, ballot: Ballot| self.ballots.get(&slot).is_some_and(|said| said.contains(&ballot));
+        let said = |slot: Slot, vote: Vote| self.votes.get(&slot).is_some_and(|said| said.contains(&vote));
         let torn = |slot: &Slot| HistoryError::Torn(*slot);
-        let misplaced = self.ballots.iter().find(|(slot, said)| said.iter().any(|ballot| ballot.slot() != **slot));
+        let misplaced = self.votes.iter().find(|(slot, said)| said.iter().any(|vote| vote.slot() != **slot));
         if let Some((slot, _)) = misplaced {
             return Err(torn(slot));
         }
         for slot in first_votes.iter().filter(|slot| **slot > self.root) {
             let block = notarized.get(slot);
-            let first =
-                block.map_or(Ballot::Skip { slot: *slot }, |block| Ballot::Notarize { slot: *slot, block: *block });
+            let first = block.map_or(Vote::Skip { slot: *slot }, |block| Vote::Notarize { slot: *slot, block: *block });
             if !said(*slot, first) {
                 return Err(torn(slot));
             }
         }
         for (slot, blocks) in fallbacks.iter().filter(|(slot, _)| *slot > self.root) {
-            if !blocks.iter().all(|block| said(*slot, Ballot::NotarizeFallback { slot: *slot, block: *block })) {
+            if !blocks.iter().all(|block| said(*slot, Vote::NotarizeFallback { slot: *slot, block: *block })) {
                 return Err(torn(slot));
             }
         }
-        let unsaid = |slot: &&Slot| **slot > self.root && !said(**slot, Ballot::Finalize { slot: **slot });
+        let unsaid = |slot: &&Slot| **slot > self.root && !said(**slot, Vote::Finalize { slot: **slot });
         finalized.iter().find(unsaid).map_or(Ok(()), |slot| Err(torn(slot)))
     }
 
@@ -145,34 +144,33 @@ impl VoteHistory {
     }
 
     fn data(&self) -> Vec<u8> {
-        let all = || self.ballots.values().flatten().copied();
-        let slots_of =
-            |wanted: fn(&Ballot) -> bool| -> BTreeSet<Slot> { all().filter(wanted).map(Ballot::slot).collect() };
+        let all = || self.votes.values().flatten().copied();
+        let slots_of = |wanted: fn(&Vote) -> bool| -> BTreeSet<Slot> { all().filter(wanted).map(Vote::slot).collect() };
         let mut fallbacks: BTreeMap<Slot, Vec<BlockId>> = BTreeMap::new();
-        for ballot in all() {
-            if let Ballot::NotarizeFallback { slot, block } = ballot {
+        for vote in all() {
+            if let Vote::NotarizeFallback { slot, block } = vote {
                 fallbacks.entry(slot).or_default().push(block);
             }
         }
         let notarized: Vec<(Slot, BlockId)> = all()
-            .filter_map(|ballot| match ballot {
-                Ballot::Notarize { slot, block } => Some((slot, block)),
+            .filter_map(|vote| match vote {
+                Vote::Notarize { slot, block } => Some((slot, block)),
                 _other => None,
             })
             .collect();
         let mut out = Writer(self.node.to_bytes().to_vec());
-        out.slots(&slots_of(|ballot| matches!(ballot, Ballot::Notarize { .. } | Ballot::Skip { .. })));
+        out.slots(&slots_of(|vote| matches!(vote, Vote::Notarize { .. } | Vote::Skip { .. })));
         out.list(&notarized, |out, (slot, block)| out.block(*slot, *block));
         out.list(&fallbacks, |out, (slot, blocks)| {
             out.slot(*slot);
             out.list(blocks, |out, block| out.0.extend(block.0.to_bytes()));
         });
-        out.slots(&slots_of(|ballot| matches!(ballot, Ballot::SkipFallback { .. })));
-        out.slots(&slots_of(|ballot| !matches!(ballot, Ballot::Notarize { .. } | Ballot::Finalize { .. })));
-        out.slots(&slots_of(|ballot| matches!(ballot, Ballot::Finalize { .. })));
-        out.list(&self.ballots, |out, (slot, said)| {
+        out.slots(&slots_of(|vote| matches!(vote, Vote::SkipFallback { .. })));
+        out.slots(&slots_of(|vote| !matches!(vote, Vote::Notarize { .. } | Vote::Finalize { .. })));
+        out.slots(&slots_of(|vote| matches!(vote, Vote::Finalize { .. })));
+        out.list(&self.votes, |out, (slot, said)| {
             out.slot(*slot);
-            out.list(said, |out, ballot| out.0.extend(ballot.signed_bytes(NO_CLUSTER)));
+            out.list(said, |out, vote| out.0.extend(vote.signed_bytes(NO_CLUSTER)));
         });
         // What others have proven, whoever reads this hears again.
         out.list([(); 0], |_, ()| {});
@@ -195,20 +193,20 @@ impl Reader<'_> {
         Ok((self.slot()?, self.id()?))
     }
 
-    /// As it is signed (`Ballot::signed_bytes`).
-    fn ballot(&mut self) -> Result<Ballot, HistoryError> {
+    /// As it is signed (`Vote::signed_bytes`).
+    fn vote(&mut self) -> Result<Vote, HistoryError> {
         let [kind] = self.array()?;
         let slot = self.slot()?;
-        let ballot = match kind {
-            1 => Ballot::Notarize { slot, block: self.id()? },
-            2 => Ballot::Finalize { slot },
-            3 => Ballot::Skip { slot },
-            4 => Ballot::NotarizeFallback { slot, block: self.id()? },
-            5 => Ballot::SkipFallback { slot },
+        let vote = match kind {
+            1 => Vote::Notarize { slot, block: self.id()? },
+            2 => Vote::Finalize { slot },
+            3 => Vote::Skip { slot },
+            4 => Vote::NotarizeFallback { slot, block: self.id()? },
+            5 => Vote::SkipFallback { slot },
             _unknown => return Err(HistoryError::Form),
         };
         self.array::<2>()?;
-        Ok(ballot)
+        Ok(vote)
     }
 
     /// `bytes_min`: the least that a member has. What cannot be there is not made room for.
@@ -256,7 +254,7 @@ impl Writer {
 const HEADER_BYTES: usize = 4 + 64 + 8;
 /// The only version that there is.
 const CURRENT: u32 = 0;
-/// Ballots are kept for no shred version: they are signed anew when they are sent again (agave-votor 4.4.0 vote_history.rs).
+/// Votes are kept for no shred version: they are signed anew when they are sent again (agave-votor 4.4.0 vote_history.rs).
 const NO_CLUSTER: u16 = 0;
 
 #[cfg(test)]
@@ -276,11 +274,11 @@ mod tests {
 
     fn history() -> VoteHistory {
         let said = [
-            (7, vec![Ballot::Notarize { slot: 7, block: block(7) }, Ballot::Finalize { slot: 7 }]),
-            (8, vec![Ballot::Notarize { slot: 8, block: block(8) }, Ballot::SkipFallback { slot: 8 }]),
-            (9, vec![Ballot::Skip { slot: 9 }, Ballot::NotarizeFallback { slot: 9, block: block(9) }]),
+            (7, vec![Vote::Notarize { slot: 7, block: block(7) }, Vote::Finalize { slot: 7 }]),
+            (8, vec![Vote::Notarize { slot: 8, block: block(8) }, Vote::SkipFallback { slot: 8 }]),
+            (9, vec![Vote::Skip { slot: 9 }, Vote::NotarizeFallback { slot: 9, block: block(9) }]),
         ];
-        VoteHistory { node: identity().pubkey(), root: 7, ballots: said.into() }
+        VoteHistory { node: identity().pubkey(), root: 7, votes: said.into() }
     }
 
     #[test]
@@ -301,10 +299,7 @@ mod tests {
         let identity = Pubkey::from_str_const("F2Jtfof8NKpJ4cpABvxorMpRTktqBpeFi1GCXySuWZ7M");
         let theirs = VoteHistory::read(include_bytes!("../testdata/vote_history.bin"), &identity).unwrap();
         assert!(theirs.root > 0 && theirs.newest() >= Some(theirs.root), "{theirs:?}");
-        assert!(
-            theirs.ballots.values().flatten().all(|ballot| matches!(ballot, Ballot::Notarize { .. })),
-            "{theirs:?}"
-        );
+        assert!(theirs.votes.values().flatten().all(|vote| matches!(vote, Vote::Notarize { .. })), "{theirs:?}");
         assert_eq!(VoteHistory::read_data(&theirs.data()), Ok(theirs));
     }
 
@@ -328,8 +323,8 @@ mod tests {
     #[test]
     fn a_promise_that_only_one_list_has_is_not_forgotten() {
         let mut data = history().data();
-        // The last ballot list's slot 9 begins with its Skip: made a Finalize, the first vote of that slot is gone.
-        let skip = Ballot::Skip { slot: 9 }.signed_bytes(0);
+        // The last vote list's slot 9 begins with its Skip: made a Finalize, the first vote of that slot is gone.
+        let skip = Vote::Skip { slot: 9 }.signed_bytes(0);
         let at = data.windows(skip.len()).position(|bytes| bytes == skip).expect("it is there");
         data[at] = 2;
         assert_eq!(VoteHistory::read_data(&data), Err(HistoryError::Torn(9)));

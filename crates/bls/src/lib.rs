@@ -17,9 +17,9 @@ pub use {
     batch::{verify_each, verify_sum},
     history::{HistoryError, VoteHistory, history_file_name},
     message::{Certificate, Message, MessageError},
-    secret::{BallotSecret, HashedVote},
+    secret::{BlsSecretKey, HashedVote},
     solana_bls_signatures::signature::AsSignatureAffine,
-    sum::{SignatureSum, bitmap},
+    sum::{AggregateSignature, bitmap},
 };
 
 use {
@@ -33,7 +33,7 @@ use {
 
 /// What a validator says of a slot. (`vote` is Tower BFT's.)
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Ballot {
+pub enum Vote {
     Notarize {
         slot: Slot,
         block: BlockId,
@@ -55,7 +55,7 @@ pub enum Ballot {
     },
 }
 
-/// What a certificate proves: that enough of the stake cast the ballots it takes.
+/// What a certificate proves: that enough of the stake cast the votes it takes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Certified {
     Notarized {
@@ -93,22 +93,22 @@ impl Certified {
         }
     }
 
-    /// The ballots that count for it: a first one, and for some a fallback one.
-    pub fn ballots(self) -> (Ballot, Option<Ballot>) {
+    /// The votes that count for it: a first one, and for some a fallback one.
+    pub fn votes(self) -> (Vote, Option<Vote>) {
         match self {
             Self::Notarized { slot, block } | Self::FinalizedFast { slot, block } => {
-                (Ballot::Notarize { slot, block }, None)
+                (Vote::Notarize { slot, block }, None)
             }
             Self::NotarizedFallback { slot, block } => {
-                (Ballot::Notarize { slot, block }, Some(Ballot::NotarizeFallback { slot, block }))
+                (Vote::Notarize { slot, block }, Some(Vote::NotarizeFallback { slot, block }))
             }
-            Self::Finalized { slot } => (Ballot::Finalize { slot }, None),
-            Self::Skipped { slot } => (Ballot::Skip { slot }, Some(Ballot::SkipFallback { slot })),
+            Self::Finalized { slot } => (Vote::Finalize { slot }, None),
+            Self::Skipped { slot } => (Vote::Skip { slot }, Some(Vote::SkipFallback { slot })),
         }
     }
 }
 
-impl Ballot {
+impl Vote {
     /// Of which slot it says something.
     pub fn slot(self) -> Slot {
         match self {
@@ -137,15 +137,15 @@ impl Ballot {
     }
 }
 
-/// The key that a vote account's ballots are signed with, ready for use.
+/// The key that a vote account's votes are signed with, ready for use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BallotKey {
+pub struct BlsPublicKey {
     key: PopVerified<PubkeyAffine>,
     /// The same for the library below, which sums by short weights.
     point: PublicKey,
 }
 
-impl BallotKey {
+impl BlsPublicKey {
     /// From a vote account. `None`: no point of the curve's group, so nobody can sign for it.
     pub fn read(compressed: [u8; 48]) -> Option<Self> {
         let key = PubkeyAffine::try_from(PubkeyCompressed(compressed)).ok()?;
@@ -162,12 +162,12 @@ mod tests {
     const BLOCK: BlockId = BlockId(Hash::new_from_array([7; 32]));
 
     #[test]
-    fn a_ballot_is_signed_with_its_kind_slot_block_and_cluster() {
+    fn a_vote_is_signed_with_its_kind_slot_block_and_cluster() {
         let mut notarize = vec![1, 5, 0, 0, 0, 0, 0, 0, 0];
         notarize.extend([7; 32]);
         notarize.extend([0x34, 0x12]);
-        assert_eq!(Ballot::Notarize { slot: 5, block: BLOCK }.signed_bytes(0x1234), notarize);
-        assert_eq!(Ballot::Finalize { slot: 5 }.signed_bytes(1), [2, 5, 0, 0, 0, 0, 0, 0, 0, 1, 0]);
-        assert_eq!(Ballot::Skip { slot: 5 }.signed_bytes(1), [3, 5, 0, 0, 0, 0, 0, 0, 0, 1, 0]);
+        assert_eq!(Vote::Notarize { slot: 5, block: BLOCK }.signed_bytes(0x1234), notarize);
+        assert_eq!(Vote::Finalize { slot: 5 }.signed_bytes(1), [2, 5, 0, 0, 0, 0, 0, 0, 0, 1, 0]);
+        assert_eq!(Vote::Skip { slot: 5 }.signed_bytes(1), [3, 5, 0, 0, 0, 0, 0, 0, 0, 1, 0]);
     }
 }

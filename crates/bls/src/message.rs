@@ -1,15 +1,15 @@
 //! What voters send each other: one message a datagram, all numbers little-endian, nothing behind it.
 
 use {
-    crate::{Aggregate, Ballot, Certified},
+    crate::{Aggregate, Certified, Vote},
     tandem_types::{BlockId, Hash, Slot},
 };
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     /// Whose it is, only the connection says that it came by.
-    Ballot {
-        ballot: Ballot,
+    Vote {
+        vote: Vote,
         signature: [u8; 192],
     },
     Certificate(Certificate),
@@ -58,7 +58,7 @@ impl Message {
         let what = What::read(kind, &mut input)?;
         let signature = input.array()?;
         let message = match what {
-            What::Ballot(ballot) => Self::Ballot { ballot, signature },
+            What::Vote(vote) => Self::Vote { vote, signature },
             What::Certified(proves) => {
                 let signers = input.counted()?.to_vec();
                 Self::Certificate(Certificate { proves, signature, signers })
@@ -75,7 +75,7 @@ impl Message {
     /// The bytes of a datagram.
     pub fn write(&self, shred_version: u16) -> Vec<u8> {
         let (what, signature) = match self {
-            Self::Ballot { ballot, signature } => (What::Ballot(*ballot), signature),
+            Self::Vote { vote, signature } => (What::Vote(*vote), signature),
             Self::Certificate(certificate) => (What::Certified(certificate.proves), &certificate.signature),
         };
         let (kind, slot, block) = what.parts();
@@ -94,7 +94,7 @@ impl Message {
 
 /// What a message is about.
 enum What {
-    Ballot(Ballot),
+    Vote(Vote),
     Certified(Certified),
 }
 
@@ -106,11 +106,11 @@ impl What {
         let slot = u64::from_le_bytes(input.array()?);
         let mut block = || input.array().map(|id| BlockId(Hash::new_from_array(id)));
         Ok(match kind {
-            1 => Self::Ballot(Ballot::Notarize { slot, block: block()? }),
-            2 => Self::Ballot(Ballot::Finalize { slot }),
-            3 => Self::Ballot(Ballot::Skip { slot }),
-            4 => Self::Ballot(Ballot::NotarizeFallback { slot, block: block()? }),
-            5 => Self::Ballot(Ballot::SkipFallback { slot }),
+            1 => Self::Vote(Vote::Notarize { slot, block: block()? }),
+            2 => Self::Vote(Vote::Finalize { slot }),
+            3 => Self::Vote(Vote::Skip { slot }),
+            4 => Self::Vote(Vote::NotarizeFallback { slot, block: block()? }),
+            5 => Self::Vote(Vote::SkipFallback { slot }),
             7 => Self::Certified(Certified::Finalized { slot }),
             8 => Self::Certified(Certified::FinalizedFast { slot, block: block()? }),
             9 => Self::Certified(Certified::Notarized { slot, block: block()? }),
@@ -122,11 +122,11 @@ impl What {
 
     fn parts(&self) -> (u8, Slot, Option<BlockId>) {
         match *self {
-            Self::Ballot(Ballot::Notarize { slot, block }) => (1, slot, Some(block)),
-            Self::Ballot(Ballot::Finalize { slot }) => (2, slot, None),
-            Self::Ballot(Ballot::Skip { slot }) => (3, slot, None),
-            Self::Ballot(Ballot::NotarizeFallback { slot, block }) => (4, slot, Some(block)),
-            Self::Ballot(Ballot::SkipFallback { slot }) => (5, slot, None),
+            Self::Vote(Vote::Notarize { slot, block }) => (1, slot, Some(block)),
+            Self::Vote(Vote::Finalize { slot }) => (2, slot, None),
+            Self::Vote(Vote::Skip { slot }) => (3, slot, None),
+            Self::Vote(Vote::NotarizeFallback { slot, block }) => (4, slot, Some(block)),
+            Self::Vote(Vote::SkipFallback { slot }) => (5, slot, None),
             Self::Certified(Certified::Finalized { slot }) => (7, slot, None),
             Self::Certified(Certified::FinalizedFast { slot, block }) => (8, slot, Some(block)),
             Self::Certified(Certified::Notarized { slot, block }) => (9, slot, Some(block)),
@@ -170,14 +170,14 @@ mod tests {
     fn all() -> Vec<Message> {
         let (slot, block) = (0x0102_0304_0506_0708, BLOCK);
         let signature = Signature::from(Keypair::derive(&[1; 32]).unwrap().sign(b"golden")).0;
-        let ballot = |ballot| Message::Ballot { ballot, signature };
+        let vote = |vote| Message::Vote { vote, signature };
         let proof = |proves| Message::Certificate(Certificate { proves, signature, signers: vec![0, 10, 0, 3, 2] });
         vec![
-            ballot(Ballot::Notarize { slot, block }),
-            ballot(Ballot::Finalize { slot }),
-            ballot(Ballot::Skip { slot }),
-            ballot(Ballot::NotarizeFallback { slot, block }),
-            ballot(Ballot::SkipFallback { slot }),
+            vote(Vote::Notarize { slot, block }),
+            vote(Vote::Finalize { slot }),
+            vote(Vote::Skip { slot }),
+            vote(Vote::NotarizeFallback { slot, block }),
+            vote(Vote::SkipFallback { slot }),
             proof(Certified::Finalized { slot }),
             proof(Certified::FinalizedFast { slot, block }),
             proof(Certified::Notarized { slot, block }),

@@ -1,8 +1,8 @@
-//! The key that ballots are signed with. It is no key file of its own: agave derives it from the authorized voter's, and so do we, so that the vote
+//! The key that votes are signed with. It is no key file of its own: agave derives it from the authorized voter's, and so do we, so that the vote
 //! account that `solana create-vote-account` made is ours to vote for.
 
 use {
-    crate::Ballot,
+    crate::Vote,
     blst::{blst_hash_to_g2, blst_p2, blst_p2_serialize, blst_scalar, blst_sign_pk_in_g1},
     solana_bls_signatures::{Keypair, PubkeyCompressed, SecretBytes, hash::HASH_TO_POINT_DST},
     std::ptr,
@@ -10,12 +10,12 @@ use {
 };
 
 /// The BLS secret key of a voter. blst wipes the scalar when it is dropped.
-pub struct BallotSecret {
+pub struct BlsSecretKey {
     scalar: blst_scalar,
     public: [u8; 48],
 }
 
-impl BallotSecret {
+impl BlsSecretKey {
     /// From the authorized voter's key (agave-votor-messages 4.4.0: BLS_KEYPAIR_DERIVE_SEED). `None`: the signer did not sign.
     pub fn derive(voter: &dyn Signer) -> Option<Self> {
         let keypair = Keypair::derive_from_signer(voter, SEED).ok()?;
@@ -31,8 +31,8 @@ impl BallotSecret {
     }
 
     /// Signs a vote. BLS is deterministic, so two machines with one key make the same bytes for the same vote.
-    pub fn sign(&self, ballot: Ballot, shred_version: u16) -> [u8; 192] {
-        self.sign_hashed(&HashedVote::new(ballot, shred_version))
+    pub fn sign(&self, vote: Vote, shred_version: u16) -> [u8; 192] {
+        self.sign_hashed(&HashedVote::new(vote, shred_version))
     }
 
     /// Signs a vote whose hash has been computed before.
@@ -53,7 +53,7 @@ pub struct HashedVote(blst_p2);
 
 impl HashedVote {
     /// Hashes the bytes that are signed for `vote` in the cluster with this shred version.
-    pub fn new(vote: Ballot, shred_version: u16) -> Self {
+    pub fn new(vote: Vote, shred_version: u16) -> Self {
         let (message, tag) = (vote.signed_bytes(shred_version), HASH_TO_POINT_DST);
         let mut point = blst_p2::default();
         // SAFETY: each pointer comes with the length of its slice, and the unused augmentation is null with length 0.
@@ -70,29 +70,29 @@ const SEED: &[u8] = b"alpenglow";
 mod tests {
     use {
         super::*,
-        crate::{Aggregate, BallotKey},
+        crate::{Aggregate, BlsPublicKey},
         tandem_types::Keypair as VoterKey,
     };
 
     #[test]
     fn the_key_is_the_one_that_agaves_tools_put_into_a_vote_account() {
-        let secret = BallotSecret::derive(&VoterKey::new_from_array([7; 32])).unwrap();
+        let secret = BlsSecretKey::derive(&VoterKey::new_from_array([7; 32])).unwrap();
         // `solana-keygen bls-pubkey` 4.4.0 for the same key file.
         let expected = "74kEwpo7ozg1Er7eNDjvWsNS3P3EPVfYpR9mP3zJHySe6dG2Wx5Mkuhukeez6BZ441";
         assert_eq!(bs58::encode(secret.public_key()).into_string(), expected);
-        let key = BallotKey::read(secret.public_key()).unwrap();
-        let ballot = Ballot::Skip { slot: 9 };
-        let votes = Aggregate { signature: &secret.sign(ballot, 3), signers: &[] };
-        assert_eq!(votes.verify(&[(ballot, key)], 3), Ok(()));
+        let key = BlsPublicKey::read(secret.public_key()).unwrap();
+        let vote = Vote::Skip { slot: 9 };
+        let votes = Aggregate { signature: &secret.sign(vote, 3), signers: &[] };
+        assert_eq!(votes.verify(&[(vote, key)], 3), Ok(()));
     }
 
     #[test]
     fn signing_in_two_steps_gives_the_signature_of_solanas_library() {
         for seed in 0..8 {
             let voter = VoterKey::new_from_array([seed; 32]);
-            let vote = Ballot::Finalize { slot: u64::from(seed) << 30 };
+            let vote = Vote::Finalize { slot: u64::from(seed) << 30 };
             let expected = Keypair::derive_from_signer(&voter, SEED).unwrap().sign(&vote.signed_bytes(7));
-            let signature = BallotSecret::derive(&voter).unwrap().sign_hashed(&HashedVote::new(vote, 7));
+            let signature = BlsSecretKey::derive(&voter).unwrap().sign_hashed(&HashedVote::new(vote, 7));
             assert_eq!(signature, solana_bls_signatures::Signature::from(expected).0);
         }
     }

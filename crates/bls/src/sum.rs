@@ -7,15 +7,15 @@ use {
 
 /// Signatures of several validators as one. At first, nobody's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SignatureSum(SignatureProjective);
+pub struct AggregateSignature(SignatureProjective);
 
-impl Default for SignatureSum {
+impl Default for AggregateSignature {
     fn default() -> Self {
         Self(SignatureProjective::identity())
     }
 }
 
-impl SignatureSum {
+impl AggregateSignature {
     /// One signature, which was verified: that has shown already that it lies in the curve's group, and to show it again costs more than all else here.
     pub fn of_verified(signature: [u8; 192]) -> Option<Self> {
         let point = SignatureAffineUnchecked::try_from(Signature(signature)).ok()?;
@@ -44,7 +44,7 @@ impl SignatureSum {
     }
 }
 
-/// The ranks of those who signed, as certificates carry them: those who cast the ballot, and those who cast its fallback. Nobody is in both.
+/// The ranks of those who signed, as certificates carry them: those who cast the vote, and those who cast its fallback. Nobody is in both.
 pub fn bitmap(ranks: &[usize], fallback: &[usize]) -> Vec<u8> {
     let bits = ranks.iter().chain(fallback).max().map_or(0, |last| last + 1);
     let (form, ranks_a_byte) = if fallback.is_empty() { (0, 8) } else { (1, 5) };

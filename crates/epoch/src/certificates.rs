@@ -3,7 +3,7 @@
 
 use {
     crate::ranks::{Ranks, Voter},
-    tandem_bls::{Aggregate, AggregateError, AsSignatureAffine, Ballot, Certified},
+    tandem_bls::{Aggregate, AggregateError, AsSignatureAffine, Certified, Vote},
 };
 
 /// Why a certificate proves nothing.
@@ -23,7 +23,7 @@ impl Ranks {
         votes: Aggregate<'_, impl AsSignatureAffine>,
         shred_version: u16,
     ) -> Result<Vec<&Voter>, CertificateError> {
-        let signers = votes.signers(proves.ballots(), self.voters().len())?;
+        let signers = votes.signers(proves.votes(), self.voters().len())?;
         let stake: u128 = signers.iter().map(|(rank, _)| u128::from(self.voters()[*rank].stake)).sum();
         // Before the signature: a pairing takes a thousand times as long.
         if stake * 100 < u128::from(self.total_stake()) * percent(proves) {
@@ -32,25 +32,25 @@ impl Ranks {
         Ok(self.signed(&signers, votes, shred_version)?)
     }
 
-    /// Those who cast `ballot`, however few they are.
+    /// Those who cast `vote`, however few they are.
     pub fn casters(
         &self,
-        ballot: Ballot,
+        vote: Vote,
         votes: Aggregate<'_, impl AsSignatureAffine>,
         shred_version: u16,
     ) -> Result<Vec<&Voter>, CertificateError> {
-        let signers = votes.signers((ballot, None), self.voters().len())?;
+        let signers = votes.signers((vote, None), self.voters().len())?;
         Ok(self.signed(&signers, votes, shred_version)?)
     }
 
     fn signed(
         &self,
-        signers: &[(usize, Ballot)],
+        signers: &[(usize, Vote)],
         votes: Aggregate<'_, impl AsSignatureAffine>,
         shred_version: u16,
     ) -> Result<Vec<&Voter>, AggregateError> {
         let voters: Vec<&Voter> = signers.iter().map(|(rank, _)| &self.voters()[*rank]).collect();
-        let keys: Vec<_> = signers.iter().zip(&voters).map(|((_, ballot), voter)| (*ballot, voter.key)).collect();
+        let keys: Vec<_> = signers.iter().zip(&voters).map(|((_, vote), voter)| (*vote, voter.key)).collect();
         votes.verify(&keys, shred_version)?;
         Ok(voters)
     }
@@ -94,15 +94,15 @@ mod tests {
         Ranks::new(&(1..).zip(stakes).map(account).collect::<VoteAccounts>())
     }
 
-    /// By how each rank votes: not at all, the first ballot, or the fallback one.
+    /// By how each rank votes: not at all, the first vote, or the fallback one.
     fn proof(ranks: &Ranks, proves: Certified, votes: &[u8]) -> Result<Vec<u8>, CertificateError> {
-        let (ballot, fallback) = proves.ballots();
+        let (first, fallback) = proves.votes();
         let signatures: Vec<_> = (1..)
             .zip(votes)
             .filter(|(_, vote)| **vote > 0)
             .map(|(n, vote)| {
-                let ballot = if *vote == 1 { ballot } else { fallback.unwrap() };
-                pair(n).sign(&ballot.signed_bytes(CLUSTER))
+                let vote = if *vote == 1 { first } else { fallback.unwrap() };
+                pair(n).sign(&vote.signed_bytes(CLUSTER))
             })
             .collect();
         let signature = Signature::from(SignatureProjective::aggregate(signatures.iter()).unwrap()).0;

@@ -5,7 +5,6 @@
 //! Must match: solana-runtime 4.4.0 (stakes.rs, slot_params.rs, inflation_rewards, partitioned_epoch_rewards).
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod ballots;
 mod block_revenue;
 mod certificates;
 mod clock;
@@ -29,9 +28,9 @@ mod test_accounts;
 mod vote_account;
 mod vote_accounts;
 mod vote_layout;
+mod votes;
 mod weighted_index;
 
-pub use ballots::BallotRecord;
 pub use block_revenue::{credit_delegators, take_delegator_rewards};
 pub use certificates::CertificateError;
 pub use clock::{TimestampInputs, next_clock, timestamp_estimate};
@@ -56,6 +55,7 @@ pub use standing::Uncounted;
 pub use vote_account::{VoteAccount, VoteAccountError};
 pub use vote_accounts::{MAX_ADMITTED_VOTE_ACCOUNTS, VoteAccounts, admission_balance_min};
 pub use vote_layout::{EpochCredits, LandedVote, VoteLayoutError, VoteState, VoteStateVersion};
+pub use votes::VoteRecord;
 pub use weighted_index::WeightedIndex;
 
 pub use solana_epoch_rewards::EpochRewards;

@@ -2,9 +2,9 @@
 
 use {
     crate::{
-        ballots::FIRST_OF_ALPENGLOW,
         features::StakeMath,
         vote_layout::{EpochCredits, VoteState},
+        votes::FIRST_OF_ALPENGLOW,
     },
     solana_stake_interface::{
         stake_history::StakeHistory,

@@ -4,7 +4,7 @@ use {
     crate::vote_accounts::VoteAccounts,
     rayon::prelude::*,
     std::{cmp::Reverse, collections::HashMap, hash::Hash},
-    tandem_bls::BallotKey,
+    tandem_bls::BlsPublicKey,
     tandem_types::Pubkey,
 };
 
@@ -13,7 +13,7 @@ pub struct Voter {
     pub vote: Pubkey,
     pub node: Pubkey,
     pub stake: u64,
-    pub key: BallotKey,
+    pub key: BlsPublicKey,
 }
 
 /// A voter's rank is its place.
@@ -34,7 +34,7 @@ impl Ranks {
             .into_par_iter()
             .filter_map(|(vote, stake, account)| {
                 let compressed = account.state().bls_pubkey?;
-                let key = BallotKey::read(compressed)?;
+                let key = BlsPublicKey::read(compressed)?;
                 Some((Voter { vote: *vote, node: *account.node(), stake, key }, compressed))
             })
             .collect();

@@ -1,4 +1,4 @@
-//! Why the ballots of a vote account would not count, for its operator: the rules themselves are in `vote_accounts.rs` and `ranks.rs`.
+//! Why the votes of a vote account would not count, for its operator: the rules themselves are in `vote_accounts.rs` and `ranks.rs`.
 
 use {crate::vote_accounts::VoteAccounts, solana_account::ReadableAccount, tandem_types::Pubkey};
 
@@ -18,7 +18,7 @@ pub enum Uncounted {
 }
 
 impl VoteAccounts {
-    /// Why ballots of `vote` would not count if an epoch had these accounts. `balance_min` and `revenue_is_shared`: as `admitted` takes them.
+    /// Why votes of `vote` would not count if an epoch had these accounts. `balance_min` and `revenue_is_shared`: as `admitted` takes them.
     pub fn obstacle(
         &self,
         vote: &Pubkey,

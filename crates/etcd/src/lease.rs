@@ -2,10 +2,7 @@
 //! For hints only (a heartbeat that disappears by itself); nothing that must be safe depends on it.
 
 use {
-    crate::{
-        classify::Failure,
-        kv::{Core, EtcdKv},
-    },
+    crate::{classify::Failure, kv::Core},
     std::{
         sync::{Arc, Weak},
         time::Duration,

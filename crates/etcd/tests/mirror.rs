@@ -9,8 +9,8 @@ use {
     tandem_fence::{agave_keys::is_agave, records::Preference},
     tandem_lab::harness::etcd::{self, Etcd},
     tandem_tower_storage::{
-        ClaimRequest, Limits, Opening, PromiseStore, Promised, RecordError, StoreSnapshot, StoredTower, SystemPace,
-        Tower, TowerSigner, VoteDecision, VoteKind,
+        ClaimRequest, Limits, Opening, PromiseStore, PromisedTowerVote, RecordError, StoreSnapshot, StoredTower,
+        SystemPace, Tower, TowerSigner, TowerVoteDecision, TowerVoteKind,
     },
     tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signature, Signer, Slot, Term, UnixMillis},
     tandem_wire::tower_file::SavedTower,
@@ -64,14 +64,14 @@ fn claim(store: &mut PromiseStore) -> StoreSnapshot {
 }
 
 /// Consecutive slots only: each vote confirms all before it once more.
-fn vote(store: &mut PromiseStore, slot: Slot) -> Result<Promised, RecordError> {
+fn vote(store: &mut PromiseStore, slot: Slot) -> Result<PromisedTowerVote, RecordError> {
     let mut votes: Vec<(Slot, u32)> = store.tower().map(|tower| tower.tower().votes.clone()).unwrap_or_default();
     votes.iter_mut().for_each(|(_, count)| *count += 1);
     votes.push((slot, 1));
-    let decision = VoteDecision {
+    let decision = TowerVoteDecision {
         identity: key().identity(),
         vote_account: Pubkey::default(),
-        kind: VoteKind::Vote,
+        kind: TowerVoteKind::Vote,
         slot,
         hash: Hash::new_from_array([7; 32]),
         block_id: Hash::default(),

@@ -2,12 +2,11 @@
 //! Owns: record, then sign, then send.   Never knows: banks, sockets, etcd's wire format, JSON-RPC.
 //! In: `orders.rs`, `voter.rs`.  Out: calls of a port, which the node and the simulator each implement.
 //! Invariant: a vote is signed only after the store has recorded it, under the permit of the present term.
-//! Read first: `promise.rs`, then `store_worker.rs`, `role.rs`, `lead.rs`, and `ballot.rs` or `vote.rs`.
+//! Read first: `promise.rs`, then `store_worker.rs`, `role.rs`, `lead.rs`, and `votor.rs` or `tower.rs`.
 //! Must match: docs/failover.md, sections 1-5.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod ballot;
 mod errand;
 mod lead;
 pub mod orders;
@@ -15,13 +14,13 @@ mod promise;
 mod rights;
 mod role;
 mod store_worker;
+mod tower;
 mod upcoming;
-mod vote;
 mod voter;
+mod votor;
 mod watch;
 
 pub use {
-    ballot::{BallotPort, BallotShell},
     errand::Errand,
     lead::{LeadPort, LeadShell},
     promise::{MissedVote, PromisePort, PromiseSetup, PromiseShell},
@@ -29,8 +28,9 @@ pub use {
     store_worker::{
         Keeper, OpenStore, OwnerInfo, StoreRequest, StoreResult, StoreSetup, StoreWorker, When, first_look,
     },
+    tower::{TowerPort, TowerShell},
     upcoming::UpcomingSlots,
-    vote::{VotePort, VoteShell},
     voter::{Consensus, Takeover, VoteRequestId, VoterInput},
+    votor::{VotorPort, VotorShell},
     watch::{Hint, Watched},
 };

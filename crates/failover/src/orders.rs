@@ -17,11 +17,11 @@ use {
 /// An input for the promise shell.
 pub enum PromiseInput {
     /// Asks to record and send a Tower vote. `frozen_at` is when its bank was frozen, and `None` for a refreshed vote.
-    Vote { decision: Box<Decision>, frozen_at: Option<Tick> },
+    TowerVote { decision: Box<Decision>, frozen_at: Option<Tick> },
     /// Asks to record and send Alpenglow votes.
-    Ballots(BallotOrder),
+    Votes(VoteRequest),
     /// Asks for the Alpenglow vote history after a claim. If there is none, no slot up to `floor` is ever voted in.
-    OpenBallots { term: Term, floor: Slot },
+    OpenHistory { term: Term, floor: Slot },
     /// Tells which leader slots come soon, so that they can be claimed ahead.
     UpcomingSlots(UpcomingSlots),
     /// Asks for the claim of a slot that is about to begin. A slot that was claimed ahead is answered at once.
@@ -36,10 +36,10 @@ pub enum PromiseInput {
 
 /// The Alpenglow votes of one decision. They are recorded together, then signed and sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BallotOrder {
+pub struct VoteRequest {
     /// Is `None` for votes that are already recorded and are only sent again. Nobody waits for an answer to those.
     pub id: Option<VoteRequestId>,
-    pub ballots: Vec<Cast>,
+    pub votes: Vec<Cast>,
     /// The voter will decide no new vote up to this slot.
     pub root: Slot,
     /// When the block was frozen, if this is its Notarize vote and it has waited for nothing else.
@@ -93,7 +93,7 @@ pub enum StoreCommand {
 pub enum Vouch {
     /// It is the identity's own, and has lost nothing.
     Store,
-    /// It may have lost votes, for slots up to this one. Those of a tower bind no more; ballots are never cast there again.
+    /// It may have lost votes, for slots up to this one. Those of a tower bind no more; votes are never cast there again.
     NoTower {
         slot: Slot,
         /// See [`PromiseStore::forget_tower`](tandem_tower_storage::PromiseStore::forget_tower).

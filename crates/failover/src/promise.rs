@@ -95,11 +95,11 @@ impl<P: PromisePort> PromiseShell<P> {
     pub fn take(&mut self, input: PromiseInput) -> Result<(), Failure> {
         let queued_at = self.port.now();
         match input {
-            PromiseInput::Ballots(order) => self.queue.push_votes(QueuedVotes { order, queued_at }),
-            PromiseInput::Vote { decision, frozen_at } => {
+            PromiseInput::Votes(order) => self.queue.push_votes(QueuedVotes { order, queued_at }),
+            PromiseInput::TowerVote { decision, frozen_at } => {
                 self.queue.push_tower_vote(QueuedTowerVote { decision, timing: VoteTiming { frozen_at, queued_at } });
             }
-            PromiseInput::OpenBallots { term, floor } => self.queue.push_task(Task::OpenHistory { term, floor }),
+            PromiseInput::OpenHistory { term, floor } => self.queue.push_task(Task::OpenHistory { term, floor }),
             PromiseInput::Store(command) => self.queue.push_task(Task::Command(command)),
             PromiseInput::ClaimSlot(slot) => match self.claims.take(slot) {
                 Some(claim) => self.port.answer_slot(slot, Some(claim))?,
@@ -146,11 +146,11 @@ impl<P: PromisePort> PromiseShell<P> {
         if slots.is_empty() && votes.is_empty() {
             return Ok(());
         }
-        let casts = |votes: &QueuedVotes| VoteCasts { casts: votes.order.ballots.clone(), root: votes.order.root };
+        let casts = |votes: &QueuedVotes| VoteCasts { casts: votes.order.votes.clone(), root: votes.order.root };
         let submitted_at =
             self.submit(Task::Write { slots: slots.clone(), votes: votes.iter().map(casts).collect() })?;
         // Hashing to the curve is a third of a signature's work and needs no key, so it overlaps the store's write.
-        let to_sign = votes.iter().flat_map(|votes| &votes.order.ballots).map(|cast| cast.ballot);
+        let to_sign = votes.iter().flat_map(|votes| &votes.order.votes).map(|cast| cast.vote);
         let hashed = self.keys.hash_votes(to_sign, self.shred_version);
         self.in_flight = Some((InFlight::Write { slots, votes, hashed }, submitted_at));
         Ok(())

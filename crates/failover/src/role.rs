@@ -177,7 +177,7 @@ impl RoleShell {
 
     pub fn event(&mut self, now: Tick, event: Event, port: &mut impl RolePort) -> Result<(), Failure> {
         if let Event::Recorded { slot } = &event {
-            // A ballot for a block that came late is recorded after those that skip the rest of its window.
+            // A vote for a block that came late is recorded after those that skip the rest of its window.
             self.last_vote = self.last_vote.max(Some(*slot));
         }
         self.machine.handle(now, event, &mut self.effects);

@@ -10,8 +10,8 @@ use {
     tandem_identity::VoteKeys,
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{
-        BallotDecision, Batch, Cast, Claim, Known, LeaderSlotClaim, PromiseStore, Promised, RecordError, Recorded,
-        RecordedBatch, StoreError, Tower, VoteDecision, VoteKind,
+        Batch, Cast, Claim, Known, LeaderSlotClaim, PromiseStore, PromisedTowerVote, RecordError, Recorded,
+        RecordedBatch, StoreError, Tower, TowerVoteDecision, TowerVoteKind, VoteDecision,
     },
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
     tandem_vote::{Decision, DecisionKind},
@@ -76,7 +76,7 @@ pub enum StoreResult {
     /// Answers a write. `newest_vote` is the highest slot in the vote history after it.
     Written { batch: Result<RecordedBatch, RecordError>, newest_vote: Option<Slot> },
     /// Answers a Tower vote.
-    TowerVote(Result<Promised, RecordError>),
+    TowerVote(Result<PromisedTowerVote, RecordError>),
     /// Holds the vote history that binds the owner of `term`.
     HistoryOpened { term: Term, recorded: Recorded },
     /// This machine owns the identity now.
@@ -141,7 +141,7 @@ impl StoreWorker {
             // The request may be for a term that has ended since.
             Task::OpenHistory { term, floor } => match self.store().filter(|store| store.term() == Some(term)) {
                 Some(store) => store
-                    .open_ballots(floor)
+                    .open_history(floor)
                     .map_or_else(StoreResult::Failed, |recorded| StoreResult::HistoryOpened { term, recorded }),
                 None => StoreResult::Done,
             },
@@ -156,11 +156,11 @@ impl StoreWorker {
             return Err(not_open());
         };
         let identity = open.identity;
-        let decision = |VoteCasts { casts, root }| BallotDecision { identity, vote_account, ballots: casts, root };
+        let decision = |VoteCasts { casts, root }| VoteDecision { identity, vote_account, votes: casts, root };
         open.store.record_batch(Batch { leader_slots, decisions: votes.into_iter().map(decision).collect() })
     }
 
-    fn record_tower_vote(&mut self, decision: &Decision) -> Result<Promised, RecordError> {
+    fn record_tower_vote(&mut self, decision: &Decision) -> Result<PromisedTowerVote, RecordError> {
         let (Some(open), Some(vote_account)) = (&mut self.open, self.setup.vote_account) else {
             return Err(not_open());
         };
@@ -216,13 +216,13 @@ fn not_open() -> RecordError {
 
 /// Converts the voter's decision into the store's type. The two crates share no type, so that one mistake cannot pass
 /// both checks.
-fn tower_decision(decision: &Decision, identity: Pubkey, vote_account: Pubkey) -> VoteDecision {
-    VoteDecision {
+fn tower_decision(decision: &Decision, identity: Pubkey, vote_account: Pubkey) -> TowerVoteDecision {
+    TowerVoteDecision {
         identity,
         vote_account,
         kind: match decision.kind {
-            DecisionKind::Vote => VoteKind::Vote,
-            DecisionKind::Refresh => VoteKind::Refresh,
+            DecisionKind::Vote => TowerVoteKind::Vote,
+            DecisionKind::Refresh => TowerVoteKind::Refresh,
         },
         slot: decision.slot,
         hash: decision.hash,

@@ -2,7 +2,7 @@
 //! Tower BFT, and the wiring decides once which voter reads them.
 
 use {
-    tandem_identity::SignedBallots,
+    tandem_identity::SignedVotes,
     tandem_tower_storage::Recorded,
     tandem_types::{Pubkey, Slot, Term},
     tandem_vote::Adopted,
@@ -32,7 +32,7 @@ pub enum VoterInput {
     /// Holds the vote history that the Alpenglow voter has asked the store for.
     HistoryOpened { term: Term, recorded: Recorded },
     /// Holds our own Alpenglow votes after they were sent. Only then may the voter's pool count them.
-    Signed(SignedBallots),
+    Signed(SignedVotes),
 }
 
 /// Describes a new term to the voter.

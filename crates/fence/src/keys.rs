@@ -175,22 +175,22 @@ impl Keys {
         format!("{}log/", self.prefix)
     }
 
-    /// The head of the vote account's ballots. Not the identity's: what was said binds whoever speaks for the account next.
-    pub fn ballots(&self) -> String {
-        format!("{}/head", self.ballots_of())
+    /// The head of the vote account's votes. Not the identity's: what was said binds whoever speaks for the account next.
+    pub fn votes(&self) -> String {
+        format!("{}/head", self.votes_of())
     }
 
     /// What the keys of its windows begin with.
-    pub fn ballot_windows(&self) -> String {
-        format!("{}/window/", self.ballots_of())
+    pub fn vote_windows(&self) -> String {
+        format!("{}/window/", self.votes_of())
     }
 
     /// Padded, so that the order of keys is the order of windows.
-    pub fn ballot_window(&self, number: u64) -> String {
-        format!("{}{number:020}", self.ballot_windows())
+    pub fn vote_window(&self, number: u64) -> String {
+        format!("{}{number:020}", self.vote_windows())
     }
 
-    fn ballots_of(&self) -> String {
+    fn votes_of(&self) -> String {
         match self.account() {
             Some((_, account)) => format!("{account}/{}", self.in_chain("ballots")),
             // A rehearsal's.
@@ -244,23 +244,21 @@ mod tests {
         assert_eq!(after.before().map(|(who, keys)| (who, keys.owner())), Some((a, keys(&a).owner())));
         assert!(after.before().unwrap().1.agave().is_some(), "an agave node may have voted under it");
         assert_eq!(after.rehearsal_of(&a).account(), None, "a rehearsal speaks for nobody");
-        assert_eq!(keys(&a).ballots(), keys(&b).ballots(), "what was said under one identity binds the next");
-        assert_ne!(after.rehearsal_of(&a).ballots(), after.ballots());
-        assert!(
-            after.ballot_window(9) < after.ballot_window(10) && !after.ballots().starts_with(&after.ballot_windows())
-        );
+        assert_eq!(keys(&a).votes(), keys(&b).votes(), "what was said under one identity binds the next");
+        assert_ne!(after.rehearsal_of(&a).votes(), after.votes());
+        assert!(after.vote_window(9) < after.vote_window(10) && !after.votes().starts_with(&after.vote_windows()));
         assert_eq!(after.after(None).before(), None);
     }
 
     #[test]
-    fn each_chain_has_its_own_ballots_and_blocks_and_one_owner() {
+    fn each_chain_has_its_own_votes_and_blocks_and_one_owner() {
         let key = |byte| Pubkey::new_from_array([byte; 32]);
         let keys = Keys::new(&Hash::default(), &key(2)).for_account(&key(9));
         let forked = keys.clone().of_chain(ChainKey { fork: Some(77), shred_version: None });
         let repeated = keys.clone().of_chain(ChainKey { fork: Some(77), shred_version: Some(5) });
-        assert!(repeated.ballots().contains("/ballots@77-5/") && repeated.window().ends_with("/window@77-5"));
-        assert!(keys.window() != forked.window() && keys.ballot_window(3) != forked.ballot_window(3));
-        assert!(!forked.ballots().starts_with(&keys.ballot_windows()) && forked.ballots().contains("/ballots@77/"));
+        assert!(repeated.votes().contains("/ballots@77-5/") && repeated.window().ends_with("/window@77-5"));
+        assert!(keys.window() != forked.window() && keys.vote_window(3) != forked.vote_window(3));
+        assert!(!forked.votes().starts_with(&keys.vote_windows()) && forked.votes().contains("/ballots@77/"));
         assert_eq!((keys.owner(), keys.account()), (forked.owner(), forked.account()));
         assert_eq!(forked.of_chain(ChainKey::default()), keys);
     }

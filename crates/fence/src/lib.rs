@@ -7,12 +7,12 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod agave_keys;
-pub mod ballots;
 pub mod hints;
 pub mod keys;
 pub mod kv;
 pub mod memory;
 pub mod protocol;
 pub mod records;
+pub mod votes;
 
 pub use keys::Keys;

@@ -11,7 +11,7 @@
 //!   claim       owner, account == what was read           owner(term+1), account, log;  read tower, window
 //!   vote        owner, account == my claim, tower == mine tower
 //!   slot        owner, account == my claim, window == mine window (W only up)
-//!   ballots     owner, account == my claim, head == mine   head, windows of ballots (see `ballots.rs`)
+//!   votes     owner, account == my claim, head == mine   head, windows of votes (see `votes.rs`)
 //!   release     owner == my claim                         owner(released), log
 //!   intent      owner == what was read                    intent
 //! ```
@@ -24,32 +24,32 @@
 //! With agave's keys kept in step (see `agave_keys.rs`) a claim also puts its instance there, every write of the owner
 //! also compares it, and a vote's tower goes into both places.
 
-mod ballots;
 #[cfg(test)]
 mod cases;
 mod claim;
 mod hints;
 mod reads;
 mod succession;
-mod vote;
+mod votes;
 mod wish;
+mod writes;
 
 pub use {
-    ballots::{BallotView, CloseBallots, LookAtBallots, ReadBallotHead, ReadBallots, RecordBallots, WINDOWS_MAX},
     claim::{Claim, ClaimOutcome, ClaimRequest, Claimed, Found, Release},
     hints::{Announce, DropTower, Forget, Pulse, ReadNotes, ReadPulse, SetHold},
     succession::{Before, Succession},
-    vote::{Beat, ClaimLeaderSlot, RecordVote},
+    votes::{CloseSlots, HistoryView, InspectHistory, ReadHistory, ReadHistoryHead, RecordVotes, WINDOWS_MAX},
     wish::{IntentOutcome, ReadAll, ReadLogs, WriteIntent},
+    writes::{Beat, ClaimLeaderSlot, RecordTowerVote},
 };
 
 use {
     crate::{
         agave_keys::{AgaveView, is_ours, true_owner},
-        ballots::BallotHead,
         keys::Keys,
         kv::{Compare, KeyValue, KvError, Op, Revision, Txn, TxnReply},
         records::{AccountRecord, BadRecord, IntentRecord, OwnerRecord, WindowRecord},
+        votes::HistoryHead,
     },
     reads::{Reads, raw, record},
     tandem_types::{InstanceId, Pubkey, Slot, Term},
@@ -71,7 +71,7 @@ pub struct StoreView {
     pub window: Option<Versioned<WindowRecord>>,
     pub intent: Option<Versioned<IntentRecord>>,
     /// What the vote account said under Alpenglow.
-    pub ballots: Option<Versioned<BallotHead>>,
+    pub votes: Option<Versioned<HistoryHead>>,
     /// None: agave's keys are not kept in step.
     pub agave: Option<AgaveView>,
     /// Who speaks for the vote account; nothing also where the keys name none.
@@ -101,7 +101,7 @@ impl StoreView {
             tower: None,
             window: None,
             intent: None,
-            ballots: None,
+            votes: None,
             agave: None,
             account: None,
             before: None,
@@ -307,7 +307,7 @@ fn unchanged(key: String, mod_revision: Revision) -> Compare {
 
 /// Reads everything: the `otherwise` branch of each write, so that a refusal explains itself.
 fn get_all(keys: &Keys) -> Vec<Op> {
-    let keys_of_all = [keys.owner(), keys.tower(), keys.window(), keys.intent(), keys.ballots(), keys.alive()];
+    let keys_of_all = [keys.owner(), keys.tower(), keys.window(), keys.intent(), keys.votes(), keys.alive()];
     let mut reads: Vec<Op> = keys_of_all.into_iter().map(get).collect();
     if let Some(agave) = keys.agave() {
         reads.extend([get(agave.instance.clone()), get(agave.tower.clone())]);
@@ -356,7 +356,7 @@ fn owned(keys: &Keys, fence: &Fence) -> Vec<Compare> {
 fn view_of(shape: Shape, reply: &TxnReply) -> Result<StoreView, Fault> {
     let mut reads = Reads(reply.reads.iter());
     let [owner, tower, window] = [reads.next()?, reads.next()?, reads.next()?];
-    let [intent, ballots, alive] = [reads.next()?, reads.next()?, reads.next()?];
+    let [intent, votes, alive] = [reads.next()?, reads.next()?, reads.next()?];
     let agave = if shape.mirrored { Some(reads.agave()?) } else { None };
     let account = if shape.account.is_some() { record(reads.next()?)? } else { None };
     let before = match (shape.account, shape.before) {
@@ -371,7 +371,7 @@ fn view_of(shape: Shape, reply: &TxnReply) -> Result<StoreView, Fault> {
         window: record(window)?,
         // A hint: what cannot be read is no wish, and no reason to distrust the store.
         intent: record(intent).ok().flatten(),
-        ballots: record(ballots)?,
+        votes: record(votes)?,
         agave,
         account,
         before,

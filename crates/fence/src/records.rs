@@ -63,7 +63,7 @@ pub struct AccountRecord {
     /// replaces it by one of the identity's own.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub tower_of: Option<Pubkey>,
-    /// The last hard fork of each chain in which it was claimed, in that order. The first one's ballots have the keys without a fork.
+    /// The last hard fork of each chain in which it was claimed, in that order. The first one's votes have the keys without a fork.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forks: Vec<Option<Slot>>,
     /// The same chains in more detail. An older version drops this field when it claims. That is correct, because it

@@ -24,7 +24,7 @@ pub struct Genesis {
 }
 
 impl Genesis {
-    /// Whether votes were never anything else than ballots. Other clusters have moved to Alpenglow, or will.
+    /// Whether votes were never anything else tha votes. Other clusters have moved to Alpenglow, or will.
     pub fn begins_with_alpenglow(&self) -> bool {
         self.config.accounts.contains_key(&agave_feature_set::alpenglow::id())
     }

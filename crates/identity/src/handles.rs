@@ -2,10 +2,10 @@
 //! locks, unlocks and exchanges keys, is for the role shell and for operators' commands.
 
 use {
-    crate::{BallotVoter, BlockSigner, HashedVotes, NodeKey, Permit, Refusal, SignedVote, Signing, Vault},
+    crate::{BlockSigner, HashedVotes, NodeKey, Permit, Refusal, SignedTowerVote, Signing, Vault, VoteSigner},
     std::sync::Arc,
-    tandem_bls::Ballot,
-    tandem_tower_storage::{LeaderSlotClaim, Promised, PromisedBallots, TowerSigner},
+    tandem_bls::Vote,
+    tandem_tower_storage::{LeaderSlotClaim, PromisedTowerVote, PromisedVotes, TowerSigner},
     tandem_types::{Keypair, Pubkey, Signature, Signer, Slot},
     tandem_wire::tower_file::SavedTower,
 };
@@ -47,29 +47,29 @@ impl Vault {
 
 impl VoteKeys {
     /// `authorized_voter` is who may vote for the account in the vote's epoch.
-    pub fn sign_vote(
+    pub fn sign_tower_vote(
         &self,
-        promised: Promised,
+        promised: PromisedTowerVote,
         permit: &Permit,
         authorized_voter: &Pubkey,
-    ) -> Result<SignedVote, Refusal> {
-        self.0.sign_vote(promised, permit, authorized_voter)
+    ) -> Result<SignedTowerVote, Refusal> {
+        self.0.sign_tower_vote(promised, permit, authorized_voter)
     }
 
     /// Prepares the signing of Alpenglow votes for the cluster with this shred version. It signs nothing.
-    pub fn hash_votes(&self, votes: impl Iterator<Item = Ballot>, shred_version: u16) -> HashedVotes {
+    pub fn hash_votes(&self, votes: impl Iterator<Item = Vote>, shred_version: u16) -> HashedVotes {
         self.0.hash_votes(votes, shred_version)
     }
 
     /// Signs recorded Alpenglow votes. `voter_of` names the key for a slot. A vote that `hashed` lacks is hashed now.
-    pub fn sign_ballots(
+    pub fn sign_votes(
         &self,
-        promised: &PromisedBallots,
+        promised: &PromisedVotes,
         permit: &Permit,
-        voter_of: impl FnMut(Slot) -> Option<BallotVoter>,
+        voter_of: impl FnMut(Slot) -> Option<VoteSigner>,
         hashed: &HashedVotes,
     ) -> Result<Signing, Refusal> {
-        self.0.sign_ballots(promised, permit, voter_of, hashed)
+        self.0.sign_votes(promised, permit, voter_of, hashed)
     }
 
     /// The key this node stands by under.

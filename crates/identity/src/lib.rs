@@ -1,12 +1,11 @@
 //! The keys, and the few things that may be signed with them.
 //! Owns: every secret key of the node; the permit that locks them at once; key files.   Never knows: what a good vote is.
-//! In: `Promised`, `PromisedBallots`, `LeaderSlotClaim`, gossip and repair messages.  Out: `SignedVote`, `SignedBallots`, signatures.  Invariant: no vote, no ballot and no block root is signed without its promise under a live permit.
-//! Read first: `handles.rs` (who may sign what), `vote.rs` (the one constructor of `SignedVote`), `block.rs`, then `permit.rs` and `vault.rs`.
+//! In: `PromisedTowerVote`, `PromisedVotes`, `LeaderSlotClaim`, gossip and repair messages.  Out: `SignedTowerVote`, `SignedVotes`, signatures.  Invariant: no vote, no vote and no block root is signed without its promise under a live permit.
+//! Read first: `handles.rs` (who may sign what), `tower_vote.rs` (the one constructor of `SignedTowerVote`), `block.rs`, then `permit.rs` and `vault.rs`.
 //! Must match: agave 4.4.0 replay_stage.rs:generate_vote_tx, solana-keypair's JSON files.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod ballot;
 mod block;
 mod handles;
 mod history;
@@ -17,11 +16,11 @@ mod permit;
 mod refusal;
 #[cfg(test)]
 mod tests;
+mod tower_vote;
 mod vault;
 mod vote;
 
 pub use {
-    ballot::{BallotVoter, HashedVotes, SignedBallots, Signing},
     block::BlockSigner,
     handles::{AuthorizedVoters, BlockKeys, Speaker, VoteKeys},
     history::signed_history,
@@ -29,6 +28,7 @@ pub use {
     node::NodeKey,
     permit::Permit,
     refusal::Refusal,
+    tower_vote::SignedTowerVote,
     vault::{HeldKey, Vault},
-    vote::SignedVote,
+    vote::{HashedVotes, SignedVotes, Signing, VoteSigner},
 };

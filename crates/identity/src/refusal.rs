@@ -20,7 +20,7 @@ pub enum Refusal {
     #[error(
         "no key here belongs to the BLS key that the vote account has for slot {0}: `validator doctor` says which does"
     )]
-    NoBallotKey(Slot),
+    NoBlsKey(Slot),
     #[error("slot {slot}: set {set} does not come after the sets signed before it (next is {next})")]
     SetSignedBefore { slot: Slot, set: u32, next: u32 },
     #[error("this is no TLS handshake")]

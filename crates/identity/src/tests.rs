@@ -8,15 +8,15 @@ use {
         sync::{Arc, Mutex},
         time::Duration,
     },
-    tandem_bls::{Ballot, BallotSecret},
+    tandem_bls::{BlsSecretKey, Vote},
     tandem_fence::{
         kv::{Kv, KvError, Txn, TxnReply},
         memory::Memory,
         records::Preference,
     },
     tandem_tower_storage::{
-        BallotDecision, Cast, ClaimRequest, LeaderSlotClaim, Limits, Opening, PromiseStore, Promised, SystemPace,
-        Tower, TowerSigner, VoteDecision, VoteKind,
+        Cast, ClaimRequest, LeaderSlotClaim, Limits, Opening, PromiseStore, PromisedTowerVote, SystemPace, Tower,
+        TowerSigner, TowerVoteDecision, TowerVoteKind, VoteDecision,
     },
     tandem_types::{
         BlockId, Hash, InstanceId, Keypair, Pubkey, Signer, Slot, Term, UnixMillis, VersionedTransaction,
@@ -88,11 +88,11 @@ fn store(term: u64) -> PromiseStore {
     store
 }
 
-fn promised(store: &mut PromiseStore, slot: Slot, switch: bool) -> Promised {
-    let decision = VoteDecision {
+fn promised(store: &mut PromiseStore, slot: Slot, switch: bool) -> PromisedTowerVote {
+    let decision = TowerVoteDecision {
         identity: key(IDENTITY).pubkey(),
         vote_account: key(9).pubkey(),
-        kind: VoteKind::Vote,
+        kind: TowerVoteKind::Vote,
         slot,
         hash: Hash::new_from_array([7; 32]),
         block_id: Hash::new_from_array([8; 32]),
@@ -119,7 +119,7 @@ fn a_promised_vote_becomes_agaves_transaction() {
     let (identity, voter) = (key(IDENTITY).pubkey(), key(VOTER).pubkey());
     for (slot, switch, authorized) in [(5, false, voter), (50, true, voter), (500, false, identity)] {
         let mut store = store(1);
-        let vote = vault.sign_vote(promised(&mut store, slot, switch), &permit, &authorized).unwrap();
+        let vote = vault.sign_tower_vote(promised(&mut store, slot, switch), &permit, &authorized).unwrap();
         assert_eq!((vote.slot(), vote.term()), (slot, Term(1)));
         let transaction: VersionedTransaction = bincode::deserialize(&vote.bytes()).unwrap();
         assert_eq!(&transaction, vote.transaction());
@@ -151,30 +151,30 @@ fn a_promised_vote_becomes_agaves_transaction() {
 }
 
 #[test]
-fn promised_ballots_are_signed_with_the_voters_derived_key() {
+fn promised_votes_are_signed_with_the_voters_derived_key() {
     let vault = Arc::new(vault());
     let (identity, voter) = (key(IDENTITY).pubkey(), key(VOTER).pubkey());
     let permit = vault.unlock(Term(1));
     let mut store = store(1);
-    store.open_ballots(7).unwrap();
-    let ballots = [Ballot::Notarize { slot: 8, block: BlockId::default() }, Ballot::Finalize { slot: 8 }];
-    let decision = BallotDecision {
+    store.open_history(7).unwrap();
+    let votes = [Vote::Notarize { slot: 8, block: BlockId::default() }, Vote::Finalize { slot: 8 }];
+    let decision = VoteDecision {
         identity,
         vote_account: key(9).pubkey(),
-        ballots: ballots.map(|ballot| Cast { ballot, parent: None }).to_vec(),
+        votes: votes.map(|vote| Cast { vote, parent: None }).to_vec(),
         root: 0,
     };
-    let promised = store.record_ballots(decision).unwrap();
-    let hashed = vault.hash_votes(promised.ballots().iter().copied(), 3);
+    let promised = store.record_votes(decision).unwrap();
+    let hashed = vault.hash_votes(promised.votes().iter().copied(), 3);
     let Signing { signed, unsigned } =
-        vault.vote_keys().sign_ballots(&promised, &permit, |_| Some(BallotVoter::Authorized(voter)), &hashed).unwrap();
+        vault.vote_keys().sign_votes(&promised, &permit, |_| Some(VoteSigner::Authorized(voter)), &hashed).unwrap();
     assert_eq!(unsigned, []);
-    let secret = BallotSecret::derive(&key(VOTER)).unwrap();
-    assert_eq!(signed.ballots(), ballots.map(|ballot| (ballot, secret.sign(ballot, 3))));
+    let secret = BlsSecretKey::derive(&key(VOTER)).unwrap();
+    assert_eq!(signed.votes(), votes.map(|vote| (vote, secret.sign(vote, 3))));
     assert_eq!(signed.at(), promised.at());
     let unsigned = |voter: Option<Pubkey>| {
-        let voter = voter.map(BallotVoter::Authorized);
-        vault.sign_ballots(&promised, &permit, |_| voter, &unhashed()).unwrap().unsigned
+        let voter = voter.map(VoteSigner::Authorized);
+        vault.sign_votes(&promised, &permit, |_| voter, &unhashed()).unwrap().unsigned
     };
     let stranger = key(77).pubkey();
     assert_eq!(unsigned(Some(stranger)), [(8, Refusal::NoVoterKey(stranger)); 2]);
@@ -183,54 +183,54 @@ fn promised_ballots_are_signed_with_the_voters_derived_key() {
     assert_eq!(unsigned(Some(voter)), [(8, Refusal::NoVoterKey(voter)); 2], "taken away");
     vault.lock();
     assert_eq!(
-        vault.sign_ballots(&promised, &permit, |_| Some(BallotVoter::Authorized(voter)), &unhashed()),
+        vault.sign_votes(&promised, &permit, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
         Err(Refusal::Locked)
     );
     let later = vault.unlock(Term(2));
     assert!(matches!(
-        vault.sign_ballots(&promised, &later, |_| Some(BallotVoter::Authorized(voter)), &unhashed()),
+        vault.sign_votes(&promised, &later, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
         Err(Refusal::OtherTerm { .. })
     ));
 }
 
 /// `solana create-vote-account` derives the BLS key from the identity, also where it names another voter.
 #[test]
-fn ballots_are_signed_with_the_key_that_they_are_checked_with() {
+fn votes_are_signed_with_the_key_that_they_are_checked_with() {
     let vault = vault();
     let permit = vault.unlock(Term(1));
     let mut store = store(1);
-    store.open_ballots(7).unwrap();
-    let ballot = Ballot::Skip { slot: 8 };
+    store.open_history(7).unwrap();
+    let vote = Vote::Skip { slot: 8 };
     let (identity, vote_account) = (key(IDENTITY).pubkey(), key(9).pubkey());
-    let ballots = vec![Cast { ballot, parent: None }];
-    let promised = store.record_ballots(BallotDecision { identity, vote_account, ballots, root: 0 }).unwrap();
+    let votes = vec![Cast { vote, parent: None }];
+    let promised = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
     for whose in [IDENTITY, VOTER] {
-        let secret = BallotSecret::derive(&key(whose)).unwrap();
-        let voter = Some(BallotVoter::Key(secret.public_key()));
-        let signed = vault.sign_ballots(&promised, &permit, |_| voter, &unhashed()).unwrap().signed;
-        assert_eq!(signed.ballots(), [(ballot, secret.sign(ballot, 3))]);
+        let secret = BlsSecretKey::derive(&key(whose)).unwrap();
+        let voter = Some(VoteSigner::Key(secret.public_key()));
+        let signed = vault.sign_votes(&promised, &permit, |_| voter, &unhashed()).unwrap().signed;
+        assert_eq!(signed.votes(), [(vote, secret.sign(vote, 3))]);
     }
-    let foreign = BallotSecret::derive(&key(77)).unwrap().public_key();
-    assert!(!vault.holds_ballot_key(&foreign));
-    let signing = vault.sign_ballots(&promised, &permit, |_| Some(BallotVoter::Key(foreign)), &unhashed()).unwrap();
-    assert!(signing.signed.is_empty() && signing.unsigned == [(8, Refusal::NoBallotKey(8))], "{signing:?}");
+    let foreign = BlsSecretKey::derive(&key(77)).unwrap().public_key();
+    assert!(!vault.holds_bls_key(&foreign));
+    let signing = vault.sign_votes(&promised, &permit, |_| Some(VoteSigner::Key(foreign)), &unhashed()).unwrap();
+    assert!(signing.signed.is_empty() && signing.unsigned == [(8, Refusal::NoBlsKey(8))], "{signing:?}");
     vault.remove_voters();
-    assert!(!vault.holds_ballot_key(&BallotSecret::derive(&key(IDENTITY)).unwrap().public_key()), "taken away");
+    assert!(!vault.holds_bls_key(&BlsSecretKey::derive(&key(IDENTITY)).unwrap().public_key()), "taken away");
 }
 
 #[test]
-fn a_ballot_whose_voter_is_missing_does_not_keep_back_the_others() {
+fn a_vote_whose_voter_is_missing_does_not_keep_back_the_others() {
     let vault = vault();
     let permit = vault.unlock(Term(1));
     let mut store = store(1);
-    store.open_ballots(7).unwrap();
-    let ballots = (8..=9).map(|slot| Cast { ballot: Ballot::Skip { slot }, parent: None }).collect();
+    store.open_history(7).unwrap();
+    let votes = (8..=9).map(|slot| Cast { vote: Vote::Skip { slot }, parent: None }).collect();
     let (identity, vote_account) = (key(IDENTITY).pubkey(), key(9).pubkey());
-    let promised = store.record_ballots(BallotDecision { identity, vote_account, ballots, root: 0 }).unwrap();
+    let promised = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
     let (here, elsewhere) = (key(VOTER).pubkey(), key(77).pubkey());
-    let voter_of = |slot| Some(BallotVoter::Authorized(if slot == 8 { elsewhere } else { here }));
-    let Signing { signed, unsigned } = vault.sign_ballots(&promised, &permit, voter_of, &unhashed()).unwrap();
-    assert_eq!(signed.ballots().iter().map(|(ballot, _)| *ballot).collect::<Vec<_>>(), [Ballot::Skip { slot: 9 }]);
+    let voter_of = |slot| Some(VoteSigner::Authorized(if slot == 8 { elsewhere } else { here }));
+    let Signing { signed, unsigned } = vault.sign_votes(&promised, &permit, voter_of, &unhashed()).unwrap();
+    assert_eq!(signed.votes().iter().map(|(vote, _)| *vote).collect::<Vec<_>>(), [Vote::Skip { slot: 9 }]);
     assert_eq!(unsigned, [(8, Refusal::NoVoterKey(elsewhere))]);
 }
 
@@ -247,7 +247,7 @@ fn a_lock_ends_every_permit_at_once() {
 
     vault.lock();
     assert!(!permit.valid() && !copy.valid() && !vault.is_unlocked());
-    assert_eq!(vault.sign_vote(promised(&mut store, 5, false), &copy, &voter), Err(Refusal::Locked));
+    assert_eq!(vault.sign_tower_vote(promised(&mut store, 5, false), &copy, &voter), Err(Refusal::Locked));
     assert_eq!(block.sign_shred_root(32, &Hash::default()), Err(Refusal::Locked));
     assert_eq!(vault.block_signer(claimed(&mut store, 8), &permit).err(), Some(Refusal::Locked));
 
@@ -268,10 +268,10 @@ fn a_promise_of_another_term_is_not_signed() {
     let permit = vault.unlock(Term(2));
     let refusal = Refusal::OtherTerm { promised: Term(1), permitted: Term(2) };
     let mut old = store(1);
-    assert_eq!(vault.sign_vote(promised(&mut old, 5, false), &permit, &key(VOTER).pubkey()), Err(refusal));
+    assert_eq!(vault.sign_tower_vote(promised(&mut old, 5, false), &permit, &key(VOTER).pubkey()), Err(refusal));
     assert_eq!(vault.block_signer(claimed(&mut old, 5), &permit).err(), Some(refusal));
     let mut new = store(2);
-    assert!(vault.sign_vote(promised(&mut new, 5, false), &permit, &key(VOTER).pubkey()).is_ok());
+    assert!(vault.sign_tower_vote(promised(&mut new, 5, false), &permit, &key(VOTER).pubkey()).is_ok());
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn without_the_key_nothing_is_signed() {
     let without = Vault::new(key(STANDBY));
     let permit = without.unlock(Term(1));
     let (identity, voter) = (key(IDENTITY).pubkey(), key(VOTER).pubkey());
-    let refused = without.sign_vote(promised(&mut store, 5, false), &permit, &voter);
+    let refused = without.sign_tower_vote(promised(&mut store, 5, false), &permit, &voter);
     assert_eq!(refused, Err(Refusal::NoIdentityKey(identity)));
     assert_eq!(without.block_signer(claimed(&mut store, 5), &permit).err(), Some(Refusal::NoIdentityKey(identity)));
     assert_eq!(without.speak_as_identity(&identity), Err(Refusal::NoIdentityKey(identity)));
@@ -289,7 +289,7 @@ fn without_the_key_nothing_is_signed() {
     let vault = vault();
     let permit = vault.unlock(Term(1));
     vault.remove_voters();
-    let refused = vault.sign_vote(promised(&mut store, 50, false), &permit, &voter);
+    let refused = vault.sign_tower_vote(promised(&mut store, 50, false), &permit, &voter);
     assert_eq!(refused, Err(Refusal::NoVoterKey(voter)));
     assert!(!vault.holds_voter(&voter) && !vault.holds_voter(&identity), "all are removed");
     vault.hold_identity(key(IDENTITY));
@@ -374,7 +374,7 @@ fn each_handle_signs_what_it_is_for_and_nothing_else() {
     assert_eq!(node.sign_sent_on(&identity, &root), Err(Refusal::OwnBlock), "that would be a leader's signature");
 
     let permit = vault.unlock(Term(1));
-    let vote = vault.vote_keys().sign_vote(promised(&mut store(1), 5, false), &permit, &identity).unwrap();
+    let vote = vault.vote_keys().sign_tower_vote(promised(&mut store(1), 5, false), &permit, &identity).unwrap();
     assert!(node.sign_handshake(&tls()).is_ok());
     for bad in [vote.transaction().message.serialize(), vec![], vec![5; 32], vec![b' '; 100]] {
         assert_eq!(node.sign_handshake(&bad), Err(Refusal::NotAHandshake), "{bad:?}");

@@ -36,7 +36,7 @@ pub struct Vault {
     /// Under which of the first two gossip, repair and TLS speak.
     speaker: ArcSwap<SecretKey>,
     gate: Gate,
-    pub(crate) leaves_ballots_blank: bool,
+    pub(crate) leaves_votes_blank: bool,
 }
 
 impl Vault {
@@ -51,14 +51,14 @@ impl Vault {
             voters: ArcSwap::default(),
             identity_votes: AtomicBool::new(true),
             gate: Gate::default(),
-            leaves_ballots_blank: false,
+            leaves_votes_blank: false,
         }
     }
 
-    /// For the simulator, where nobody reads a ballot's signature and making it costs more than all else: it refuses what any other refuses, and
+    /// For the simulator, where nobody reads a vote's signature and making it costs more than all else: it refuses what any other refuses, and
     /// gives zeros where that would sign.
-    pub fn with_blank_ballots(standby: Keypair) -> Self {
-        Self { leaves_ballots_blank: true, ..Self::new(standby) }
+    pub fn with_blank_votes(standby: Keypair) -> Self {
+        Self { leaves_votes_blank: true, ..Self::new(standby) }
     }
 
     /// Takes in the contested identity's key: at start, or with `set-identity`. Holding it gives no right to sign.

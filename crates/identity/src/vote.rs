@@ -1,98 +1,110 @@
-//! Vote transactions. [`SignedVote`] has private fields and one constructor, and that takes a `Promised`: there is no
-//! other way to a vote signature in this program.
+//! Votes of Alpenglow. [`SignedVotes`] has private fields and one constructor, and that takes `PromisedVotes`: there is no other way to a
+//! vote's signature in this program.
 
 use {
-    crate::{permit::Permit, refusal::Refusal, vault::Vault},
-    solana_instruction::Instruction,
-    solana_message::Message,
-    solana_transaction::Transaction,
-    solana_vote_interface::{
-        instruction::{tower_sync, tower_sync_switch},
-        state::{Lockout, TowerSync},
-    },
-    tandem_tower_storage::{Promised, PromisedAt, VoteDecision},
-    tandem_types::{Hash, Pubkey, Signature, Signer, Slot, Term, VersionedTransaction},
+    crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Vault},
+    std::{collections::BTreeMap, sync::Arc},
+    tandem_bls::{HashedVote, Vote},
+    tandem_tower_storage::{PromisedAt, PromisedVotes},
+    tandem_types::{Pubkey, Slot},
 };
 
-/// A vote that may be sent.
+/// By what the key is known that signs a vote account's votes in some slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum VoteSigner {
+    /// The BLS key that the slot's epoch counts the account by. It may be that of an earlier voter, or of the identity: others look at nothing else.
+    Key([u8; 48]),
+    /// Nobody counts the account then. This is who may vote for it.
+    Authorized(Pubkey),
+}
+
+/// Votes that may be sent, and counted by ourselves.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SignedVote {
-    transaction: VersionedTransaction,
-    slot: Slot,
+pub struct SignedVotes {
+    votes: Vec<(Vote, [u8; 192])>,
     at: PromisedAt,
 }
 
-impl SignedVote {
-    pub fn transaction(&self) -> &VersionedTransaction {
-        &self.transaction
+impl SignedVotes {
+    /// Each with its signature.
+    pub fn votes(&self) -> &[(Vote, [u8; 192])] {
+        &self.votes
     }
 
-    pub fn into_transaction(self) -> VersionedTransaction {
-        self.transaction
-    }
-
-    pub fn signature(&self) -> Signature {
-        self.transaction.signatures.first().copied().unwrap_or_default()
-    }
-
-    pub fn slot(&self) -> Slot {
-        self.slot
-    }
-
-    pub fn term(&self) -> Term {
-        self.at.term
-    }
-
-    /// Where its promise stands.
+    /// Where their promise stands.
     pub fn at(&self) -> PromisedAt {
         self.at
     }
 
-    /// As it goes over the wire.
-    pub fn bytes(&self) -> Vec<u8> {
-        bincode::serialize(&self.transaction).expect("invariant: a transaction of our own making serializes")
+    /// Whether none of the promised ones could be signed.
+    pub fn is_empty(&self) -> bool {
+        self.votes.is_empty()
     }
 }
+
+/// The account may have another voter in each epoch: a slot whose key is missing does not keep back the others.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Signing {
+    pub signed: SignedVotes,
+    pub unsigned: Vec<(Slot, Refusal)>,
+}
+
+/// Holds the hashes of votes that are about to be signed. They take no key, so they can be made during the write.
+pub struct HashedVotes {
+    votes: BTreeMap<Vote, HashedVote>,
+    shred_version: u16,
+}
+
+/// Hashing more votes than this could take longer than the write, and would delay the first vote of the batch.
+const HASHED_AHEAD_MAX: usize = 8;
 
 impl Vault {
-    pub(crate) fn sign_vote(
-        &self,
-        promised: Promised,
-        permit: &Permit,
-        authorized_voter: &Pubkey,
-    ) -> Result<SignedVote, Refusal> {
-        permit.admits(promised.term())?;
-        let decision = promised.decision();
-        let identity = self.identity_key(&decision.identity)?;
-        let voter = self.voter(authorized_voter)?;
-        // A legacy message: fee payer first, then the voter if it is another key (replay_stage.rs:generate_vote_tx).
-        let instruction = instruction(decision, authorized_voter);
-        let message = Message::new_with_blockhash(&[instruction], Some(&decision.identity), &decision.recent_blockhash);
-        let bytes = message.serialize();
-        let signers = message.account_keys.iter().take(usize::from(message.header.num_required_signatures));
-        let signatures = signers
-            .map(|signer| if *signer == decision.identity { &identity } else { &voter })
-            .map(|key| key.sign_message(&bytes))
-            .collect();
-        let transaction = VersionedTransaction::from(Transaction { signatures, message });
-        Ok(SignedVote { transaction, slot: decision.slot, at: promised.at() })
+    pub(crate) fn hash_votes(&self, votes: impl Iterator<Item = Vote>, shred_version: u16) -> HashedVotes {
+        let votes = votes.take(if self.leaves_votes_blank { 0 } else { HASHED_AHEAD_MAX });
+        HashedVotes { votes: votes.map(|vote| (vote, HashedVote::new(vote, shred_version))).collect(), shred_version }
     }
-}
 
-fn instruction(decision: &VoteDecision, voter: &Pubkey) -> Instruction {
-    let lockout = |(slot, count): &(Slot, u32)| Lockout::new_with_confirmation_count(*slot, *count);
-    let sync = TowerSync {
-        lockouts: decision.tower.votes.iter().map(lockout).collect(),
-        root: decision.tower.root,
-        hash: decision.hash,
-        timestamp: decision.timestamp,
-        block_id: decision.block_id,
-    };
-    let vote_account = &decision.vote_account;
-    if decision.switch {
-        // No cluster checks the proof; agave sends zeros.
-        tower_sync_switch(vote_account, voter, sync, Hash::default())
-    } else {
-        tower_sync(vote_account, voter, sync)
+    /// Whether votes can be signed here that are checked with this BLS key.
+    pub fn holds_bls_key(&self, public: &[u8; 48]) -> bool {
+        self.bls_key(public).is_some()
+    }
+
+    fn bls_key(&self, public: &[u8; 48]) -> Option<Arc<SecretKey>> {
+        let is_it = |key: &Arc<SecretKey>| key.bls_key().is_some_and(|secret| secret.public_key() == *public);
+        self.voting_keys().into_iter().find(is_it)
+    }
+
+    pub(crate) fn sign_votes(
+        &self,
+        promised: &PromisedVotes,
+        permit: &Permit,
+        mut voter_of: impl FnMut(Slot) -> Option<VoteSigner>,
+        hashed: &HashedVotes,
+    ) -> Result<Signing, Refusal> {
+        permit.admits(promised.term())?;
+        // A vote names nobody: who receives it goes by the connection, which is the identity's.
+        self.identity_key(promised.identity())?;
+        let mut sign = |vote: Vote| {
+            let voter = voter_of(vote.slot()).ok_or(Refusal::NoVoter(vote.slot()))?;
+            let (key, refusal) = match voter {
+                VoteSigner::Key(public) => (self.bls_key(&public), Refusal::NoBlsKey(vote.slot())),
+                VoteSigner::Authorized(voter) => (self.voter(&voter).ok(), Refusal::NoVoterKey(voter)),
+            };
+            let key = key.ok_or(refusal)?;
+            let secret = key.bls_key().ok_or(refusal)?;
+            Ok(match hashed.votes.get(&vote) {
+                _ if self.leaves_votes_blank => [0; 192],
+                Some(point) => secret.sign_hashed(point),
+                None => secret.sign(vote, hashed.shred_version),
+            })
+        };
+        let (mut votes, mut unsigned) = (Vec::new(), Vec::new());
+        for vote in promised.votes() {
+            match sign(*vote) {
+                Ok(signature) => votes.push((*vote, signature)),
+                Err(refusal) => unsigned.push((vote.slot(), refusal)),
+            }
+        }
+        Ok(Signing { signed: SignedVotes { votes, at: promised.at() }, unsigned })
     }
 }

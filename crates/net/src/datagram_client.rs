@@ -265,7 +265,7 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
     Ok(config)
 }
 
-/// Two ballots and some certificates a slot.
+/// Two votes and some certificates a slot.
 const QUEUE_MAX: usize = 1_024;
 /// For connections that were lost or failed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

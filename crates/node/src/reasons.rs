@@ -33,7 +33,7 @@ pub fn of_refusal(error: &RecordError) -> &'static str {
     match error {
         RecordError::NotOwner { .. } => "not_owner",
         RecordError::Violation(_) | RecordError::SlotNotAboveWatermark { .. } => "illegal",
-        RecordError::Contradicts(_) | RecordError::BallotsNotOpen => "illegal",
+        RecordError::Contradicts(_) | RecordError::HistoryNotOpen => "illegal",
         RecordError::TooManyOpenSlots { .. } => "root_missing",
         RecordError::WrongIdentity { .. } | RecordError::WrongVoteAccount { .. } => "wrong_account",
         RecordError::NoKey { .. } => "no_key",

@@ -40,13 +40,13 @@ impl ReleaseRecorder {
         }
     }
 
-    pub fn vote(&self, at: PromisedAt, transaction: &[u8]) -> Result<(), Failure> {
+    pub fn tower_vote(&self, at: PromisedAt, transaction: &[u8]) -> Result<(), Failure> {
         self.speak()?;
         self.write(RecordKind::Vote, at, transaction)
     }
 
     /// A vote of Alpenglow, as other voters get it.
-    pub fn ballot(&self, at: PromisedAt, message: &[u8]) -> Result<(), Failure> {
+    pub fn vote(&self, at: PromisedAt, message: &[u8]) -> Result<(), Failure> {
         self.speak()?;
         self.write(RecordKind::Ballot, at, message)
     }

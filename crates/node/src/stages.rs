@@ -1,7 +1,6 @@
 //! The shells: each owns its ends of links and the machines or stores behind them.
 
 pub mod accounts;
-pub mod ballots;
 pub mod courier;
 pub mod follow;
 pub mod gossip;
@@ -20,5 +19,6 @@ pub mod snapshots;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod tower;
 pub mod tpu;
-pub mod vote;
+pub mod votor;

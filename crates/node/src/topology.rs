@@ -9,8 +9,8 @@
 mod inputs;
 
 pub use inputs::{
-    BallotInput, Disagreed, GossipCommand, ProducerInput, RelayedMessage, RepairInput, ReplayInput, RoleInput,
-    ShredInput, SnapshotOrder, VerifiedTransaction, VoteInput,
+    ChainInput, Disagreed, GossipCommand, ProducerInput, RelayedMessage, RepairInput, ReplayInput, RoleInput,
+    ShredInput, SnapshotOrder, VerifiedTransaction, VotorInput,
 };
 
 use {
@@ -124,7 +124,7 @@ links! {
     replay: ReplayInput, 16_384 => replay;
     /// To be written; one at a time.
     roots: Arc<Bank>, 1 => roots;
-    vote: VoteInput, 8_192 => vote;
+    vote: ChainInput, 8_192 => vote;
     /// Is read by the Votor stage or by the Tower stage. Neither ever waits for room in another link.
     voter: VoterInput, 1_024 => voter;
     promise: PromiseInput, 256 => promise;
@@ -138,9 +138,9 @@ links! {
     tpu_packets: tandem_net::TpuPacket, 16_384 => tpu;
     /// From the network: votes over UDP.
     vote_packets: Packet, 8_192 => tpu;
-    /// From the network: ballots and certificates of Alpenglow. Six a slot of each voter.
+    /// From the network: votes and certificates of Alpenglow. Six a slot of each voter.
     ballot_packets: PeerDatagram, 16_384 => ballots;
-    ballots: BallotInput, 1_024 => ballots;
+    ballots: VotorInput, 1_024 => ballots;
     /// Votes and certificates from the other machine of the pair.
     relayed: RelayedMessage, 16_384 => ballots;
     /// From JSON-RPC, which tells the client when it is full.
@@ -153,14 +153,14 @@ links! {
 outs! {
     gossip writes GossipOut {
         /// Votes of others.
-        votes: Drops<VoteInput> => vote,
-        duplicates: Waits<VoteInput> => vote,
+        votes: Drops<ChainInput> => vote,
+        duplicates: Waits<ChainInput> => vote,
         /// Our identity elsewhere is told of again as long as it lives.
         role: Drops<RoleInput> => role,
     }
     shreds writes ShredsOut {
         gossip: Waits<GossipCommand> => gossip,
-        vote: Waits<VoteInput> => vote,
+        vote: Waits<ChainInput> => vote,
         /// What is not taken is kept, and offered again.
         progress: Drops<ReplayInput> => replay,
         /// Our own block was refused.
@@ -173,13 +173,13 @@ outs! {
     }
     replay writes ReplayOut {
         shreds: Waits<ShredInput> => shreds,
-        vote: Waits<VoteInput> => vote,
+        vote: Waits<ChainInput> => vote,
         /// Asked for again as long as it is missing.
         repair: Drops<RepairInput> => repair,
         /// A twin votes again with the next slot.
         role: Drops<RoleInput> => role,
-        ballots: Waits<BallotInput> => ballots,
-        certificates: Drops<BallotInput> => ballots,
+        ballots: Waits<VotorInput> => ballots,
+        certificates: Drops<VotorInput> => ballots,
         /// Each block once.
         producer: Owes<ProducerInput> => producer,
         /// There will be others.
@@ -217,7 +217,7 @@ outs! {
         replay: Waits<ReplayInput> => replay,
         shreds: Waits<ShredInput> => shreds,
         promise: Waits<PromiseInput> => promise,
-        ballots: Waits<BallotInput> => ballots,
+        ballots: Waits<VotorInput> => ballots,
         role: Owes<RoleInput> => role,
     }
     role writes RoleOut {
@@ -227,13 +227,13 @@ outs! {
         producer: Waits<ProducerInput> => producer,
     }
     tpu writes TpuOut {
-        votes: Drops<VoteInput> => vote,
+        votes: Drops<ChainInput> => vote,
         transactions: Drops<VerifiedTransaction> => transactions,
         role: Drops<RoleInput> => role,
     }
-    ballots writes BallotsOut {
+    ballots writes VotorOut {
         /// The next one will say more.
-        follower: Drops<VoteInput> => vote,
+        follower: Drops<ChainInput> => vote,
         /// A few for each slot.
         promise: Owes<PromiseInput> => promise,
         role: Owes<RoleInput> => role,

@@ -53,7 +53,7 @@ use {
     tandem_net::TpuIdentity,
     tandem_telemetry::logging,
     tandem_types::Keypair,
-    tandem_views::{OwnBallots, Views, VoteNews, influx},
+    tandem_views::{OwnVotes, Views, VoteNews, influx},
     tokio::sync::broadcast,
 };
 
@@ -123,8 +123,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         others_tip: AtomicU64::new(0),
         reach: Default::default(),
         own_vote_seen: AtomicU64::new(0),
-        own_votes: Default::default(),
-        own_ballots: OwnBallots::after(restarted.unwrap_or(0)),
+        own_tower_votes: Default::default(),
+        own_votes: OwnVotes::after(restarted.unwrap_or(0)),
         others_asked: Default::default(),
         has_certificate: Default::default(),
         peers: ArcSwap::from_pointee(Vec::new()),
@@ -204,7 +204,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     // The outside, once there is something behind it.
     let receivers = ports.receive(&writers, &views)?;
     let quic = ports.serve_quic(runtime.handle(), &tls, &views, &writers)?;
-    let ballots = ports.serve_ballots(runtime.handle(), &tls, &views, &writers)?;
+    let ballots = ports.serve_votor(runtime.handle(), &tls, &views, &writers)?;
     let echo = ports.serve_echo(runtime.handle(), (files.echo / 2).max(1), shred_version)?;
     let admin = AdminServer::start(
         &config.ledger,

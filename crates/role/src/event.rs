@@ -170,7 +170,7 @@ pub struct ChainStatus {
     /// It has been started a moment ago, and is still closing in on the tip.
     pub arrives: bool,
     /// The cluster votes by Alpenglow: what was said of a slot binds there alone, and for ever.
-    pub by_ballots: bool,
+    pub under_alpenglow: bool,
     /// And no block becomes final without this identity's: it has more than two fifths of the stake.
     pub is_indispensable: bool,
     /// The root or the confirmed block moved lately: what we replay is what two thirds of the stake vote for.
@@ -219,13 +219,13 @@ pub struct StoreFacts {
     pub owner: Option<OwnerRecord>,
     /// What a claim must compare.
     pub owner_revision: Revision,
-    /// A tower, or ballots under Alpenglow.
+    /// A tower, or votes under Alpenglow.
     pub has_record: bool,
     /// The vote account was claimed here before the cluster's last restart, which gave it a new record: this is its store, though that one be empty.
     pub has_earlier_chain: bool,
     /// The last vote on record; `None` also for a record without votes.
     pub last_vote: Option<Slot>,
-    /// The last vote, where the next one has to build on its block. Ballots do not, and many of them are for slots without one.
+    /// The last vote, where the next one has to build on its block. Votes do not, and many of them are for slots without one.
     pub builds_on: Option<Slot>,
     /// Up to which slot blocks were made, as far as this store knows.
     pub watermark: Option<Slot>,

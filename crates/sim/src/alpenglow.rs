@@ -1,16 +1,16 @@
 //! The cluster of Alpenglow around the machines: four other voters on the product's core (`crates/votor`), who are always there, and whose stores
-//! never fail. What they lead in is another matter (`leaders.rs`); the machines' own side is `ballots.rs`, and what must hold of it `record.rs`.
+//! never fail. What they lead in is another matter (`leaders.rs`); the machines' own side is `votes.rs`, and what must hold of it `record.rs`.
 //! Behind them there may be a fifth for a while: the machines' twin, which has the identity's keys and a record of its own.
 //!
-//! The machines need their BLS keys, as they do in a node, but leave their ballots blank. What they hear has one signature for all, and the others do without: to sign
+//! The machines need their BLS keys, as they do in a node, but leave their votes blank. What they hear has one signature for all, and the others do without: to sign
 //! costs more than all else here, and nobody forges any.
 
-mod ballots;
 mod leaders;
 mod losses;
 mod record;
+mod votes;
 
-pub use record::Ballots;
+pub use record::Votes;
 
 use {
     crate::{
@@ -25,7 +25,7 @@ use {
         sync::LazyLock,
         time::Duration,
     },
-    tandem_bls::{Ballot, BallotSecret, SignatureSum},
+    tandem_bls::{AggregateSignature, BlsSecretKey, Vote},
     tandem_types::{BlockId, BlockKey, Slot, Tick},
     tandem_votor::{Block, Certificate, Effect, Epoch, Event, Ignored, PAID_AFTER, Record, Stakes, Start, Voter},
 };
@@ -63,10 +63,10 @@ pub enum News {
     Withheld(usize),
 }
 
-static SIGNATURE: LazyLock<SignatureSum> = LazyLock::new(|| {
-    let secret = BallotSecret::derive(&node::identity_key()).expect("invariant: a key in memory signs");
-    let signature = secret.sign(Ballot::Skip { slot: 0 }, 0);
-    SignatureSum::of_verified(signature).expect("invariant: what was signed here is a signature")
+static SIGNATURE: LazyLock<AggregateSignature> = LazyLock::new(|| {
+    let secret = BlsSecretKey::derive(&node::identity_key()).expect("invariant: a key in memory signs");
+    let signature = secret.sign(Vote::Skip { slot: 0 }, 0);
+    AggregateSignature::of_verified(signature).expect("invariant: what was signed here is a signature")
 });
 
 /// Of our own voter. The others come behind it, as in `chain::account`.
@@ -136,7 +136,7 @@ impl Heard {
     /// `signature`: not the default one, which counts as absent.
     fn event<S>(self, signature: S) -> Event<S> {
         match self {
-            Heard::Ballot { voter: rank, ballot } => Event::Ballot { rank, ballot, signature },
+            Heard::Vote { voter: rank, vote } => Event::Vote { rank, vote, signature },
             Heard::Certificate { proves, signers } => Event::Certificate(Certificate { proves, signature, signers }),
         }
     }
@@ -222,11 +222,11 @@ impl World {
             log.push(format!("{:11.3} voter {} {effect:?}", self.now as f64 / MS as f64, rank_of(other)));
         }
         match effect {
-            Effect::Record { id, ballots, .. } => {
+            Effect::Record { id, votes, .. } => {
                 self.tell_other(other, Event::Recorded(id));
-                ballots.into_iter().for_each(|proposal| self.cast(other, proposal.ballot));
+                votes.into_iter().for_each(|proposal| self.cast(other, proposal.vote));
             }
-            Effect::Repeat(ballot) => self.cast(other, ballot),
+            Effect::Repeat(vote) => self.cast(other, vote),
             Effect::Certificate(Certificate { proves, signers, .. }) => {
                 let heard = Heard::Certificate { proves, signers };
                 (0..self.hosts.len()).for_each(|node| self.send_node(node, heard.clone()));
@@ -247,14 +247,14 @@ impl World {
             }
             Effect::Root(_) => {}
             Effect::Fault(fault) => self.oracle.violate("no fault", format!("voter {}: {fault}", rank_of(other))),
-            Effect::Ignored(Ignored::Contradiction { rank, ballot }) => {
-                self.contradicted(rank, &format!("voter {} refuses {ballot:?}", rank_of(other)));
+            Effect::Ignored(Ignored::Contradiction { rank, vote }) => {
+                self.contradicted(rank, &format!("voter {} refuses {vote:?}", rank_of(other)));
             }
             Effect::Ignored(_) => {}
         }
     }
 
-    /// Somebody has heard two ballots of a voter that may not stand together. What a restore has lost, nobody can know, nor what a twin says.
+    /// Somebody has heard two votes of a voter that may not stand together. What a restore has lost, nobody can know, nor what a twin says.
     fn contradicted(&mut self, rank: usize, what: &str) {
         if rank != OWN_RANK || !self.oracle.has_broken() && !self.profile.twin {
             self.oracle.violate("I1", format!("{what} of voter {rank}"));
@@ -262,17 +262,17 @@ impl World {
     }
 
     /// One of the others has voted: it counts that itself, and everybody hears of it.
-    fn cast(&mut self, other: usize, ballot: Ballot) {
+    fn cast(&mut self, other: usize, vote: Vote) {
         if other == TWIN {
-            self.oracle.ballots.iter_mut().for_each(|ballots| ballots.said_elsewhere(ballot));
+            self.oracle.votes.iter_mut().for_each(|votes| votes.said_elsewhere(vote));
         }
-        let heard = Heard::Ballot { voter: rank_of(other), ballot };
+        let heard = Heard::Vote { voter: rank_of(other), vote };
         self.tell_other(other, heard.clone().event(ANYBODY));
         self.send_others(Some(other), &heard);
         self.send_machines(&heard);
     }
 
-    /// Ballots go to voters: a machine that stands by is none, and hears certificates alone.
+    /// Votes go to voters: a machine that stands by is none, and hears certificates alone.
     fn send_machines(&mut self, heard: &Heard) {
         for node in 0..self.hosts.len() {
             let Some(life) = &self.hosts[node].life else { continue };
@@ -284,8 +284,8 @@ impl World {
 
     /// They hear each other, sooner or later.
     fn send_others(&mut self, from: Option<usize>, heard: &Heard) {
-        if let (Heard::Ballot { voter: OWN_RANK, ballot }, Some(cluster)) = (heard, &mut self.alpenglow) {
-            cluster.own_said.insert(ballot.slot());
+        if let (Heard::Vote { voter: OWN_RANK, vote }, Some(cluster)) = (heard, &mut self.alpenglow) {
+            cluster.own_said.insert(vote.slot());
         }
         let all = self.alpenglow.as_ref().map_or(0, |cluster| cluster.others.len());
         for other in (0..all).filter(|other| Some(*other) != from) {

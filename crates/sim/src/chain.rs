@@ -48,7 +48,7 @@ pub struct Chain {
     /// When the fork began: no fork lives long enough to lock a voter out for good.
     side_since: Slot,
     /// Votes of ours that reached the cluster.
-    own_votes: Vec<(BlockKey, Arc<TowerState>)>,
+    own_tower_votes: Vec<(BlockKey, Arc<TowerState>)>,
     /// The others follow the main fork at once, whatever they voted for: a harsher world for our own lockouts, since
     /// there is proof enough to switch long before ours have passed.
     lawless: bool,
@@ -105,7 +105,7 @@ impl Chain {
             main: 0,
             side: None,
             side_since: 0,
-            own_votes: Vec::new(),
+            own_tower_votes: Vec::new(),
             lawless,
             account,
             own_stake,
@@ -149,7 +149,7 @@ impl Chain {
         }
         let made = if rng.permille(80) { None } else { Some(self.add_somewhere(slot, rng)) };
         self.others_vote(rng);
-        // The cluster goes only where all of it can vote: else it would never root anything again.
+        // The cluster goes only where all of it ca vote: else it would never root anything again.
         if let Some(side) = self.side
             && rng.permille(250)
             && self.others.iter().all(|other| self.may_vote(other, side))
@@ -248,7 +248,7 @@ impl Chain {
             }
         }
         let landed = towers[0].last_voted_slot();
-        let ours = self.own_votes.iter().filter(|(voted, _)| Some(voted.slot) > landed);
+        let ours = self.own_tower_votes.iter().filter(|(voted, _)| Some(voted.slot) > landed);
         let newest = ours.max_by_key(|(voted, _)| if self.on_fork(voted, parent) { voted.slot } else { 0 });
         if let Some((voted, tower)) = newest
             && self.on_fork(voted, parent)
@@ -334,9 +334,9 @@ impl Chain {
 
     /// A vote of ours reached the cluster.
     pub fn take_vote(&mut self, voted: BlockKey, tower: TowerState) {
-        self.own_votes.push((voted, Arc::new(tower)));
-        if self.own_votes.len() > 64 {
-            self.own_votes.remove(0);
+        self.own_tower_votes.push((voted, Arc::new(tower)));
+        if self.own_tower_votes.len() > 64 {
+            self.own_tower_votes.remove(0);
         }
     }
 

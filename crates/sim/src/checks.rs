@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        alpenglow::Ballots,
+        alpenglow::Votes,
         node,
         world::{SECOND, Time, What, World},
     },
@@ -198,8 +198,8 @@ impl World {
     pub fn check_unlock(&mut self, node: usize, term: Term) {
         let Some(life) = self.hosts[node].life.as_ref() else { return };
         let (seen, adopted_vote) = (life.seen, life.role.adopted_vote());
-        // Ballots build on no block: it is the record that binds.
-        let bound_by = self.oracle.ballots.as_ref().and_then(Ballots::bound_until).max(seen.opened);
+        // Votes build on no block: it is the record that binds.
+        let bound_by = self.oracle.votes.as_ref().and_then(Votes::bound_until).max(seen.opened);
         let adopted = adopted_vote.map(|block| block.slot).max(bound_by);
         if seen.claimed != Some(term) {
             self.oracle.violate("order", format!("node {node} unlocked {term} and had claimed {:?}", seen.claimed));

@@ -4,7 +4,7 @@ use {
     crate::{
         chain,
         loner::{LONER, Loner},
-        wire::VoteInput,
+        wire::TowerInput,
         world::{Event, MS, SECOND, SLOT, What, World},
     },
     tandem_types::{BlockKey, InstanceId, Slot},
@@ -37,7 +37,7 @@ impl World {
         for node in 0..self.hosts.len() {
             if !self.hosts[node].cluster_cut && !self.rng.permille(150) {
                 let delay = self.rng.between(50 * MS, 3 * SECOND);
-                self.node_after(delay, node, What::Vote(VoteInput::Duplicate(slot)));
+                self.node_after(delay, node, What::Vote(TowerInput::Duplicate(slot)));
             }
         }
     }
@@ -51,7 +51,7 @@ impl World {
         for node in 0..self.hosts.len() {
             if !self.hosts[node].cluster_cut && !self.rng.permille(100) {
                 let delay = self.rng.between(20 * MS, 250 * MS);
-                self.node_after(delay, node, What::Vote(VoteInput::Others(said)));
+                self.node_after(delay, node, What::Vote(TowerInput::Others(said)));
             }
         }
     }
@@ -134,7 +134,7 @@ impl World {
                 continue;
             }
             let delay = self.rng.between(20 * MS, 250 * MS);
-            self.node_after(delay, node, What::Vote(VoteInput::Seen { block, by }));
+            self.node_after(delay, node, What::Vote(TowerInput::Seen { block, by }));
         }
     }
 }

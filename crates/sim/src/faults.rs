@@ -11,7 +11,7 @@ use {
         world::{Event, MS, SECOND, SLOT, Time, What, World},
     },
     std::collections::BTreeSet,
-    tandem_failover::{BallotShell, Consensus, LeadShell},
+    tandem_failover::{Consensus, LeadShell, VotorShell},
     tandem_follow::certified::Follower,
     tandem_producer::Leader,
     tandem_role::event::RoleState,
@@ -61,7 +61,7 @@ impl World {
         if self.alpenglow.is_some() {
             let start = alpenglow::start(&self.chain, host.ledger_root);
             life.follower = Some(Follower::new(start.root));
-            life.ballots = Some(BallotShell::new(Tick::ZERO, start));
+            life.votes = Some(VotorShell::new(Tick::ZERO, start));
             life.lead = LeadShell::new(life.vault.block_keys(), Leader::alpenglow());
         }
         host.life = Some(life);

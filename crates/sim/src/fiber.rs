@@ -17,7 +17,7 @@ use {
         kv::{Kv, KvError, Txn, TxnReply},
         records::Nonce,
     },
-    tandem_identity::{SignedBallots, SignedVote},
+    tandem_identity::{SignedTowerVote, SignedVotes},
     tandem_tower_storage::{LeaderSlotClaim, Pace},
     tandem_types::{Slot, UnixMillis},
 };
@@ -55,8 +55,8 @@ pub enum Out {
     Lane(Inbox),
     SlotClaimed(LeaderSlotClaim),
     SlotRefused(Slot),
-    Release(Box<SignedVote>),
-    ReleaseBallots(SignedBallots),
+    Release(Box<SignedTowerVote>),
+    ReleaseVotes(SignedVotes),
     /// The store refused a record, or was lost with it: this process must not go on as the owner.
     Over(&'static str),
     /// What became of a person's word for the store, and whether it was that nothing was lost.

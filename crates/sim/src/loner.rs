@@ -15,7 +15,7 @@ use {
         records::Preference,
     },
     tandem_identity::{Permit, Vault, VoteKeys},
-    tandem_tower_storage::{ClaimRequest, Opening, PromiseStore, Tower, VoteDecision, VoteKind},
+    tandem_tower_storage::{ClaimRequest, Opening, PromiseStore, Tower, TowerVoteDecision, TowerVoteKind},
     tandem_types::{BlockKey, Hash, InstanceId, Slot, Term, UnixMillis},
     tandem_vote::TowerState,
 };
@@ -86,10 +86,10 @@ impl Loner {
     pub fn vote(&mut self, block: BlockKey) -> Option<Vec<u8>> {
         let tower = self.tower.after_vote(block.slot);
         let identity = identity();
-        let decision = VoteDecision {
+        let decision = TowerVoteDecision {
             identity,
             vote_account: chain::vote_account(),
-            kind: VoteKind::Vote,
+            kind: TowerVoteKind::Vote,
             slot: block.slot,
             hash: block.hash,
             block_id: block.hash,
@@ -99,7 +99,7 @@ impl Loner {
             switch: false,
         };
         let promised = self.store.record(decision, &self.keys).ok()?;
-        let signed = self.keys.sign_vote(promised, &self.permit, &identity).ok()?;
+        let signed = self.keys.sign_tower_vote(promised, &self.permit, &identity).ok()?;
         self.tower = tower;
         Some(signed.bytes())
     }

@@ -14,8 +14,8 @@ use {
         sync::{Arc, LazyLock},
         time::Duration,
     },
-    tandem_bls::Ballot,
-    tandem_failover::{AutoSetup, BallotShell, Consensus, LeadShell, RoleShell, VoteShell},
+    tandem_bls::Vote,
+    tandem_failover::{AutoSetup, Consensus, LeadShell, RoleShell, TowerShell, VotorShell},
     tandem_fence::records::Preference,
     tandem_follow::certified::Follower,
     tandem_identity::Vault,
@@ -111,9 +111,9 @@ pub struct Life {
     pub vault: Arc<Vault>,
     pub sight: Sight,
     pub role: RoleShell,
-    pub vote: VoteShell,
+    pub vote: TowerShell,
     /// Under Alpenglow, in place of the one before.
-    pub ballots: Option<BallotShell>,
+    pub votes: Option<VotorShell>,
     /// Under Alpenglow; the vote shell has its own.
     pub follower: Option<Follower>,
     /// When a block has come last.
@@ -121,7 +121,7 @@ pub struct Life {
     /// Since when others could be asked for more without a break, and nothing came.
     pub asks_since: Option<Time>,
     /// What our voter has said under Alpenglow, as far as this process has said it or heard of it.
-    pub own_ballots: HashSet<Ballot>,
+    pub own_votes: HashSet<Vote>,
     pub lanes: [Lane; 3],
     /// Whose store is watched, and told that this machine is there.
     pub met: Option<Pubkey>,
@@ -148,7 +148,7 @@ pub struct Seen {
     pub tip_at_claim: Slot,
     /// And when the claim was answered: who votes for later slots is no owner of before.
     pub tip_at_answer: Slot,
-    /// The last slot that is closed, or has ballots, in the record that the newest claim has opened.
+    /// The last slot that is closed, or has votes, in the record that the newest claim has opened.
     pub opened: Option<Slot>,
     pub source: Option<tandem_role::event::TowerSource>,
     pub free_from: Slot,
@@ -221,7 +221,7 @@ impl Life {
         instance[..8].copy_from_slice(&salt.to_le_bytes());
         instance[8] = node as u8;
         let instance = InstanceId(instance);
-        let vault = Arc::new(Vault::with_blank_ballots(standby_key(node)));
+        let vault = Arc::new(Vault::with_blank_votes(standby_key(node)));
         if spec.knows_identity {
             vault.hold_identity(identity.insecure_clone());
         }
@@ -253,12 +253,12 @@ impl Life {
             sight: Sight::new(vault.clone(), root, key),
             role: RoleShell::new(vault.clone(), machine, host.consensus, known.map(|_| host.auto_setup())),
             lead: LeadShell::new(vault.block_keys(), Leader::tower(WINDOW)),
-            vote: VoteShell::new(config, block, Some(chain::vote_account())),
-            ballots: None,
+            vote: TowerShell::new(config, block, Some(chain::vote_account())),
+            votes: None,
             follower: None,
             heard_at: now,
             asks_since: None,
-            own_ballots: HashSet::new(),
+            own_votes: HashSet::new(),
             vault,
             lanes: [
                 Lane::new(Fiber::spawn(move || promise::run_worker(setup))),

@@ -86,7 +86,7 @@ impl World {
         for host in &mut self.hosts {
             let Some(life) = host.life.as_ref().filter(|life| !life.vault.is_unlocked()) else { continue };
             let tip = life.sight.tip(&self.chain);
-            // A machine that has ballots of the next epoch to repeat says so.
+            // A machine that has votes of the next epoch to repeat says so.
             let lacks = |slot| !life.vault.holds_voter(&self.chain.account.authorized_voter(slot));
             if !host.has_voter && (tip + 1..=tip + 2 * NUM_CONSECUTIVE_LEADER_SLOTS).any(lacks) {
                 host.has_voter = true;

@@ -5,7 +5,7 @@ mod one_block;
 mod slot_claims;
 
 use {
-    crate::{alpenglow::Ballots, node::Life, world::Time},
+    crate::{alpenglow::Votes, node::Life, world::Time},
     std::collections::{BTreeMap, BTreeSet},
     tandem_fence::{
         keys::Keys,
@@ -90,7 +90,7 @@ pub struct Oracle {
     /// What left a machine that was cut off.
     unheard: BTreeSet<u64>,
     /// Under Alpenglow, in place of the towers.
-    pub ballots: Option<Ballots>,
+    pub votes: Option<Votes>,
 }
 
 impl Oracle {
@@ -133,7 +133,7 @@ impl Oracle {
             let_go: Vec::new(),
             slots_led: BTreeSet::new(),
             unheard: BTreeSet::new(),
-            ballots: None,
+            votes: None,
         }
     }
 
@@ -149,8 +149,8 @@ impl Oracle {
 
     /// If this is a record of votes: the last of them.
     pub fn last_vote_in(&self, entry: &KeyValue) -> Option<Option<Slot>> {
-        let ballots = self.ballots.as_ref().and_then(|ballots| ballots.newest_in(entry));
-        ballots.map(Some).or_else(|| {
+        let votes = self.votes.as_ref().and_then(|votes| votes.newest_in(entry));
+        votes.map(Some).or_else(|| {
             self.towers().find(|(_, key)| **key == entry.key)?;
             Some(SavedTowerFile::decode(&entry.value).ok()?.tower.last_vote.last_slot())
         })
@@ -173,7 +173,7 @@ impl Oracle {
         for at in 0..self.records.len() {
             self.tower_stored(memory, at, writer);
         }
-        let judged = self.ballots.as_mut().map_or(Ok(()), |ballots| ballots.stored(memory, writer, self.term));
+        let judged = self.votes.as_mut().map_or(Ok(()), |votes| votes.stored(memory, writer, self.term));
         self.found.extend(judged.err());
     }
 
@@ -279,7 +279,7 @@ impl Oracle {
 
     /// After a restore the store goes on from the backup; what was released since stays released.
     pub fn restored(&mut self, memory: &Memory) {
-        self.ballots.iter_mut().for_each(|ballots| ballots.restored(memory));
+        self.votes.iter_mut().for_each(|votes| votes.restored(memory));
         self.lost.push((self.backed_up, self.order));
         self.breaks.push(self.order);
         (self.term, self.tower_last) = (None, None);
@@ -305,7 +305,7 @@ impl Oracle {
 
     /// The last vote in the store.
     pub fn last_stored(&self) -> Option<Slot> {
-        self.ballots.as_ref().map_or(self.tower_last, Ballots::bound_until)
+        self.votes.as_ref().map_or(self.tower_last, Votes::bound_until)
     }
 
     /// A process hears of a vote, from whatever source.
@@ -365,7 +365,7 @@ impl Oracle {
     pub fn all_lost(&mut self) {
         let unheard = std::mem::take(&mut self.unheard);
         self.released.iter_mut().for_each(|sent| sent.retain(|record| !unheard.contains(&record.unix_nanos)));
-        self.ballots.iter_mut().for_each(Ballots::all_lost);
+        self.votes.iter_mut().for_each(Votes::all_lost);
     }
 
     /// Who owns the identity by the store's word.
@@ -375,6 +375,6 @@ impl Oracle {
 
     pub fn released_votes(&self) -> usize {
         let votes = self.released.iter().flatten().filter(|record| record.kind == RecordKind::Vote).count();
-        votes + self.ballots.as_ref().map_or(0, Ballots::notarized)
+        votes + self.votes.as_ref().map_or(0, Votes::notarized)
     }
 }

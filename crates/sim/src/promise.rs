@@ -20,7 +20,7 @@ use {
         StoreWorker, VoterInput, When, first_look, orders::PromiseInput,
     },
     tandem_fence::{keys::Keys, records::Preference},
-    tandem_identity::{BallotVoter, SignedBallots, SignedVote, Vault},
+    tandem_identity::{SignedTowerVote, SignedVotes, Vault, VoteSigner},
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{Claim, Known, LeaderSlotClaim, Limits, Opening, PromiseStore, RecordError},
     tandem_types::{Hash, InstanceId, Pubkey, Slot, Tick},
@@ -222,15 +222,15 @@ impl PromisePort for Wires {
         Ok(())
     }
 
-    fn ballot_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<BallotVoter> {
-        self.authorized_voter(vote_account, slot).map(BallotVoter::Authorized)
+    fn vote_signer(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<VoteSigner> {
+        self.authorized_voter(vote_account, slot).map(VoteSigner::Authorized)
     }
 
     fn authorized_voter(&mut self, _vote_account: &Pubkey, slot: Slot) -> Option<Pubkey> {
         Some(self.account.authorized_voter(slot))
     }
 
-    fn release(&mut self, vote: SignedVote) -> Result<(), Failure> {
+    fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure> {
         if !self.vault.is_unlocked() {
             fiber::send(Out::Broken(format!("locked first: a vote for {} was signed with locked keys", vote.slot())));
         }
@@ -254,13 +254,13 @@ impl PromisePort for Wires {
         Ok(())
     }
 
-    fn release_ballots(&mut self, ballots: &SignedBallots) -> Result<(), Failure> {
+    fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure> {
         if !self.vault.is_unlocked() {
-            let what = format!("locked first: {:?} were signed with locked keys", ballots.ballots());
+            let what = format!("locked first: {:?} were signed with locked keys", votes.votes());
             fiber::send(Out::Broken(what));
         }
         fiber::point("signed");
-        fiber::send(Out::ReleaseBallots(ballots.clone()));
+        fiber::send(Out::ReleaseVotes(votes.clone()));
         Ok(())
     }
 
@@ -285,7 +285,7 @@ impl PromisePort for Wires {
         // The check is a pair of assertions with the voter: that it had to say no is a bug in one of them.
         match error {
             RecordError::Violation(violation) => fiber::send(Out::Broken(format!("the check said no: {violation}"))),
-            RecordError::Contradicts(_) | RecordError::BallotsNotOpen | RecordError::TooManyOpenSlots { .. } => {
+            RecordError::Contradicts(_) | RecordError::HistoryNotOpen | RecordError::TooManyOpenSlots { .. } => {
                 fiber::send(Out::Broken(format!("the check said no: {error}")));
             }
             RecordError::Fenced { .. } => self.over("a record was refused by the fence"),

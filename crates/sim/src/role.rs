@@ -268,7 +268,7 @@ impl World {
                 let is_answered = life.asks_since.is_some_and(|since| now - since >= SECOND);
                 let status = life.sight.status(tick, &self.chain, adopted, owner, (!is_cut, is_answered));
                 ChainStatus {
-                    by_ballots: true,
+                    under_alpenglow: true,
                     is_indispensable: self.profile.weight == Weight::Needed,
                     own_vote_on_chain: cluster.own_paid(status.tip),
                     ..status

@@ -115,7 +115,7 @@ impl Sight {
             is_deaf: judgement.is_deaf,
             begins: judgement.begins,
             arrives: judgement.arrives,
-            by_ballots: false,
+            under_alpenglow: false,
             is_indispensable: false,
             root_advancing: judgement.root_advancing,
             stands_still: judgement.stands_still,

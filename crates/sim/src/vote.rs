@@ -5,15 +5,15 @@ use {
         chain::{self, Chain},
         promise::Inbox,
         sight::Sight,
-        wire::{ProducerInput, RoleInput, VoteInput},
+        wire::{ProducerInput, RoleInput, TowerInput},
         world::{Event as WorldEvent, MS, What, World},
     },
     tandem_env::exit::Failure,
     tandem_failover::{
-        Consensus, VotePort, VoteShell, VoterInput,
+        Consensus, TowerPort, TowerShell, VoterInput,
         orders::{Prepared, PromiseInput},
     },
-    tandem_identity::SignedVote,
+    tandem_identity::SignedTowerVote,
     tandem_role::event::Event as RoleEvent,
     tandem_types::{BlockKey, Hash, Slot, Tick},
     tandem_vote::{Decision, DecisionKind, Event, Hold, Ignored, Lockout, Now},
@@ -34,7 +34,7 @@ enum Said {
     Held,
 }
 
-impl VotePort for Wires<'_> {
+impl TowerPort for Wires<'_> {
     fn is_replayed(&self, block: &BlockKey) -> bool {
         self.sight.replayed.get(&block.slot) == Some(block)
     }
@@ -91,7 +91,7 @@ impl VotePort for Wires<'_> {
 
 impl World {
     /// Gives the vote shell of a node something to do, and carries out what it says.
-    fn vote(&mut self, node: usize, act: impl FnOnce(&mut VoteShell, Now, &mut Wires<'_>) -> Result<(), Failure>) {
+    fn vote(&mut self, node: usize, act: impl FnOnce(&mut TowerShell, Now, &mut Wires<'_>) -> Result<(), Failure>) {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
         let Some(life) = self.hosts[node].life.as_mut() else { return };
         let at = life.now(now, skew);
@@ -106,15 +106,15 @@ impl World {
         self.arm_voter(node);
     }
 
-    pub fn vote_take(&mut self, node: usize, input: VoteInput) {
+    pub fn vote_take(&mut self, node: usize, input: TowerInput) {
         match input {
-            VoteInput::Frozen(block) => {
+            TowerInput::Frozen(block) => {
                 let frozen = self.chain.frozen(block);
                 let Some(life) = self.life(node) else { return };
                 life.sight.replayed.insert(frozen.key.slot, frozen.key);
                 self.vote(node, |shell, now, port| shell.frozen(now, frozen, now.tick, port));
             }
-            VoteInput::Seen { block, by } => {
+            TowerInput::Seen { block, by } => {
                 let at = self.now;
                 let Some(life) = self.hosts[node].life.as_mut() else { return };
                 self.oracle.heard(life.instance, block, at);
@@ -129,7 +129,7 @@ impl World {
                     self.must_yield(node, block.slot);
                 }
             }
-            VoteInput::Others(said) => {
+            TowerInput::Others(said) => {
                 let now = self.now;
                 let Some(life) = self.life(node) else { return };
                 let tick = life.tick(now);
@@ -143,7 +143,7 @@ impl World {
                     self.vote(node, |shell, now, port| shell.seen(now, votes.collect(), port));
                 }
             }
-            VoteInput::Duplicate(slot) => {
+            TowerInput::Duplicate(slot) => {
                 self.vote(node, |shell, now, port| shell.event(now, Event::DuplicateSlot(slot), port));
             }
         }
@@ -165,7 +165,7 @@ impl World {
                 }
                 self.count("decisions");
                 let decision = Box::new(decision);
-                self.post(node, What::Promise(Inbox::Order(PromiseInput::Vote { decision, frozen_at: None })));
+                self.post(node, What::Promise(Inbox::Order(PromiseInput::TowerVote { decision, frozen_at: None })));
             }
             Said::Role(input) => {
                 if let RoleInput::Event(event) = &input {
@@ -205,12 +205,12 @@ impl World {
             return;
         }
         if self.alpenglow.is_some() {
-            return self.ballot_timer(node);
+            return self.votor_timer(node);
         }
         self.vote(node, |shell, now, port| shell.timer(now, port).map(drop));
     }
 
-    pub fn release_vote(&mut self, node: usize, vote: &SignedVote) {
+    pub fn release_vote(&mut self, node: usize, vote: &SignedTowerVote) {
         let bytes = vote.bytes();
         let Some(parsed) = tandem_witness::Vote::from_transaction(&bytes) else {
             return self.oracle.violate("I1", "a vote that the witness cannot read".into());
@@ -246,8 +246,8 @@ impl World {
     /// By a node that has executed its parent before.
     pub fn executed(&mut self, node: usize, block: usize) {
         match self.alpenglow {
-            Some(_) => self.ballot_block(node, block),
-            None => self.vote_take(node, VoteInput::Frozen(block)),
+            Some(_) => self.votor_block(node, block),
+            None => self.vote_take(node, TowerInput::Frozen(block)),
         }
     }
 }

@@ -9,7 +9,7 @@ mod token;
 mod world;
 
 pub(crate) use {
-    judge::{ballots_in, may_stand_together},
+    judge::{may_stand_together, votes_in},
     token::{ANYBODY, Token, signers},
 };
 

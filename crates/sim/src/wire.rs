@@ -3,7 +3,7 @@
 use {
     crate::chain::OTHERS,
     std::sync::Arc,
-    tandem_bls::{Ballot, Certified},
+    tandem_bls::{Certified, Vote},
     tandem_failover::orders::{FailoverInput, Prepared},
     tandem_identity::Permit,
     tandem_role::event::Event,
@@ -20,7 +20,7 @@ pub enum RoleInput {
     Failover(FailoverInput),
 }
 
-pub enum VoteInput {
+pub enum TowerInput {
     Frozen(usize),
     /// A vote of our identity comes by, cast by this process or another.
     Seen {
@@ -37,9 +37,9 @@ pub enum VoteInput {
 #[derive(Clone)]
 pub enum Heard {
     /// Number 0 is our own voter.
-    Ballot {
+    Vote {
         voter: usize,
-        ballot: Ballot,
+        vote: Vote,
     },
     Certificate {
         proves: Certified,

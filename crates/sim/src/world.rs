@@ -9,7 +9,7 @@ pub use event::{Event, What};
 use {
     self::event::Queued,
     crate::{
-        alpenglow::{Ballots, Cluster},
+        alpenglow::{Cluster, Votes},
         chain::Chain,
         etcd::{Etcd, Space},
         fiber::{Answer, Ask, Out},
@@ -18,7 +18,7 @@ use {
         oracle::Oracle,
         profile::{Blank, Profile},
         rng::Rng,
-        wire::{ProducerInput, VoteInput},
+        wire::{ProducerInput, TowerInput},
     },
     std::collections::{BTreeMap, BinaryHeap},
     tandem_fence::kv::KvError,
@@ -84,7 +84,7 @@ impl World {
         world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
         world.chain = world.chain.at_genesis();
         world.alpenglow = Some(Cluster::new(&world.chain));
-        world.oracle.ballots = world.oracle.keys(&node::identity()).cloned().map(Ballots::new);
+        world.oracle.votes = world.oracle.keys(&node::identity()).cloned().map(Votes::new);
         world.begin_alpenglow();
         world
     }
@@ -226,7 +226,7 @@ impl World {
             Event::Twin => self.begin_twin(),
             Event::LoseAll => self.lose_all(),
             Event::Hears { node, block } => {
-                self.node_after(0, node, What::Vote(VoteInput::Seen { block, by: LONER }));
+                self.node_after(0, node, What::Vote(TowerInput::Seen { block, by: LONER }));
             }
             Event::Boot { node } => self.boot(node),
             Event::Continue { node } => self.carry_on(node),
@@ -371,7 +371,7 @@ impl World {
             Out::SlotClaimed(claim) => self.post(node, What::Producer(ProducerInput::Claimed(claim))),
             Out::SlotRefused(slot) => self.post(node, What::Producer(ProducerInput::Refused(slot))),
             Out::Release(vote) => self.release_vote(node, &vote),
-            Out::ReleaseBallots(ballots) => self.release_ballots(node, &ballots),
+            Out::ReleaseVotes(votes) => self.release_votes(node, &votes),
             Out::Over(why) => {
                 let term = self.life(node).and_then(|life| life.role.machine().term());
                 if let Some(term) = term {

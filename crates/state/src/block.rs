@@ -50,7 +50,7 @@ pub struct Building {
     checked_before: Option<Hash>,
     records: Vec<TransactionRecord>,
     vote_account: Option<Pubkey>,
-    own_votes: Vec<VersionedTransaction>,
+    own_tower_votes: Vec<VersionedTransaction>,
     /// A failure that an UpdateParent marker may still discard. It counts if the block ends without a marker.
     deferred_failure: Option<Dead>,
 }
@@ -109,7 +109,7 @@ impl Building {
             }
         };
         let (last_hash, parent_id) = (parent.last_blockhash(), parent.block_id());
-        let (records, own_votes) = (Vec::new(), Vec::new());
+        let (records, own_tower_votes) = (Vec::new(), Vec::new());
         Self {
             bank,
             rules,
@@ -118,7 +118,7 @@ impl Building {
             checked_before,
             records,
             vote_account,
-            own_votes,
+            own_tower_votes,
             deferred_failure: None,
         }
     }
@@ -197,7 +197,7 @@ impl Building {
         for (tx, info) in self.bank.execute_entries(entries, self.verify())? {
             let record = TransactionRecord::new(tx, info);
             if self.vote_account.is_some_and(|account| record.names(&account)) {
-                self.own_votes.push(record.transaction());
+                self.own_tower_votes.push(record.transaction());
             }
             self.records.push(record);
         }
@@ -235,8 +235,8 @@ impl Building {
             marked.check_hash(bank.hash())?;
         }
         bank.set_block_id(id);
-        let (records, own_votes) = (std::mem::take(&mut self.records), std::mem::take(&mut self.own_votes));
-        Ok(Finished { bank, records, own_votes, hash_before: self.checked_before })
+        let (records, own_tower_votes) = (std::mem::take(&mut self.records), std::mem::take(&mut self.own_tower_votes));
+        Ok(Finished { bank, records, own_tower_votes, hash_before: self.checked_before })
     }
 }
 
@@ -250,7 +250,7 @@ pub struct Finished {
     pub bank: Arc<Bank>,
     pub records: Vec<TransactionRecord>,
     /// What names our vote account, refused transactions too.
-    pub own_votes: Vec<VersionedTransaction>,
+    pub own_tower_votes: Vec<VersionedTransaction>,
     /// What freezing it gave the last time.
     pub hash_before: Option<Hash>,
 }

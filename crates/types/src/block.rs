@@ -30,7 +30,7 @@ impl fmt::Display for BlockKey {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct BlockId(pub Hash);
 
-/// One version of a slot, as ballots and the blocks that are built on it name it.
+/// One version of a slot, as votes and the blocks that are built on it name it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Block {
     pub slot: Slot,

@@ -29,7 +29,7 @@ pub struct Figures {
     pub votes_missed: Tally<14>,
     /// Under Alpenglow.
     pub fates: Fates,
-    /// Of Alpenglow, what other nodes sent: ballots, and what certificates prove.
+    /// Of Alpenglow, what other nodes sent: votes, and what certificates prove.
     pub alpenglow_received: Tally<10>,
     pub alpenglow_refused: Tally<12>,
     pub strip: Strip,

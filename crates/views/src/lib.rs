@@ -10,7 +10,7 @@ mod figures;
 pub mod influx;
 mod leader_slots;
 pub mod metrics;
-mod own_ballots;
+mod own_tower_votes;
 mod own_votes;
 mod problems;
 mod rooted;
@@ -21,7 +21,7 @@ mod vote_news;
 pub use {
     figures::{Figures, Production, Slots},
     leader_slots::LeaderSlots,
-    own_ballots::OwnBallots,
+    own_tower_votes::OwnTowerVotes,
     own_votes::OwnVotes,
     problems::Problems,
     rooted::note_rooted,

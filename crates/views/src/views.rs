@@ -1,7 +1,7 @@
 //! What the stages publish for everybody: immutable values, replaced whole by their one writer.
 
 use {
-    crate::{figures::Figures, own_ballots::OwnBallots, own_votes::OwnVotes, vote_news::VoteNews},
+    crate::{figures::Figures, own_tower_votes::OwnTowerVotes, own_votes::OwnVotes, vote_news::VoteNews},
     arc_swap::{ArcSwap, ArcSwapOption},
     std::{
         collections::{BTreeMap, HashMap},
@@ -12,7 +12,7 @@ use {
     },
     tandem_admin::status::{AwaitedStake, NodeStatus, StandingReport},
     tandem_bank::Bank,
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_chain::{Arrived, ChainEvent, ChainView, History},
     tandem_env::Pulse,
     tandem_identity::Speaker,
@@ -38,12 +38,12 @@ pub struct Views {
     /// Newest vote of our vote account that came from elsewhere: in gossip, on the vote port, in a certificate. Written by whoever sees one.
     pub own_vote_seen: AtomicU64,
     /// Votes this process released; written by the promise stage.
-    pub own_votes: OwnVotes,
+    pub own_tower_votes: OwnTowerVotes,
     /// The same under Alpenglow.
-    pub own_ballots: OwnBallots,
+    pub own_votes: OwnVotes,
     /// Others with a third of the stake have heard what this node asks for; written by the repair stage.
     pub others_asked: AtomicBool,
-    /// A true certificate of Alpenglow has come; written by the ballot stage.
+    /// A true certificate of Alpenglow has come; written by the Votor stage.
     pub has_certificate: AtomicBool,
     /// The other nodes; written by the gossip stage.
     pub peers: ArcSwap<Vec<ContactInfo>>,
@@ -75,7 +75,7 @@ pub struct Views {
     pub vote_path: VotePath,
     /// Written by many.
     pub figures: Figures,
-    /// Whether our ballots count, as far ahead as can be told; written by the replay stage, under Alpenglow.
+    /// Whether our votes count, as far ahead as can be told; written by the replay stage, under Alpenglow.
     pub standing: ArcSwapOption<StandingReport>,
     /// The cluster has rules that this version lacks: how the process ends says so.
     pub lacks_rules: AtomicBool,
@@ -97,19 +97,14 @@ impl Views {
         self.cluster_tip.store(tip, Relaxed);
     }
 
-    /// These vote accounts have cast one of these ballots each, all for `slot`: a certificate says so. True: ours is among them, and an owner that is not this
-    /// process spoke for it. Nobody sends ballots to a node without a stake, so this is how a second machine hears of the first.
-    pub fn saw_certified<'a>(
-        &self,
-        slot: Slot,
-        ballots: &[Ballot],
-        mut signers: impl Iterator<Item = &'a Pubkey>,
-    ) -> bool {
+    /// These vote accounts have cast one of these votes each, all for `slot`: a certificate says so. True: ours is among them, and an owner that is not this
+    /// process spoke for it. Nobody sends votes to a node without a stake, so this is how a second machine hears of the first.
+    pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
         let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
         if has_ours {
             self.figures.fates.certified(slot);
         }
-        let is_foreign = has_ours && self.own_ballots.is_foreign(slot, |ballot| ballots.contains(ballot));
+        let is_foreign = has_ours && self.own_votes.is_foreign(slot, |vote| votes.contains(vote));
         if is_foreign {
             self.own_vote_seen.fetch_max(slot, Relaxed);
         }

@@ -227,7 +227,7 @@ fn a_record_that_contradicts_itself_is_not_adopted() {
 }
 
 #[test]
-fn given_up_slots_get_no_ballot() {
+fn given_up_slots_get_no_vote() {
     check(
         "
         floor 5
@@ -270,7 +270,7 @@ fn a_voter_that_contradicts_itself_is_refused_before_it_counts() {
 }
 
 #[test]
-fn ballots_and_certificates_are_taken_so_far_ahead_and_no_further() {
+fn votes_and_certificates_are_taken_so_far_ahead_and_no_further() {
     check(
         "
         1 skip 44
@@ -372,7 +372,7 @@ fn what_is_final_is_not_skipped() {
 }
 
 #[test]
-fn ballots_with_one_signature_count_all_or_not_at_all() {
+fn votes_with_one_signature_count_all_or_not_at_all() {
     check(
         "
         1 skip 4

@@ -1,4 +1,4 @@
-//! What one voter has said of one slot, and what it can never say beside it. There are no lockouts: a ballot binds its voter in its slot, for ever,
+//! What one voter has said of one slot, and what it can never say beside it. There are no lockouts: a vote binds its voter in its slot, for ever,
 //! and in no other.
 //!
 //! | together | what breaks |
@@ -9,7 +9,7 @@
 //! | Notarize and NotarizeFallback of one block; Skip and SkipFallback | the stake would count twice in one certificate |
 //! | four NotarizeFallback | more blocks of a slot could be built upon than the proof of the protocol allows |
 
-use {tandem_bls::Ballot, tandem_types::BlockId};
+use {tandem_bls::Vote, tandem_types::BlockId};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Cast {
@@ -20,7 +20,7 @@ pub(crate) struct Cast {
     pub finalize: bool,
 }
 
-/// Why a ballot is not taken.
+/// Why a vote is not taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
     Known,
@@ -28,23 +28,23 @@ pub(crate) enum Refusal {
 }
 
 impl Cast {
-    /// Whether a ballot of this slot is new, and may stand beside the others. The order in which they come does not matter.
-    pub fn admits(&self, ballot: Ballot) -> Result<(), Refusal> {
-        if self.has(ballot) {
+    /// Whether a vote of this slot is new, and may stand beside the others. The order in which they come does not matter.
+    pub fn admits(&self, vote: Vote) -> Result<(), Refusal> {
+        if self.has(vote) {
             return Err(Refusal::Known);
         }
-        if self.contradicts(ballot) { Err(Refusal::Contradiction) } else { Ok(()) }
+        if self.contradicts(vote) { Err(Refusal::Contradiction) } else { Ok(()) }
     }
 
     /// Takes one that it admits.
-    pub fn add(&mut self, ballot: Ballot) -> Result<(), Refusal> {
-        self.admits(ballot)?;
-        match ballot {
-            Ballot::Notarize { block, .. } => self.notarize = Some(block),
-            Ballot::Skip { .. } => self.skip = true,
-            Ballot::NotarizeFallback { block, .. } => self.notarize_fallback.push(block),
-            Ballot::SkipFallback { .. } => self.skip_fallback = true,
-            Ballot::Finalize { .. } => self.finalize = true,
+    pub fn add(&mut self, vote: Vote) -> Result<(), Refusal> {
+        self.admits(vote)?;
+        match vote {
+            Vote::Notarize { block, .. } => self.notarize = Some(block),
+            Vote::Skip { .. } => self.skip = true,
+            Vote::NotarizeFallback { block, .. } => self.notarize_fallback.push(block),
+            Vote::SkipFallback { .. } => self.skip_fallback = true,
+            Vote::Finalize { .. } => self.finalize = true,
         }
         Ok(())
     }
@@ -59,27 +59,27 @@ impl Cast {
         self.skip || self.skip_fallback || !self.notarize_fallback.is_empty()
     }
 
-    fn has(&self, ballot: Ballot) -> bool {
-        match ballot {
-            Ballot::Notarize { block, .. } => self.notarize == Some(block),
-            Ballot::Skip { .. } => self.skip,
-            Ballot::NotarizeFallback { block, .. } => self.notarize_fallback.contains(&block),
-            Ballot::SkipFallback { .. } => self.skip_fallback,
-            Ballot::Finalize { .. } => self.finalize,
+    fn has(&self, vote: Vote) -> bool {
+        match vote {
+            Vote::Notarize { block, .. } => self.notarize == Some(block),
+            Vote::Skip { .. } => self.skip,
+            Vote::NotarizeFallback { block, .. } => self.notarize_fallback.contains(&block),
+            Vote::SkipFallback { .. } => self.skip_fallback,
+            Vote::Finalize { .. } => self.finalize,
         }
     }
 
-    fn contradicts(&self, ballot: Ballot) -> bool {
-        match ballot {
-            Ballot::Notarize { block, .. } => {
+    fn contradicts(&self, vote: Vote) -> bool {
+        match vote {
+            Vote::Notarize { block, .. } => {
                 self.notarize.is_some() || self.skip || self.notarize_fallback.contains(&block)
             }
-            Ballot::Skip { .. } => self.notarize.is_some() || self.skip_fallback || self.finalize,
-            Ballot::NotarizeFallback { block, .. } => {
+            Vote::Skip { .. } => self.notarize.is_some() || self.skip_fallback || self.finalize,
+            Vote::NotarizeFallback { block, .. } => {
                 self.finalize || self.notarize == Some(block) || self.notarize_fallback.len() == FALLBACKS_MAX
             }
-            Ballot::SkipFallback { .. } => self.skip || self.finalize,
-            Ballot::Finalize { .. } => self.has_helped_others(),
+            Vote::SkipFallback { .. } => self.skip || self.finalize,
+            Vote::Finalize { .. } => self.has_helped_others(),
         }
     }
 }
@@ -93,18 +93,18 @@ mod tests {
 
     const SLOT: u64 = 4;
 
-    fn notarize(id: u8) -> Ballot {
-        Ballot::Notarize { slot: SLOT, block: BlockId(Hash::new_from_array([id; 32])) }
+    fn notarize(id: u8) -> Vote {
+        Vote::Notarize { slot: SLOT, block: BlockId(Hash::new_from_array([id; 32])) }
     }
 
-    fn fallback(id: u8) -> Ballot {
-        Ballot::NotarizeFallback { slot: SLOT, block: BlockId(Hash::new_from_array([id; 32])) }
+    fn fallback(id: u8) -> Vote {
+        Vote::NotarizeFallback { slot: SLOT, block: BlockId(Hash::new_from_array([id; 32])) }
     }
 
     #[test]
     fn what_may_stand_together_is_a_matter_of_pairs_and_not_of_order() {
-        let (skip, skip_fallback) = (Ballot::Skip { slot: SLOT }, Ballot::SkipFallback { slot: SLOT });
-        let finalize = Ballot::Finalize { slot: SLOT };
+        let (skip, skip_fallback) = (Vote::Skip { slot: SLOT }, Vote::SkipFallback { slot: SLOT });
+        let finalize = Vote::Finalize { slot: SLOT };
         let all = [notarize(1), notarize(2), skip, fallback(1), fallback(2), skip_fallback, finalize];
         let never = [
             (notarize(1), notarize(2)),

@@ -3,7 +3,7 @@
 use {
     crate::{Block, Epoch},
     std::{fmt::Debug, sync::Arc},
-    tandem_bls::{Ballot, Certified, SignatureSum},
+    tandem_bls::{AggregateSignature, Certified, Vote},
     tandem_types::Slot,
 };
 
@@ -13,7 +13,7 @@ pub trait Signatures: Clone + PartialEq + Debug + Default {
     fn add(&mut self, other: &Self);
 }
 
-impl Signatures for SignatureSum {
+impl Signatures for AggregateSignature {
     fn add(&mut self, other: &Self) {
         Self::add(self, other);
     }
@@ -29,11 +29,11 @@ pub struct Certificate<S> {
 
 #[derive(Clone, Debug)]
 pub enum Event<S> {
-    /// Somebody's ballot. Its signature was checked, and `rank` is the sender's in the epoch of the ballot's slot. Our own come in this way too, once
+    /// Somebody's vote. Its signature was checked, and `rank` is the sender's in the epoch of the vote's slot. Our own come in this way too, once
     /// they are recorded and signed, and not before: what is in the pool leaves in certificates.
-    Ballot { rank: usize, ballot: Ballot, signature: S },
+    Vote { rank: usize, vote: Vote, signature: S },
     /// The same of several, in ascending order, of whose signatures only the sum was checked. A part of it may be false, so all count or none.
-    Ballots { ranks: Vec<usize>, ballot: Ballot, signature: S },
+    Votes { ranks: Vec<usize>, vote: Vote, signature: S },
     /// It was checked: signature, stake and signers. From others, or from a block's footer.
     Certificate(Certificate<S>),
     /// All of this block is here, executed or not.
@@ -58,15 +58,15 @@ pub enum Event<S> {
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     /// From the root's slot on: the block behind it may continue the one that we notarized there.
-    pub ballots: Vec<Ballot>,
+    pub votes: Vec<Vote>,
     /// No slot up to and including this one is voted in, whatever the record has of it: somebody may have, and it was lost.
     pub floor: Slot,
 }
 
-/// A ballot that was decided. Nobody but ourselves may hear of it until it is recorded.
+/// A vote that was decided. Nobody but ourselves may hear of it until it is recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Proposal {
-    pub ballot: Ballot,
+    pub vote: Vote,
     /// What the block is built on, if this notarizes one: the store checks that we notarized that one too where the rules ask for it.
     pub parent: Option<Block>,
 }
@@ -77,16 +77,16 @@ pub struct RecordId(pub u64);
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect<S> {
-    /// Record these together, before anything else is done with them; then sign them, send them to all, and give them back as `Event::Ballot`. They
+    /// Record these together, before anything else is done with them; then sign them, send them to all, and give them back as `Event::Vote`. They
     /// are of one window. What is proposed first is to be recorded first.
     Record {
         id: RecordId,
-        ballots: Vec<Proposal>,
+        votes: Vec<Proposal>,
         /// When they were decided. Nothing is proposed any more for slots up to this one.
         root: Slot,
     },
     /// This one is in the record: sign it and send it again. It may be new to our own pool too.
-    Repeat(Ballot),
+    Repeat(Vote),
     /// To be sent to all: completed here, seen for the first time, or wanted again.
     Certificate(Certificate<S>),
     /// Others hold this block for good, and it is not here.
@@ -128,19 +128,19 @@ pub enum Ignored {
     UnknownEpoch(Slot),
     /// There are not so many voters.
     UnknownRank(usize),
-    /// The same ballot, certificate, or a stronger certificate is here.
+    /// The same vote, certificate, or a stronger certificate is here.
     Known,
-    /// This voter has said something that forbids it. Agave bans whoever sends such a ballot for ten seconds.
+    /// This voter has said something that forbids it. Agave bans whoever sends such a vote for ten seconds.
     Contradiction {
         rank: usize,
-        ballot: Ballot,
+        vote: Vote,
     },
     /// It was never received.
     UnknownBlock(Block),
     StaleAnswer(RecordId),
 }
 
-/// What one more ballot or certificate has changed: from the pool to the rules for our own ballots.
+/// What one more vote or certificate has changed: from the pool to the rules for our own votes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum News {
     /// Enough of the stake notarized this block, first or as a fallback: it may be built upon.

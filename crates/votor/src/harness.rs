@@ -1,16 +1,16 @@
 //! Histories of one voter as text. `input => what came out`, one event a line; nothing behind `=>` means nothing.
 //!
 //! Five voters have 20 % of the stake each, and we are rank 0. Blocks are a slot and a letter; the root is `3r`. `recorded` answers the
-//! first `record` that is not answered, and gives our ballots back to the pool, as a node does.
+//! first `record` that is not answered, and gives our votes back to the pool, as a node does.
 
 use {
     crate::{Block, Effect, Epoch, Event, Fault, Ignored, Record, RecordId, Signatures, Stakes, Start, Voter},
     std::time::Duration,
-    tandem_bls::{Ballot, Certified},
+    tandem_bls::{Certified, Vote},
     tandem_types::{BlockId, Hash, Slot, Tick},
 };
 
-/// One bit for each rank and kind of ballot: enough to see who is in a sum.
+/// One bit for each rank and kind of vote: enough to see who is in a sum.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 struct Bits(u64);
 
@@ -43,18 +43,18 @@ pub fn check_with(stakes: &[u64], history: &str) {
 struct Run {
     voter: Voter<Bits>,
     now: Tick,
-    asked: Vec<(RecordId, Vec<Ballot>)>,
+    asked: Vec<(RecordId, Vec<Vote>)>,
 }
 
 impl Run {
     fn line(&mut self, input: &str) -> Vec<String> {
         let words: Vec<&str> = input.split_whitespace().collect();
         match words[..] {
-            ["adopt", ref ballots @ ..] => {
-                let ballots = ballots.chunks(2).map(|ballot| self::ballot(ballot[0], ballot[1])).collect();
-                self.handle(Event::Adopt(Record { ballots, floor: 0 }))
+            ["adopt", ref votes @ ..] => {
+                let votes = votes.chunks(2).map(|vote| self::vote(vote[0], vote[1])).collect();
+                self.handle(Event::Adopt(Record { votes, floor: 0 }))
             }
-            ["floor", slot] => self.handle(Event::Adopt(Record { ballots: vec![], floor: slot.parse().unwrap() })),
+            ["floor", slot] => self.handle(Event::Adopt(Record { votes: vec![], floor: slot.parse().unwrap() })),
             ["floor", "without", "record"] => vec![self.voter.floor_without_record().to_string()],
             ["at", ms] => {
                 self.now = Tick::from_millis(ms.parse().unwrap());
@@ -68,9 +68,9 @@ impl Run {
             }
             ["frozen", id] => self.handle(Event::Frozen(block(id))),
             ["recorded"] => {
-                let (id, ballots) = self.asked.remove(0);
+                let (id, votes) = self.asked.remove(0);
                 let mut out = self.handle(Event::Recorded(id));
-                out.extend(ballots.into_iter().flat_map(|ballot| self.cast(0, ballot)));
+                out.extend(votes.into_iter().flat_map(|vote| self.cast(0, vote)));
                 out
             }
             ["refused"] => {
@@ -88,26 +88,26 @@ impl Run {
             ["together", ref ranks @ .., kind, what] => {
                 let ranks: Vec<usize> = ranks.iter().map(|rank| rank.parse().unwrap()).collect();
                 let signature = Bits(ranks.iter().map(|rank| 1 << (4 * rank)).sum());
-                self.handle(Event::Ballots { ranks, ballot: ballot(kind, what), signature })
+                self.handle(Event::Votes { ranks, vote: vote(kind, what), signature })
             }
             [ref ranks @ .., kind, what] => {
-                let ballot = ballot(kind, what);
-                ranks.iter().flat_map(|rank| self.cast(rank.parse().unwrap(), ballot)).collect()
+                let vote = vote(kind, what);
+                ranks.iter().flat_map(|rank| self.cast(rank.parse().unwrap(), vote)).collect()
             }
             _ => panic!("what is `{input}`?"),
         }
     }
 
-    fn cast(&mut self, rank: usize, ballot: Ballot) -> Vec<String> {
-        self.handle(Event::Ballot { rank, ballot, signature: Bits(1 << (4 * rank)) })
+    fn cast(&mut self, rank: usize, vote: Vote) -> Vec<String> {
+        self.handle(Event::Vote { rank, vote, signature: Bits(1 << (4 * rank)) })
     }
 
     fn handle(&mut self, event: Event<Bits>) -> Vec<String> {
         let mut out = vec![];
         self.voter.handle(self.now, event, &mut out);
         for effect in &out {
-            if let Effect::Record { id, ballots, .. } = effect {
-                self.asked.push((*id, ballots.iter().map(|proposal| proposal.ballot).collect()));
+            if let Effect::Record { id, votes, .. } = effect {
+                self.asked.push((*id, votes.iter().map(|proposal| proposal.vote).collect()));
             }
         }
         out.into_iter().map(tell).collect()
@@ -116,11 +116,11 @@ impl Run {
 
 fn tell(effect: Effect<Bits>) -> String {
     match effect {
-        Effect::Record { ballots, .. } => {
-            let ballots: Vec<String> = ballots.into_iter().map(|proposal| spell(proposal.ballot)).collect();
-            format!("record {}", ballots.join(", "))
+        Effect::Record { votes, .. } => {
+            let votes: Vec<String> = votes.into_iter().map(|proposal| spell(proposal.vote)).collect();
+            format!("record {}", votes.join(", "))
         }
-        Effect::Repeat(ballot) => format!("repeat {}", spell(ballot)),
+        Effect::Repeat(vote) => format!("repeat {}", spell(vote)),
         Effect::Certificate(certificate) => match certificate.proves {
             Certified::Notarized { slot, block } => format!("proof notarized {}", name(Block { slot, id: block })),
             Certified::NotarizedFallback { slot, block } => {
@@ -155,24 +155,24 @@ fn short(fault: &Fault) -> &'static str {
     }
 }
 
-fn spell(ballot: Ballot) -> String {
-    match ballot {
-        Ballot::Notarize { slot, block } => format!("notarize {}", name(Block { slot, id: block })),
-        Ballot::Finalize { slot } => format!("finalize {slot}"),
-        Ballot::Skip { slot } => format!("skip {slot}"),
-        Ballot::NotarizeFallback { slot, block } => format!("fallback {}", name(Block { slot, id: block })),
-        Ballot::SkipFallback { slot } => format!("skip-fallback {slot}"),
+fn spell(vote: Vote) -> String {
+    match vote {
+        Vote::Notarize { slot, block } => format!("notarize {}", name(Block { slot, id: block })),
+        Vote::Finalize { slot } => format!("finalize {slot}"),
+        Vote::Skip { slot } => format!("skip {slot}"),
+        Vote::NotarizeFallback { slot, block } => format!("fallback {}", name(Block { slot, id: block })),
+        Vote::SkipFallback { slot } => format!("skip-fallback {slot}"),
     }
 }
 
-fn ballot(kind: &str, what: &str) -> Ballot {
+fn vote(kind: &str, what: &str) -> Vote {
     let slot = || what.parse::<Slot>().unwrap();
     match kind {
-        "notarize" => Ballot::Notarize { slot: block(what).slot, block: block(what).id },
-        "fallback" => Ballot::NotarizeFallback { slot: block(what).slot, block: block(what).id },
-        "finalize" => Ballot::Finalize { slot: slot() },
-        "skip" => Ballot::Skip { slot: slot() },
-        "skip-fallback" => Ballot::SkipFallback { slot: slot() },
+        "notarize" => Vote::Notarize { slot: block(what).slot, block: block(what).id },
+        "fallback" => Vote::NotarizeFallback { slot: block(what).slot, block: block(what).id },
+        "finalize" => Vote::Finalize { slot: slot() },
+        "skip" => Vote::Skip { slot: slot() },
+        "skip-fallback" => Vote::SkipFallback { slot: slot() },
         _ => panic!("no ballot is called {kind}"),
     }
 }

@@ -1,5 +1,5 @@
-//! All ballots above the last final slot, and the certificates from there on: what is before it is settled, however far replay is behind. The number of
-//! voters bounds its size: ballots are taken up to 40 slots past what is ready to be built on, a voter has seven in a slot at most, and certificates
+//! All votes above the last final slot, and the certificates from there on: what is before it is settled, however far replay is behind. The number of
+//! voters bounds its size: votes are taken up to 40 slots past what is ready to be built on, a voter has seven in a slot at most, and certificates
 //! (a dozen a slot, below a kilobyte each) up to 30,000 slots past the root.
 
 use {
@@ -8,7 +8,7 @@ use {
         collections::{BTreeMap, BTreeSet},
         time::Duration,
     },
-    tandem_bls::{Ballot, Certified},
+    tandem_bls::{Certified, Vote},
     tandem_types::{BlockId, Slot},
 };
 
@@ -36,21 +36,21 @@ impl<S: Signatures> Pool<S> {
         self.epochs.push(epoch);
     }
 
-    /// Whether none of these voters has cast this ballot before, or one that forbids it.
-    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
-        self.tallies.get(&ballot.slot()).unwrap_or(&Tally::default()).admits(ranks, ballot).is_ok()
+    /// Whether none of these voters has cast this vote before, or one that forbids it.
+    pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
+        self.tallies.get(&vote.slot()).unwrap_or(&Tally::default()).admits(ranks, vote).is_ok()
     }
 
-    /// Counts the ballots of all these voters or of none, and builds the certificate that they complete.
-    pub fn add_ballots(
+    /// Counts the votes of all these voters or of none, and builds the certificate that they complete.
+    pub fn add_votes(
         &mut self,
-        (ranks, ballot): (&[usize], Ballot),
+        (ranks, vote): (&[usize], Vote),
         signature: &S,
         news: &mut Vec<News>,
         out: &mut Vec<Effect<S>>,
     ) -> Result<(), Ignored> {
-        let slot = ballot.slot();
-        let last = self.finalized.max(self.proofs.highest_ready()).saturating_add(BALLOTS_AHEAD);
+        let slot = vote.slot();
+        let last = self.finalized.max(self.proofs.highest_ready()).saturating_add(VOTES_AHEAD);
         if slot <= self.finalized || slot > last {
             return Err(Ignored::OutOfRange(slot));
         }
@@ -58,11 +58,11 @@ impl<S: Signatures> Pool<S> {
         let add = |sum: u64, rank: &usize| stakes.of(*rank).map(|it| sum.saturating_add(it)).ok_or(*rank);
         let stake = ranks.iter().try_fold(0, add).map_err(Ignored::UnknownRank)?;
         let tally = self.tallies.entry(slot).or_default();
-        tally.add(ranks, stake, ballot, signature)?;
+        tally.add(ranks, stake, vote, signature)?;
         if tally.has_become_safe(stakes) {
             news.push(News::Safe(slot));
         }
-        if let Some(certificate) = tally.complete(ballot, stakes, self.proofs.of(slot)) {
+        if let Some(certificate) = tally.complete(vote, stakes, self.proofs.of(slot)) {
             self.take(certificate, news, out);
         }
         Ok(())
@@ -166,6 +166,6 @@ fn epoch_of(epochs: &[Epoch], slot: Slot) -> Option<&Epoch> {
 const BLOCK_TIME: Duration = Duration::from_millis(400);
 
 /// Past the highest slot that is ready to be built on (agave-bls-sigverify 4.4.0 bls_sigverifier.rs).
-const BALLOTS_AHEAD: u64 = 40;
+const VOTES_AHEAD: u64 = 40;
 /// Past the root: what a cluster that stands still for hours may gather.
 const CERTIFICATES_AHEAD: u64 = 30_000;

@@ -21,7 +21,7 @@ pub(crate) struct Proofs {
 /// Of one slot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proven {
-    /// By one round of ballots; with a second one it is final.
+    /// By one round of votes; with a second one it is final.
     notarized: Option<BlockId>,
     finalized_fast: Option<BlockId>,
     is_finalized: bool,
@@ -124,7 +124,7 @@ impl Proven {
         }
     }
 
-    /// Whether a round of ballots may make this block final.
+    /// Whether a round of votes may make this block final.
     pub fn is_notarized(&self, block: BlockId) -> bool {
         self.notarized == Some(block)
     }

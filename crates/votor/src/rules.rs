@@ -1,6 +1,6 @@
-//! When each ballot may be cast. A ballot that was decided counts as cast at once, recorded or not: nothing that contradicts it is decided while it waits.
+//! When each vote may be cast. A vote that was decided counts as cast at once, recorded or not: nothing that contradicts it is decided while it waits.
 //!
-//! | ballot | needs |
+//! | vote | needs |
 //! |---|---|
 //! | Notarize | no first vote in the slot; the block is executed; it begins a window on a ready parent, or is final, or continues the block that we notarized |
 //! | Skip | no first vote in the slot, and no final block; a block of the window is late, or a fallback was needed in it. All slots of the window that are left go with it |
@@ -18,7 +18,7 @@ use {
         timers::Timers,
     },
     std::collections::{BTreeMap, BTreeSet},
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_types::{BlockId, Slot, Tick},
 };
 
@@ -36,7 +36,7 @@ pub(crate) struct Mandate {
 #[derive(Debug, Default)]
 struct Own {
     cast: Cast,
-    recorded: Vec<Ballot>,
+    recorded: Vec<Vote>,
 }
 
 /// What the rules look at.
@@ -52,12 +52,12 @@ impl Mandate {
     /// Bound by all that the record has.
     pub fn new(record: Record) -> Result<Self, Fault> {
         let mut mandate = Self { floor: record.floor, ..Self::default() };
-        for ballot in record.ballots {
-            let own = mandate.own.entry(ballot.slot()).or_default();
-            match own.cast.add(ballot) {
-                Ok(()) => own.recorded.push(ballot),
+        for vote in record.votes {
+            let own = mandate.own.entry(vote.slot()).or_default();
+            match own.cast.add(vote) {
+                Ok(()) => own.recorded.push(vote),
                 Err(Refusal::Known) => {}
-                Err(Refusal::Contradiction) => return Err(Fault::Record(ballot.slot())),
+                Err(Refusal::Contradiction) => return Err(Fault::Record(vote.slot())),
             }
         }
         // Whatever else is said of a slot comes after a first vote: a record without one has lost something.
@@ -84,7 +84,7 @@ impl Mandate {
             for slot in &open {
                 self.fall_back(*slot, &undecided, sight);
             }
-            // One ballot can allow the next one, in the same slot or in the next.
+            // One vote can allow the next one, in the same slot or in the next.
             if self.decided.len() == before {
                 return;
             }
@@ -101,7 +101,7 @@ impl Mandate {
         let floor = self.floor;
         for (block, parent) in rooted.iter().filter(|(block, _)| block.slot > floor) {
             let Block { slot, id } = *block;
-            let proposal = Proposal { ballot: Ballot::Notarize { slot, block: id }, parent: Some(*parent) };
+            let proposal = Proposal { vote: Vote::Notarize { slot, block: id }, parent: Some(*parent) };
             let continues_own = parent.slot + 1 == slot && self.cast(parent.slot).notarize == Some(parent.id);
             if !self.cast(slot).has_voted() && (begins_window(slot) || continues_own) {
                 self.propose(proposal);
@@ -111,22 +111,22 @@ impl Mandate {
 
     /// What was decided since the last call.
     pub fn take_decided(&mut self, id: RecordId) -> Option<Vec<Proposal>> {
-        let ballots = std::mem::take(&mut self.decided);
-        (!ballots.is_empty()).then(|| {
-            self.waiting.insert(id, ballots.clone());
-            ballots
+        let votes = std::mem::take(&mut self.decided);
+        (!votes.is_empty()).then(|| {
+            self.waiting.insert(id, votes.clone());
+            votes
         })
     }
 
     /// `false`: nothing waits under this number.
     pub fn handle_recorded(&mut self, id: RecordId) -> bool {
-        let ballots = self.waiting.remove(&id);
-        for Proposal { ballot, .. } in ballots.iter().flatten() {
-            if let Some(own) = self.own.get_mut(&ballot.slot()) {
-                own.recorded.push(*ballot);
+        let votes = self.waiting.remove(&id);
+        for Proposal { vote, .. } in votes.iter().flatten() {
+            if let Some(own) = self.own.get_mut(&vote.slot()) {
+                own.recorded.push(*vote);
             }
         }
-        ballots.is_some()
+        votes.is_some()
     }
 
     /// Whether this record was asked for and not answered.
@@ -134,8 +134,8 @@ impl Mandate {
         self.waiting.contains_key(&id)
     }
 
-    /// Our ballots that may be sent as often as we like.
-    pub fn recorded(&self, slot: Slot) -> &[Ballot] {
+    /// Our votes that may be sent as often as we like.
+    pub fn recorded(&self, slot: Slot) -> &[Vote] {
         self.own.get(&slot).map_or(&[], |own| &own.recorded)
     }
 
@@ -145,7 +145,7 @@ impl Mandate {
         self.own.range(from..).map(|(slot, _)| *slot).collect()
     }
 
-    /// The root's own ballot stays: the block behind it may continue it.
+    /// The root's own vote stays: the block behind it may continue it.
     pub fn prune(&mut self, root: Slot) {
         self.own = self.own.split_off(&root);
     }
@@ -164,7 +164,7 @@ impl Mandate {
             return;
         }
         if let Some((block, parent)) = sight.blocks.frozen(slot).find(|(block, parent)| may_follow(*block, *parent)) {
-            self.propose(Proposal { ballot: Ballot::Notarize { slot, block }, parent: Some(parent) });
+            self.propose(Proposal { vote: Vote::Notarize { slot, block }, parent: Some(parent) });
         }
     }
 
@@ -172,14 +172,14 @@ impl Mandate {
         let own = self.cast(slot);
         let is_notarized = own.notarize.is_some_and(|block| sight.pool.proofs.of(slot).is_notarized(block));
         if is_notarized && !own.finalize && !own.has_helped_others() {
-            self.decide(Ballot::Finalize { slot });
+            self.decide(Vote::Finalize { slot });
         }
     }
 
     fn skip_the_rest(&mut self, undecided: &[Slot]) {
         for slot in undecided {
             if !self.cast(*slot).has_voted() {
-                self.decide(Ballot::Skip { slot: *slot });
+                self.decide(Vote::Skip { slot: *slot });
             }
         }
     }
@@ -199,10 +199,10 @@ impl Mandate {
         }
         self.skip_the_rest(undecided);
         for block in blocks {
-            self.decide(Ballot::NotarizeFallback { slot, block });
+            self.decide(Vote::NotarizeFallback { slot, block });
         }
         if may_skip {
-            self.decide(Ballot::SkipFallback { slot });
+            self.decide(Vote::SkipFallback { slot });
         }
     }
 
@@ -210,14 +210,14 @@ impl Mandate {
         self.own.get(&slot).map_or(NOTHING, |own| &own.cast)
     }
 
-    fn decide(&mut self, ballot: Ballot) {
-        self.propose(Proposal { ballot, parent: None });
+    fn decide(&mut self, vote: Vote) {
+        self.propose(Proposal { vote, parent: None });
     }
 
     fn propose(&mut self, proposal: Proposal) {
-        let ballot = proposal.ballot;
-        let added = self.own.entry(ballot.slot()).or_default().cast.add(ballot);
-        assert_eq!(added, Ok(()), "{ballot:?} contradicts what we have cast");
+        let vote = proposal.vote;
+        let added = self.own.entry(vote.slot()).or_default().cast.add(vote);
+        assert_eq!(added, Ok(()), "{vote:?} contradicts what we have cast");
         self.decided.push(proposal);
     }
 }

@@ -1,4 +1,4 @@
-//! Ballots and certificates are sent once, and datagrams get lost. When nothing has become final for ten seconds, all say again what they know above
+//! Votes and certificates are sent once, and datagrams get lost. When nothing has become final for ten seconds, all say again what they know above
 //! the last final slot, a little each second, until something does.
 
 use {

@@ -1,4 +1,4 @@
-//! The ballots of one slot: whose they are, their stake, and what they amount to.
+//! The votes of one slot: whose they are, their stake, and what they amount to.
 
 use {
     crate::{
@@ -9,7 +9,7 @@ use {
         stakes::{CERTIFIED, FINALIZED_FAST, Percent},
     },
     std::collections::{BTreeMap, BTreeSet},
-    tandem_bls::{Ballot, Certified, bitmap},
+    tandem_bls::{Certified, Vote, bitmap},
     tandem_types::BlockId,
 };
 
@@ -27,7 +27,7 @@ pub(crate) struct Tally<S> {
     pub is_safe_to_skip: bool,
 }
 
-/// Equal ballots of several voters.
+/// Equal votes of several voters.
 #[derive(Debug, Default)]
 struct Votes<S> {
     stake: u64,
@@ -44,32 +44,32 @@ impl<S: Signatures> Votes<S> {
 }
 
 impl<S: Signatures> Tally<S> {
-    /// Whether none of these voters has cast this ballot before, or one that forbids it.
-    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> Result<(), Ignored> {
+    /// Whether none of these voters has cast this vote before, or one that forbids it.
+    pub fn admits(&self, ranks: &[usize], vote: Vote) -> Result<(), Ignored> {
         // Who is named twice has cast it before, too.
         if !ranks.is_sorted_by(|one, next| one < next) {
             return Err(Ignored::Known);
         }
         let mut known = ranks.iter().filter_map(|rank| Some((*rank, self.cast.get(rank)?)));
         known.try_for_each(|(rank, cast)| {
-            cast.admits(ballot).map_err(|refusal| match refusal {
+            cast.admits(vote).map_err(|refusal| match refusal {
                 Refusal::Known => Ignored::Known,
-                Refusal::Contradiction => Ignored::Contradiction { rank, ballot },
+                Refusal::Contradiction => Ignored::Contradiction { rank, vote },
             })
         })
     }
 
     /// Counts all of them or none: `signature` is one for all, and `stake` theirs together.
-    pub fn add(&mut self, ranks: &[usize], stake: u64, ballot: Ballot, signature: &S) -> Result<(), Ignored> {
-        self.admits(ranks, ballot)?;
-        let is_taken = ranks.iter().all(|rank| self.cast.entry(*rank).or_default().add(ballot).is_ok());
+    pub fn add(&mut self, ranks: &[usize], stake: u64, vote: Vote, signature: &S) -> Result<(), Ignored> {
+        self.admits(ranks, vote)?;
+        let is_taken = ranks.iter().all(|rank| self.cast.entry(*rank).or_default().add(vote).is_ok());
         assert!(is_taken, "what is admitted is taken");
-        let votes = match ballot {
-            Ballot::Notarize { block, .. } => self.notarize.entry(block).or_default(),
-            Ballot::NotarizeFallback { block, .. } => self.notarize_fallback.entry(block).or_default(),
-            Ballot::Skip { .. } => &mut self.skip,
-            Ballot::SkipFallback { .. } => &mut self.skip_fallback,
-            Ballot::Finalize { .. } => &mut self.finalize,
+        let votes = match vote {
+            Vote::Notarize { block, .. } => self.notarize.entry(block).or_default(),
+            Vote::NotarizeFallback { block, .. } => self.notarize_fallback.entry(block).or_default(),
+            Vote::Skip { .. } => &mut self.skip,
+            Vote::SkipFallback { .. } => &mut self.skip_fallback,
+            Vote::Finalize { .. } => &mut self.finalize,
         };
         votes.stake = votes.stake.saturating_add(stake);
         votes.ranks.extend(ranks);
@@ -77,22 +77,22 @@ impl<S: Signatures> Tally<S> {
         Ok(())
     }
 
-    /// The strongest certificate that is new with `ballot`.
-    pub fn complete(&self, ballot: Ballot, stakes: &Stakes, proven: &Proven) -> Option<Certificate<S>> {
+    /// The strongest certificate that is new with `vote`.
+    pub fn complete(&self, vote: Vote, stakes: &Stakes, proven: &Proven) -> Option<Certificate<S>> {
         let build = |certified, share, votes: [Option<&Votes<S>>; 2]| {
             if proven.covers(certified) { None } else { certificate(certified, share, votes, stakes) }
         };
-        match ballot {
-            Ballot::Notarize { slot, block } | Ballot::NotarizeFallback { slot, block } => {
+        match vote {
+            Vote::Notarize { slot, block } | Vote::NotarizeFallback { slot, block } => {
                 let (votes, fallback) = (self.notarize.get(&block), self.notarize_fallback.get(&block));
                 build(Certified::FinalizedFast { slot, block }, FINALIZED_FAST, [votes, None])
                     .or_else(|| build(Certified::Notarized { slot, block }, CERTIFIED, [votes, None]))
                     .or_else(|| build(Certified::NotarizedFallback { slot, block }, CERTIFIED, [votes, fallback]))
             }
-            Ballot::Skip { slot } | Ballot::SkipFallback { slot } => {
+            Vote::Skip { slot } | Vote::SkipFallback { slot } => {
                 build(Certified::Skipped { slot }, CERTIFIED, [Some(&self.skip), Some(&self.skip_fallback)])
             }
-            Ballot::Finalize { slot } => build(Certified::Finalized { slot }, CERTIFIED, [Some(&self.finalize), None]),
+            Vote::Finalize { slot } => build(Certified::Finalized { slot }, CERTIFIED, [Some(&self.finalize), None]),
         }
     }
 
@@ -163,11 +163,11 @@ mod tests {
     #[test]
     fn signatures_that_undo_each_other_are_not_counted() {
         let stakes = Stakes::new(vec![20; 5]);
-        let (skip, fallback) = (Ballot::Skip { slot: 4 }, Ballot::SkipFallback { slot: 4 });
+        let (skip, fallback) = (Vote::Skip { slot: 4 }, Vote::SkipFallback { slot: 4 });
         let mut tally = Tally::default();
-        let mut cast = |rank, ballot, signature| {
-            tally.add(&[rank], 20, ballot, &Number(signature)).unwrap();
-            tally.complete(ballot, &stakes, &Proven::default()).map(|certificate| certificate.signers.to_vec())
+        let mut cast = |rank, vote, signature| {
+            tally.add(&[rank], 20, vote, &Number(signature)).unwrap();
+            tally.complete(vote, &stakes, &Proven::default()).map(|certificate| certificate.signers.to_vec())
         };
         assert_eq!(cast(0, fallback, 7), None);
         assert_eq!(cast(1, fallback, -7), None);

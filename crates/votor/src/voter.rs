@@ -1,7 +1,7 @@
-//! The machine: ballots, certificates and blocks in; our own ballots, roots and what the leader builds on out.
+//! The machine: votes, certificates and blocks in; our own votes, roots and what the leader builds on out.
 //!
 //! ```text
-//!   ballots ----> pool (tally, proofs) -- news --> rules -- Record --> the store -- Recorded --> signed, sent, and back into the pool
+//!   votes ----> pool (tally, proofs) -- news --> rules -- Record --> the store -- Recorded --> signed, sent, and back into the pool
 //!   blocks, time -----------------------------------^
 //! ```
 //! Without a record it decides nothing, and follows all the same: roots need certificates and replay alone.
@@ -18,7 +18,7 @@ use {
         timers::Timers,
     },
     std::collections::{BTreeMap, BTreeSet},
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
 
@@ -74,12 +74,8 @@ impl<S: Signatures> Voter<S> {
         // Slots in which there may be something to decide now.
         let mut touched = self.timers.take_due(now);
         let handled = match event {
-            Event::Ballot { rank, ballot, signature } => {
-                self.pool.add_ballots((&[rank], ballot), &signature, &mut news, out)
-            }
-            Event::Ballots { ranks, ballot, signature } => {
-                self.pool.add_ballots((&ranks, ballot), &signature, &mut news, out)
-            }
+            Event::Vote { rank, vote, signature } => self.pool.add_votes((&[rank], vote), &signature, &mut news, out),
+            Event::Votes { ranks, vote, signature } => self.pool.add_votes((&ranks, vote), &signature, &mut news, out),
             Event::Certificate(certificate) => self.pool.add_certificate(certificate, &mut news, out),
             Event::Received { block, parent } => self.handle_received(block, parent, &mut touched),
             Event::Frozen(block) => self.handle_frozen(block, &mut touched),
@@ -130,9 +126,9 @@ impl<S: Signatures> Voter<S> {
         self.pool.finality()
     }
 
-    /// Whether `Event::Ballots` of these would not fail for the sake of one of them.
-    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
-        self.pool.admits(ranks, ballot)
+    /// Whether `Event::Votes` of these would not fail for the sake of one of them.
+    pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
+        self.pool.admits(ranks, vote)
     }
 
     /// The last final slot: what comes before it is decided.
@@ -189,12 +185,12 @@ impl<S: Signatures> Voter<S> {
         match Mandate::new(record) {
             Ok(mut mandate) => {
                 mandate.notarize_rooted(&self.rooted, self.root.slot);
-                if let Some(ballots) = mandate.take_decided(self.next_id) {
-                    out.push(Effect::Record { id: self.next_id, ballots, root: self.root.slot });
+                if let Some(votes) = mandate.take_decided(self.next_id) {
+                    out.push(Effect::Record { id: self.next_id, votes, root: self.root.slot });
                     self.next_id.0 += 1;
                 }
                 let slots = mandate.slots_after(self.spoken_for(self.root.slot));
-                out.extend(slots.iter().flat_map(|slot| mandate.recorded(*slot)).map(|ballot| Effect::Repeat(*ballot)));
+                out.extend(slots.iter().flat_map(|slot| mandate.recorded(*slot)).map(|vote| Effect::Repeat(*vote)));
                 touched.extend(self.blocks.slots().chain(self.timers.slots()).chain(slots));
                 self.mandate = Some(mandate);
                 let finalized = self.pool.finalized().max(self.root.slot);
@@ -279,14 +275,14 @@ impl<S: Signatures> Voter<S> {
         for first in windows {
             mandate.settle(first, &sight);
             // A write for each window: whoever comes after a long standstill has hundreds of them to skip.
-            if let Some(ballots) = mandate.take_decided(self.next_id) {
-                out.push(Effect::Record { id: self.next_id, ballots, root: self.root.slot });
+            if let Some(votes) = mandate.take_decided(self.next_id) {
+                out.push(Effect::Record { id: self.next_id, votes, root: self.root.slot });
                 self.next_id.0 += 1;
             }
         }
     }
 
-    /// The slot behind which our own ballots are needed. Of a final one its certificates say all; but who comes back has none, and may be the only one
+    /// The slot behind which our own votes are needed. Of a final one its certificates say all; but who comes back has none, and may be the only one
     /// that knew it to be final.
     fn spoken_for(&self, finalized: Slot) -> Slot {
         if self.pool.certificates(finalized).is_empty() { finalized.saturating_sub(1) } else { finalized }

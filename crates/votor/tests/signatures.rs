@@ -5,7 +5,7 @@ use {
     solana_bls_signatures::{Keypair, Signature, SignatureProjective},
     solana_signer_store::{Decoded, decode},
     std::time::Duration,
-    tandem_bls::{Ballot, Certified, SignatureSum},
+    tandem_bls::{AggregateSignature, Certified, Vote},
     tandem_types::{BlockId, Hash, Tick},
     tandem_votor::{Block, Certificate, Effect, Epoch, Event, Stakes, Start, Voter},
 };
@@ -17,17 +17,17 @@ fn pair(rank: usize) -> Keypair {
     Keypair::derive(&[rank as u8 + 1; 32]).unwrap()
 }
 
-/// What a pool of five voters with a fifth of the stake each builds from these ballots.
-fn certificates(ballots: &[(usize, Ballot)]) -> Vec<Certificate<SignatureSum>> {
+/// What a pool of five voters with a fifth of the stake each builds from these votes.
+fn certificates(votes: &[(usize, Vote)]) -> Vec<Certificate<AggregateSignature>> {
     let (slots, block_time) = (0..=100, Duration::from_millis(400));
     let epochs = vec![Epoch { slots, stakes: Stakes::new(vec![20; 5]), block_time }];
     let root = Block { slot: 3, id: BlockId::default() };
     let mut out = vec![];
     let mut voter = Voter::new(Tick::ZERO, Start { root, epochs }, &mut out);
-    for (rank, ballot) in ballots {
-        let signature = Signature::from(pair(*rank).sign(&ballot.signed_bytes(CLUSTER))).0;
-        let signature = SignatureSum::of_verified(signature).unwrap();
-        voter.handle(Tick::ZERO, Event::Ballot { rank: *rank, ballot: *ballot, signature }, &mut out);
+    for (rank, vote) in votes {
+        let signature = Signature::from(pair(*rank).sign(&vote.signed_bytes(CLUSTER))).0;
+        let signature = AggregateSignature::of_verified(signature).unwrap();
+        voter.handle(Tick::ZERO, Event::Vote { rank: *rank, vote: *vote, signature }, &mut out);
     }
     let certificate = |effect| match effect {
         Effect::Certificate(certificate) => Some(certificate),
@@ -36,17 +36,17 @@ fn certificates(ballots: &[(usize, Ballot)]) -> Vec<Certificate<SignatureSum>> {
     out.into_iter().filter_map(certificate).collect()
 }
 
-/// Who signed it, if these are the signatures of those it names: each under `ballot`, or under `fallback`.
-fn signers(certificate: &Certificate<SignatureSum>, ballot: Ballot, fallback: Ballot) -> Vec<usize> {
-    let mut signed: Vec<(usize, Ballot)> = match decode(&certificate.signers, 5).unwrap() {
-        Decoded::Base2(ranks) => ranks.iter_ones().map(|rank| (rank, ballot)).collect(),
+/// Who signed it, if these are the signatures of those it names: each under `vote`, or under `fallback`.
+fn signers(certificate: &Certificate<AggregateSignature>, vote: Vote, fallback: Vote) -> Vec<usize> {
+    let mut signed: Vec<(usize, Vote)> = match decode(&certificate.signers, 5).unwrap() {
+        Decoded::Base2(ranks) => ranks.iter_ones().map(|rank| (rank, vote)).collect(),
         Decoded::Base3(ranks, others) => {
             let others = others.iter_ones().map(|rank| (rank, fallback));
-            ranks.iter_ones().map(|rank| (rank, ballot)).chain(others).collect()
+            ranks.iter_ones().map(|rank| (rank, vote)).chain(others).collect()
         }
     };
     let keys: Vec<_> = signed.iter().map(|(rank, _)| pair(*rank).public).collect();
-    let messages: Vec<_> = signed.iter().map(|(_, ballot)| ballot.signed_bytes(CLUSTER)).collect();
+    let messages: Vec<_> = signed.iter().map(|(_, vote)| vote.signed_bytes(CLUSTER)).collect();
     let signature = Signature(certificate.signature.to_bytes());
     let messages = messages.iter().map(Vec::as_slice);
     SignatureProjective::verify_distinct_aggregated(keys.iter(), &signature, messages).unwrap();
@@ -55,9 +55,9 @@ fn signers(certificate: &Certificate<SignatureSum>, ballot: Ballot, fallback: Ba
 }
 
 #[test]
-fn certificates_of_one_kind_of_ballots_hold() {
+fn certificates_of_one_kind_of_votes_hold() {
     let slot = 5;
-    let (notarize, finalize) = (Ballot::Notarize { slot, block: BLOCK }, Ballot::Finalize { slot });
+    let (notarize, finalize) = (Vote::Notarize { slot, block: BLOCK }, Vote::Finalize { slot });
     let built = certificates(&[4, 0, 2, 1].map(|rank| (rank, notarize)));
     let proves: Vec<_> = built.iter().map(|certificate| certificate.proves).collect();
     assert_eq!(proves, [Certified::Notarized { slot, block: BLOCK }, Certified::FinalizedFast { slot, block: BLOCK }]);
@@ -68,15 +68,14 @@ fn certificates_of_one_kind_of_ballots_hold() {
 }
 
 #[test]
-fn certificates_of_two_kinds_of_ballots_hold() {
+fn certificates_of_two_kinds_of_votes_hold() {
     let slot = 5;
-    let (skip, fallback) = (Ballot::Skip { slot }, Ballot::SkipFallback { slot });
+    let (skip, fallback) = (Vote::Skip { slot }, Vote::SkipFallback { slot });
     let built = certificates(&[(3, fallback), (0, skip), (1, skip)]);
     assert_eq!(signers(&built[0], skip, fallback), [0, 1, 3]);
     let built = certificates(&[(3, fallback), (0, fallback), (1, fallback)]);
     assert_eq!(signers(&built[0], skip, fallback), [0, 1, 3]);
-    let (notarize, fallback) =
-        (Ballot::Notarize { slot, block: BLOCK }, Ballot::NotarizeFallback { slot, block: BLOCK });
+    let (notarize, fallback) = (Vote::Notarize { slot, block: BLOCK }, Vote::NotarizeFallback { slot, block: BLOCK });
     let built = certificates(&[(2, notarize), (0, notarize), (4, fallback)]);
     assert_eq!(built[0].proves, Certified::NotarizedFallback { slot, block: BLOCK });
     assert_eq!(signers(&built[0], notarize, fallback), [0, 2, 4]);

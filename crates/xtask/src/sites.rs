@@ -4,7 +4,8 @@
 use crate::sources::Source;
 
 /// Made in one place each: whoever has one has passed through it.
-const MADE_ONCE: [&str; 5] = ["Promised", "PromisedBallots", "LeaderSlotClaim", "SignedVote", "SignedBallots"];
+const MADE_ONCE: [&str; 5] =
+    ["PromisedTowerVote", "PromisedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
 
 /// Where the node's keys sign. The others sign with keys of their own making: a rehearsal's, a local cluster's.
 const SIGNERS: [&str; 6] = [
@@ -57,37 +58,37 @@ pub fn signatures(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
-/// A node whose ballots are blank would be green and mute.
-pub fn blank_ballots(sources: &[Source]) -> Vec<String> {
+/// A node whose votes are blank would be green and mute.
+pub fn blank_votes(sources: &[Source]) -> Vec<String> {
     let elsewhere = sources
         .iter()
         .filter(|source| !["crates/sim/", "crates/xtask/"].iter().any(|place| source.path.starts_with(place)));
-    let calls = elsewhere.filter(|source| source.shipped().any(|(_, line)| line.contains("::with_blank_ballots")));
-    calls.map(|source| format!("{} leaves ballots unsigned: only the simulator may", source.path)).collect()
+    let calls = elsewhere.filter(|source| source.shipped().any(|(_, line)| line.contains("::with_blank_votes")));
+    calls.map(|source| format!("{} leaves votes unsigned: only the simulator may", source.path)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use {super::*, crate::sources};
 
-    const MADE: &str = "pub struct Promised {\n}\nimpl Promised {\nfn record() -> Promised {\n    Ok(Promised { at })\n}\n\
-                        fn b() { Ok(LeaderSlotClaim { at }) }\nfn c() { Ok(SignedVote { at }) }\n\
-                        fn d() { Ok(PromisedBallots { at }) }\nfn e() { Ok(SignedBallots { at }) }\nOutcome::Promised { at } => 1\n";
+    const MADE: &str = "pub struct PromisedTowerVote {\n}\nimpl PromisedTowerVote {\nfn record() -> PromisedTowerVote {\n    Ok(PromisedTowerVote { at })\n}\n\
+                        fn b() { Ok(LeaderSlotClaim { at }) }\nfn c() { Ok(SignedTowerVote { at }) }\n\
+                        fn d() { Ok(PromisedVotes { at }) }\nfn e() { Ok(SignedVotes { at }) }\nOutcome::PromisedTowerVote { at } => 1\n";
 
     #[test]
     fn a_second_place_that_makes_a_promise_is_found() {
-        let good = [("tower-storage/src/lib.rs", MADE), ("vote/tests/a.rs", "let a = Promised { at };")];
+        let good = [("tower-storage/src/lib.rs", MADE), ("vote/tests/a.rs", "let a = PromisedTowerVote { at };")];
         assert_eq!(construction(&sources::made(&good)), Vec::<String>::new());
-        let planted = [good[0], ("vote/src/lib.rs", "    let forged = Promised { at };")];
+        let planted = [good[0], ("vote/src/lib.rs", "    let forged = PromisedTowerVote { at };")];
         let breaches = construction(&sources::made(&planted));
         assert!(breaches[0].contains("vote/src/lib.rs:1"), "{breaches:?}");
         assert_eq!(construction(&sources::made(&[])).len(), 5, "a renamed one is asked for");
     }
 
     #[test]
-    fn only_the_simulator_leaves_ballots_blank() {
-        let call = "    Vault::with_blank_ballots(key)";
-        let found = blank_ballots(&sources::made(&[("crates/sim/src/node.rs", call), ("crates/node/src/a.rs", call)]));
+    fn only_the_simulator_leaves_votes_blank() {
+        let call = "    Vault::with_blank_votes(key)";
+        let found = blank_votes(&sources::made(&[("crates/sim/src/node.rs", call), ("crates/node/src/a.rs", call)]));
         assert!(found.len() == 1 && found[0].starts_with("crates/node/"), "{found:?}");
     }
 

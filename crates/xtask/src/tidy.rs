@@ -33,7 +33,7 @@ pub fn run(args: &Args) -> Result<()> {
         ("purity", purity::check(&sources, &table)),
         ("circles of links", circles::check(&root)?),
         ("promises made in one place", sites::construction(&sources)),
-        ("blank ballots", sites::blank_ballots(&sources)),
+        ("blank ballots", sites::blank_votes(&sources)),
         ("signatures", sites::signatures(&sources)),
         ("module style", modules::check(&sources)),
         ("sizes", ratchet::sizes(&sources, &worst)),

@@ -4,7 +4,7 @@ use {
     super::*,
     crate::{
         check::Violation,
-        decision::{Tower, VoteDecision},
+        decision::{Tower, TowerVoteDecision},
         file::FileKv,
         pace::SystemPace,
         testing::{FakePace, Network, SharedKv, TestSigner, network, request, vote, vote_account},
@@ -52,12 +52,16 @@ fn take(store: &mut PromiseStore) -> Claim {
     store.claim(request(&snapshot)).unwrap()
 }
 
-fn decision(store: &PromiseStore, slot: Slot, letter: u8) -> VoteDecision {
+fn decision(store: &PromiseStore, slot: Slot, letter: u8) -> TowerVoteDecision {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
-    VoteDecision { identity: key(letter).identity(), vote_account: store.vote_account, ..vote(&tower, slot, letter) }
+    TowerVoteDecision {
+        identity: key(letter).identity(),
+        vote_account: store.vote_account,
+        ..vote(&tower, slot, letter)
+    }
 }
 
-fn record(store: &mut PromiseStore, slot: Slot, letter: u8) -> Result<Promised, RecordError> {
+fn record(store: &mut PromiseStore, slot: Slot, letter: u8) -> Result<PromisedTowerVote, RecordError> {
     let decision = decision(store, slot, letter);
     store.record(decision, &key(letter))
 }
@@ -445,7 +449,7 @@ fn act() -> impl Strategy<Value = Act> {
 }
 
 /// Two votes of one account, in the order of their records, by a code of its own.
-fn contradiction(old: &VoteDecision, new: &VoteDecision) -> Option<String> {
+fn contradiction(old: &TowerVoteDecision, new: &TowerVoteDecision) -> Option<String> {
     if new.slot <= old.slot && (old.slot, old.hash) != (new.slot, new.hash) {
         return Some(format!("slot {} after slot {}", new.slot, old.slot));
     }
@@ -468,7 +472,7 @@ proptest! {
         let letters = [A, A, B, C];
         let mut nodes = [open(&kv, 1, A), open(&kv, 2, A), open(&kv, 3, B), open(&kv, 4, C)];
         let mut looks: [Option<StoreSnapshot>; 4] = [const { None }; 4];
-        let mut votes: Vec<VoteDecision> = Vec::new();
+        let mut votes: Vec<TowerVoteDecision> = Vec::new();
         let mut terms = BTreeSet::new();
         for (who, act, network) in acts {
             kv.plan(&network);

@@ -2,8 +2,8 @@
 //! shares the next one, so the number of writes does not depend on the store's latency.
 
 use {
-    super::{LeaderSlotClaim, PromiseStore, PromisedBallots},
-    crate::{ballots::BallotDecision, error::RecordError},
+    super::{LeaderSlotClaim, PromiseStore, PromisedVotes},
+    crate::{error::RecordError, votes::VoteDecision},
     tandem_fence::protocol::ClaimLeaderSlot,
     tandem_types::Slot,
 };
@@ -17,7 +17,7 @@ pub struct Batch {
     /// Lists the leader slots to claim, in any order.
     pub leader_slots: Vec<Slot>,
     /// Lists the voter's decisions in the order in which it made them.
-    pub decisions: Vec<BallotDecision>,
+    pub decisions: Vec<VoteDecision>,
 }
 
 /// The result of a batch whose transaction is durable, or that needed none.
@@ -26,7 +26,7 @@ pub struct RecordedBatch {
     /// Holds a claim for each requested slot that was still free, in ascending order.
     pub claims: Vec<LeaderSlotClaim>,
     /// Holds the result of each decision. A decision that fails the check does not hold back the others.
-    pub votes: Vec<Result<PromisedBallots, RecordError>>,
+    pub votes: Vec<Result<PromisedVotes, RecordError>>,
 }
 
 impl PromiseStore {
@@ -64,7 +64,7 @@ impl PromiseStore {
     }
 
     /// Records one decision in a transaction of its own.
-    pub fn record_ballots(&mut self, decision: BallotDecision) -> Result<PromisedBallots, RecordError> {
+    pub fn record_votes(&mut self, decision: VoteDecision) -> Result<PromisedVotes, RecordError> {
         let mut recorded = self.record_batch(Batch { decisions: vec![decision], ..Batch::default() })?;
         recorded.votes.pop().expect("invariant: each decision has a result")
     }

@@ -2,15 +2,15 @@
 
 use {
     super::{
-        ballot_tests::{A, beginner, decision},
         tests::claim,
+        vote_tests::{A, beginner, decision},
         *,
     },
     crate::{
-        ballots::Contradicts,
         testing::{Network, SharedKv, open},
+        votes::Contradicts,
     },
-    tandem_bls::Ballot::{Finalize, Notarize, Skip},
+    tandem_bls::Vote::{Finalize, Notarize, Skip},
     tandem_fence::records::Record as _,
 };
 
@@ -26,7 +26,7 @@ fn next_validator(kv: &SharedKv, node: u8) -> PromiseStore {
     let mut store = open(kv, node);
     claim(&mut store);
     store.reopen_given_back_slots();
-    store.open_ballots(0).unwrap();
+    store.open_history(0).unwrap();
     store
 }
 
@@ -55,7 +55,7 @@ fn votes_and_claims_share_one_transaction_whatever_happens_to_its_reply() {
         assert_eq!(slots_of(&recorded.claims), [8, 9]);
         assert!(recorded.votes.iter().all(|votes| votes.as_ref().is_ok_and(|votes| votes.at().revision == before + 1)));
         assert_eq!(slots_of(&claim_slots(&mut store, 9..11)), [10], "both revisions were carried on");
-        assert!(store.record_ballots(decision(&[Skip { slot: 5 }], 3)).is_ok());
+        assert!(store.record_votes(decision(&[Skip { slot: 5 }], 3)).is_ok());
     }
 }
 
@@ -67,7 +67,7 @@ fn a_decision_is_checked_against_those_before_it_in_the_batch() {
     let decisions = votes.map(|votes| decision(votes, 3)).to_vec();
     let recorded = store.record_batch(Batch { decisions, ..Batch::default() }).unwrap();
     assert!(matches!(recorded.votes[..], [Ok(_), Err(RecordError::Contradicts(Contradicts::Said { .. })), Ok(_)]));
-    let stored = store.look_at_ballots().unwrap().unwrap().ballots;
+    let stored = store.inspect_history().unwrap().unwrap().votes;
     assert_eq!(stored, [Notarize { slot: 4, block: A }, Skip { slot: 5 }], "nothing of the refused decision");
 }
 
@@ -79,7 +79,7 @@ fn a_vote_is_written_even_if_a_later_root_in_the_batch_has_passed_it() {
     let decisions = vec![decision(&[Skip { slot: 4 }], 3), decision(&[Skip { slot: 12 }], 11)];
     let recorded = store.record_batch(Batch { decisions, ..Batch::default() }).unwrap();
     assert!(recorded.votes.iter().all(Result::is_ok) && has_window_1());
-    assert!(store.record_ballots(decision(&[Skip { slot: 13 }], 11)).is_ok() && !has_window_1());
+    assert!(store.record_votes(decision(&[Skip { slot: 13 }], 11)).is_ok() && !has_window_1());
 }
 
 #[test]

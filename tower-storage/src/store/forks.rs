@@ -17,9 +17,9 @@ use {
     resolve::{Resolved, listed, resolve},
     serde::{Deserialize, Serialize},
     tandem_fence::{
-        ballots::BallotHead,
-        protocol::{ReadBallotHead, StoreView},
+        protocol::{ReadHistoryHead, StoreView},
         records::{ChainKey, ChainRecord},
+        votes::HistoryHead,
     },
     tandem_types::Slot,
 };
@@ -72,7 +72,7 @@ enum User {
 pub(super) struct Selection {
     user: User,
     /// The head of each listed chain's history. Without a list, the head under the keys without a suffix.
-    heads: Vec<Option<BallotHead>>,
+    heads: Vec<Option<HistoryHead>>,
     /// `heads` was read for the view that is examined next.
     has_fresh_heads: bool,
     resolved: Resolved,
@@ -90,7 +90,7 @@ impl Selection {
                 }
                 User::Tool(_) | User::Follower(_) => false,
                 User::Validator(own) => {
-                    (own.is_new && view.ballots.is_none())
+                    (own.is_new && view.votes.is_none())
                         || chains.iter().any(|chain| chain.is_unconfirmed && !own.is_certainly(chain))
                 }
             }
@@ -104,7 +104,7 @@ impl Selection {
     }
 
     /// Returns the histories that were read, except the selected one.
-    fn other_histories(&self) -> impl Iterator<Item = (&ChainRecord, &BallotHead)> {
+    fn other_histories(&self) -> impl Iterator<Item = (&ChainRecord, &HistoryHead)> {
         let Resolved { chains, index, .. } = &self.resolved;
         let all = chains.iter().zip(&self.heads).enumerate();
         all.filter(move |(at, _)| at != index).filter_map(|(_, (chain, head))| Some((chain, head.as_ref()?)))
@@ -113,7 +113,7 @@ impl Selection {
     /// Returns why a validator must not use the store: it has imported votes that may or may not be of its chain.
     fn unplaced_import(&self) -> Option<String> {
         let User::Validator(own) = self.user else { return None };
-        let is_after_fork = |head: &BallotHead| head.newest > own.last;
+        let is_after_fork = |head: &HistoryHead| head.newest > own.last;
         let elsewhere = self.other_histories().find(|(chain, head)| chain.is_unconfirmed && is_after_fork(head));
         let newest = elsewhere.and_then(|(_, head)| head.newest).or(self.resolved.undecided_import)?;
         Some(format!(
@@ -163,7 +163,7 @@ impl PromiseStore {
         let heads = self.read_heads(&chains)?;
         let stored = listed(&view);
         let current = (!stored.is_empty()).then(|| resolve::current(&stored, &heads));
-        let describe = |(at, (chain, head)): (usize, (&ChainRecord, Option<BallotHead>))| StoredChain {
+        let describe = |(at, (chain, head)): (usize, (&ChainRecord, Option<HistoryHead>))| StoredChain {
             fork: chain.fork,
             shred_version: stored.get(at).unwrap_or(chain).shred_version,
             last_vote: head.and_then(|head| head.newest),
@@ -236,10 +236,10 @@ impl PromiseStore {
         Err(StoreError::Quarantined { store: self.kv.describe(), reason })
     }
 
-    fn read_heads(&mut self, chains: &[ChainRecord]) -> Result<Vec<Option<BallotHead>>, StoreError> {
+    fn read_heads(&mut self, chains: &[ChainRecord]) -> Result<Vec<Option<HistoryHead>>, StoreError> {
         let read = |index| {
             let keys = self.keys.clone().of_chain(ChainKey::of(chains, index));
-            self.answered(ReadBallotHead::new(&keys)).map(|head| head.map(|head| head.value))
+            self.answered(ReadHistoryHead::new(&keys)).map(|head| head.map(|head| head.value))
         };
         (0..chains.len().max(1)).map(read).collect()
     }

@@ -46,7 +46,7 @@ impl PromiseStore {
     }
 
     /// A person says that the chain has passed `slot`, and with it the lockouts of every vote that this store may have
-    /// lost. Its tower goes, and what was seen of it; the next owner takes the chain's. No ballot is cast up to that slot any more.
+    /// lost. Its tower goes, and what was seen of it; the next owner takes the chain's. No vote is cast up to that slot any more.
     ///
     /// True: another owner went on with this store, so that stays as it is, and only what was seen of it goes. That owner is at work, or the store
     /// has its vote for `voted_since`, which is newer than anything that was lost. `Err`: all stays as it was.
@@ -61,14 +61,14 @@ impl PromiseStore {
         Ok(forgotten)
     }
 
-    /// Of ballots, where no other owner is at work: a person knows the last slot that the vote account has spoken of, and this store does not, or is older. Its
+    /// Of votes, where no other owner is at work: a person knows the last slot that the vote account has spoken of, and this store does not, or is older. Its
     /// record begins behind that slot.
     pub fn begin_after(&mut self, slot: Slot, note: &NoteRecord) -> Result<(), NotForgotten> {
         // What this machine has seen recorded may have been sent, though nobody has heard of it.
         let slot = slot.max(self.newest_vote.unwrap_or(0));
         self.anew(|store| {
             let owners = store.idle_owners()?.ok_or(NotForgotten::Owned)?;
-            let done = store.begin_ballots(&owners, slot)? && store.drop_tower(&owners, note)?;
+            let done = store.begin_votes(&owners, slot)? && store.drop_tower(&owners, note)?;
             if done { Ok(()) } else { Err(NotForgotten::Changed) }
         })
     }
@@ -96,8 +96,8 @@ impl PromiseStore {
             self.recall(&Known::default());
             self.select_chain()?;
         }
-        // Ballots first: to have given up slots for nothing does no harm.
-        let done = self.close_ballots(&owners, slot)? && self.drop_tower(&owners, note)?;
+        // Votes first: to have given up slots for nothing does no harm.
+        let done = self.close_votes(&owners, slot)? && self.drop_tower(&owners, note)?;
         if done { Ok(false) } else { Err(NotForgotten::Changed) }
     }
 }

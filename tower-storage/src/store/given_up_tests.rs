@@ -2,16 +2,16 @@
 
 use {
     super::{
-        ballot_tests::{A, beginner, decision, refused},
         tests::claim,
+        vote_tests::{A, beginner, decision, refused},
         *,
     },
     crate::{
-        ballots::Contradicts,
         error::NotForgotten,
         testing::{SharedKv, open},
+        votes::Contradicts,
     },
-    tandem_bls::Ballot::{Finalize, Notarize, Skip},
+    tandem_bls::Vote::{Finalize, Notarize, Skip},
     tandem_fence::{hints::NoteRecord, records::Nonce},
 };
 
@@ -21,21 +21,21 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     let kv = SharedKv::new();
     let mut active = open(&kv, 1);
     let claimed = claim(&mut active);
-    active.open_ballots(7).unwrap();
-    let _ = active.record_ballots(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
+    active.open_history(7).unwrap();
+    let _ = active.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
 
     let mut other = open(&kv, 2);
     other.pace = beating(&kv, claimed.beater);
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     assert_eq!(other.forget_tower(20, None, &note), Ok(true));
-    let _ = active.record_ballots(decision(&[Notarize { slot: 9, block: A }], 0)).expect("it goes on");
+    let _ = active.record_votes(decision(&[Notarize { slot: 9, block: A }], 0)).expect("it goes on");
     claim(&mut other);
-    assert_eq!(other.open_ballots(0), Ok(Recorded { closed: 20, newest: Some(20), ballots: vec![] }));
+    assert_eq!(other.open_history(0), Ok(Recorded { closed: 20, newest: Some(20), votes: vec![] }));
     refused(&mut other, &[Skip { slot: 20 }]);
-    let _ = other.record_ballots(decision(&[Skip { slot: 21 }], 0)).unwrap();
+    let _ = other.record_votes(decision(&[Skip { slot: 21 }], 0)).unwrap();
     assert_eq!(other.known().accepted, None, "the store has it now");
     claim(&mut active);
-    assert_eq!(active.open_ballots(0).unwrap().closed, 20);
+    assert_eq!(active.open_history(0).unwrap().closed, 20);
 }
 
 /// Both machines and their store were replaced, and somebody knows the last vote.
@@ -48,21 +48,21 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     let facts = one.read().unwrap().facts();
     assert_eq!((facts.has_record, facts.last_vote, facts.accepted), (true, Some(23), false));
     claim(&mut one);
-    assert_eq!(one.open_ballots(90), Ok(Recorded { closed: 20, newest: Some(23), ballots: vec![] }));
+    assert_eq!(one.open_history(90), Ok(Recorded { closed: 20, newest: Some(23), votes: vec![] }));
     // Who leads makes its blocks before it votes for them.
     assert!(matches!(one.claim_leader_slot(23), Err(RecordError::SlotNotAboveWatermark { watermark: 23, .. })));
     let _ = one.claim_leader_slot(24).unwrap();
     refused(&mut one, &[Skip { slot: 20 }]);
-    let _ = one.record_ballots(decision(&[Notarize { slot: 24, block: A }], 0)).unwrap();
+    let _ = one.record_votes(decision(&[Notarize { slot: 24, block: A }], 0)).unwrap();
 
     // Said once more on the other machine, it takes nothing back, and it closes what it names.
     let mut other = open(&kv, 2);
     assert_eq!(other.begin_after(20, &note), Ok(()));
-    assert_eq!(one.record_ballots(decision(&[Finalize { slot: 24 }], 0)).map(drop), Ok(()));
+    assert_eq!(one.record_votes(decision(&[Finalize { slot: 24 }], 0)).map(drop), Ok(()));
     assert_eq!(other.begin_after(25, &note), Ok(()));
-    assert!(one.record_ballots(decision(&[Skip { slot: 25 }], 0)).is_err(), "an owner that slept through it");
+    assert!(one.record_votes(decision(&[Skip { slot: 25 }], 0)).is_err(), "an owner that slept through it");
     claim(&mut other);
-    assert_eq!(other.open_ballots(0).unwrap().closed, 25);
+    assert_eq!(other.open_history(0).unwrap().closed, 25);
 
     other.pace = beating(&kv, claim(&mut open(&kv, 3)).beater);
     assert_eq!(other.begin_after(40, &note), Err(NotForgotten::Owned));
@@ -75,14 +75,14 @@ fn what_is_on_record_may_be_said_again_in_a_closed_slot() {
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     let mut store = beginner(&kv, 1, 0);
     let said = [Notarize { slot: 4, block: A }, Notarize { slot: 5, block: A }];
-    let _ = store.record_ballots(decision(&said, 0)).unwrap();
+    let _ = store.record_votes(decision(&said, 0)).unwrap();
     store.begin_after(5, &note).unwrap();
     claim(&mut store);
-    assert_eq!(store.open_ballots(0).unwrap().closed, 5);
+    assert_eq!(store.open_history(0).unwrap().closed, 5);
     refused(&mut store, &[Finalize { slot: 5 }]);
     refused(&mut store, &[said[1], Skip { slot: 5 }]);
-    let again = store.record_ballots(decision(&[said[1], Skip { slot: 6 }], 0)).unwrap();
-    assert_eq!(again.ballots(), [said[1], Skip { slot: 6 }]);
+    let again = store.record_votes(decision(&[said[1], Skip { slot: 6 }], 0)).unwrap();
+    assert_eq!(again.votes(), [said[1], Skip { slot: 6 }]);
 }
 
 /// Something happens while a store waits.
@@ -114,16 +114,16 @@ fn a_sign_of_life_that_a_backup_has_brought_back_is_none() {
     let kv = SharedKv::new();
     let mut dead = open(&kv, 1);
     beating(&kv, claim(&mut dead).beater).pause(Duration::ZERO);
-    dead.open_ballots(7).unwrap();
+    dead.open_history(7).unwrap();
     let backup = kv.memory();
-    let _ = dead.record_ballots(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
+    let _ = dead.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
     kv.restore(backup);
 
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     assert_eq!(open(&kv, 2).forget_tower(20, None, &note), Ok(false));
     let mut newcomer = open(&kv, 3);
     claim(&mut newcomer);
-    assert_eq!(newcomer.open_ballots(0).unwrap().closed, 20);
+    assert_eq!(newcomer.open_history(0).unwrap().closed, 20);
     refused(&mut newcomer, &[Skip { slot: 8 }]);
 }
 
@@ -137,7 +137,7 @@ fn an_owner_that_has_just_claimed_is_at_work() {
     let mut other = open(&kv, 2);
     other.pace = beating(&kv, beater);
     assert_eq!(other.begin_after(20, &note), Err(NotForgotten::Owned));
-    assert_eq!(owner.open_ballots(0), Ok(Recorded { closed: 0, newest: None, ballots: vec![] }));
+    assert_eq!(owner.open_history(0), Ok(Recorded { closed: 0, newest: None, votes: vec![] }));
 }
 
 /// A store from a backup, and a person who says that what it lacks lies below slot 40: what is in it binds there no more than what is not.
@@ -145,9 +145,9 @@ fn an_owner_that_has_just_claimed_is_at_work() {
 fn what_a_person_gives_up_is_never_voted_on_again() {
     let kv = SharedKv::new();
     let mut store = beginner(&kv, 1, 7);
-    let _ = store.record_ballots(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
+    let _ = store.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
     let backup = kv.memory();
-    let _lost = store.record_ballots(decision(&[Notarize { slot: 9, block: A }], 0)).unwrap();
+    let _lost = store.record_votes(decision(&[Notarize { slot: 9, block: A }], 0)).unwrap();
     kv.restore(backup);
     let note = NoteRecord { at: UnixMillis(5), by: "alpha".into(), what: "recovered".into() };
     store.forget_tower(40, None, &note).unwrap();
@@ -155,10 +155,10 @@ fn what_a_person_gives_up_is_never_voted_on_again() {
     let mut next = open(&kv, 2);
     assert_eq!(next.read().unwrap().facts().last_vote, Some(40), "the chain does not know better");
     claim(&mut next);
-    assert_eq!(next.open_ballots(0), Ok(Recorded { closed: 40, newest: Some(40), ballots: vec![] }));
+    assert_eq!(next.open_history(0), Ok(Recorded { closed: 40, newest: Some(40), votes: vec![] }));
     assert!(matches!(refused(&mut next, &[Skip { slot: 9 }]), Contradicts::Closed { .. }));
-    assert!(next.record_ballots(decision(&[Skip { slot: 41 }], 0)).is_ok());
+    assert!(next.record_votes(decision(&[Skip { slot: 41 }], 0)).is_ok());
     // The same is said on each machine.
     open(&kv, 3).forget_tower(40, None, &note).unwrap();
-    assert!(next.record_ballots(decision(&[Skip { slot: 42 }], 0)).is_ok());
+    assert!(next.record_votes(decision(&[Skip { slot: 42 }], 0)).is_ok());
 }

@@ -54,7 +54,7 @@ impl Agave {
     }
 
     /// Stores a vote's tower; true when the vote may then be sent.
-    fn vote(&mut self, kv: &SharedKv, gap: u64) -> Option<crate::VoteDecision> {
+    fn vote(&mut self, kv: &SharedKv, gap: u64) -> Option<crate::TowerVoteDecision> {
         if value(kv, &flat().instance).as_deref() != Some(&self.instance) {
             self.tower = None;
             return None;
@@ -77,7 +77,7 @@ fn take(store: &mut PromiseStore) -> Claim {
     store.claim(request(&snapshot)).expect("claimed")
 }
 
-fn cast(store: &mut PromiseStore, gap: u64) -> Result<crate::VoteDecision, RecordError> {
+fn cast(store: &mut PromiseStore, gap: u64) -> Result<crate::TowerVoteDecision, RecordError> {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
     let decision = vote(&tower, tower.last_slot().unwrap_or(0) + gap, 1);
     store.record(decision.clone(), &TestSigner::new()).map(|_promised| decision)
@@ -214,7 +214,7 @@ proptest! {
         let mut nodes = [mirrored(&kv, 1), mirrored(&kv, 2)];
         let mut agaves = [Agave::started(1), Agave::started(2)];
         let mut line = Tower::default();
-        let mut sent: Option<crate::VoteDecision> = None;
+        let mut sent: Option<crate::TowerVoteDecision> = None;
         for act in acts {
             let released = match act {
                 Act::Take(who) => {

@@ -1,4 +1,4 @@
-//! The values that allow a Tower vote or a block to be signed. Nothing outside this file can create a [`Promised`] or a
+//! The values that allow a Tower vote or a block to be signed. Nothing outside this file can create a [`PromisedTowerVote`] or a
 //! [`LeaderSlotClaim`]: their fields are private, they are neither `Clone` nor `Default`, and each is built in exactly
 //! one place, after the store has confirmed the write under our term.
 
@@ -6,11 +6,11 @@ use {
     super::{PromiseStore, Tenure},
     crate::{
         check::check,
-        decision::VoteDecision,
+        decision::TowerVoteDecision,
         error::RecordError,
         tower::{StoredTower, TowerSigner},
     },
-    tandem_fence::{kv::Revision, protocol::RecordVote},
+    tandem_fence::{kv::Revision, protocol::RecordTowerVote},
     tandem_types::{Pubkey, Slot, Term},
 };
 
@@ -25,13 +25,13 @@ pub struct PromisedAt {
 /// Proof that a vote is legal, durable, and recorded while the term was ours.
 #[derive(PartialEq, Eq, Debug)]
 #[must_use = "a recorded vote that is not sent is a vote lost"]
-pub struct Promised {
-    decision: VoteDecision,
+pub struct PromisedTowerVote {
+    decision: TowerVoteDecision,
     at: PromisedAt,
 }
 
-impl Promised {
-    pub fn decision(&self) -> &VoteDecision {
+impl PromisedTowerVote {
+    pub fn decision(&self) -> &TowerVoteDecision {
         &self.decision
     }
 
@@ -73,7 +73,11 @@ impl LeaderSlotClaim {
 
 impl PromiseStore {
     /// Checks a vote with code of our own, writes it under our term, and only then promises it.
-    pub fn record(&mut self, decision: VoteDecision, signer: &dyn TowerSigner) -> Result<Promised, RecordError> {
+    pub fn record(
+        &mut self,
+        decision: TowerVoteDecision,
+        signer: &dyn TowerSigner,
+    ) -> Result<PromisedTowerVote, RecordError> {
         let (identity, vote_account) = (self.identity, self.vote_account);
         for found in [decision.identity, signer.identity()] {
             if found != identity {
@@ -89,7 +93,7 @@ impl PromiseStore {
         let Some(next) = StoredTower::of_decision(&decision, tower.as_ref(), signer) else {
             return Err(RecordError::NoKey { identity });
         };
-        let write = RecordVote::new(&self.keys, held, next.bytes().to_vec());
+        let write = RecordTowerVote::new(&self.keys, held, next.bytes().to_vec());
         let term = held.fence.term;
         let revision = self.write(write)?;
         let tenure = self.tenure_mut()?;
@@ -98,7 +102,7 @@ impl PromiseStore {
         self.newest_vote = self.newest_vote.max(Some(decision.slot));
         // There is a tower again: to be without one would be a loss.
         self.accepted = None;
-        Ok(Promised { decision, at: self.place(term, revision) })
+        Ok(PromisedTowerVote { decision, at: self.place(term, revision) })
     }
 
     /// Creates the claim of a slot. `at` is the write that has moved the watermark over it under our term.

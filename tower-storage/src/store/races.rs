@@ -3,7 +3,7 @@
 use {
     super::*,
     crate::{
-        decision::VoteDecision,
+        decision::TowerVoteDecision,
         testing::{SharedKv, TestSigner, network, open, request, vote},
     },
     proptest::prelude::*,
@@ -42,13 +42,13 @@ fn act() -> impl Strategy<Value = Act> {
 /// What was released, judged without the code under test.
 #[derive(Default)]
 struct Judge {
-    votes: Vec<VoteDecision>,
+    votes: Vec<TowerVoteDecision>,
     slots: BTreeSet<Slot>,
     terms: BTreeSet<(u64, usize)>,
 }
 
 impl Judge {
-    fn vote(&mut self, new: &VoteDecision) -> Result<(), String> {
+    fn vote(&mut self, new: &TowerVoteDecision) -> Result<(), String> {
         for old in &self.votes {
             if old.slot == new.slot && old.hash != new.hash {
                 return Err(format!("two votes for slot {}", new.slot));

@@ -60,7 +60,7 @@ fn what_a_clone_of_this_process_wrote_is_not_ours() {
         log: tenure.log.clone(),
         tower: tenure.tower.clone(),
         base: Tower::default(),
-        ballots: None,
+        votes: None,
     });
     let _ = clone.claim_leader_slot(9).unwrap();
     let refused = store.claim_leader_slot(9);

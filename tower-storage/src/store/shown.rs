@@ -4,10 +4,10 @@ use {
     super::{PromiseStore, patience::Patience},
     crate::tower::StoredTower,
     tandem_fence::{
-        ballots::BallotHead,
         kv::{KvError, Txn, TxnReply},
         protocol::Fault,
         records::{OwnerRecord, Record, WindowRecord},
+        votes::HistoryHead,
     },
     tandem_types::{Slot, Term},
 };
@@ -40,14 +40,14 @@ impl PromiseStore {
         let signers = [Some(self.identity), inherited].into_iter().flatten();
         let tower = value(self.keys.tower());
         let window = value(self.keys.window()).and_then(|bytes| WindowRecord::decode(bytes).ok());
-        let ballots = value(self.keys.ballots()).and_then(|bytes| BallotHead::decode(bytes).ok());
+        let votes = value(self.keys.votes()).and_then(|bytes| HistoryHead::decode(bytes).ok());
         let owner = value(self.keys.owner()).and_then(|bytes| OwnerRecord::decode(bytes).ok());
         Shown {
             last_vote: tower
                 .and_then(|bytes| {
                     signers.filter_map(|signer| StoredTower::decode(bytes.clone(), &signer).ok()?.last_slot()).next()
                 })
-                .max(ballots.and_then(|ballots| ballots.newest)),
+                .max(votes.and_then(|votes| votes.newest)),
             watermark: window.map(|window| window.watermark),
             term: owner.map_or(Term(0), |owner| owner.term),
         }

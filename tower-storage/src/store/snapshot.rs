@@ -3,9 +3,9 @@
 use {
     crate::tower::StoredTower,
     tandem_fence::{
-        ballots::BallotHead,
         kv::Revision,
         records::{IntentRecord, OwnerRecord, WindowRecord},
+        votes::HistoryHead,
     },
     tandem_role::StoreFacts,
     tandem_types::{Pubkey, Slot},
@@ -16,8 +16,8 @@ use {
 pub enum Record<'a> {
     /// Tower BFT: the last votes, each with its lockout.
     Tower(&'a StoredTower),
-    /// Alpenglow: ballots of slots that are still open.
-    Ballots(&'a BallotHead),
+    /// Alpenglow: votes of slots that are still open.
+    Votes(&'a HistoryHead),
 }
 
 /// Everything in the store, decoded and checked.
@@ -34,8 +34,8 @@ pub struct StoreSnapshot {
     /// The other identity that speaks for the vote account.
     pub speaker: Option<Pubkey>,
     pub window: Option<WindowRecord>,
-    /// Where the vote account's ballots stand, if it ever voted under Alpenglow.
-    pub ballots: Option<BallotHead>,
+    /// Where the vote account's votes stand, if it ever voted under Alpenglow.
+    pub votes: Option<HistoryHead>,
     /// As [`StoreFacts::has_earlier_chain`].
     pub has_earlier_chain: bool,
     pub intent: Option<IntentRecord>,
@@ -50,13 +50,13 @@ pub struct StoreSnapshot {
 impl StoreSnapshot {
     /// What binds the vote account now. A tower that it voted by before Alpenglow stays in the store, and binds nobody any more.
     pub fn record(&self) -> Option<Record<'_>> {
-        let ballots = self.ballots.as_ref().map(Record::Ballots);
-        ballots.or_else(|| self.tower.as_ref().map(Record::Tower))
+        let votes = self.votes.as_ref().map(Record::Votes);
+        votes.or_else(|| self.tower.as_ref().map(Record::Tower))
     }
 
     /// The newest slot that was ever voted in.
     pub fn last_vote(&self) -> Option<Slot> {
-        last_vote(self.tower.as_ref(), self.ballots.as_ref())
+        last_vote(self.tower.as_ref(), self.votes.as_ref())
     }
 
     /// What the role machine wants to know of it.
@@ -67,7 +67,7 @@ impl StoreSnapshot {
             has_record: self.record().is_some(),
             has_earlier_chain: self.has_earlier_chain,
             last_vote: self.last_vote(),
-            builds_on: self.tower.as_ref().and_then(StoredTower::last_slot).filter(|_| self.ballots.is_none()),
+            builds_on: self.tower.as_ref().and_then(StoredTower::last_slot).filter(|_| self.votes.is_none()),
             watermark: self.window.as_ref().map(|window| window.watermark),
             intent: self.intent.clone(),
             beat: self.beat,
@@ -77,6 +77,6 @@ impl StoreSnapshot {
 }
 
 /// The highest slot that was ever voted in, by either consensus: a cluster has one after the other.
-pub(super) fn last_vote(tower: Option<&StoredTower>, ballots: Option<&BallotHead>) -> Option<Slot> {
-    tower.and_then(StoredTower::last_slot).max(ballots.and_then(|ballots| ballots.newest))
+pub(super) fn last_vote(tower: Option<&StoredTower>, votes: Option<&HistoryHead>) -> Option<Slot> {
+    tower.and_then(StoredTower::last_slot).max(votes.and_then(|votes| votes.newest))
 }

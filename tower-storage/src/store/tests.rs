@@ -4,7 +4,7 @@ use {
     super::*,
     crate::{
         check::{Violation, after_vote},
-        decision::{VoteDecision, VoteKind},
+        decision::{TowerVoteDecision, TowerVoteKind},
         exchange::{export_tower, import_tower},
         file::FileKv,
         pace::SystemPace,
@@ -33,7 +33,7 @@ pub(super) fn owner(kv: &SharedKv, node: u8, slots: &[Slot]) -> PromiseStore {
     store
 }
 
-pub(super) fn record(store: &mut PromiseStore, slot: Slot) -> Result<Promised, RecordError> {
+pub(super) fn record(store: &mut PromiseStore, slot: Slot) -> Result<PromisedTowerVote, RecordError> {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
     store.record(vote(&tower, slot, 0), &TestSigner::new())
 }
@@ -79,9 +79,9 @@ fn what_is_not_legal_is_not_recorded() {
     let mut switched = vote(&Tower::default(), 4, 9);
     switched.tower = Tower { votes: vec![(4, 1)], root: None };
     assert!(matches!(store.record(switched, &signer), Err(RecordError::Violation(Violation::LockedOut { .. }))));
-    let stranger = VoteDecision { identity: Pubkey::new_from_array([1; 32]), ..vote(&tower, 4, 0) };
+    let stranger = TowerVoteDecision { identity: Pubkey::new_from_array([1; 32]), ..vote(&tower, 4, 0) };
     assert!(matches!(store.record(stranger, &signer), Err(RecordError::WrongIdentity { .. })));
-    let stranger = VoteDecision { vote_account: Pubkey::new_from_array([1; 32]), ..vote(&tower, 4, 0) };
+    let stranger = TowerVoteDecision { vote_account: Pubkey::new_from_array([1; 32]), ..vote(&tower, 4, 0) };
     assert!(matches!(store.record(stranger, &signer), Err(RecordError::WrongVoteAccount { .. })));
     let other_key = TestSigner(tandem_types::Keypair::new_from_array([1; 32]));
     assert!(matches!(store.record(vote(&tower, 4, 0), &other_key), Err(RecordError::WrongIdentity { .. })));
@@ -95,17 +95,17 @@ fn a_refresh_is_the_same_vote_again() {
     let kv = SharedKv::new();
     let mut store = owner(&kv, 1, &[1, 2]);
     let tower = store.tower().unwrap().tower().clone();
-    let refresh = VoteDecision {
-        kind: VoteKind::Refresh,
+    let refresh = TowerVoteDecision {
+        kind: TowerVoteKind::Refresh,
         tower: tower.clone(),
         timestamp: Some(1_700_000_099),
         ..vote(&after_vote(&Tower::default(), 1), 2, 0)
     };
     let promised = store.record(refresh.clone(), &TestSigner::new()).unwrap();
-    assert_eq!(promised.decision().kind, VoteKind::Refresh);
+    assert_eq!(promised.decision().kind, TowerVoteKind::Refresh);
     // Not even a byte may differ; the write is still made, for the fence's sake.
     assert!(store.record(refresh.clone(), &TestSigner::new()).is_ok());
-    let other = VoteDecision { hash: Hash::new_from_array([1; 32]), ..refresh };
+    let other = TowerVoteDecision { hash: Hash::new_from_array([1; 32]), ..refresh };
     assert!(matches!(store.record(other, &TestSigner::new()), Err(RecordError::Violation(Violation::RefreshBlock(2)))));
     assert!(record(&mut store, 3).is_ok());
 }

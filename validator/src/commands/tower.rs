@@ -97,7 +97,7 @@ fn text_before_json(bytes: &[u8]) -> Option<&str> {
 pub fn subject_of(record: Record<'_>) -> &'static str {
     match record {
         Record::Tower(_) => "tower",
-        Record::Ballots(_) => "ballots",
+        Record::Votes(_) => "ballots",
     }
 }
 
@@ -110,10 +110,10 @@ pub fn describe(record: Record<'_>, signer: Pubkey) -> String {
             slot_or_none(tower.last_slot()),
             slot_or_none(tower.tower().root)
         ),
-        Record::Ballots(ballots) => format!(
+        Record::Votes(votes) => format!(
             "Alpenglow: last vote {}, nothing more is said of slots up to {}",
-            slot_or_none(ballots.newest),
-            ballots.closed
+            slot_or_none(votes.newest),
+            votes.closed
         ),
     }
 }
@@ -146,13 +146,13 @@ fn write_file(args: &TowerExportArgs, name: &str, last_vote: Option<Slot>, bytes
 
 /// The tower that binds the identity.
 fn tower_of(place: &Place, snapshot: StoreSnapshot) -> Result<StoredTower, Failure> {
-    if let Some(Record::Ballots(ballots)) = snapshot.record() {
+    if let Some(Record::Votes(votes)) = snapshot.record() {
         return Err(Failure::new(
             Status::TowerMissing,
             format!(
                 "{} votes by Alpenglow (last vote {}), which has no towers",
                 place.identity,
-                slot_or_none(ballots.newest)
+                slot_or_none(votes.newest)
             ),
         )
         .remedy("see what is on record with `validator vote-history show`"));

@@ -32,7 +32,7 @@ struct Pair {
 }
 
 #[test]
-fn both_machines_of_a_pair_answer_for_its_ballots() {
+fn both_machines_of_a_pair_answer_for_its_votes() {
     if !etcd::is_installed("both_machines_of_a_pair_answer_for_its_ballots") {
         return;
     }

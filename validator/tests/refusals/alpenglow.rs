@@ -93,8 +93,8 @@ fn one_validator_alone_makes_a_chain_of_alpenglow_and_goes_on_after_a_kill() {
     bench.make_genesis("ledger", "--alpenglow");
     let released = || read_log(&bench.path("released")).unwrap_or_default();
     let notarized = || {
-        let ballots = released().into_iter().filter(|record| record.kind == RecordKind::Ballot);
-        let notarized = ballots.filter(|record| record.bytes[1] == NOTARIZE);
+        let votes = released().into_iter().filter(|record| record.kind == RecordKind::Ballot);
+        let notarized = votes.filter(|record| record.bytes[1] == NOTARIZE);
         notarized.map(|record| u64::from_le_bytes(*record.bytes[2..].first_chunk().unwrap())).collect::<BTreeSet<u64>>()
     };
     for blocks in [12, 24] {

@@ -72,8 +72,8 @@ fn pair_ends(gate: Pubkey, warning: &str) {
         assert!(last.contains(&gate.to_string()) && last.contains("run a newer version"), "{last}");
     }
     let released = read_log(&cluster.nodes[PRIMARY].release_log).unwrap();
-    let ballots = released.iter().filter(|record| record.kind == RecordKind::Ballot);
-    let notarized = ballots.filter(|record| record.bytes[1] == alpenglow::NOTARIZE);
+    let votes = released.iter().filter(|record| record.kind == RecordKind::Ballot);
+    let notarized = votes.filter(|record| record.bytes[1] == alpenglow::NOTARIZE);
     let last = notarized.filter_map(|record| alpenglow::slot_at(&record.bytes, 2)).max();
     assert!(
         last.is_some_and(|last| last < BOUNDARY),

@@ -16,8 +16,8 @@ use {
     },
     tandem_fence::records::{IntentRecord, Preference},
     tandem_tower_storage::{
-        ClaimError, ClaimRequest, Opening, PromiseStore, RecordError, SystemPace, Tower, TowerSigner, VoteDecision,
-        VoteKind,
+        ClaimError, ClaimRequest, Opening, PromiseStore, RecordError, SystemPace, Tower, TowerSigner,
+        TowerVoteDecision, TowerVoteKind,
     },
     tandem_types::{Hash, Keypair, Pubkey, Signature, Signer, Slot, Term},
     tandem_wire::tower_file::SavedTower,
@@ -113,11 +113,11 @@ fn recorded(error: RecordError) -> Failure {
 struct Shadow(Keypair);
 
 impl Shadow {
-    fn vote(&self, votes: &[(Slot, u32)]) -> VoteDecision {
-        VoteDecision {
+    fn vote(&self, votes: &[(Slot, u32)]) -> TowerVoteDecision {
+        TowerVoteDecision {
             identity: self.0.pubkey(),
             vote_account: Pubkey::default(),
-            kind: VoteKind::Vote,
+            kind: TowerVoteKind::Vote,
             slot: votes.last().map_or(0, |(slot, _)| *slot),
             hash: Hash::new_from_array([1; 32]),
             block_id: Hash::default(),

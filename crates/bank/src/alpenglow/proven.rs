@@ -6,7 +6,7 @@ use {
         collections::VecDeque,
         sync::{Mutex, MutexGuard},
     },
-    tandem_bls::{Ballot, Certified},
+    tandem_bls::{Certified, Vote},
     tandem_entry::Aggregate,
     tandem_epoch::{CertificateError, Ranks},
     tandem_types::{Pubkey, Slot},
@@ -16,20 +16,20 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Shows {
     /// These have cast it, however few they are.
-    Cast(Ballot),
+    Cast(Vote),
     Certified(Certified),
 }
 
 impl Shows {
     /// Which the votes are for.
     pub fn slot(self) -> Slot {
-        self.ballots().0.slot()
+        self.votes().0.slot()
     }
 
-    fn ballots(self) -> (Ballot, Option<Ballot>) {
+    fn votes(self) -> (Vote, Option<Vote>) {
         match self {
-            Self::Cast(ballot) => (ballot, None),
-            Self::Certified(proves) => proves.ballots(),
+            Self::Cast(vote) => (vote, None),
+            Self::Certified(proves) => proves.votes(),
         }
     }
 }
@@ -52,7 +52,7 @@ impl Proven {
             return Ok(());
         }
         match shows {
-            Shows::Cast(ballot) => ranks.casters(ballot, read(votes), shred_version)?,
+            Shows::Cast(vote) => ranks.casters(vote, read(votes), shred_version)?,
             Shows::Certified(proves) => ranks.certifiers(proves, read(votes), shred_version)?,
         };
         let mut known = self.known();
@@ -68,7 +68,7 @@ impl Proven {
 
 /// The vote accounts that it names, true or not.
 pub(super) fn named(ranks: &Ranks, shows: Shows, votes: &Aggregate) -> Result<Vec<Pubkey>, CertificateError> {
-    let signers = read(votes).signers(shows.ballots(), ranks.voters().len())?;
+    let signers = read(votes).signers(shows.votes(), ranks.voters().len())?;
     Ok(signers.into_iter().map(|(rank, _)| ranks.voters()[rank].vote).collect())
 }
 

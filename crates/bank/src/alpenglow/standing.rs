@@ -1,4 +1,4 @@
-//! Whether the ballots of a vote account count, as far ahead as a bank can tell.
+//! Whether the votes of a vote account count, as far ahead as a bank can tell.
 
 use {
     crate::Bank,
@@ -10,7 +10,7 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Standing {
     pub epoch: Epoch,
-    /// `None`: its ballots count.
+    /// `None`: its votes count.
     pub obstacle: Option<Uncounted>,
 }
 
@@ -37,8 +37,8 @@ impl Bank {
         self.chain.epoch_schedule.get_leader_schedule_epoch(self.slot).saturating_add(1)
     }
 
-    /// The key that ballots of `vote` for this slot are checked with. `None`: they are not counted then.
-    pub fn ballot_key(&self, vote: &Pubkey, slot: Slot) -> Option<[u8; 48]> {
+    /// The key that votes of `vote` for this slot are checked with. `None`: they are not counted then.
+    pub fn bls_key(&self, vote: &Pubkey, slot: Slot) -> Option<[u8; 48]> {
         let entry = self.epoch_stakes.get(&self.epoch_schedule().get_epoch(slot)).filter(|_| self.is_alpenglow())?;
         let is_counted = entry.ranks().voters().iter().any(|voter| voter.vote == *vote);
         entry.stakes.vote_accounts().get(vote).filter(|_| is_counted)?.state().bls_pubkey

@@ -8,9 +8,9 @@ use {
     crate::{Bank, Verify, bank::EpochEntry},
     rayon::prelude::*,
     std::collections::{BTreeMap, BTreeSet},
-    tandem_bls::{Ballot, Certified},
+    tandem_bls::{Certified, Vote},
     tandem_entry::{Aggregate, Finalized, Footer},
-    tandem_epoch::{BallotRecord, Ranks},
+    tandem_epoch::{Ranks, VoteRecord},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -40,13 +40,13 @@ impl Bank {
 
     /// Who has voted by this block's footer, if that is true. No transaction of the block changes it, so it may be asked while they run.
     pub fn votes_of(&self, footer: &Footer, shred_version: u16, verify: Verify) -> Result<FooterVotes, FooterError> {
-        let skipped = footer.skipped.iter().map(|votes| (Ballot::Skip { slot: votes.slot }, votes));
+        let skipped = footer.skipped.iter().map(|votes| (Vote::Skip { slot: votes.slot }, votes));
         let notarized = footer.notarized.iter().map(|(block, votes)| {
-            let ballot = Ballot::Notarize { slot: votes.slot, block: *block };
-            (ballot, votes)
+            let vote = Vote::Notarize { slot: votes.slot, block: *block };
+            (vote, votes)
         });
         let paid: Vec<Sum<'_>> =
-            skipped.chain(notarized).map(|(ballot, votes)| (Shows::Cast(ballot), &votes.votes)).collect();
+            skipped.chain(notarized).map(|(vote, votes)| (Shows::Cast(vote), &votes.votes)).collect();
         for slot in paid.iter().map(|(shows, _)| shows.slot()) {
             let is_paid_here = slot.checked_add(PAID_AFTER) == Some(self.slot) && Some(slot) > self.tower_until;
             if !is_paid_here {
@@ -114,11 +114,11 @@ impl Bank {
             time_ns.saturating_sub(i64::try_from(since).unwrap_or(i64::MAX))
         };
         let prize = votes.paid.as_ref().map(|paid| self.prize_of(paid.slot)).transpose()?;
-        let mut records: BTreeMap<Pubkey, BallotRecord> = BTreeMap::new();
+        let mut records: BTreeMap<Pubkey, VoteRecord> = BTreeMap::new();
         let mut for_leader = 0_u64;
         let all = [&votes.paid, &votes.finalized].into_iter().flatten().flat_map(|votes| &votes.voters);
         for vote in all.collect::<BTreeSet<_>>() {
-            let Some(mut record) = self.ballot_record(vote) else { continue };
+            let Some(mut record) = self.vote_record(vote) else { continue };
             if let (Some(paid), Some(prize)) = (&votes.paid, &prize)
                 && paid.voters.contains(vote)
             {
@@ -137,7 +137,7 @@ impl Bank {
         }
         let leader = self.leader.vote;
         if for_leader > 0
-            && let Some(mut record) = records.remove(&leader).or_else(|| self.ballot_record(&leader))
+            && let Some(mut record) = records.remove(&leader).or_else(|| self.vote_record(&leader))
         {
             record.earned(for_leader, self.epoch, changed_in);
             records.insert(leader, record);
@@ -147,9 +147,9 @@ impl Bank {
         Ok(())
     }
 
-    fn ballot_record(&self, vote: &Pubkey) -> Option<BallotRecord> {
+    fn vote_record(&self, vote: &Pubkey) -> Option<VoteRecord> {
         let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
-        BallotRecord::read(vote, stakes.vote_accounts().get(vote)?.account())
+        VoteRecord::read(vote, stakes.vote_accounts().get(vote)?.account())
     }
 
     fn prize_of(&self, slot: Slot) -> Result<Prize, FooterError> {

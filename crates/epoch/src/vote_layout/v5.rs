@@ -10,7 +10,7 @@
 
 use {
     super::{EpochCredits, LandedVote, Reader, VoteLayoutError, VoteState, VoteStateVersion},
-    crate::ballots::FIRST_OF_ALPENGLOW,
+    crate::votes::FIRST_OF_ALPENGLOW,
     solana_vote_interface::{
         authorized_voters::AuthorizedVoters,
         state::{self, Lockout, VoteStateV4},

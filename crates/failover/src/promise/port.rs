@@ -4,7 +4,7 @@ use {
     crate::{store_worker::StoreRequest, voter::VoterInput},
     std::time::Duration,
     tandem_env::exit::Failure,
-    tandem_identity::{BallotVoter, SignedBallots, SignedVote},
+    tandem_identity::{SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
     tandem_types::{Pubkey, Slot, Tick},
@@ -30,11 +30,11 @@ pub trait PromisePort {
     /// Returns the authorized voter for a Tower vote in `slot`, by the tip's view of the vote account.
     fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey>;
     /// Returns which key signs Alpenglow votes in `slot`.
-    fn ballot_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<BallotVoter>;
+    fn vote_signer(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<VoteSigner>;
     /// Writes a Tower vote to the release log, then sends it to the leaders and to gossip.
-    fn release(&mut self, vote: SignedVote) -> Result<(), Failure>;
+    fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure>;
     /// Writes Alpenglow votes to the release log, then sends them to all voters.
-    fn release_ballots(&mut self, ballots: &SignedBallots) -> Result<(), Failure>;
+    fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure>;
     /// Sends an event to the role shell.
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
     /// Gives the role shell the store's answer to a successful claim of the identity.

@@ -4,7 +4,7 @@
 use {
     super::VoteTiming,
     crate::{
-        orders::{BallotOrder, StoreCommand},
+        orders::{StoreCommand, VoteRequest},
         store_worker::Task,
     },
     std::collections::VecDeque,
@@ -21,7 +21,7 @@ pub(super) struct Queue {
 }
 
 pub(super) struct QueuedVotes {
-    pub order: BallotOrder,
+    pub order: VoteRequest,
     pub queued_at: Tick,
 }
 

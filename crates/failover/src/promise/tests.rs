@@ -145,7 +145,7 @@ fn a_fenced_owner_hands_out_no_claim_that_it_made_ahead() {
 }
 
 #[test]
-fn an_owner_that_cannot_sign_its_newest_ballots_says_so_however_often_it_repeats_old_ones() {
+fn an_owner_that_cannot_sign_its_newest_votes_says_so_however_often_it_repeats_old_ones() {
     let mut rig = Rig::owner();
     let mut skip = |id, slots: &[Slot]| {
         rig.skip(id, slots);

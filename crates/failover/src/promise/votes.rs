@@ -6,7 +6,7 @@ use {
     tandem_env::exit::Failure,
     tandem_identity::{HashedVotes, Signing},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Promised, PromisedBallots, RecordError},
+    tandem_tower_storage::{PromisedTowerVote, PromisedVotes, RecordError},
     tandem_types::{Slot, Tick},
 };
 
@@ -24,7 +24,7 @@ impl<P: PromisePort> PromiseShell<P> {
     pub(super) fn release_votes(
         &mut self,
         request: QueuedVotes,
-        promised: Result<PromisedBallots, RecordError>,
+        promised: Result<PromisedVotes, RecordError>,
         write: &CompletedWrite,
     ) -> Result<(), Failure> {
         let QueuedVotes { order, queued_at } = request;
@@ -35,7 +35,7 @@ impl<P: PromisePort> PromiseShell<P> {
                 return self.refuse_for(order.id, &error);
             }
         };
-        let newest = promised.ballots().iter().map(|vote| vote.slot()).max();
+        let newest = promised.votes().iter().map(|vote| vote.slot()).max();
         let unsigned = self.sign_and_send(&promised, newest, &write.hashed)?;
         if unsigned.is_none() {
             self.note_latency(VoteTiming { frozen_at: order.frozen_at, queued_at }, write.at);
@@ -54,7 +54,7 @@ impl<P: PromisePort> PromiseShell<P> {
     /// Sends every vote that can be signed. Returns the reason if the one for slot `newest` cannot.
     fn sign_and_send(
         &mut self,
-        promised: &PromisedBallots,
+        promised: &PromisedVotes,
         newest: Option<Slot>,
         hashed: &HashedVotes,
     ) -> Result<Option<String>, Failure> {
@@ -62,11 +62,11 @@ impl<P: PromisePort> PromiseShell<P> {
             return Ok(Some(NOT_OWNER.to_owned()));
         };
         let port = &mut self.port;
-        let voter_of = |slot| port.ballot_voter(&vote_account, slot);
-        let unsigned = match self.keys.sign_ballots(promised, permit, voter_of, hashed) {
+        let voter_of = |slot| port.vote_signer(&vote_account, slot);
+        let unsigned = match self.keys.sign_votes(promised, permit, voter_of, hashed) {
             Ok(Signing { signed, unsigned }) => {
                 if !signed.is_empty() {
-                    self.port.release_ballots(&signed)?;
+                    self.port.send_votes(&signed)?;
                     self.port.tell_voter(VoterInput::Signed(signed))?;
                 }
                 unsigned.into_iter().max_by_key(|(slot, _)| *slot)
@@ -81,7 +81,7 @@ impl<P: PromisePort> PromiseShell<P> {
     /// Finishes a recorded Tower vote. The voter must count it whether or not it can be signed.
     pub(super) fn release_tower_vote(
         &mut self,
-        promised: Promised,
+        promised: PromisedTowerVote,
         slot: Slot,
         timing: VoteTiming,
     ) -> Result<(), Failure> {
@@ -90,14 +90,14 @@ impl<P: PromisePort> PromiseShell<P> {
         let voter = self.port.authorized_voter(&promised.decision().vote_account, slot);
         let signed = match (&self.permit, voter) {
             (Some(permit), Some(voter)) => {
-                self.keys.sign_vote(promised, permit, &voter).map_err(|refusal| refusal.to_string())
+                self.keys.sign_tower_vote(promised, permit, &voter).map_err(|refusal| refusal.to_string())
             }
             (Some(_), None) => Err("the vote account has no authorized voter for this epoch".to_owned()),
             (None, _) => Err(NOT_OWNER.to_owned()),
         };
         match signed {
             Ok(signed) => {
-                self.port.release(signed)?;
+                self.port.send_tower_vote(signed)?;
                 self.note_latency(timing, recorded_at);
                 self.tell_outcome(None, true)
             }

@@ -62,7 +62,7 @@ fn a_paused_owner_wakes_up_fenced() {
     assert_eq!(new.fence.term, Term(2));
 
     let mut knowledge = Knowledge::default();
-    let vote = RecordVote::new(&keys(), &old, tower(1, 1));
+    let vote = RecordTowerVote::new(&keys(), &old, tower(1, 1));
     let reply = store.apply(vote.txn());
     let fault = InFlight::new(vote).handle(&mut knowledge, Ok(reply)).expect_err("fenced");
     assert!(fault.to_string().contains("term 2 belongs to node2"), "{fault}");
@@ -86,7 +86,7 @@ fn revisions_reused_by_a_restored_store_do_not_pass_for_ours() {
     store = backup;
     let theirs = claim(&mut store, 2, &StoreView::empty());
     assert_eq!(ours.fence.owner_revision, theirs.fence.owner_revision, "the premise: revisions match by chance");
-    let vote = RecordVote::new(&keys(), &ours, tower(1, 1));
+    let vote = RecordTowerVote::new(&keys(), &ours, tower(1, 1));
     let reply = store.apply(vote.txn());
     assert!(!reply.succeeded, "it would write over their promises");
     let fault = InFlight::new(vote).handle(&mut Knowledge::default(), Ok(reply)).expect_err("not ours");
@@ -101,7 +101,7 @@ fn a_foreign_tower_under_our_own_claim_is_quarantined() {
     let reply = store.apply(claim.txn());
     let ClaimOutcome::Claimed(claimed) = claim.interpret(&reply).unwrap() else { panic!("the store was empty") };
     store.apply(&Txn { then: vec![Op::Put { key: keys().tower(), value: b"by hand".to_vec() }], ..Txn::default() });
-    let vote = RecordVote::new(&keys(), &claimed.held, tower(1, 1));
+    let vote = RecordTowerVote::new(&keys(), &claimed.held, tower(1, 1));
     let reply = store.apply(vote.txn());
     let fault = InFlight::new(vote).handle(&mut Knowledge::default(), Ok(reply)).expect_err("not what we wrote");
     assert!(matches!(fault, Fault::Quarantined(Quarantine::ForeignWrite { key: "tower", .. })), "{fault}");

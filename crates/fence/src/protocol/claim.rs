@@ -7,10 +7,10 @@ use {
     },
     crate::{
         agave_keys::instance_value,
-        ballots::BallotHead,
         keys::Keys,
         kv::{Op, Revision, Txn, TxnReply},
         records::{AccountRecord, LogRecord, Nonce, OwnerRecord, Preference, Record, WindowRecord},
+        votes::HistoryHead,
     },
     tandem_types::{InstanceId, Slot, Term, UnixMillis},
 };
@@ -59,7 +59,7 @@ pub struct Claimed {
 pub struct Found {
     pub tower: Option<Versioned<Vec<u8>>>,
     pub window: Option<Versioned<WindowRecord>>,
-    pub ballots: Option<Versioned<BallotHead>>,
+    pub votes: Option<Versioned<HistoryHead>>,
     /// The tower in agave's key: what an agave node may have voted meanwhile.
     pub agave_tower: Option<Versioned<Vec<u8>>>,
 }
@@ -126,7 +126,7 @@ impl Claim {
             then.extend(succession.writes(keys, &owner, &log));
         }
         let reads_at = then.len();
-        then.extend([get(keys.tower()), get(keys.window()), get(keys.ballots())]);
+        then.extend([get(keys.tower()), get(keys.window()), get(keys.votes())]);
         if let Some(agave) = keys.agave() {
             // From here on no agave node can store a tower, and without storing it it sends no vote.
             then.push(Op::Put { key: agave.instance.clone(), value: instance_value(&instance) });
@@ -181,7 +181,7 @@ impl Operation for Claim {
     fn interpret(&self, reply: &TxnReply) -> Result<ClaimOutcome, Fault> {
         if reply.succeeded {
             let reads = reply.reads.get(self.reads_at..).unwrap_or_default();
-            let [tower, window, ballots, rest @ ..] = reads else {
+            let [tower, window, votes, rest @ ..] = reads else {
                 return Err(Quarantine::MalformedReply("a claim reads the tower, the window and the ballots").into());
             };
             let agave_tower = match rest {
@@ -193,7 +193,7 @@ impl Operation for Claim {
             };
             let tower = raw(tower)?;
             let window = record(window)?;
-            let found = Found { tower, window, ballots: record(ballots)?, agave_tower };
+            let found = Found { tower, window, votes: record(votes)?, agave_tower };
             return Ok(self.claimed(reply.revision, found));
         }
         let view = view_of(self.shape, reply)?;
@@ -207,7 +207,7 @@ impl Operation for Claim {
             {
                 let owner_revision = owner.mod_revision;
                 let agave_tower = view.agave.and_then(|agave| agave.tower);
-                let found = Found { tower: view.tower, window: view.window, ballots: view.ballots, agave_tower };
+                let found = Found { tower: view.tower, window: view.window, votes: view.votes, agave_tower };
                 Ok(self.claimed(owner_revision, found))
             }
             Some(_) | None => Ok(ClaimOutcome::Refused(Box::new(view))),

@@ -6,7 +6,7 @@ use {
         hints::{BeatRecord, HoldRecord, NoteRecord, PresenceRecord, ReleaseCause},
         keys::Keys,
         kv::{KeyValue, Op, Revision, Txn, TxnReply},
-        records::{LogRecord, OwnerRecord, Record},
+        records::{ChainKey, LogRecord, OwnerRecord, Record},
     },
     tandem_types::{InstanceId, Term},
 };
@@ -46,10 +46,12 @@ impl ReadPulse {
     /// Also reads the audit entry of `term` and the vote record, and writes this machine's presence record, so that an
     /// answer proves that the store commits writes.
     pub fn probe(keys: &Keys, instance: InstanceId, presence: &PresenceRecord, term: Term) -> Self {
-        // The chain in which the account was first claimed has its votes under the keys without a fork.
-        let unforked = keys.clone().of_fork(None);
+        // The account's first chain has no suffix, and only a repeated restart has the shred version in it. The standby
+        // does not know which of the three applies, so it reads all of them.
+        let unforked = keys.clone().of_chain(ChainKey::default());
+        let unversioned = keys.clone().of_chain(ChainKey { shred_version: None, ..keys.chain() });
         let mut txn = Self::new(&unforked).txn;
-        txn.then.extend([keys.log(term), unforked.ballots(), keys.ballots()].map(get));
+        txn.then.extend([keys.log(term), unforked.votes(), unversioned.votes(), keys.votes()].map(get));
         txn.then.push(Op::PutLeased { key: keys.machine(instance), value: presence.encode() });
         Self { txn, probed_term: Some(term) }
     }
@@ -88,7 +90,7 @@ impl Operation for ReadPulse {
         Ok(Pulse {
             owner,
             release_cause,
-            vote_revision: rest.iter().skip(1).take(2).map(|head| revision_of(head)).max().unwrap_or(0),
+            vote_revision: rest.iter().skip(1).take(3).map(|head| revision_of(head)).max().unwrap_or(0),
             // A beat of a later version may look different; that it changes is what counts.
             beat,
             hold,

@@ -178,7 +178,7 @@ impl Net {
     }
 
     /// Our own vote slots, by index.
-    fn own_votes(&self, at: usize) -> BTreeMap<u8, Slot> {
+    fn own_tower_votes(&self, at: usize) -> BTreeMap<u8, Slot> {
         let gossip = &self.nodes[at].gossip;
         let votes = gossip.table.of_origin(&gossip.me.pubkey).filter_map(|(_, entry)| match entry.value.data() {
             CrdsData::Vote(index, vote) => Some((*index, vote.slot()?)),
@@ -246,7 +246,7 @@ fn votes_reach_everybody_quickly() {
         }
     }
     assert!(net.votes_seen(2).is_empty(), "our own votes are no news");
-    let mut slots: Vec<_> = net.own_votes(2).into_values().collect();
+    let mut slots: Vec<_> = net.own_tower_votes(2).into_values().collect();
     slots.sort();
     assert_eq!(slots, (19..=30).collect::<Vec<_>>());
     for at in [0, 1, 3] {
@@ -263,14 +263,14 @@ fn refreshed_votes_keep_their_place_and_older_votes_are_not_published() {
     (1..=3).for_each(|slot| net.vote(0, slot));
     net.run(100);
     net.vote(0, 2);
-    assert_eq!(net.own_votes(0), BTreeMap::from([(0, 1), (1, 2), (2, 3)]));
+    assert_eq!(net.own_tower_votes(0), BTreeMap::from([(0, 1), (1, 2), (2, 3)]));
     assert_eq!(net.counted(0, Reason::OlderVoteThanInGossip), 0);
     net.run(100);
     let voter = net.pubkey(0);
     assert_eq!(net.votes_seen(1).iter().filter(|vote| **vote == (voter, 2)).count(), 2, "the refreshed one too");
     net.handle(0, Event::PublishVote { slot: 0, transaction: vote_transaction(&Keypair::new(), 0) });
     assert_eq!(net.counted(0, Reason::OlderVoteThanInGossip), 1);
-    assert_eq!(net.own_votes(0).len(), 3);
+    assert_eq!(net.own_tower_votes(0).len(), 3);
 }
 
 #[test]

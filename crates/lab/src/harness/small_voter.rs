@@ -10,7 +10,7 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
         time::{Duration, Instant},
     },
-    tandem_bls::{Ballot, BallotSecret, Message},
+    tandem_bls::{BlsSecretKey, Message, Vote},
     tandem_env::{exit::Failure, wall_clock},
     tandem_gossip::{Config, Effect, Event, Gossip},
     tandem_net::{DatagramSender, DatagramSenderCounters, TpuIdentity},
@@ -43,9 +43,9 @@ impl SmallVoter {
     }
 
     /// Under Alpenglow: notarizes and finalizes a block that nobody has made, over a connection to this voter.
-    pub fn send_ballots(&self, slot: Slot, shred_version: u16, to: &ContactInfo) -> Result<(), Failure> {
+    pub fn send_votes(&self, slot: Slot, shred_version: u16, to: &ContactInfo) -> Result<(), Failure> {
         let address = to.socket(SocketTag::Alpenglow).ok_or_else(|| Failure::failed("it takes no ballots"))?;
-        let secret = BallotSecret::derive(&self.node).ok_or_else(|| Failure::failed("no BLS key"))?;
+        let secret = BlsSecretKey::derive(&self.node).ok_or_else(|| Failure::failed("no BLS key"))?;
         let runtime = Runtime::new().map_err(Failure::failed)?;
         let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
         let counters = Arc::<DatagramSenderCounters>::default();
@@ -54,12 +54,10 @@ impl SmallVoter {
         sender.connect([(to.pubkey, address)].into());
         let block = BlockId(Hash::new_from_array([7; 32]));
         until("the ballots were sent several times", Duration::from_secs(60), &mut [], || {
-            for ballot in [Ballot::Notarize { slot, block }, Ballot::Finalize { slot }] {
-                sender.send(
-                    Message::Ballot { ballot, signature: secret.sign(ballot, shred_version) }.write(shred_version),
-                );
+            for vote in [Vote::Notarize { slot, block }, Vote::Finalize { slot }] {
+                sender.send(Message::Vote { vote, signature: secret.sign(vote, shred_version) }.write(shred_version));
             }
-            let is_heard = counters.open.load(Relaxed) == 1 && counters.sent.load(Relaxed) >= BALLOTS;
+            let is_heard = counters.open.load(Relaxed) == 1 && counters.sent.load(Relaxed) >= VOTES;
             is_heard.then_some(()).ok_or_else(|| format!("{counters:?}"))
         })
     }
@@ -130,5 +128,5 @@ impl tandem_gossip::Signer for SmallVoter {
 
 /// A ping is answered, a pull, and pushes come.
 const ANSWERS: u32 = 5;
-const BALLOTS: u64 = 10;
+const VOTES: u64 = 10;
 const SHOWN_FOR: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use {
         blocks::{Builder, Case, Delivery, Kind, Parents},
         chain::{Chain, Replayed},
         cluster::Cluster,
-        network::{Network, Vote},
+        network::{FirstVote, Network},
     },
     std::{
         collections::VecDeque,
@@ -13,7 +13,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_bls::{Ballot, Certified},
+    tandem_bls::{Certified, Vote},
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
@@ -21,13 +21,13 @@ use {
 pub struct Attempt {
     pub case: Case,
     pub block: Block,
-    pub votes: [Option<Vote>; 2],
+    pub votes: [Option<FirstVote>; 2],
 }
 
 impl Attempt {
     /// Returns whether both clients voted as the kind of block requires.
     pub fn is_as_expected(&self) -> bool {
-        let expected = if self.case.kind.is_valid() { Vote::Notarize(self.block.id) } else { Vote::Skip };
+        let expected = if self.case.kind.is_valid() { FirstVote::Notarize(self.block.id) } else { FirstVote::Skip };
         self.votes == [Some(expected); 2]
     }
 }
@@ -90,11 +90,11 @@ impl Driver {
         let mut is_skipping = false;
         for slot in first.max(1)..first + WINDOW {
             self.wait(VOTE_TIMEOUT, |driver| is_skipping || driver.network.votes(slot)[0].is_some())?;
-            let is_voted = !is_skipping && matches!(self.network.votes(slot)[0], Some(Vote::Notarize(_)));
+            let is_voted = !is_skipping && matches!(self.network.votes(slot)[0], Some(FirstVote::Notarize(_)));
             is_skipping = !is_voted || !self.wait(REPLAY_TIMEOUT, |driver| driver.chain.replay(slot).is_some())?;
             self.certify(slot, self.chain.blocks.get(&slot).cloned())?;
             if !is_skipping {
-                self.network.send_vote(Ballot::Finalize { slot });
+                self.network.send_vote(Vote::Finalize { slot });
             }
         }
         let has_voted = (first..first + WINDOW).any(|slot| self.network.votes(slot)[1].is_some());
@@ -128,7 +128,8 @@ impl Driver {
 
     /// Returns a client's block in `slot`, if both clients vote for it and the lab validator has replayed it.
     fn follow(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, String> {
-        let [Some(Vote::Notarize(agave)), Some(Vote::Notarize(tandem))] = self.wait_for_votes(slot, VOTE_TIMEOUT)?
+        let [Some(FirstVote::Notarize(agave)), Some(FirstVote::Notarize(tandem))] =
+            self.wait_for_votes(slot, VOTE_TIMEOUT)?
         else {
             println!("slot {slot}: skipped, the votes of agave and tandem are {:?}", self.network.votes(slot));
             return Ok(None);
@@ -166,7 +167,7 @@ impl Driver {
             self.record(Attempt { case, block: replayed.block, votes });
         }
         let is_valid = case.is_none_or(|case| case.kind.is_valid());
-        if !is_valid || votes != [Some(Vote::Notarize(replayed.block.id)); 2] {
+        if !is_valid || votes != [Some(FirstVote::Notarize(replayed.block.id)); 2] {
             return Ok(None);
         }
         self.chain.blocks.insert(slot, replayed.clone());
@@ -210,22 +211,22 @@ impl Driver {
 
     /// Votes for `block`, or to skip the slot, until a client sends the certificate.
     fn certify(&mut self, slot: Slot, block: Option<Arc<Replayed>>) -> Result<(), String> {
-        let (ballot, certificates) = match block.as_ref().map(|replayed| replayed.block.id) {
+        let (vote, certificates) = match block.as_ref().map(|replayed| replayed.block.id) {
             Some(block) => (
-                Ballot::Notarize { slot, block },
+                Vote::Notarize { slot, block },
                 vec![Certified::Notarized { slot, block }, Certified::FinalizedFast { slot, block }],
             ),
-            None => (Ballot::Skip { slot }, vec![Certified::Skipped { slot }]),
+            None => (Vote::Skip { slot }, vec![Certified::Skipped { slot }]),
         };
         let is_certified = |driver: &mut Self| certificates.iter().any(|it| driver.network.certificates.contains(it));
         let started = Instant::now();
         loop {
-            self.network.send_vote(ballot);
+            self.network.send_vote(vote);
             if self.wait(Duration::from_secs(1), is_certified)? {
                 break;
             }
             if started.elapsed() > CERTIFICATE_TIMEOUT {
-                return Err(format!("no certificate for {ballot:?}; the clients voted {:?}", self.network.votes(slot)));
+                return Err(format!("no certificate for {vote:?}; the clients voted {:?}", self.network.votes(slot)));
             }
         }
         if let Some(block) = block {
@@ -235,7 +236,7 @@ impl Driver {
         Ok(())
     }
 
-    fn wait_for_votes(&mut self, slot: Slot, timeout: Duration) -> Result<[Option<Vote>; 2], String> {
+    fn wait_for_votes(&mut self, slot: Slot, timeout: Duration) -> Result<[Option<FirstVote>; 2], String> {
         self.wait(timeout, |driver| driver.network.votes(slot).iter().all(Option::is_some))?;
         Ok(self.network.votes(slot))
     }

@@ -11,7 +11,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_bank::Bank,
-    tandem_bls::{Ballot, BallotSecret, Certified, Message},
+    tandem_bls::{BlsSecretKey, Certified, Message, Vote},
     tandem_env::wall_clock,
     tandem_gossip::{Config, Effect, Event, Gossip},
     tandem_lab::harness::until,
@@ -30,7 +30,7 @@ use {
 
 /// The first vote of a validator in a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Vote {
+pub enum FirstVote {
     Notarize(BlockId),
     Skip,
 }
@@ -39,13 +39,13 @@ pub struct Network {
     /// The shreds of agave's and Tandem's blocks.
     pub shreds: Receiver<Shred>,
     pub certificates: HashSet<Certified>,
-    votes: HashMap<(Slot, Pubkey), Vote>,
+    votes: HashMap<(Slot, Pubkey), FirstVote>,
     identities: [Pubkey; 2],
     tvu_addresses: [SocketAddr; 2],
     tvu: UdpSocket,
     messages: Receiver<PeerDatagram>,
     sender: DatagramSender,
-    secret: BallotSecret,
+    secret: BlsSecretKey,
     shred_version: u16,
     /// The gossip and shred threads end when this is dropped.
     _contacts: Arc<Contacts>,
@@ -121,7 +121,7 @@ impl Network {
             tvu,
             messages,
             sender,
-            secret: BallotSecret::derive(&cluster.lab_identity).unwrap(),
+            secret: BlsSecretKey::derive(&cluster.lab_identity).unwrap(),
             shred_version,
             _contacts: contacts,
             _server: server,
@@ -134,25 +134,23 @@ impl Network {
         for PeerDatagram { peer, bytes } in self.messages.try_iter() {
             match Message::read(&bytes, self.shred_version).unwrap() {
                 Message::Certificate(certificate) => _ = self.certificates.insert(certificate.proves),
-                Message::Ballot { ballot: Ballot::Notarize { slot, block }, .. } => {
-                    self.votes.insert((slot, peer), Vote::Notarize(block));
+                Message::Vote { vote: Vote::Notarize { slot, block }, .. } => {
+                    self.votes.insert((slot, peer), FirstVote::Notarize(block));
                 }
-                Message::Ballot { ballot: Ballot::Skip { slot }, .. } => {
-                    _ = self.votes.insert((slot, peer), Vote::Skip)
-                }
-                Message::Ballot { .. } => {}
+                Message::Vote { vote: Vote::Skip { slot }, .. } => _ = self.votes.insert((slot, peer), FirstVote::Skip),
+                Message::Vote { .. } => {}
             }
         }
     }
 
     /// Returns the first votes of agave and Tandem in `slot`.
-    pub fn votes(&self, slot: Slot) -> [Option<Vote>; 2] {
+    pub fn votes(&self, slot: Slot) -> [Option<FirstVote>; 2] {
         self.identities.map(|node| self.votes.get(&(slot, node)).copied())
     }
 
-    pub fn send_vote(&self, ballot: Ballot) {
-        let signature = self.secret.sign(ballot, self.shred_version);
-        self.sender.send(Message::Ballot { ballot, signature }.write(self.shred_version));
+    pub fn send_vote(&self, vote: Vote) {
+        let signature = self.secret.sign(vote, self.shred_version);
+        self.sender.send(Message::Vote { vote, signature }.write(self.shred_version));
     }
 
     pub fn send_shreds(&self, payloads: &[Vec<u8>]) {

@@ -5,7 +5,7 @@ use {
         chain::Replayed,
         cluster::Client,
         driver::{Attempt, Driver},
-        network::Vote,
+        network::FirstVote,
     },
     serde_json::{Value, json},
     std::{collections::BTreeMap, time::Duration},
@@ -80,8 +80,8 @@ fn check_split_votes(driver: &Driver, logs: &[Log; 2]) -> Vec<String> {
     let last = driver.notarized.last().map_or(0, |replayed| replayed.block.slot);
     for slot in (1..=last).filter(|slot| driver.attempts.iter().all(|attempt| attempt.block.slot != *slot)) {
         let skipper = match driver.network.votes(slot) {
-            [Some(Vote::Skip), Some(Vote::Notarize(_))] => 0,
-            [Some(Vote::Notarize(_)), Some(Vote::Skip)] => 1,
+            [Some(FirstVote::Skip), Some(FirstVote::Notarize(_))] => 0,
+            [Some(FirstVote::Notarize(_)), Some(FirstVote::Skip)] => 1,
             _ => continue,
         };
         let (name, log) = (driver.cluster.clients[skipper].name, &logs[skipper]);
@@ -119,9 +119,9 @@ fn print_attempt(Attempt { case, block, votes }: &Attempt, clients: &[Client; 2]
     println!("slot {}: {:?}, {:?}", block.slot, case.kind, case.delivery);
     for ((client, log), vote) in clients.iter().zip(logs).zip(votes) {
         let vote = match vote {
-            Some(Vote::Notarize(id)) if *id == block.id => "Notarize",
-            Some(Vote::Notarize(_)) => "Notarize with another block id",
-            Some(Vote::Skip) => "Skip",
+            Some(FirstVote::Notarize(id)) if *id == block.id => "Notarize",
+            Some(FirstVote::Notarize(_)) => "Notarize with another block id",
+            Some(FirstVote::Skip) => "Skip",
             None => "no vote",
         };
         let frozen = if log.frozen.contains_key(&block.slot) { "frozen" } else { "not frozen" };

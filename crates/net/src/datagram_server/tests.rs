@@ -3,7 +3,7 @@
 use {
     super::*,
     crossbeam_channel::Receiver,
-    quinn::{ClientConfig, ConnectionError, crypto::rustls::QuicClientConfig},
+    quinn::{ClientConfig, ConnectionError, EndpointConfig, TokioRuntime, crypto::rustls::QuicClientConfig},
     std::net::SocketAddr,
     tandem_types::{Keypair, Signer},
     tokio::runtime::Runtime,

@@ -1,11 +1,11 @@
-//! The stages for shreds, ballots and gossip in a cluster of 2,000 voters and 2,500 more nodes, each on its threads, fed through its link:
+//! The stages for shreds, votes and gossip in a cluster of 2,000 voters and 2,500 more nodes, each on its threads, fed through its link:
 //! `cargo run --release --ignore-rust-version -p tandem-node --example crowd [VOTERS [NODES]]`
 //!
 //! The n-th voter has an n-th of the first one's stake.
 
-mod ballots;
 mod gossip;
 mod shreds;
+mod votes;
 #[allow(dead_code)] // Its other users are tests.
 #[path = "../../src/stages/testing/world.rs"]
 mod world;
@@ -33,7 +33,7 @@ fn main() -> Outcome {
     for place in [10, 100, 1_000].into_iter().filter(|place| *place < voters) {
         shreds::measure(Cluster::new(voters, place), nodes)?;
     }
-    ballots::measure(Cluster::new(voters, voters / 2))?;
+    votes::measure(Cluster::new(voters, voters / 2))?;
     gossip::measure(Cluster::new(voters, voters / 2), nodes)
 }
 

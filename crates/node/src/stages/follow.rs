@@ -6,10 +6,10 @@ mod publisher;
 pub use publisher::Publisher;
 
 use {
-    super::ballots::block_of,
+    super::votor::block_of,
     crate::{
         stage::{Progress, Stage},
-        topology::{Shared, VoteInput, VoteOut},
+        topology::{ChainInput, Shared, VoteOut},
     },
     publisher::key_of,
     std::{collections::BTreeMap, sync::Arc},
@@ -20,7 +20,7 @@ use {
 };
 
 pub struct FollowStage {
-    inbox: Rx<VoteInput>,
+    inbox: Rx<ChainInput>,
     out: VoteOut,
     follower: Follower,
     publisher: Publisher,
@@ -30,28 +30,28 @@ pub struct FollowStage {
 
 impl FollowStage {
     /// `root` is frozen, and final.
-    pub fn new(shared: Shared, out: VoteOut, inbox: Rx<VoteInput>, root: Arc<Bank>) -> Self {
+    pub fn new(shared: Shared, out: VoteOut, inbox: Rx<ChainInput>, root: Arc<Bank>) -> Self {
         let (follower, keys) = (Follower::new(block_of(&root)), BTreeMap::from([(block_of(&root), key_of(&root))]));
         Self { inbox, out, follower, publisher: Publisher::new(shared.views, root), keys }
     }
 
-    fn take(&mut self, input: VoteInput) -> Option<Event> {
+    fn take(&mut self, input: ChainInput) -> Option<Event> {
         match input {
-            VoteInput::Frozen { bank, .. } => {
+            ChainInput::Frozen { bank, .. } => {
                 let (block, parent) = (block_of(&bank), block_of(&*bank.parent()?));
                 let finalizes = bank.finalizing_votes().map(|votes| votes.slot);
                 self.keys.insert(block, key_of(&bank));
                 self.publisher.add(bank);
                 Some(Event::Frozen { block, parent, finalizes })
             }
-            VoteInput::Purged(slot) => {
+            ChainInput::Purged(slot) => {
                 self.publisher.purge(slot);
                 Some(Event::Purged(slot))
             }
-            VoteInput::Final(block) => Some(Event::Final(block)),
-            VoteInput::ParentReady { first, parent } => Some(Event::ParentReady { first, parent }),
+            ChainInput::Final(block) => Some(Event::Final(block)),
+            ChainInput::ParentReady { first, parent } => Some(Event::ParentReady { first, parent }),
             // Only Tower BFT's fork choice uses these.
-            VoteInput::SeenVotes(_) | VoteInput::DuplicateSlot(_) => None,
+            ChainInput::SeenVotes(_) | ChainInput::DuplicateSlot(_) => None,
         }
     }
 
@@ -111,11 +111,11 @@ mod tests {
             bank.freeze();
             bank
         });
-        assert_eq!(tell(VoteInput::Frozen { bank: one, at: Tick::ZERO }), [0, 0, 1]);
-        assert_eq!(tell(VoteInput::ParentReady { first: 4, parent: block_of(&world.root) }), [0, 0, 1]);
-        assert_eq!(tell(VoteInput::Frozen { bank: four.clone(), at: Tick::ZERO }), [0, 0, 4]);
+        assert_eq!(tell(ChainInput::Frozen { bank: one, at: Tick::ZERO }), [0, 0, 1]);
+        assert_eq!(tell(ChainInput::ParentReady { first: 4, parent: block_of(&world.root) }), [0, 0, 1]);
+        assert_eq!(tell(ChainInput::Frozen { bank: four.clone(), at: Tick::ZERO }), [0, 0, 4]);
         assert!(readers.replay.is_empty());
-        assert_eq!(tell(VoteInput::Final(block_of(&four))), [4, 4, 4]);
+        assert_eq!(tell(ChainInput::Final(block_of(&four))), [4, 4, 4]);
         assert!(matches!(readers.replay.pop(), Some(ReplayInput::Root(key)) if key == key_of(&four)));
     }
 }

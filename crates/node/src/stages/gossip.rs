@@ -12,7 +12,7 @@ use {
     },
     crate::{
         stage::{Progress, Stage},
-        topology::{GossipCommand, GossipOut, RoleInput, Shared, VoteInput},
+        topology::{ChainInput, GossipCommand, GossipOut, RoleInput, Shared},
     },
     agave_feature_set::enforce_correct_proof_size,
     rayon::prelude::*,
@@ -223,7 +223,7 @@ impl GossipStage {
             .collect();
         views.saw_votes(self.shared.clock.now(), &bank, &seen);
         if !seen.is_empty() {
-            self.out.votes.offer(VoteInput::SeenVotes(seen));
+            self.out.votes.offer(ChainInput::SeenVotes(seen));
         }
     }
 
@@ -236,7 +236,7 @@ impl GossipStage {
         if is_usable && leader.is_some_and(|leader| proves(proof, slot, views.shred_version, &leader, want_full_proofs))
         {
             views.counters.add("duplicate_proofs_seen", 1);
-            return self.out.duplicates.send(VoteInput::DuplicateSlot(slot));
+            return self.out.duplicates.send(ChainInput::DuplicateSlot(slot));
         }
         views.counters.add("duplicate_proofs_refused", 1);
         Ok(())

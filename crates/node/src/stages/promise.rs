@@ -17,7 +17,7 @@ use {
     tandem_failover::{
         MissedVote, PromisePort, PromiseSetup, PromiseShell, StoreRequest, VoterInput, orders::PromiseInput,
     },
-    tandem_identity::{BallotVoter, SignedBallots, SignedVote, VoteKeys},
+    tandem_identity::{SignedTowerVote, SignedVotes, VoteKeys, VoteSigner},
     tandem_net::{DatagramSender, UdpPort},
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
@@ -93,17 +93,17 @@ impl PromisePort for Wires {
         bank.vote_accounts().get(vote_account)?.state().authorized_voter(epoch).copied()
     }
 
-    fn ballot_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<BallotVoter> {
+    fn vote_signer(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<VoteSigner> {
         let bank = self.shared.views.chain.load().processed.clone();
-        let counted = bank.ballot_key(vote_account, slot).map(BallotVoter::Key);
-        counted.or_else(|| self.authorized_voter(vote_account, slot).map(BallotVoter::Authorized))
+        let counted = bank.bls_key(vote_account, slot).map(VoteSigner::Key);
+        counted.or_else(|| self.authorized_voter(vote_account, slot).map(VoteSigner::Authorized))
     }
 
-    fn release(&mut self, vote: SignedVote) -> Result<(), Failure> {
+    fn send_tower_vote(&mut self, vote: SignedTowerVote) -> Result<(), Failure> {
         let bytes = vote.bytes();
-        self.shared.release.vote(vote.at(), &bytes)?;
+        self.shared.release.tower_vote(vote.at(), &bytes)?;
         // The vote is noted as ours before it can come back from anywhere.
-        self.shared.views.own_votes.releases(vote.slot(), vote.signature());
+        self.shared.views.own_tower_votes.releases(vote.slot(), vote.signature());
         for leader in self.leader_addresses() {
             if let Err(error) = self.senders.tower.send(leader, &bytes) {
                 tracing::debug!("vote to {leader}: {error}");
@@ -122,13 +122,13 @@ impl PromisePort for Wires {
         self.out.role.answer(RoleInput::Claimed(Box::new(claim)))
     }
 
-    fn release_ballots(&mut self, ballots: &SignedBallots) -> Result<(), Failure> {
-        for (ballot, signature) in ballots.ballots() {
-            let message = Message::Ballot { ballot: *ballot, signature: *signature };
+    fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure> {
+        for (vote, signature) in votes.votes() {
+            let message = Message::Vote { vote: *vote, signature: *signature };
             let bytes = message.write(self.shared.views.shred_version);
-            self.shared.release.ballot(ballots.at(), &bytes)?;
+            self.shared.release.vote(votes.at(), &bytes)?;
             // The vote is noted as ours before it can come back in a certificate.
-            self.shared.views.own_ballots.releases(*ballot);
+            self.shared.views.own_votes.releases(*vote);
             self.senders.alpenglow.iter().for_each(|voters| voters.send(bytes.clone()));
             self.shared.views.counters.add("votes_released", 1);
         }

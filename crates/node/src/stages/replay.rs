@@ -14,12 +14,12 @@ mod update_parent;
 
 use {
     super::{
-        ballots::block_of,
         observe::{note_own_vote, seen_vote},
+        votor::block_of,
     },
     crate::{
         stage::{Progress, Stage},
-        topology::{BallotInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VoteInput},
+        topology::{ChainInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VotorInput},
     },
     pace::Pace,
     root::Roots,
@@ -174,7 +174,7 @@ impl ReplayStage {
             Effect::Dump { slot, wanted } => {
                 tracing::warn!(slot, %wanted, "the cluster confirmed another version of this block: fetching that one");
                 self.shared.views.counters.add("blocks_dumped", 1);
-                self.tell_voter(VoteInput::Purged(slot))?;
+                self.tell_voter(ChainInput::Purged(slot))?;
                 self.tell_shreds(ShredInput::Dump(slot))?;
                 self.out.repair.offer(RepairInput::Wanted(slot));
             }
@@ -183,7 +183,7 @@ impl ReplayStage {
                 self.rules.last_dead = None;
                 tracing::warn!(slot, "the cluster agreed on another version of this block: taking that one");
                 self.shared.views.counters.add("blocks_dumped", 1);
-                self.tell_voter(VoteInput::Purged(slot))?;
+                self.tell_voter(ChainInput::Purged(slot))?;
                 self.tell_shreds(ShredInput::Replace { slot, shreds })?;
             }
             Effect::GaveUp { slot, wanted } => {
@@ -247,7 +247,7 @@ impl ReplayStage {
     }
 
     fn take_finished(&mut self, finished: Finished) -> Result<(), Failure> {
-        let Finished { bank, records, own_votes, hash_before } = finished;
+        let Finished { bank, records, own_tower_votes, hash_before } = finished;
         if let Some(before) = hash_before.filter(|before| *before != bank.hash()) {
             let what = format!(
                 "replaying slot {} of this node's own ledger gives bank hash {}, but it was rooted with {before}",
@@ -259,7 +259,7 @@ impl ReplayStage {
             ));
         }
         let event = Event::Frozen { slot: bank.slot(), hash: bank.hash() };
-        self.note_own_votes(&bank, &own_votes);
+        self.note_own_votes(&bank, &own_tower_votes);
         self.shared.probe.frozen(&bank);
         // Published before the machine speaks of it: a dump has to come after.
         self.publish(bank, records)?;
@@ -301,15 +301,15 @@ impl ReplayStage {
         self.frozen.insert(slot, bank.clone());
         // Before anybody else: each thread that wakes up first takes time from the vote.
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
-            self.out.ballots.send(BallotInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
+            self.out.ballots.send(VotorInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
         }
         // Whoever hears of the block from the voter looks for it here.
         let (kept, _nobody_asks) =
             if self.forks.records_transactions() { (records, Vec::new()) } else { (Vec::new(), records) };
         views.history.add(BlockRecord::new(&bank, kept));
-        self.tell_voter(VoteInput::Frozen { bank: bank.clone(), at })?;
+        self.tell_voter(ChainInput::Frozen { bank: bank.clone(), at })?;
         self.tell_shreds(ShredInput::Frozen { key: BlockKey::new(slot, bank.hash()), at })?;
-        self.tell_frozen_ballots(&bank)?;
+        self.tell_frozen_votes(&bank)?;
         let _nobody_listens = views.events.send(ChainEvent::Frozen(bank));
         views.history.make_room();
         Ok(())
@@ -317,8 +317,8 @@ impl ReplayStage {
 
     /// Votes of ours that are in a block of another leader, refused ones too: a twin's shows here even where nobody told us of it
     /// before. What is in a block of our own came through our own ports.
-    fn note_own_votes(&self, bank: &Bank, own_votes: &[VersionedTransaction]) {
-        for transaction in own_votes {
+    fn note_own_votes(&self, bank: &Bank, own_tower_votes: &[VersionedTransaction]) {
+        for transaction in own_tower_votes {
             if let Some(seen) = seen_vote(bank, transaction) {
                 note_own_vote(&self.shared.views, &self.out.role, &seen, transaction);
             }
@@ -329,7 +329,7 @@ impl ReplayStage {
         self.out.shreds.send(input)
     }
 
-    fn tell_voter(&self, input: VoteInput) -> Result<(), Failure> {
+    fn tell_voter(&self, input: ChainInput) -> Result<(), Failure> {
         self.out.vote.send(input)
     }
 }

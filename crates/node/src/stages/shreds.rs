@@ -11,7 +11,7 @@ pub(super) use admission::is_in_force;
 use {
     crate::{
         stage::{Progress, Stage},
-        topology::{GossipCommand, ProducerInput, ReplayInput, Shared, ShredInput, ShredsOut, VoteInput},
+        topology::{ChainInput, GossipCommand, ProducerInput, ReplayInput, Shared, ShredInput, ShredsOut},
         workers::cores,
     },
     admission::Admission,
@@ -219,7 +219,7 @@ impl ShredStage {
                 let proof = DuplicateProof { shred1: shred1.payload().to_vec(), shred2: shred2.payload().to_vec() };
                 let publication = Publication::DuplicateShred { slot, proof };
                 self.out.gossip.send(GossipCommand::Publish(publication))?;
-                self.out.vote.send(VoteInput::DuplicateSlot(slot))
+                self.out.vote.send(ChainInput::DuplicateSlot(slot))
             }
         }
     }

@@ -6,7 +6,7 @@ use {
     crate::{
         priority::{NICENESS, step_back},
         stage::{Progress, Stage},
-        topology::{Shared, TpuOut, VerifiedTransaction, VoteInput},
+        topology::{ChainInput, Shared, TpuOut, VerifiedTransaction},
     },
     rayon::{ThreadPool, ThreadPoolBuildError, ThreadPoolBuilder, prelude::*},
     solana_transaction::versioned::TransactionVersion,
@@ -78,7 +78,7 @@ impl TpuStage {
             .collect();
         views.saw_votes(self.shared.clock.now(), bank, &seen);
         if !seen.is_empty() {
-            self.out.votes.offer(VoteInput::SeenVotes(seen));
+            self.out.votes.offer(ChainInput::SeenVotes(seen));
         }
         for transaction in verified {
             self.out.transactions.offer(transaction);
@@ -245,7 +245,7 @@ mod tests {
             world.writers.vote_packets.drops().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
         }
         settle(&mut stage);
-        let Some(VoteInput::SeenVotes(seen)) = voter.pop() else { panic!("no vote was seen") };
+        let Some(ChainInput::SeenVotes(seen)) = voter.pop() else { panic!("no vote was seen") };
         assert_eq!(seen.iter().map(|(account, block)| (*account, block.slot)).collect::<Vec<_>>(), [(VOTE, 2)]);
         let taken: Vec<_> = std::iter::from_fn(|| transactions.pop()).collect();
         assert_eq!(taken.len(), 2, "whether it may vote is the vote program's matter");
@@ -292,7 +292,7 @@ mod tests {
         world.vault.hold_identity(leader());
         world.vault.unlock(tandem_types::Term(1));
         let ours = vote(&leader(), &leader(), 3);
-        views.own_votes.releases(3, ours.signatures[0]);
+        views.own_tower_votes.releases(3, ours.signatures[0]);
         assert_eq!(arrives(&ours), None);
         // The twin's vote for a slot that we voted for as well, signed with the same keys.
         assert_eq!(arrives(&vote(&stranger, &leader(), 3)), Some(3));

@@ -6,7 +6,7 @@ use {
     tandem_accounts::StoreError,
     tandem_admin::RoleRequest,
     tandem_bank::{Bank, RootView},
-    tandem_bls::SignatureSum,
+    tandem_bls::AggregateSignature,
     tandem_entry::Footer,
     tandem_failover::orders::{FailoverInput, Prepared},
     tandem_gossip::Publication,
@@ -113,7 +113,7 @@ pub struct Disagreed {
 }
 
 /// News of the chain for the stage that follows it: the follow stage under Alpenglow, the Tower stage under Tower BFT.
-pub enum VoteInput {
+pub enum ChainInput {
     Frozen {
         bank: Arc<Bank>,
         at: Tick,
@@ -132,11 +132,11 @@ pub enum VoteInput {
 }
 
 /// News of blocks for the Votor stage, which votes under Alpenglow.
-pub enum BallotInput {
+pub enum VotorInput {
     /// Replay names the parent, because a bank forgets it once it is rooted.
     Frozen { block: Block, parent: Block, at: Tick },
     /// From a block's footer; checked.
-    Certificates(Vec<Certificate<SignatureSum>>),
+    Certificates(Vec<Certificate<AggregateSignature>>),
     /// Our producer has begun this block, and wants to know what to say of votes at its end.
     OwnBegun(Slot),
 }

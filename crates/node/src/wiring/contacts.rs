@@ -27,7 +27,7 @@ pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -
         (SocketTag::TpuForwardsQuic, ports.tpu_forwards_quic.local_addr()),
         (SocketTag::TpuVote, ports.tpu_vote.local_addr()),
     ];
-    sockets.extend(ports.ballots.iter().map(|ballots| (SocketTag::Alpenglow, ballots.port.local_addr())));
+    sockets.extend(ports.ballots.iter().map(|votes| (SocketTag::Alpenglow, votes.port.local_addr())));
     if let Some(rpc) = config.network.rpc.filter(|_| config.network.announce_rpc) {
         sockets.push((SocketTag::Rpc, rpc));
         let mut pubsub = rpc;

@@ -1,4 +1,4 @@
-//! A restart of the whole cluster: everybody begins anew after one block, mostly with a hard fork, which gives shreds and ballots another version.
+//! A restart of the whole cluster: everybody begins anew after one block, mostly with a hard fork, which gives shreds and votes another version.
 
 use {
     crate::config::Config,

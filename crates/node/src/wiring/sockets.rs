@@ -39,15 +39,15 @@ pub struct Ports {
     pub tpu_quic: UdpPort,
     pub tpu_forwards_quic: UdpPort,
     /// Only where the chain runs Alpenglow.
-    pub ballots: Option<BallotPort>,
+    pub ballots: Option<VotorPort>,
     client: UdpPort,
     echo: TcpListener,
     port_check: reachability::Settings,
     stop: Arc<AtomicBool>,
 }
 
-/// Where the ballots and certificates of other nodes come in, and of which nodes; and where ours go out.
-pub struct BallotPort {
+/// Where the votes and certificates of other nodes come in, and of which nodes; and where ours go out.
+pub struct VotorPort {
     pub port: UdpPort,
     client: UdpPort,
     pub peers: DatagramPeers,
@@ -83,7 +83,7 @@ impl Ports {
             tpu_forwards_quic: next()?,
             client: next()?,
             ballots: match is_alpenglow {
-                true => Some(BallotPort { port: next()?, client: next()?, peers: Default::default() }),
+                true => Some(VotorPort { port: next()?, client: next()?, peers: Default::default() }),
                 false => None,
             },
             gossip,
@@ -172,14 +172,14 @@ impl Ports {
     }
 
     /// Takes connections of voters; of which ones, the stage behind says. `None` under Tower BFT.
-    pub fn serve_ballots(
+    pub fn serve_votor(
         &self,
         handle: &Handle,
         tls: &TpuIdentity,
         views: &Views,
         writers: &Writers,
     ) -> Result<Option<DatagramServer>, Failure> {
-        let serve = |BallotPort { port, peers, .. }: &BallotPort| {
+        let serve = |VotorPort { port, peers, .. }: &VotorPort| {
             tracing::info!("voters can send to {}", port.local_addr());
             let setup = DatagramServerSetup {
                 socket: port.socket().map_err(|error| Failure::caused(Status::Failed, &error))?,
@@ -194,13 +194,13 @@ impl Ports {
     }
 
     /// Sends to all voters at once. `None` under Tower BFT.
-    pub fn ballot_sender(
+    pub fn votor_sender(
         &self,
         handle: &Handle,
         tls: &TpuIdentity,
         views: &Views,
     ) -> Result<Option<DatagramSender>, Failure> {
-        let sender = |ballots: &BallotPort| {
+        let sender = |ballots: &VotorPort| {
             let socket = ballots.client.socket().map_err(|error| Failure::caused(Status::Failed, &error))?;
             DatagramSender::spawn(handle, socket, tls, views.counters.alpenglow_sent.clone())
                 .map_err(|error| Failure::caused(Status::Failed, &error))

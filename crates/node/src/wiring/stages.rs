@@ -12,7 +12,6 @@ use {
         stage::{ExitLatch, Stage, StageThread},
         stages::{
             accounts::AccountsStage,
-            ballots::{BallotPorts, BallotStage, VotorLinks},
             courier::CourierStage,
             follow::FollowStage,
             gossip::GossipStage,
@@ -26,12 +25,13 @@ use {
             shreds::ShredStage,
             snapshots::{SnapshotStage, Vouched},
             store::StoreStage,
+            tower::{TowerLinks, TowerStage},
             tpu::TpuStage,
-            vote::{TowerLinks, VoteStage},
+            votor::{VotorLinks, VotorPorts, VotorStage},
         },
         topology::{
-            BallotsOut, Bells, CourierOut, GossipOut, ProducerOut, PromiseOut, Readers, RepairOut, ReplayOut, RoleOut,
-            RootsOut, Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, Writers,
+            Bells, CourierOut, GossipOut, ProducerOut, PromiseOut, Readers, RepairOut, ReplayOut, RoleOut, RootsOut,
+            Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotorOut, Writers,
         },
     },
     std::{fmt::Display, sync::Arc},
@@ -110,7 +110,7 @@ impl Parts<'_> {
             Ok(())
         };
         let vote_account = shared.views.vote_account;
-        let voters = ports.ballot_sender(runtime.handle(), &tls, &shared.views)?;
+        let voters = ports.votor_sender(runtime.handle(), &tls, &shared.views)?;
 
         // The store is opened first, because it may refuse the start.
         let owner = OwnerInfo {
@@ -140,10 +140,9 @@ impl Parts<'_> {
                 let (ports, sender) = ports.ballots.as_ref().zip(voters).expect("invariant: Alpenglow has its ports");
                 let links =
                     VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter };
-                let ports = BallotPorts { peers: ports.peers.clone(), sender };
-                let votor =
-                    BallotStage::new(shared.clone(), BallotsOut::of(writers), links, ports, &bells.voter, &root)
-                        .map_err(|error| no_threads("ballots", &error))?;
+                let ports = VotorPorts { peers: ports.peers.clone(), sender };
+                let votor = VotorStage::new(shared.clone(), VotorOut::of(writers), links, ports, &bells.voter, &root)
+                    .map_err(|error| no_threads("ballots", &error))?;
                 spawn("ballots", Box::new(votor.with_relayed(readers.relayed)), &bells.voter)?;
             }
             Consensus::TowerBft => {
@@ -154,7 +153,7 @@ impl Parts<'_> {
                 let links = TowerLinks { chain: readers.vote, voter: readers.voter };
                 spawn(
                     "vote",
-                    Box::new(VoteStage::new(shared.clone(), out, links, config, root.clone())),
+                    Box::new(TowerStage::new(shared.clone(), out, links, config, root.clone())),
                     &bells.voter,
                 )?;
             }

@@ -45,7 +45,7 @@ pub struct Recovery {
 
 impl Recovery {
     /// Whether the votes of a store that cannot be trusted may be forgotten, given that a person says `slot`. `Ok`: up to where there may have been any.
-    /// A tower's bind no more by then; ballots bind in their slot for ever, and an owner before us may have cast them as far as the cluster had come.
+    /// A tower's bind no more by then; votes bind in their slot for ever, and an owner before us may have cast them as far as the cluster had come.
     pub fn accepts(&self, slot: Slot) -> Result<Slot, String> {
         if self.is_indispensable {
             return Err("the cluster makes no block final without this identity: it would wait for ever in the slots that are given up; say the last slot it has voted for \
@@ -164,13 +164,13 @@ impl Machine {
         let term = facts.owner.as_ref().map_or(1, |owner| owner.term.0 + 1);
         steps.push(step(format!("claim term {term} in one transaction that nobody else can win too"), None));
         steps.push(match (facts.has_record, facts.last_vote) {
-            (true, Some(slot)) if slot > self.chain.tip && !self.chain.by_ballots => step(
+            (true, Some(slot)) if slot > self.chain.tip && !self.chain.under_alpenglow => step(
                 format!("adopt the tower up to the vote for slot {slot}, and replay to it from {}", self.chain.tip),
                 millis(self.config.replay_deadline),
             ),
             (true, Some(slot)) => step(format!("adopt what was recorded, up to the vote for slot {slot}"), None),
             (true, None) => step("adopt the record, which has no vote".into(), None),
-            (false, _) if self.newest_known_vote().is_some() && self.chain.by_ballots => step(
+            (false, _) if self.newest_known_vote().is_some() && self.chain.under_alpenglow => step(
                 format!(
                     "the store has no record: begin one behind all that can have been voted for, and listen for {} slots before voting",
                     self.hold_slots()
@@ -205,7 +205,7 @@ impl Machine {
             quarantine: self.quarantine.clone(),
             unrecorded: self.blindness(),
             is_indispensable: self.chain.is_indispensable,
-            stands_still: self.chain.by_ballots && self.chain.stands_still,
+            stands_still: self.chain.under_alpenglow && self.chain.stands_still,
             // Votes that nobody here has heard of are what the next owner's own hold is for.
             safe_from: lost
                 .map(|slot| slot.saturating_add(self.config.chain_tower_hold_slots))

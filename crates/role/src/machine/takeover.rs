@@ -186,7 +186,7 @@ impl Machine {
         let on_chain = self.chain.own_vote_on_chain;
         let newest = on_chain.max(self.chain.own_vote_in_gossip);
         let replayed = self.chain.last_vote_replayed;
-        let (hold, by_ballots) = (self.hold_slots(), self.chain.by_ballots);
+        let (hold, under_alpenglow) = (self.hold_slots(), self.chain.under_alpenglow);
         match &mut self.state {
             State::Acquired(takeover) | State::Recovered(takeover) | State::CaughtUp(takeover) => {
                 takeover.last_vote_replayed |= replayed;
@@ -202,8 +202,8 @@ impl Machine {
                     // Votes that were out when we looked: look again when they land. One for a fork that nobody else took never does.
                     (Some(slot), TowerSource::Chain) => {
                         takeover.hold_until = takeover.hold_until.max(slot.saturating_add(hold));
-                        // Ballots are not taken from the chain: no slot is voted in that they can have been cast for.
-                        if on_chain > known && !by_ballots {
+                        // Votes are not taken from the chain: no slot is voted in that they can have been cast for.
+                        if on_chain > known && !under_alpenglow {
                             self.adopt_again(out);
                         }
                     }

@@ -4,11 +4,11 @@ use {super::Machine, crate::event::TowerSource, tandem_types::Slot};
 
 impl Machine {
     /// Without a record the store does not say what this identity has said last, and the cluster says it only while it goes on: one that stands still for want
-    /// of this identity sounds like one that has not begun, and waits for ballots that may contradict the lost ones.
+    /// of this identity sounds like one that has not begun, and waits for votes that may contradict the lost ones.
     pub(super) fn blindness(&self) -> Option<&'static str> {
         let chain = &self.chain;
         // Where nothing becomes final without it, and something does, somebody speaks for it; and what it gave up would never end.
-        let goes_on = chain.root_advancing && !chain.is_indispensable || !chain.by_ballots;
+        let goes_on = chain.root_advancing && !chain.is_indispensable || !chain.under_alpenglow;
         match (self.begins() || self.accepted, chain.is_silent) {
             (false, _) if self.unknown_block().is_some() && !goes_on => {
                 Some("the store has no record of this identity, and there is a block that it has made")
@@ -46,7 +46,7 @@ impl Machine {
         }
     }
 
-    /// How long what nobody knows may bind a voter that has the chain's word alone: a tower's votes by their lockouts, ballots in their own slots, which
+    /// How long what nobody knows may bind a voter that has the chain's word alone: a tower's votes by their lockouts, votes in their own slots, which
     /// are passed over anyway. Then it is a twin that is listened for.
     ///
     /// With a folder for a store gossip knows this node by the identity's own name from the start. Until others have told the two apart they send the owner's
@@ -54,7 +54,7 @@ impl Machine {
     pub(super) fn hold_slots(&self) -> u64 {
         let config = &self.config;
         let namesake = if config.store_is_exclusive { NAMESAKE_SLOTS } else { 0 };
-        match self.chain.by_ballots {
+        match self.chain.under_alpenglow {
             true => 2 * config.caught_up_slots_max + config.listen_slots + namesake,
             false => config.chain_tower_hold_slots,
         }

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        alpenglow::{Ballots, TWIN},
+        alpenglow::{TWIN, Votes},
         fiber::{self, Out},
         profile::Weight,
         promise::{Inbox, Memory},
@@ -38,12 +38,12 @@ impl World {
 
     /// Where the cluster waits for the identity, and no record is left, somebody looks up its last vote (`failover recover --last-vote`).
     pub fn state_last_vote(&mut self, node: usize, known: &Recovery, is_doubted: bool) {
-        let Some(ballots) = &self.oracle.ballots else { return };
-        let is_lost = known.unrecorded.is_some() && ballots.bound_until().is_none();
+        let Some(votes) = &self.oracle.votes else { return };
+        let is_lost = known.unrecorded.is_some() && votes.bound_until().is_none();
         if self.profile.weight != Weight::Needed || !is_doubted && !is_lost {
             return;
         }
-        let slot = ballots.last_said().unwrap_or(0);
+        let slot = votes.last_said().unwrap_or(0);
         if known.believes_last_vote(slot).is_err() {
             self.count("last votes not believed");
             return;
@@ -63,11 +63,11 @@ impl World {
 
     /// The cluster waits in a slot that our last votes were for, and they never reached it. Nobody knows them any more, so it takes a restart of the cluster.
     pub fn needs_restart(&self) -> bool {
-        let closed = self.oracle.ballots.as_ref().and_then(Ballots::closed);
+        let closed = self.oracle.votes.as_ref().and_then(Votes::closed);
         self.alpenglow.as_ref().is_some_and(|cluster| cluster.is_stated && closed > Some(cluster.finalized))
     }
 
-    /// Ballots have left a machine that was started long after somebody else began to speak for the identity.
+    /// Votes have left a machine that was started long after somebody else began to speak for the identity.
     pub(super) fn check_alone(&mut self, node: usize) {
         let is_late = self.profile.starts_after() > 0;
         if is_late && self.alpenglow.as_ref().is_some_and(|cluster| cluster.others.len() > TWIN) {

@@ -2,11 +2,11 @@
 //!
 //! | oracle | says |
 //! |---|---|
-//! | V1 | nobody releases two ballots that may not stand together |
+//! | V1 | nobody releases two votes that may not stand together |
 //! | V2 | what is released was recorded before, and the store is asked for nothing that it would refuse |
-//! | V3 | each ballot had its reasons, by all that was ever released; each certificate holds |
+//! | V3 | each vote had its reasons, by all that was ever released; each certificate holds |
 //! | V4 | one block a slot |
-//! | V5 | no ballot for a slot that was given up |
+//! | V5 | no vote for a slot that was given up |
 //! | V7 | all final blocks are on one chain |
 //! | V8 | after the faults all vote and root |
 
@@ -17,20 +17,20 @@ use {
     },
     crate::oracle::Violation,
     std::collections::BTreeMap,
-    tandem_bls::{Ballot, Certified},
+    tandem_bls::{Certified, Vote},
     tandem_types::{BlockId, Slot},
     tandem_votor::{Block, Certificate, Proposal, Signatures},
 };
 
 /// By slot: who, and what, each once and in the order in which it came.
-type Ballots = BTreeMap<Slot, Vec<(usize, Ballot)>>;
+type Votes = BTreeMap<Slot, Vec<(usize, Vote)>>;
 
 pub struct Judge {
     cluster: Cluster,
     /// Runs twice, and is not judged.
     twin: Option<usize>,
-    released: Ballots,
-    recorded: Ballots,
+    released: Votes,
+    recorded: Votes,
     /// Parents of all blocks there are.
     blocks: BTreeMap<Block, Block>,
     /// The highest final block.
@@ -61,60 +61,60 @@ impl Judge {
 
     /// `closed`: the highest root of which the store was told.
     pub fn proposed(&mut self, voter: usize, proposal: Proposal, closed: Slot) {
-        let parent = match proposal.ballot {
-            Ballot::Notarize { slot, block } => self.blocks.get(&Block { slot, id: block }).copied(),
+        let parent = match proposal.vote {
+            Vote::Notarize { slot, block } => self.blocks.get(&Block { slot, id: block }).copied(),
             _other => None,
         };
-        if proposal.parent != parent || proposal.ballot.slot() <= closed {
+        if proposal.parent != parent || proposal.vote.slot() <= closed {
             self.fail("V2", format!("voter {voter}: {proposal:?} on {parent:?}, with all up to {closed} closed"));
         }
     }
 
     /// It is in the store.
-    pub fn recorded(&mut self, voter: usize, ballot: Ballot) {
-        add(&mut self.recorded, voter, ballot);
+    pub fn recorded(&mut self, voter: usize, vote: Vote) {
+        add(&mut self.recorded, voter, vote);
     }
 
     /// `floor`: the last slot that this voter has given up.
-    pub fn released(&mut self, voter: usize, ballot: Ballot, floor: Slot) {
+    pub fn released(&mut self, voter: usize, vote: Vote, floor: Slot) {
         if self.is_judged(voter) {
-            let own = |log: &Ballots| {
-                let slot = log.get(&ballot.slot()).into_iter().flatten();
-                slot.filter(|(other, _)| *other == voter).map(|(_, ballot)| *ballot).collect::<Vec<_>>()
+            let own = |log: &Votes| {
+                let slot = log.get(&vote.slot()).into_iter().flatten();
+                slot.filter(|(other, _)| *other == voter).map(|(_, vote)| *vote).collect::<Vec<_>>()
             };
             let (before, recorded) = (own(&self.released), own(&self.recorded));
-            if let Some(other) = before.iter().find(|other| !may_stand_together(**other, ballot)) {
-                self.fail("V1", format!("voter {voter}: {ballot:?} after {other:?}"));
+            if let Some(other) = before.iter().find(|other| !may_stand_together(**other, vote)) {
+                self.fail("V1", format!("voter {voter}: {vote:?} after {other:?}"));
             }
-            let is_fallback = |ballot: &&Ballot| matches!(ballot, Ballot::NotarizeFallback { .. });
-            if before.iter().filter(is_fallback).count() == 3 && !before.contains(&ballot) && is_fallback(&&ballot) {
-                self.fail("V1", format!("voter {voter}: a fourth fallback, {ballot:?}"));
+            let is_fallback = |vote: &&Vote| matches!(vote, Vote::NotarizeFallback { .. });
+            if before.iter().filter(is_fallback).count() == 3 && !before.contains(&vote) && is_fallback(&&vote) {
+                self.fail("V1", format!("voter {voter}: a fourth fallback, {vote:?}"));
             }
-            if !recorded.contains(&ballot) {
-                self.fail("V2", format!("voter {voter}: {ballot:?} is not in the record"));
+            if !recorded.contains(&vote) {
+                self.fail("V2", format!("voter {voter}: {vote:?} is not in the record"));
             }
-            if !before.contains(&ballot) && !self.has_reason(voter, ballot, &recorded) {
-                self.fail("V3", format!("voter {voter}: no reason for {ballot:?}"));
+            if !before.contains(&vote) && !self.has_reason(voter, vote, &recorded) {
+                self.fail("V3", format!("voter {voter}: no reason for {vote:?}"));
             }
-            if ballot.slot() <= floor && !before.contains(&ballot) {
-                self.fail("V5", format!("voter {voter}: {ballot:?}, though all up to {floor} was given up"));
+            if vote.slot() <= floor && !before.contains(&vote) {
+                self.fail("V5", format!("voter {voter}: {vote:?}, though all up to {floor} was given up"));
             }
         }
-        add(&mut self.released, voter, ballot);
+        add(&mut self.released, voter, vote);
     }
 
     /// Somebody built this certificate, or passes it on.
     pub fn certified(&mut self, certificate: &Certificate<Token>) {
-        let (first, fallback) = ballots_in(certificate.proves);
+        let (first, fallback) = votes_in(certificate.proves);
         let percent = if matches!(certificate.proves, Certified::FinalizedFast { .. }) { 80 } else { 60 };
         let slot = first.slot();
         let (mut sum, mut stake, mut all_said_so) = (Token::default(), 0, true);
         for (rank, is_fallback) in signers(&certificate.signers) {
-            let (voter, ballot) = (self.cluster.voter(rank, slot), if is_fallback { fallback } else { Some(first) });
-            let Some(ballot) = ballot else { return self.fail("V3", format!("{certificate:?} counts a fallback")) };
-            sum.add(&sign(voter, ballot));
+            let (voter, vote) = (self.cluster.voter(rank, slot), if is_fallback { fallback } else { Some(first) });
+            let Some(vote) = vote else { return self.fail("V3", format!("{certificate:?} counts a fallback")) };
+            sum.add(&sign(voter, vote));
             stake += self.cluster.stakes[voter];
-            all_said_so &= self.released.get(&slot).is_some_and(|released| released.contains(&(voter, ballot)));
+            all_said_so &= self.released.get(&slot).is_some_and(|released| released.contains(&(voter, vote)));
         }
         if !all_said_so || sum != certificate.signature || stake * 100 < self.cluster.total() * percent {
             self.fail("V3", format!("{certificate:?} does not hold: {stake} of {}", self.cluster.total()));
@@ -137,9 +137,9 @@ impl Judge {
 
     /// The highest slot for which a voter has released a first vote.
     pub fn last_vote(&self, voter: usize) -> Slot {
-        let is_first = |ballot: &Ballot| matches!(ballot, Ballot::Notarize { .. } | Ballot::Skip { .. });
-        let has_voted = |(_, ballots): &(&Slot, &Vec<(usize, Ballot)>)| {
-            ballots.iter().any(|(other, ballot)| *other == voter && is_first(ballot))
+        let is_first = |vote: &Vote| matches!(vote, Vote::Notarize { .. } | Vote::Skip { .. });
+        let has_voted = |(_, votes): &(&Slot, &Vec<(usize, Vote)>)| {
+            votes.iter().any(|(other, vote)| *other == voter && is_first(vote))
         };
         self.released.iter().rev().find(has_voted).map_or(0, |(slot, _)| *slot)
     }
@@ -158,17 +158,17 @@ impl Judge {
     }
 
     /// `own`: what this voter has recorded for the slot.
-    fn has_reason(&self, voter: usize, ballot: Ballot, own: &[Ballot]) -> bool {
-        let slot = ballot.slot();
+    fn has_reason(&self, voter: usize, vote: Vote, own: &[Vote]) -> bool {
+        let slot = vote.slot();
         let has_notarized = |Block { slot, id }: Block| {
-            let notarize = (voter, Ballot::Notarize { slot, block: id });
+            let notarize = (voter, Vote::Notarize { slot, block: id });
             self.recorded.get(&slot).is_some_and(|recorded| recorded.contains(&notarize))
         };
-        let notarized = |block| self.stake(slot, |ballot| ballot == Ballot::Notarize { slot, block });
+        let notarized = |block| self.stake(slot, |vote| vote == Vote::Notarize { slot, block });
         let begins_window = slot == 1 || slot.is_multiple_of(4);
-        let skipped = || self.stake(slot, |ballot| ballot == Ballot::Skip { slot });
-        match ballot {
-            Ballot::Notarize { block, .. } => {
+        let skipped = || self.stake(slot, |vote| vote == Vote::Skip { slot });
+        match vote {
+            Vote::Notarize { block, .. } => {
                 let Some(parent) = self.blocks.get(&Block { slot, id: block }) else { return false };
                 if !begins_window {
                     return parent.slot + 1 == slot && has_notarized(*parent);
@@ -177,21 +177,21 @@ impl Judge {
                 is_certified && (parent.slot + 1..slot).all(|slot| self.may_be_skipped(slot))
             }
             // That a timer ran out, nobody else can know.
-            Ballot::Skip { .. } => true,
-            Ballot::Finalize { .. } => own.iter().any(|ballot| match ballot {
-                Ballot::Notarize { block, .. } => self.is_enough(notarized(*block), 60),
+            Vote::Skip { .. } => true,
+            Vote::Finalize { .. } => own.iter().any(|vote| match vote {
+                Vote::Notarize { block, .. } => self.is_enough(notarized(*block), 60),
                 _other => false,
             }),
-            Ballot::NotarizeFallback { block, .. } => {
-                let has_voted = own.iter().any(|own| matches!(own, Ballot::Notarize { .. } | Ballot::Skip { .. }));
+            Vote::NotarizeFallback { block, .. } => {
+                let has_voted = own.iter().any(|own| matches!(own, Vote::Notarize { .. } | Vote::Skip { .. }));
                 let stake = notarized(block);
                 let with_skip = self.is_enough(stake, 20) && self.is_enough(stake + skipped(), 60);
                 let parent = self.blocks.get(&Block { slot, id: block });
                 let may_stand = begins_window || parent.is_some_and(|parent| self.is_certified(*parent));
                 has_voted && may_stand && (self.is_enough(stake, 40) || with_skip)
             }
-            Ballot::SkipFallback { .. } => {
-                let has_notarized = own.iter().any(|own| matches!(own, Ballot::Notarize { .. }));
+            Vote::SkipFallback { .. } => {
+                let has_notarized = own.iter().any(|own| matches!(own, Vote::Notarize { .. }));
                 let blocks = self.blocks.keys().filter(|block| block.slot == slot).map(|block| notarized(block.id));
                 let blocks: Vec<u64> = blocks.collect();
                 let others = blocks.iter().sum::<u64>() - blocks.iter().max().unwrap_or(&0);
@@ -201,21 +201,20 @@ impl Judge {
     }
 
     fn is_certified(&self, Block { slot, id }: Block) -> bool {
-        let is_for = |ballot| {
-            [Ballot::Notarize { slot, block: id }, Ballot::NotarizeFallback { slot, block: id }].contains(&ballot)
-        };
+        let is_for =
+            |vote| [Vote::Notarize { slot, block: id }, Vote::NotarizeFallback { slot, block: id }].contains(&vote);
         self.is_enough(self.stake(slot, is_for), 60)
     }
 
     fn may_be_skipped(&self, slot: Slot) -> bool {
-        let stake = self.stake(slot, |ballot| [Ballot::Skip { slot }, Ballot::SkipFallback { slot }].contains(&ballot));
+        let stake = self.stake(slot, |vote| [Vote::Skip { slot }, Vote::SkipFallback { slot }].contains(&vote));
         self.is_enough(stake, 60)
     }
 
-    /// Of those who have released such a ballot.
-    fn stake(&self, slot: Slot, is_such: impl Fn(Ballot) -> bool) -> u64 {
+    /// Of those who have released such a vote.
+    fn stake(&self, slot: Slot, is_such: impl Fn(Vote) -> bool) -> u64 {
         let released = self.released.get(&slot).map_or(&[][..], Vec::as_slice);
-        let has_cast = |voter: &usize| released.iter().any(|(other, ballot)| other == voter && is_such(*ballot));
+        let has_cast = |voter: &usize| released.iter().any(|(other, vote)| other == voter && is_such(*vote));
         (0..self.cluster.stakes.len()).filter(has_cast).map(|voter| self.cluster.stakes[voter]).sum()
     }
 
@@ -224,39 +223,39 @@ impl Judge {
     }
 }
 
-fn add(log: &mut Ballots, voter: usize, ballot: Ballot) {
-    let slot = log.entry(ballot.slot()).or_default();
-    if !slot.contains(&(voter, ballot)) {
-        slot.push((voter, ballot));
+fn add(log: &mut Votes, voter: usize, vote: Vote) {
+    let slot = log.entry(vote.slot()).or_default();
+    if !slot.contains(&(voter, vote)) {
+        slot.push((voter, vote));
     }
 }
 
 /// What those have cast whom a certificate names, and those whom it names as having fallen back.
-pub fn ballots_in(proves: Certified) -> (Ballot, Option<Ballot>) {
+pub fn votes_in(proves: Certified) -> (Vote, Option<Vote>) {
     match proves {
         Certified::Notarized { slot, block } | Certified::FinalizedFast { slot, block } => {
-            (Ballot::Notarize { slot, block }, None)
+            (Vote::Notarize { slot, block }, None)
         }
         Certified::NotarizedFallback { slot, block } => {
-            (Ballot::Notarize { slot, block }, Some(Ballot::NotarizeFallback { slot, block }))
+            (Vote::Notarize { slot, block }, Some(Vote::NotarizeFallback { slot, block }))
         }
-        Certified::Finalized { slot } => (Ballot::Finalize { slot }, None),
-        Certified::Skipped { slot } => (Ballot::Skip { slot }, Some(Ballot::SkipFallback { slot })),
+        Certified::Finalized { slot } => (Vote::Finalize { slot }, None),
+        Certified::Skipped { slot } => (Vote::Skip { slot }, Some(Vote::SkipFallback { slot })),
     }
 }
 
-/// Two ballots of one voter for one slot.
-pub fn may_stand_together(one: Ballot, other: Ballot) -> bool {
-    let is_notarize = |ballot: Ballot, of: Option<BlockId>| match ballot {
-        Ballot::Notarize { block, .. } => of.is_none_or(|of| of == block),
+/// Two votes of one voter for one slot.
+pub fn may_stand_together(one: Vote, other: Vote) -> bool {
+    let is_notarize = |vote: Vote, of: Option<BlockId>| match vote {
+        Vote::Notarize { block, .. } => of.is_none_or(|of| of == block),
         _other => false,
     };
-    let forbids = |one: Ballot, other: Ballot| match one {
-        Ballot::Notarize { .. } => is_notarize(other, None),
-        Ballot::Skip { .. } => is_notarize(other, None) || matches!(other, Ballot::SkipFallback { .. }),
-        Ballot::NotarizeFallback { block, .. } => is_notarize(other, Some(block)),
-        Ballot::SkipFallback { .. } => false,
-        Ballot::Finalize { .. } => !is_notarize(other, None) && !matches!(other, Ballot::Finalize { .. }),
+    let forbids = |one: Vote, other: Vote| match one {
+        Vote::Notarize { .. } => is_notarize(other, None),
+        Vote::Skip { .. } => is_notarize(other, None) || matches!(other, Vote::SkipFallback { .. }),
+        Vote::NotarizeFallback { block, .. } => is_notarize(other, Some(block)),
+        Vote::SkipFallback { .. } => false,
+        Vote::Finalize { .. } => !is_notarize(other, None) && !matches!(other, Vote::Finalize { .. }),
     };
     one == other || !forbids(one, other) && !forbids(other, one)
 }

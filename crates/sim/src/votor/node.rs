@@ -3,7 +3,7 @@
 use {
     super::token::Token,
     std::collections::{BTreeMap, BTreeSet},
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_types::{Slot, Tick},
     tandem_votor::{Block, RecordId, Voter},
 };
@@ -23,8 +23,8 @@ pub struct Node {
     /// The newest epoch that the machine was told of.
     pub epoch: u64,
     /// Records on their way to the store, and those that have arrived and are not answered.
-    pub writes: BTreeMap<RecordId, Vec<Ballot>>,
-    pub written: BTreeMap<RecordId, Vec<Ballot>>,
+    pub writes: BTreeMap<RecordId, Vec<Vote>>,
+    pub written: BTreeMap<RecordId, Vec<Vote>>,
     /// When the last of them arrives: the store takes one after the other.
     pub last_write: Tick,
     pub wake: Option<Tick>,
@@ -37,7 +37,7 @@ pub struct Disk {
     /// With their parents.
     pub blocks: BTreeMap<Block, Block>,
     /// `None`: it is lost.
-    pub record: Option<Vec<Ballot>>,
+    pub record: Option<Vec<Vote>>,
     pub floor: Slot,
     /// The highest root that came with a record.
     pub closed: Slot,
@@ -66,7 +66,7 @@ impl Node {
     }
 
     /// The process ends. What was on its way to the store is for the caller.
-    pub fn end(&mut self) -> Vec<Vec<Ballot>> {
+    pub fn end(&mut self) -> Vec<Vec<Vote>> {
         self.life += 1;
         self.machine = None;
         self.executed.clear();

@@ -1,6 +1,6 @@
-//! Signatures for the price of an addition. As with BLS, a sum tells exactly whose ballots are in it. Anybody could forge them, and nobody here does.
+//! Signatures for the price of an addition. As with BLS, a sum tells exactly whose votes are in it. Anybody could forge them, and nobody here does.
 
-use {tandem_bls::Ballot, tandem_votor::Signatures};
+use {tandem_bls::Vote, tandem_votor::Signatures};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Token(u64);
@@ -15,9 +15,9 @@ impl Signatures for Token {
 }
 
 /// The signature of this voter, which is no secret.
-pub fn sign(voter: usize, ballot: Ballot) -> Token {
+pub fn sign(voter: usize, vote: Vote) -> Token {
     let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3).rotate_left(23);
-    Token(ballot.signed_bytes(0).into_iter().fold(0x9e37_79b9_7f4a_7c15 ^ voter as u64, mix))
+    Token(vote.signed_bytes(0).into_iter().fold(0x9e37_79b9_7f4a_7c15 ^ voter as u64, mix))
 }
 
 /// Ranks in a certificate's bitmap, and whether each cast the fallback. Read by the words of the specification, not by the code that wrote them.

@@ -13,7 +13,7 @@ use {
     },
     crate::rng::Rng,
     std::{collections::BTreeMap, time::Duration},
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_types::{BlockId, Hash, Slot, Tick},
     tandem_votor::{Block, Certificate, Event, RecordId, Start, Voter},
 };
@@ -57,7 +57,7 @@ enum What {
 
 #[derive(Clone, Debug)]
 enum Message {
-    Ballot { voter: usize, ballot: Ballot, token: Token },
+    Vote { voter: usize, vote: Vote, token: Token },
     Certificate(Certificate<Token>),
     Block { block: Block, parent: Block, was_asked_for: bool },
 }
@@ -168,7 +168,7 @@ impl World {
         let writes = self.nodes[at].end();
         // The store took them one after the other, and somewhere it ended.
         let happened = self.rng.index(writes.len() + 1);
-        writes.into_iter().take(happened).for_each(|ballots| self.write(at, ballots));
+        writes.into_iter().take(happened).for_each(|votes| self.write(at, votes));
     }
 
     fn start(&mut self, at: usize) {
@@ -202,9 +202,9 @@ impl World {
             return;
         }
         match message {
-            Message::Ballot { voter, ballot, token } => {
-                let rank = self.cluster.rank(voter, ballot.slot());
-                self.tell(at, Event::Ballot { rank, ballot, signature: token });
+            Message::Vote { voter, vote, token } => {
+                let rank = self.cluster.rank(voter, vote.slot());
+                self.tell(at, Event::Vote { rank, vote, signature: token });
             }
             Message::Certificate(certificate) => {
                 // Without the ranks nobody can check it.
@@ -236,20 +236,20 @@ impl World {
             Own::Adopt => self.adopt(at),
             Own::Execute(block) => self.execute(at, block),
             Own::Write(id) => {
-                let Some(ballots) = self.nodes[at].writes.remove(&id) else { return };
+                let Some(votes) = self.nodes[at].writes.remove(&id) else { return };
                 if !self.is_healed && self.rng.permille(self.plan.refused_permille) {
                     self.refuse(at, id);
                     return;
                 }
-                self.write(at, ballots.clone());
-                self.nodes[at].written.insert(id, ballots);
+                self.write(at, votes.clone());
+                self.nodes[at].written.insert(id, votes);
                 let answer = Duration::from_micros(self.rng.between(100, 3_000));
                 self.own_after(at, answer, Own::Answer(id));
             }
             Own::Answer(id) => {
-                let Some(ballots) = self.nodes[at].written.remove(&id) else { return };
+                let Some(votes) = self.nodes[at].written.remove(&id) else { return };
                 self.tell(at, Event::Recorded(id));
-                ballots.into_iter().for_each(|ballot| self.release(at, ballot));
+                votes.into_iter().for_each(|vote| self.release(at, vote));
             }
             Own::Lead { slot, tries } => self.lead(at, slot, tries),
             Own::Publish { block, parent } => {
@@ -294,7 +294,7 @@ impl World {
     }
 
     /// V8: all vote and root past where the faults have left them. The protocol promises that while less than a fifth of the stake is faulty, and
-    /// who has given up slots with its record is as good as that: the others may lack its ballots there for ever.
+    /// who has given up slots with its record is as good as that: the others may lack its votes there for ever.
     fn judge_liveness(&mut self) {
         let is_faulty = |voter: &usize| {
             let gave_up = |node: &Node| node.voter == *voter && (node.disk.record.is_none() || node.disk.floor > 0);

@@ -5,7 +5,7 @@ use {
     crate::{
         alpenglow,
         promise::Inbox,
-        wire::{Heard, ProducerInput, RoleInput, VoteInput},
+        wire::{Heard, ProducerInput, RoleInput, TowerInput},
     },
     std::cmp::Ordering,
     tandem_failover::VoterInput,
@@ -70,7 +70,7 @@ pub enum Event {
 
 pub enum What {
     Role(RoleInput),
-    Vote(VoteInput),
+    Vote(TowerInput),
     /// Under Alpenglow: a vote or a certificate of the cluster arrives.
     Heard(Heard),
     Voter(VoterInput),

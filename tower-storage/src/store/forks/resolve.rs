@@ -2,7 +2,7 @@
 
 use {
     super::{ChainFork, IMPORT_HOST, User},
-    tandem_fence::{ballots::BallotHead, protocol::StoreView, records::ChainRecord},
+    tandem_fence::{protocol::StoreView, records::ChainRecord, votes::HistoryHead},
     tandem_types::Slot,
 };
 
@@ -48,13 +48,13 @@ pub(super) fn listed(view: &StoreView) -> Vec<ChainRecord> {
 }
 
 /// Returns the position of the chain in which the identity was last claimed or, failing that, last voted.
-pub(super) fn current(chains: &[ChainRecord], heads: &[Option<BallotHead>]) -> usize {
+pub(super) fn current(chains: &[ChainRecord], heads: &[Option<HistoryHead>]) -> usize {
     let term = |index: &usize| heads.get(*index).copied().flatten().map(|head| head.term);
     chains.iter().position(|chain| chain.is_current).or_else(|| (0..chains.len()).max_by_key(term)).unwrap_or(0)
 }
 
 /// Picks the chain of `user`. `saw_later_chain` says that this machine has used keys with a suffix before.
-pub(super) fn resolve(user: User, view: &StoreView, heads: &[Option<BallotHead>], saw_later_chain: bool) -> Resolved {
+pub(super) fn resolve(user: User, view: &StoreView, heads: &[Option<HistoryHead>], saw_later_chain: bool) -> Resolved {
     let mut chains = listed(view);
     let (own, is_validator) = match user {
         User::Validator(own) => (own, true),
@@ -76,7 +76,7 @@ pub(super) fn resolve(user: User, view: &StoreView, heads: &[Option<BallotHead>]
     // Without a list, votes under the keys without a suffix come from an import that named no chain.
     let mut unnamed = heads.first().copied().flatten().filter(|_| chains.is_empty());
     if let Some(fork) = own.last.filter(|_| chains.is_empty()) {
-        let ends_before_fork = |head: BallotHead| head.closed <= fork && head.newest <= Some(fork);
+        let ends_before_fork = |head: HistoryHead| head.closed <= fork && head.newest <= Some(fork);
         if unnamed.map_or(own.is_new || saw_later_chain, ends_before_fork) {
             let is_unconfirmed = unnamed.take().is_some();
             let earlier = ChainRecord { fork: own.previous, is_import_only: true, ..ChainRecord::default() };

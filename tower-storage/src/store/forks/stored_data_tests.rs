@@ -5,15 +5,15 @@ use {
     crate::{
         FileKv, FileLook,
         store::{
-            ballot_tests::{A, refused},
             tests::claim,
+            vote_tests::{A, refused},
             *,
         },
         testing::{FakePace, SharedKv, TestSigner, open, vote_account},
         tower::TowerSigner,
     },
     sha2::{Digest, Sha256},
-    tandem_bls::Ballot::{Notarize, Skip},
+    tandem_bls::Vote::{Notarize, Skip},
 };
 
 const INSTANCE: &str = "01010101010101010101010101010101";
@@ -57,7 +57,7 @@ fn assert_both_chains_bind(open: impl Fn(u8) -> PromiseStore) {
     for (node, chain, slot, watermark) in [(2, RESTARTED, 22, 21), (3, BEFORE, 30, 29), (4, RESTARTED, 22, 21)] {
         let mut store = open(node).in_chain(chain);
         assert_eq!(claim(&mut store).window.map(|window| window.watermark), Some(watermark));
-        assert_eq!(store.open_ballots(0).unwrap().ballots, [Skip { slot }]);
+        assert_eq!(store.open_history(0).unwrap().votes, [Skip { slot }]);
         refused(&mut store, &[Notarize { slot, block: A }]);
     }
 }

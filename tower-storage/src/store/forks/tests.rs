@@ -1,16 +1,16 @@
-//! One record of ballots for each chain, and one owner for all of them.
+//! One record of votes for each chain, and one owner for all of them.
 
 use {
     super::stored_data_tests::stored_by_5d4af12,
     crate::{
         store::{
-            ballot_tests::{A, decision, refused},
             tests::claim,
+            vote_tests::{A, decision, refused},
             *,
         },
         testing::{SharedKv, open, request},
     },
-    tandem_bls::Ballot::{Notarize, Skip},
+    tandem_bls::Vote::{Notarize, Skip},
     tandem_fence::records::Record as _,
 };
 
@@ -28,9 +28,9 @@ fn voter(kv: &SharedKv, node: u8, chain: ChainFork) -> PromiseStore {
 fn owner_before(kv: &SharedKv) -> PromiseStore {
     let mut owner = voter(kv, 1, BEFORE);
     claim(&mut owner);
-    owner.open_ballots(7).unwrap();
+    owner.open_history(7).unwrap();
     let said: Vec<_> = (20..=30).map(|slot| Notarize { slot, block: A }).collect();
-    assert!(owner.record_ballots(decision(&said, 0)).is_ok());
+    assert!(owner.record_votes(decision(&said, 0)).is_ok());
     assert!(owner.claim_leader_slot(29).is_ok());
     owner
 }
@@ -44,14 +44,14 @@ fn after_a_restart_of_the_cluster_nothing_binds_that_was_said_before() {
     assert_eq!((found.record(), found.last_vote(), found.window), (None, None, None));
     assert!(found.owner.is_some(), "who owns the identity is the same question");
     claim(&mut owner);
-    assert_eq!(owner.open_ballots(20), Ok(Recorded { closed: 20, newest: None, ballots: vec![] }));
-    assert!(owner.claim_leader_slot(21).is_ok() && owner.record_ballots(decision(&[Skip { slot: 22 }], 20)).is_ok());
-    assert!(before.record_ballots(decision(&[Skip { slot: 31 }], 0)).is_err(), "fenced as by any claim");
+    assert_eq!(owner.open_history(20), Ok(Recorded { closed: 20, newest: None, votes: vec![] }));
+    assert!(owner.claim_leader_slot(21).is_ok() && owner.record_votes(decision(&[Skip { slot: 22 }], 20)).is_ok());
+    assert!(before.record_votes(decision(&[Skip { slot: 31 }], 0)).is_err(), "fenced as by any claim");
 
     // Whoever comes later needs no flag, and is bound.
     let mut next = voter(&kv, 3, ChainFork { is_new: false, ..RESTARTED });
     claim(&mut next);
-    assert_eq!(next.open_ballots(0).unwrap().newest, Some(22));
+    assert_eq!(next.open_history(0).unwrap().newest, Some(22));
     refused(&mut next, &[Notarize { slot: 22, block: A }]);
     assert_eq!(open(&kv, 4).read().unwrap().last_vote(), Some(22), "a tool looks at the newest chain");
 }
@@ -73,25 +73,25 @@ fn the_chain_before_keeps_its_record() {
     drop(owner_before(&kv));
     let mut rehearsed = voter(&kv, 2, RESTARTED);
     claim(&mut rehearsed);
-    rehearsed.open_ballots(20).unwrap();
+    rehearsed.open_history(20).unwrap();
     let mut back = voter(&kv, 1, BEFORE);
     claim(&mut back);
-    assert_eq!(back.open_ballots(0).unwrap().newest, Some(30));
+    assert_eq!(back.open_history(0).unwrap().newest, Some(30));
     refused(&mut back, &[Skip { slot: 30 }]);
 }
 
-/// Public clusters had hard forks long before there were ballots.
+/// Public clusters had hard forks long before there were votes.
 #[test]
 fn an_old_fork_is_no_restart() {
     let kv = SharedKv::new();
     let mut earlier_version = open(&kv, 1);
     claim(&mut earlier_version);
-    earlier_version.open_ballots(100).unwrap();
-    assert!(earlier_version.record_ballots(decision(&[Skip { slot: 101 }], 0)).is_ok());
+    earlier_version.open_history(100).unwrap();
+    assert!(earlier_version.record_votes(decision(&[Skip { slot: 101 }], 0)).is_ok());
     let chain = ChainFork { last: Some(20), previous: Some(5), is_new: false, ..RESTARTED };
     let mut owner = voter(&kv, 2, chain);
     claim(&mut owner);
-    assert_eq!(owner.open_ballots(0).unwrap().newest, Some(101));
+    assert_eq!(owner.open_history(0).unwrap().newest, Some(101));
     let mut restarted = voter(&kv, 2, ChainFork { last: Some(90), previous: Some(20), is_new: false, ..RESTARTED });
     assert_eq!(restarted.read().unwrap().record(), None, "the store knows that there is a later one by now");
 }
@@ -103,8 +103,8 @@ fn a_store_that_has_lost_the_new_record_is_not_believed() {
     let backup = kv.memory().entries.clone();
     let mut owner = voter(&kv, 2, RESTARTED);
     claim(&mut owner);
-    owner.open_ballots(20).unwrap();
-    assert!(owner.record_ballots(decision(&[Skip { slot: 22 }], 20)).is_ok());
+    owner.open_history(20).unwrap();
+    assert!(owner.record_votes(decision(&[Skip { slot: 22 }], 20)).is_ok());
     let known = owner.known();
     assert_eq!((known.fork, known.newest_vote), (Some(20), Some(22)));
     kv.0.lock().unwrap().memory.entries = backup;
@@ -123,21 +123,21 @@ fn insist(store: &mut PromiseStore) -> Result<(), ClaimError> {
 fn import(mut tool: PromiseStore, root: Slot, slot: Slot) {
     let found = tool.read().unwrap();
     tool.claim(ClaimRequest { host: IMPORT_HOST.into(), ..request(&found) }).unwrap();
-    tool.import_ballots(root, &[Skip { slot }]).unwrap();
+    tool.import_votes(root, &[Skip { slot }]).unwrap();
     tool.release(UnixMillis(2)).unwrap();
 }
 
 fn skip(kv: &SharedKv, node: u8, chain: ChainFork, slot: Slot) -> PromiseStore {
     let mut owner = voter(kv, node, chain);
     claim(&mut owner);
-    owner.open_ballots(20).unwrap();
-    assert!(owner.record_ballots(decision(&[Skip { slot }], 0)).is_ok());
+    owner.open_history(20).unwrap();
+    assert!(owner.record_votes(decision(&[Skip { slot }], 0)).is_ok());
     owner
 }
 
 fn assert_bound(validator: &mut PromiseStore, slot: Slot) {
     insist(validator).unwrap();
-    assert!(validator.open_ballots(20).unwrap().ballots.contains(&Skip { slot }));
+    assert!(validator.open_history(20).unwrap().votes.contains(&Skip { slot }));
     refused(validator, &[Notarize { slot, block: A }]);
 }
 
@@ -245,9 +245,9 @@ fn two_restarts_at_one_slot_have_separate_histories() {
     let mut second = voter(&kv, 2, AGAIN);
     second.remember(&known);
     insist(&mut second).unwrap();
-    assert_eq!(second.open_ballots(20).unwrap().newest, None);
+    assert_eq!(second.open_history(20).unwrap().newest, None);
     assert!(second.claim_leader_slot(21).is_ok());
-    assert!(second.record_ballots(decision(&[Skip { slot: 21 }], 20)).is_ok());
+    assert!(second.record_votes(decision(&[Skip { slot: 21 }], 20)).is_ok());
     assert_eq!((second.known().fork, second.known().shred_version), (Some(20), Some(8)));
     assert_eq!(edit_account(&kv, |_| {}).shape, 3, "5d4af12 refuses this shape");
 
@@ -277,6 +277,6 @@ fn recovery_closes_slots_in_the_validators_own_chain() {
     let kv = stored_by_5d4af12();
     let note = tandem_fence::hints::NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recovery".into() };
     voter(&kv, 2, RESTARTED).begin_after(50, &note).unwrap();
-    let closed = |chain| voter(&kv, 3, chain).read().unwrap().ballots.unwrap().closed;
+    let closed = |chain| voter(&kv, 3, chain).read().unwrap().votes.unwrap().closed;
     assert_eq!((closed(BEFORE), closed(RESTARTED)), (19, 50));
 }

@@ -148,7 +148,7 @@ impl Judge {
         let names = &RECORDS.identities[process.identity];
         match outcome {
             Outcome::Owns(term) => self.insist(holds(self, *term), Breach::TwoOwners),
-            Outcome::Promised { slot, at } => {
+            Outcome::PromisedTowerVote { slot, at } => {
                 let recorded = store.entries.get(&names.tower).cloned();
                 let is_written = recorded == process.tower().map(|tower| (tower, at.revision));
                 self.insist(is_written && holds(self, at.term), Breach::NotWritten);

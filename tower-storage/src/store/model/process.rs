@@ -5,7 +5,7 @@
 use {
     super::super::{PromiseStore, Tenure},
     crate::{
-        decision::VoteDecision,
+        decision::TowerVoteDecision,
         error::{ClaimError, RecordError, StoreError},
         known::Known,
         pace::Pace,
@@ -87,7 +87,7 @@ pub enum Progress {
 #[derive(PartialEq, Eq, Debug)]
 pub enum Outcome {
     Owns(Term),
-    Promised {
+    PromisedTowerVote {
         slot: Slot,
         at: PromisedAt,
     },
@@ -211,8 +211,8 @@ fn perform(
             let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
             // Each node is on a fork of its own: two votes for one slot contradict each other.
             let decision = vote(&tower, tower.last_slot().unwrap_or(0) + 1, who.node);
-            match store.record(VoteDecision { identity: signer.identity(), ..decision }, signer) {
-                Ok(promised) => Outcome::Promised { slot: promised.decision().slot, at: promised.at() },
+            match store.record(TowerVoteDecision { identity: signer.identity(), ..decision }, signer) {
+                Ok(promised) => Outcome::PromisedTowerVote { slot: promised.decision().slot, at: promised.at() },
                 Err(error) => not_recorded(error),
             }
         }
@@ -257,7 +257,7 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         log: tenure.log.clone(),
         tower: tenure.tower.clone(),
         base: tenure.base.clone(),
-        ballots: tenure.ballots.clone(),
+        votes: tenure.votes.clone(),
         leader_slots: tenure.leader_slots.clone(),
     });
     PromiseStore {
@@ -287,9 +287,9 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
 fn digest(store: &PromiseStore, unused: Option<&LeaderSlotClaim>) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&store.known().encode(), store.instance, unused.map(LeaderSlotClaim::slot)).hash(&mut hasher);
-    if let Ok(Tenure { held, owner, log, tower, base, ballots, leader_slots }) = &store.tenure {
+    if let Ok(Tenure { held, owner, log, tower, base, votes, leader_slots }) = &store.tenure {
         (
-            format!("{held:?}{owner:?}{log:?}{base:?}{ballots:?}{leader_slots:?}"),
+            format!("{held:?}{owner:?}{log:?}{base:?}{votes:?}{leader_slots:?}"),
             tower.as_ref().map(|tower| tower.bytes()),
         )
             .hash(&mut hasher);

@@ -81,7 +81,7 @@ pub fn look(
         return;
     };
     findings.push(authorized_voter(voter.key, keys, identity));
-    findings.extend(ballot_key(&voter, vote_account, keys));
+    findings.extend(bls_key(&voter, vote_account, keys));
 }
 
 fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &on_chain::OnChain) -> Finding {
@@ -124,8 +124,8 @@ fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -
 
 /// Under Alpenglow votes are signed with a key that is derived from the authorized voter's. `solana create-vote-account` takes the identity's
 /// instead, also where it names another voter (solana-cli 4.4.0 vote.rs): the cluster would refuse every vote. Nothing is said where it cannot be known.
-fn ballot_key(voter: &Voter, vote_account: Pubkey, keys: &KeysFound) -> Option<Finding> {
-    let (on_chain, ours) = (voter.ballot_key.as_ref()?, keys.ballot_keys.get(&voter.key)?);
+fn bls_key(voter: &Voter, vote_account: Pubkey, keys: &KeysFound) -> Option<Finding> {
+    let (on_chain, ours) = (voter.bls_key.as_ref()?, keys.bls_keys.get(&voter.key)?);
     let subject = "key for votes of Alpenglow";
     Some(if on_chain == ours {
         Finding::ok(subject, "the vote account has the authorized voter's")
@@ -145,7 +145,7 @@ fn ballot_key(voter: &Voter, vote_account: Pubkey, keys: &KeysFound) -> Option<F
 struct Voter {
     key: Pubkey,
     /// In base58. None: the account was made before there was such a key.
-    ballot_key: Option<String>,
+    bls_key: Option<String>,
 }
 
 fn voter_of(rpc: &RpcClient, vote_account: Pubkey) -> Option<Voter> {
@@ -153,7 +153,7 @@ fn voter_of(rpc: &RpcClient, vote_account: Pubkey) -> Option<Voter> {
     let account: Value = rpc.call("getAccountInfo", params).ok()?;
     let state = &account["value"]["data"]["parsed"]["info"];
     let key = state["authorizedVoters"].as_array()?.last()?["authorizedVoter"].as_str()?.parse().ok()?;
-    Some(Voter { key, ballot_key: state["blsPubkeyCompressed"].as_str().map(str::to_owned) })
+    Some(Voter { key, bls_key: state["blsPubkeyCompressed"].as_str().map(str::to_owned) })
 }
 
 /// The cluster's own time, in whole seconds, is a median of what voters say.
@@ -202,7 +202,7 @@ const CLOCK_APART_MAX_S: i64 = 15;
 #[cfg(test)]
 mod tests {
     use {
-        super::*, crate::commands::finding::Verdict, tandem_bls::BallotSecret, tandem_types::Keypair,
+        super::*, crate::commands::finding::Verdict, tandem_bls::BlsSecretKey, tandem_types::Keypair,
         tandem_types::Signer,
     };
 
@@ -219,11 +219,11 @@ mod tests {
     #[test]
     fn a_vote_account_with_the_key_of_another_is_found() {
         let [identity, voter] = [1, 2].map(|seed| Keypair::new_from_array([seed; 32]));
-        let ballot_key = |key: &Keypair| bs58::encode(BallotSecret::derive(key).unwrap().public_key()).into_string();
-        let keys = KeysFound { ballot_keys: [(voter.pubkey(), ballot_key(&voter))].into(), ..KeysFound::default() };
+        let bls_key = |key: &Keypair| bs58::encode(BlsSecretKey::derive(key).unwrap().public_key()).into_string();
+        let keys = KeysFound { bls_keys: [(voter.pubkey(), bls_key(&voter))].into(), ..KeysFound::default() };
         let found = |key: &Keypair, on_chain: Option<&Keypair>| {
-            let voter = Voter { key: key.pubkey(), ballot_key: on_chain.map(ballot_key) };
-            super::ballot_key(&voter, Pubkey::default(), &keys).map(|finding| finding.verdict)
+            let voter = Voter { key: key.pubkey(), bls_key: on_chain.map(bls_key) };
+            super::bls_key(&voter, Pubkey::default(), &keys).map(|finding| finding.verdict)
         };
         assert_eq!(found(&voter, Some(&voter)), Some(Verdict::Ok));
         assert_eq!(found(&voter, Some(&identity)), Some(Verdict::Fail), "as `solana create-vote-account` makes them");

@@ -7,7 +7,7 @@ use {
         commands::{place::address, read_keypair},
     },
     std::{collections::HashMap, fs, os::unix::fs::PermissionsExt, path::Path},
-    tandem_bls::BallotSecret,
+    tandem_bls::BlsSecretKey,
     tandem_etcd::{Certificate, check_client},
     tandem_types::{Keypair, Pubkey, Signer},
 };
@@ -18,14 +18,14 @@ pub struct KeysFound {
     pub identity: Option<Pubkey>,
     pub authorized_voters: Vec<Pubkey>,
     pub vote_account: Option<Pubkey>,
-    /// What ballots of Alpenglow would be signed with by each of these keys, as vote accounts show it.
-    pub ballot_keys: HashMap<Pubkey, String>,
+    /// What votes of Alpenglow would be signed with by each of these keys, as vote accounts show it.
+    pub bls_keys: HashMap<Pubkey, String>,
 }
 
 impl KeysFound {
     fn take(&mut self, key: &Keypair) -> Pubkey {
-        let ballots = BallotSecret::derive(key).map(|secret| bs58::encode(secret.public_key()).into_string());
-        self.ballot_keys.extend(ballots.map(|ballots| (key.pubkey(), ballots)));
+        let votes = BlsSecretKey::derive(key).map(|secret| bs58::encode(secret.public_key()).into_string());
+        self.bls_keys.extend(votes.map(|votes| (key.pubkey(), votes)));
         key.pubkey()
     }
 }

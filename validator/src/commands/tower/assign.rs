@@ -25,7 +25,7 @@ pub fn assign(ledger: &Path, args: &TowerPlaceArgs, take_from_owner: bool) -> Re
     source.chain = Chain::Named(ChainFork { is_repeated: false, ..chain });
     let flags = chain_flags(chain.last, chain.shred_version);
     // Opening a file store for writing would create it.
-    if source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))?.ballots.is_none() {
+    if source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))?.votes.is_none() {
         return Err(Failure::refused(format!("the store has no vote history that can belong to `{flags}`"))
             .remedy("see its chains with `validator vote-history show`; to put votes into a chain, import them"));
     }

@@ -21,7 +21,7 @@ pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     source.check_export(&mut store, &snapshot)?;
     let is_owned = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
-    if let Some(Record::Ballots(_)) = snapshot.record() {
+    if let Some(Record::Votes(_)) = snapshot.record() {
         history::export(place, args, &mut store)?;
     } else {
         signed_by(&snapshot, place.identity)?;
@@ -66,7 +66,7 @@ mod tests {
             signed_by,
             speaker: None,
             window: None,
-            ballots: None,
+            votes: None,
             has_earlier_chain: false,
             intent: None,
             beat: 0,

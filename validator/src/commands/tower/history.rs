@@ -11,7 +11,7 @@ use {
     },
     serde_json::json,
     std::{fs, path::Path},
-    tandem_bls::{Ballot, HistoryError, VoteHistory, history_file_name},
+    tandem_bls::{HistoryError, Vote, VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_identity::signed_history,
     tandem_tower_storage::{PromiseStore, Recorded, StoreSnapshot, chain_flags},
@@ -51,11 +51,11 @@ pub fn export(place: &Place, args: &TowerExportArgs, store: &mut PromiseStore) -
             .remedy("name the keypair file: --identity validator-keypair.json"));
     };
     let keypair = read_keypair(keypair)?;
-    let recorded = store.look_at_ballots().map_err(|error| store_failure(&error))?;
-    let Recorded { closed: root, newest, ballots } = recorded.unwrap_or_default();
+    let recorded = store.inspect_history().map_err(|error| store_failure(&error))?;
+    let Recorded { closed: root, newest, votes } = recorded.unwrap_or_default();
     let mut history = VoteHistory { node: place.identity, root, ..VoteHistory::default() };
-    for ballot in ballots {
-        history.ballots.entry(ballot.slot()).or_default().push(ballot);
+    for vote in votes {
+        history.votes.entry(vote.slot()).or_default().push(vote);
     }
     let bytes = signed_history(&keypair, &history);
     write_file(args, &history_file_name(&place.identity), newest, &bytes)
@@ -75,7 +75,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> R
         .remedy("name it with --vote-account"));
     }
     source.check_import(&mut store, history)?;
-    let recorded = store.look_at_ballots().map_err(|error| store_failure(&error))?.unwrap_or_default();
+    let recorded = store.inspect_history().map_err(|error| store_failure(&error))?.unwrap_or_default();
     // An import that names its chain claims even if the votes are there, because the claim records the name.
     let is_there = is_there(&recorded, history, args)? && !matches!(source.chain, Chain::Named(_));
     let newest = history.newest();
@@ -121,23 +121,23 @@ fn is_there(recorded: &Recorded, history: &VoteHistory, args: &TowerImportArgs) 
     Ok(has_all(recorded, history))
 }
 
-/// Whether each ballot of the file is on record, or in a slot that is closed there.
+/// Whether each vote of the file is on record, or in a slot that is closed there.
 pub(super) fn has_all(recorded: &Recorded, history: &VoteHistory) -> bool {
     // A record without votes says nothing of what was said before.
-    let is_known = |ballot: &Ballot| ballot.slot() < recorded.closed || recorded.ballots.contains(ballot);
-    recorded.newest.is_some() && history.ballots.values().flatten().all(is_known)
+    let is_known = |vote: &Vote| vote.slot() < recorded.closed || recorded.votes.contains(vote);
+    recorded.newest.is_some() && history.votes.values().flatten().all(is_known)
 }
 
 /// Under a claim of its own, whose term it returns.
 pub(super) fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
     let reason = format!("import of a vote history whose last vote is {}", slot_or_none(history.newest()));
     let claim = super::import::claim(store, snapshot, history.newest().unwrap_or(0), reason)?;
-    let said: Vec<Ballot> = history.ballots.values().flatten().copied().collect();
+    let said: Vec<Vote> = history.votes.values().flatten().copied().collect();
     // Who led made his blocks before he voted for them, and no file says so: no block is made twice up to the end of that window.
     let led = history.newest().map_or(0, |newest| (newest + 1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1));
     let is_new = claim.window.is_none_or(|window| window.watermark < led);
     let raised = if led > 0 && is_new { store.claim_leader_slot(led).map(drop) } else { Ok(()) };
-    let imported = raised.and_then(|()| store.import_ballots(history.root, &said));
+    let imported = raised.and_then(|()| store.import_votes(history.root, &said));
     let released = store.release(tandem_env::wall_clock());
     imported.map_err(|error| super::import::record_failure(&error))?;
     released.map(|()| claim.term.0).map_err(|error| store_failure(&error))

@@ -64,7 +64,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
 /// Under Alpenglow a tower binds nobody, and a store that has one would look as if somebody had voted by it.
 fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &TowerImportArgs) -> Result<(), Failure> {
     let genesis = Genesis::load(ledger).ok().filter(|genesis| genesis.hash == place.genesis_hash);
-    let why = if matches!(snapshot.record(), Some(Record::Ballots(_))) {
+    let why = if matches!(snapshot.record(), Some(Record::Votes(_))) {
         "its votes in this store are of Alpenglow"
     } else if genesis.is_some_and(|genesis| genesis.begins_with_alpenglow()) {
         "the cluster votes by Alpenglow since its genesis"
@@ -190,7 +190,7 @@ pub(super) fn record_failure(error: &RecordError) -> Failure {
         RecordError::Quarantined { .. }
         | RecordError::Violation(_)
         | RecordError::Contradicts(_)
-        | RecordError::BallotsNotOpen
+        | RecordError::HistoryNotOpen
         | RecordError::TooManyOpenSlots { .. }
         | RecordError::WrongIdentity { .. }
         | RecordError::WrongVoteAccount { .. }

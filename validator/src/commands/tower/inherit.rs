@@ -59,7 +59,7 @@ fn put_on_record(config: &Config, account: Pubkey, file: &Path) -> Result<Outcom
     let source = Source { place, chain: chain.unwrap_or(Chain::Unknown) };
     let mut store = source.open(Access::Write, Some(account))?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
-    let recorded = store.look_at_ballots().map_err(|error| store_failure(&error))?;
+    let recorded = store.inspect_history().map_err(|error| store_failure(&error))?;
     let history = match history {
         Ok(Some(history)) => history,
         Ok(None) => return Ok(Outcome::Left { why: "this user may not read it".to_owned() }),

@@ -76,10 +76,10 @@ fn describe(place: &Place, snapshot: &StoreSnapshot) -> Value {
             "lastVoteAgeSeconds": vote_age_s(tower, now_ms),
         })
     });
-    let ballots = snapshot
-        .ballots
+    let votes = snapshot
+        .votes
         .as_ref()
-        .map(|ballots| json!({ "lastVote": ballots.newest, "closedUpTo": ballots.closed, "term": ballots.term.0 }));
+        .map(|votes| json!({ "lastVote": votes.newest, "closedUpTo": votes.closed, "term": votes.term.0 }));
     json!({
         "identity": place.identity.to_string(),
         "genesisHash": place.genesis_hash.to_string(),
@@ -87,7 +87,7 @@ fn describe(place: &Place, snapshot: &StoreSnapshot) -> Value {
         "ownerRevision": snapshot.owner_revision,
         "lastVote": snapshot.last_vote(),
         "tower": tower,
-        "ballots": ballots,
+        "ballots": votes,
         "towerSignedBy": snapshot.signed_by.map(|signer| signer.to_string()),
         "voteAccountSpeaksThrough": snapshot.speaker.map(|speaker| speaker.to_string()),
         "watermark": snapshot.window.map(|window| window.watermark),
@@ -143,10 +143,10 @@ fn print(value: &Value) {
         );
     }
     let tower = &value["tower"];
-    let ballots = &value["ballots"];
-    if !ballots.is_null() {
-        println!("Last vote:  slot {}, by Alpenglow", text(&ballots["lastVote"]));
-        println!("Closed:     up to slot {}: nothing more is said of those", ballots["closedUpTo"]);
+    let votes = &value["ballots"];
+    if !votes.is_null() {
+        println!("Last vote:  slot {}, by Alpenglow", text(&votes["lastVote"]));
+        println!("Closed:     up to slot {}: nothing more is said of those", votes["closedUpTo"]);
     } else if tower.is_null() {
         println!("Votes:      none");
     } else {

@@ -172,7 +172,7 @@ fn name_the_chain(cause: &str, chains: &[StoredChain]) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, tandem_bls::Ballot, tandem_types::Slot};
+    use {super::*, tandem_bls::Vote, tandem_types::Slot};
 
     fn restarted() -> ChainFork {
         ChainFork { last: Some(20), shred_version: Some(7), ..ChainFork::default() }
@@ -199,7 +199,7 @@ mod tests {
     fn an_import_is_refused_when_its_chain_is_in_doubt() {
         let history = |root, slot| VoteHistory {
             root,
-            ballots: [(slot, vec![Ballot::Skip { slot }])].into(),
+            votes: [(slot, vec![Vote::Skip { slot }])].into(),
             ..VoteHistory::default()
         };
         let is_refused = |chain, root, slot| import_doubt(chain, &chains(None), &history(root, slot)).is_some();

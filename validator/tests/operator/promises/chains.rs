@@ -7,7 +7,7 @@ use {
     },
     serde_json::Value,
     std::{fs, ops::Range, process::Command},
-    tandem_bls::{Ballot, VoteHistory, history_file_name},
+    tandem_bls::{Vote, VoteHistory, history_file_name},
     tandem_identity::{read_keypair_file, signed_history},
     tandem_lab::harness::{Bench, status},
 };
@@ -50,8 +50,8 @@ fn every_command_uses_the_chain_that_the_validator_votes_in() {
     let flags = restart_in_copy(&bench, "ledger", "moved", &first);
     fs::remove_file(bench.path(&format!("moved/seen-{}.json", identity(&bench)))).unwrap();
     let skipped = (fork + 4) | 3;
-    let ballots = (fork + 1..=skipped).map(|slot| (slot, vec![Ballot::Skip { slot }])).collect();
-    let history = VoteHistory { node: identity(&bench), root: fork, ballots };
+    let votes = (fork + 1..=skipped).map(|slot| (slot, vec![Vote::Skip { slot }])).collect();
+    let history = VoteHistory { node: identity(&bench), root: fork, votes };
     fs::write(&file, signed_history(&read_keypair_file(&bench.path("i.json")).unwrap(), &history)).unwrap();
     bench.text("promises import -l @moved -i @i.json --tower @empty --vote-account @v.json @back");
     let mut node = bench.start(&format!("-l @moved --tower @empty --require-tower {flags}"));

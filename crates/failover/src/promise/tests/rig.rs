@@ -4,20 +4,20 @@ use {
     crate::{
         Keeper, MissedVote, OwnerInfo, PromisePort, PromiseSetup, PromiseShell, StoreRequest, StoreSetup, StoreWorker,
         VoteRequestId, VoterInput, When,
-        orders::{BallotOrder, PromiseInput, StoreCommand},
+        orders::{PromiseInput, StoreCommand, VoteRequest},
     },
     std::{
         sync::{Arc, Mutex},
         time::Duration,
     },
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_env::exit::Failure,
     tandem_fence::{
         kv::{Kv, KvError, Revision, Txn, TxnReply},
         memory::Memory,
         records::Preference,
     },
-    tandem_identity::{BallotVoter, SignedBallots, SignedVote, Vault},
+    tandem_identity::{SignedTowerVote, SignedVotes, Vault, VoteSigner},
     tandem_role::event::{Event as RoleEvent, ReadId},
     tandem_tower_storage::{
         Cast, Claim, Known, LeaderSlotClaim, Limits, Opening, PromiseStore, RecordError, SystemPace,
@@ -112,7 +112,7 @@ impl Rig {
             reason,
             slot: 0,
         }));
-        rig.tell(PromiseInput::OpenBallots { term, floor: 0 });
+        rig.tell(PromiseInput::OpenHistory { term, floor: 0 });
         rig.tell(PromiseInput::Store(StoreCommand::Resume { permit: vault.unlock(term) }));
         rig.finish_all();
         rig
@@ -125,8 +125,8 @@ impl Rig {
 
     /// Asks to record Skip votes for these slots.
     pub fn skip(&mut self, id: Option<u64>, slots: &[Slot]) {
-        let ballots = slots.iter().map(|slot| Cast { ballot: Ballot::Skip { slot: *slot }, parent: None }).collect();
-        self.tell(PromiseInput::Ballots(BallotOrder { id: id.map(VoteRequestId), ballots, root: 0, frozen_at: None }));
+        let votes = slots.iter().map(|slot| Cast { vote: Vote::Skip { slot: *slot }, parent: None }).collect();
+        self.tell(PromiseInput::Votes(VoteRequest { id: id.map(VoteRequestId), votes, root: 0, frozen_at: None }));
     }
 
     /// Lets the store perform the request in flight, and returns what has happened since the last call.
@@ -183,16 +183,16 @@ impl PromisePort for Port {
         Some(if slot < 1000 { voter().pubkey() } else { Pubkey::default() })
     }
 
-    fn ballot_voter(&mut self, account: &Pubkey, slot: Slot) -> Option<BallotVoter> {
-        self.authorized_voter(account, slot).map(BallotVoter::Authorized)
+    fn vote_signer(&mut self, account: &Pubkey, slot: Slot) -> Option<VoteSigner> {
+        self.authorized_voter(account, slot).map(VoteSigner::Authorized)
     }
 
-    fn release(&mut self, _: SignedVote) -> Result<(), Failure> {
+    fn send_tower_vote(&mut self, _: SignedTowerVote) -> Result<(), Failure> {
         panic!("these tests cast no Tower vote")
     }
 
-    fn release_ballots(&mut self, ballots: &SignedBallots) -> Result<(), Failure> {
-        let slots: Vec<Slot> = ballots.ballots().iter().map(|(vote, _)| vote.slot()).collect();
+    fn send_votes(&mut self, votes: &SignedVotes) -> Result<(), Failure> {
+        let slots: Vec<Slot> = votes.votes().iter().map(|(vote, _)| vote.slot()).collect();
         self.note(format!("sent {slots:?}"))
     }
 

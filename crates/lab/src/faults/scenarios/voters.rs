@@ -49,9 +49,9 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
     let version = version.ok_or_else(|| Failure::failed("contact-info shows no shred version"))?;
     let nodes = small.gossip(far + 1, version, &[address(&primary, "gossip")?, address(&secondary, "gossip")?])?;
     if lab.genesis.is_alpenglow() {
-        // Ballots go to nodes with a stake only.
+        // Votes go to nodes with a stake only.
         let owner = nodes.iter().find(|node| node.pubkey == lab.cluster.pair_identity);
-        small.send_ballots(far, version, owner.ok_or_else(|| Failure::failed("gossip does not show the owner"))?)?;
+        small.send_votes(far, version, owner.ok_or_else(|| Failure::failed("gossip does not show the owner"))?)?;
     }
     // Looked at many times while it is the newest word of that voter.
     let started = Instant::now();

@@ -14,8 +14,8 @@ use {
     crate::{
         parting,
         stage::Progress,
-        stages::ballots::block_of,
-        topology::{BallotInput, ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedTransaction},
+        stages::votor::block_of,
+        topology::{ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedTransaction, VotorInput},
         workers::Workers,
     },
     std::{
@@ -179,7 +179,7 @@ impl Builder {
         match &mut self.pacer {
             Some(pacer) => pacer.begin_block(now, params_of(&bank), bank.max_tick_height(), &mut ticks),
             None if is_optimistic => self.shared.views.counters.add("leader_early_starts", 1),
-            None => self.out.ballots.send(BallotInput::OwnBegun(slot))?,
+            None => self.out.ballots.send(VotorInput::OwnBegun(slot))?,
         }
         self.open = Some(Open { making, target: Target::new(bank), signer, begun_at, is_optimistic, votes: None });
         self.add_ticks(now, &ticks);

@@ -5,7 +5,7 @@ use {
         builder::Builder,
         schedule::{leader_run, params_of},
     },
-    crate::{reasons, stages::ballots::block_of, topology::RoleInput},
+    crate::{reasons, stages::votor::block_of, topology::RoleInput},
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{LeadPort, orders::PromiseInput},

@@ -1,6 +1,6 @@
 //! Promise, then sign, then send; and when the store or the term is gone, nothing (I5).
 
-mod ballots;
+mod votes;
 
 use {
     super::*,
@@ -162,7 +162,7 @@ impl Case {
 }
 
 fn input(decision: &Decision) -> PromiseInput {
-    PromiseInput::Vote { decision: Box::new(decision.clone()), frozen_at: None }
+    PromiseInput::TowerVote { decision: Box::new(decision.clone()), frozen_at: None }
 }
 
 #[test]

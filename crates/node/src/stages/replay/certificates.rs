@@ -2,10 +2,10 @@
 
 use {
     super::ReplayStage,
-    crate::topology::{BallotInput, ProducerInput, RoleInput},
+    crate::topology::{ProducerInput, RoleInput, VotorInput},
     std::sync::{Arc, atomic::Ordering::Relaxed},
     tandem_bank::Bank,
-    tandem_bls::{Ballot, Certified, SignatureSum},
+    tandem_bls::{AggregateSignature, Certified, Vote},
     tandem_entry::{Aggregate, Finalized, Footer},
     tandem_env::exit::Failure,
     tandem_role::event::Event as RoleEvent,
@@ -31,8 +31,8 @@ impl ReplayStage {
         match root.finalizers_of(&said, views.shred_version) {
             Ok(voters) => {
                 let Finalized { slot, block, .. } = said;
-                let ballots = [Ballot::Notarize { slot, block }, Ballot::Finalize { slot }];
-                if views.saw_certified(slot, &ballots, voters.iter()) {
+                let votes = [Vote::Notarize { slot, block }, Vote::Finalize { slot }];
+                if views.saw_certified(slot, &votes, voters.iter()) {
                     self.tell_twin(slot);
                 }
                 let key = BlockKey::new(said.slot, Hash::default());
@@ -40,7 +40,7 @@ impl ReplayStage {
                     voters.into_iter().map(|vote_account| (vote_account, key)).collect();
                 views.saw_votes(self.shared.clock.now(), root, &votes);
                 // The next block brings a newer one.
-                self.out.certificates.offer(BallotInput::Certificates(proofs(&said)));
+                self.out.certificates.offer(VotorInput::Certificates(proofs(&said)));
             }
             Err(error) => {
                 tracing::debug!(slot = progress.slot, "its certificate is not true: {error}");
@@ -53,14 +53,14 @@ impl ReplayStage {
 impl ReplayStage {
     /// A block of Alpenglow is frozen: our leader may build on it. And it has our votes of eight slots before, or a twin's that were sooner with the
     /// leader of that slot.
-    pub(super) fn tell_frozen_ballots(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
+    pub(super) fn tell_frozen_votes(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
         if !bank.is_alpenglow() {
             return Ok(());
         }
         let views = &self.shared.views;
         let own = views.vote_account.and_then(|account| bank.vote_accounts().get(&account).cloned());
         let voted = own.and_then(|account| account.state().last_voted_slot());
-        if let Some(slot) = voted.filter(|slot| views.own_ballots.is_foreign(*slot, |_| true)) {
+        if let Some(slot) = voted.filter(|slot| views.own_votes.is_foreign(*slot, |_| true)) {
             self.tell_twin(slot);
         }
         self.out.producer.answer(ProducerInput::Frozen(bank.clone()))
@@ -75,10 +75,10 @@ impl ReplayStage {
 }
 
 /// What the voter learns from it, once it was checked.
-fn proofs(said: &Finalized) -> Vec<Certificate<SignatureSum>> {
+fn proofs(said: &Finalized) -> Vec<Certificate<AggregateSignature>> {
     let Finalized { slot, block, votes, notarized } = said;
     let proof = |proves, votes: &Aggregate| {
-        let signature = SignatureSum::of_verified_short(votes.signature)?;
+        let signature = AggregateSignature::of_verified_short(votes.signature)?;
         Some(Certificate { proves, signature, signers: votes.signers.clone().into() })
     };
     let (slot, block) = (*slot, *block);

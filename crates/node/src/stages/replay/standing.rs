@@ -1,5 +1,5 @@
-//! Whether the vote account's ballots count: said before the epoch in which they would not, on both machines of a pair. Whoever votes for nothing sees nothing
-//! else of it: his ballots go out as always.
+//! Whether the vote account's votes count: said before the epoch in which they would not, on both machines of a pair. Whoever votes for nothing sees nothing
+//! else of it: his votes go out as always.
 
 use {
     super::ReplayStage,

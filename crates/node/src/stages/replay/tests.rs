@@ -30,14 +30,14 @@ struct Case {
     ledger: Ledger,
     inbox: Option<Rx<ReplayInput>>,
     shreds: Rx<ShredInput>,
-    vote: Rx<VoteInput>,
+    vote: Rx<ChainInput>,
     repair: Rx<RepairInput>,
     role: Rx<RoleInput>,
     orders: Rx<SnapshotOrder>,
     roots: RefCell<RootStage>,
     snapshots: Option<Intervals>,
     /// Under Alpenglow the stage reports each frozen bank to the voter and the producer, and fails without a reader.
-    _alpenglow_readers: (Rx<BallotInput>, Rx<ProducerInput>),
+    _alpenglow_readers: (Rx<VotorInput>, Rx<ProducerInput>),
 }
 
 impl Case {
@@ -46,7 +46,8 @@ impl Case {
     }
 
     fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
-        let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, ballots, producer, .. } = readers;
+        let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, ballots: votes, producer, .. } =
+            readers;
         let roots = RefCell::new(RootStage { orders: roots, out: RootsOut::of(&world.writers) });
         Self {
             world,
@@ -59,7 +60,7 @@ impl Case {
             orders,
             roots,
             snapshots: None,
-            _alpenglow_readers: (ballots, producer),
+            _alpenglow_readers: (votes, producer),
         }
     }
 
@@ -117,7 +118,7 @@ impl Case {
 
     fn frozen(&self) -> Vec<Arc<Bank>> {
         let banks = std::iter::from_fn(|| self.vote.pop());
-        banks.filter_map(|input| if let VoteInput::Frozen { bank, .. } = input { Some(bank) } else { None }).collect()
+        banks.filter_map(|input| if let ChainInput::Frozen { bank, .. } = input { Some(bank) } else { None }).collect()
     }
 
     fn facts(&self) -> Vec<String> {
@@ -200,7 +201,7 @@ fn another_version_that_the_cluster_agreed_on_takes_the_place_of_ours() {
     case.facts();
     let agreed = BlockKey::new(1, Hash::new_from_array([7; 32]));
     case.tell(&mut stage, ReplayInput::DuplicateConfirmed(agreed));
-    assert!(matches!(case.vote.pop(), Some(VoteInput::Purged(1))));
+    assert!(matches!(case.vote.pop(), Some(ChainInput::Purged(1))));
     assert_eq!(case.facts(), ["dump 1"]);
     assert!(matches!(case.repair.pop(), Some(RepairInput::Wanted(1))));
     assert!(!stage.frozen.contains_key(&1));
@@ -314,7 +315,7 @@ fn a_vote_of_ours_in_a_block_that_this_process_did_not_release_is_told_while_it_
             case.world.vault.unlock(Term(1));
         }
         if is_ours {
-            case.world.shared.views.own_votes.releases(0, vote.signatures[0]);
+            case.world.shared.views.own_tower_votes.releases(0, vote.signatures[0]);
         }
         // The block holds it whether it comes to anything or not.
         let mut entries = vec![Entry::after(&case.world.root.last_blockhash(), 1, vec![vote])];
@@ -345,6 +346,6 @@ fn the_version_that_the_cluster_agreed_on_takes_the_place_of_ours() {
     case.tell(&mut stage, version(BlockId::default()));
     assert_eq!(case.facts(), ["replace 1"]);
     assert_eq!(stage.frozen.keys().copied().collect::<Vec<_>>(), [0], "slot 2 waits for its parent");
-    let purged = std::iter::from_fn(|| case.vote.pop()).filter(|input| matches!(input, VoteInput::Purged(1))).count();
+    let purged = std::iter::from_fn(|| case.vote.pop()).filter(|input| matches!(input, ChainInput::Purged(1))).count();
     assert_eq!(purged, 1);
 }

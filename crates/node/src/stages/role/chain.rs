@@ -5,7 +5,7 @@ use {
     crate::topology::Shared,
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_bank::Bank,
-    tandem_bls::BallotSecret,
+    tandem_bls::BlsSecretKey,
     tandem_identity::Vault,
     tandem_role::{
         event::{Candidate, ChainStatus, LeaderSchedule, OwnerSign},
@@ -93,7 +93,7 @@ impl ChainWatch {
             begins: judgement.begins,
             awaits_others,
             arrives: judgement.arrives,
-            by_ballots: bank.is_alpenglow(),
+            under_alpenglow: bank.is_alpenglow(),
             is_indispensable: bank.is_alpenglow() && holds(2, 5),
             root_advancing: judgement.root_advancing,
             stands_still: judgement.stands_still,
@@ -156,15 +156,15 @@ fn may_vote(tip: &Bank, slot: Slot, account: &Pubkey, vault: &Vault, with: Optio
         Brought::Key(key) => voter == Some(&key.pubkey()),
         Brought::Name(name) => voter == Some(name),
     };
-    let Some(counted) = tip.ballot_key(account, slot) else {
+    let Some(counted) = tip.bls_key(account, slot) else {
         return with.is_some_and(is_voter) || voter.is_some_and(|voter| vault.holds_voter(voter));
     };
     let fits = |brought| match brought {
-        Brought::Key(key) => BallotSecret::derive(key).is_some_and(|secret| secret.public_key() == counted),
+        Brought::Key(key) => BlsSecretKey::derive(key).is_some_and(|secret| secret.public_key() == counted),
         // The BLS key is the voter's in most accounts.
         Brought::Name(_) => is_voter(brought),
     };
-    with.is_some_and(fits) || vault.holds_ballot_key(&counted)
+    with.is_some_and(fits) || vault.holds_bls_key(&counted)
 }
 
 /// Whether the vote account has a third of the stake: without it nothing can be confirmed or rooted.

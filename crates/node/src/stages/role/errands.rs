@@ -80,7 +80,10 @@ impl Wires {
         let views = &self.shared.views;
         let fork = views.chain.load().finalized.hard_forks().into_iter().map(|(slot, _)| slot).max();
         let vote_keys = match views.vote_account {
-            Some(account) => met.keys.clone().for_account(&account).of_fork(fork),
+            Some(account) => met.keys.clone().for_account(&account).of_chain(tandem_fence::records::ChainKey {
+                fork,
+                shred_version: Some(self.shared.views.shred_version),
+            }),
             None => met.keys.clone(),
         };
         match Errands::start(&met, &vote_keys, &self.heard) {

@@ -22,7 +22,7 @@ struct Case {
     peer: UdpPort,
     replay: Rx<ReplayInput>,
     producer: Rx<ProducerInput>,
-    vote: Rx<VoteInput>,
+    vote: Rx<ChainInput>,
     gossip: Rx<GossipCommand>,
 }
 
@@ -150,7 +150,7 @@ fn two_versions_become_a_proof_in_gossip() {
     case.turbine(&case.world.block(1).data);
     let other = case.world.shred(1, 0, case.world.root_id(), &case.world.entries(&case.world.root, 1)[..2], true);
     case.turbine(&other.data);
-    assert!(matches!(case.vote.pop(), Some(VoteInput::DuplicateSlot(1))));
+    assert!(matches!(case.vote.pop(), Some(ChainInput::DuplicateSlot(1))));
     let Some(GossipCommand::Publish(Publication::DuplicateShred { slot: 1, proof })) = case.gossip.pop() else {
         panic!("the cluster must hear of it");
     };

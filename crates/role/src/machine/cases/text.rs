@@ -232,7 +232,7 @@ impl Harness {
                 is_silent: words.has("silent"),
                 is_deaf: false,
                 begins: words.has("begins"),
-                by_ballots: words.has("ballots"),
+                under_alpenglow: words.has("ballots"),
                 arrives: words.has("arrives"),
                 is_indispensable: words.has("indispensable"),
                 root_advancing: !words.has("stuck") && !words.has("needs-us"),

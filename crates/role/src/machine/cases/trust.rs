@@ -113,7 +113,7 @@ fn a_store_that_was_lost_before_any_vote_is_known_can_be_recovered() {
     );
 }
 
-/// The cluster sounds the same to a node with an empty ledger whether it has not begun or stands still for want of this identity's ballots.
+/// The cluster sounds the same to a node with an empty ledger whether it has not begun or stands still for want of this identity's votes.
 #[test]
 fn without_a_record_nobody_speaks_into_silence() {
     // Who has one is bound by it wherever the cluster is.
@@ -152,9 +152,9 @@ fn without_a_record_nobody_speaks_into_silence() {
     }
 }
 
-/// A tower's lockouts pass while blocks are made. Ballots bind for ever, and the slots that the cluster waits in are those that may be taken.
+/// A tower's lockouts pass while blocks are made. Votes bind for ever, and the slots that the cluster waits in are those that may be taken.
 #[test]
-fn a_cluster_that_waits_for_a_lost_record_gets_no_ballots() {
+fn a_cluster_that_waits_for_a_lost_record_gets_no_votes() {
     check(
         "node primary adopts
          chain tip=100 needs-us vote=90 ballots => read
@@ -195,7 +195,7 @@ fn the_last_vote_is_stated_where_the_cluster_waits() {
 }
 
 #[test]
-fn a_cluster_that_turns_out_to_have_begun_gets_no_ballots() {
+fn a_cluster_that_turns_out_to_have_begun_gets_no_votes() {
     check(
         "node primary
          chain tip=0 silent needs-us begins ballots => read

@@ -4,7 +4,7 @@ use {
     super::{Message, Own, SILENCE, What, World},
     crate::votor::token::{Token, sign},
     std::time::Duration,
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_votor::{Effect, Event, Ignored, Record, RecordId, Voter},
 };
 
@@ -21,9 +21,9 @@ impl World {
             node.disk.floor = machine.floor_without_record();
         }
         let root = node.disk.root.slot;
-        let ballots = node.disk.record.get_or_insert_default().iter();
-        let ballots = ballots.filter(|ballot| ballot.slot() >= root).copied().collect();
-        let record = Record { ballots, floor: node.disk.floor };
+        let votes = node.disk.record.get_or_insert_default().iter();
+        let votes = votes.filter(|vote| vote.slot() >= root).copied().collect();
+        let record = Record { votes, floor: node.disk.floor };
         node.is_active = true;
         self.tell(at, Event::Adopt(record));
     }
@@ -40,24 +40,24 @@ impl World {
         self.own_after(at, claim, Own::Adopt);
     }
 
-    pub(super) fn write(&mut self, at: usize, ballots: Vec<Ballot>) {
+    pub(super) fn write(&mut self, at: usize, votes: Vec<Vote>) {
         let node = &mut self.nodes[at];
-        ballots.iter().for_each(|ballot| self.judge.recorded(node.voter, *ballot));
-        node.disk.record.get_or_insert_default().extend(ballots);
+        votes.iter().for_each(|vote| self.judge.recorded(node.voter, *vote));
+        node.disk.record.get_or_insert_default().extend(votes);
     }
 
-    pub(super) fn release(&mut self, at: usize, ballot: Ballot) {
+    pub(super) fn release(&mut self, at: usize, vote: Vote) {
         let node = &self.nodes[at];
         let voter = node.voter;
-        self.judge.released(voter, ballot, node.disk.floor);
-        self.count(match ballot {
-            Ballot::Notarize { .. } => "notarize",
-            Ballot::Finalize { .. } => "finalize",
-            Ballot::Skip { .. } => "skip",
-            Ballot::NotarizeFallback { .. } => "notarize fallback",
-            Ballot::SkipFallback { .. } => "skip fallback",
+        self.judge.released(voter, vote, node.disk.floor);
+        self.count(match vote {
+            Vote::Notarize { .. } => "notarize",
+            Vote::Finalize { .. } => "finalize",
+            Vote::Skip { .. } => "skip",
+            Vote::NotarizeFallback { .. } => "notarize fallback",
+            Vote::SkipFallback { .. } => "skip fallback",
         });
-        self.broadcast(at, &Message::Ballot { voter, ballot, token: sign(voter, ballot) });
+        self.broadcast(at, &Message::Vote { voter, vote, token: sign(voter, vote) });
     }
 
     pub(super) fn tell(&mut self, at: usize, event: Event<Token>) {
@@ -78,22 +78,22 @@ impl World {
             }
             let is_judged = self.plan.twin != Some(self.nodes[at].voter);
             match effect {
-                Effect::Record { id, ballots, root } => {
+                Effect::Record { id, votes, root } => {
                     let node = &mut self.nodes[at];
                     node.disk.closed = node.disk.closed.max(root);
-                    for proposal in &ballots {
+                    for proposal in &votes {
                         self.judge.proposed(node.voter, *proposal, node.disk.closed);
                     }
                     if !node.is_active {
-                        self.judge.fail("V2", format!("node {at} decides {ballots:?} without a term"));
+                        self.judge.fail("V2", format!("node {at} decides {votes:?} without a term"));
                     }
-                    node.writes.insert(id, ballots.into_iter().map(|proposal| proposal.ballot).collect());
+                    node.writes.insert(id, votes.into_iter().map(|proposal| proposal.vote).collect());
                     let commit = self.now + Duration::from_micros(self.rng.between(500, 9_000));
                     node.last_write = node.last_write.max(commit);
                     let (life, commit) = (node.life, node.last_write);
                     self.at(commit, What::Own { node: at, life, what: Own::Write(id) });
                 }
-                Effect::Repeat(ballot) => self.release(at, ballot),
+                Effect::Repeat(vote) => self.release(at, vote),
                 Effect::Certificate(certificate) => {
                     self.judge.certified(&certificate);
                     self.broadcast(at, &Message::Certificate(certificate));
@@ -111,11 +111,11 @@ impl World {
                     self.count("roots");
                 }
                 Effect::Fault(fault) => self.judge.fail("no fault", format!("node {at}: {fault}")),
-                Effect::Ignored(Ignored::Contradiction { rank, ballot }) => {
-                    let voter = self.cluster.voter(rank, ballot.slot());
+                Effect::Ignored(Ignored::Contradiction { rank, vote }) => {
+                    let voter = self.cluster.voter(rank, vote.slot());
                     self.count("contradictions refused");
                     if self.plan.twin != Some(voter) {
-                        self.judge.fail("V1", format!("node {at} refuses {ballot:?} of voter {voter}"));
+                        self.judge.fail("V1", format!("node {at} refuses {vote:?} of voter {voter}"));
                     }
                 }
                 Effect::Ignored(ignored @ (Ignored::UnknownRank(_) | Ignored::UnknownBlock(_))) if is_judged => {

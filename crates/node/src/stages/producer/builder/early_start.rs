@@ -3,7 +3,7 @@
 
 use {
     super::{Builder, Open, Target, working_bank},
-    crate::topology::{BallotInput, ReplayInput},
+    crate::topology::{ReplayInput, VotorInput},
     tandem_env::exit::Failure,
     tandem_state::UpdateError,
     tandem_types::{Block, Hash, Slot, Tick},
@@ -14,7 +14,7 @@ impl Builder {
     pub(in crate::stages::producer) fn settle_parent(&mut self) -> Result<(), Failure> {
         let Some(open) = &mut self.open else { return Ok(()) };
         open.is_optimistic = false;
-        self.out.ballots.send(BallotInput::OwnBegun(open.signer.slot()))
+        self.out.ballots.send(VotorInput::OwnBegun(open.signer.slot()))
     }
 
     /// Restarts the block in production on `parent`, or aborts it if no valid marker can do that.

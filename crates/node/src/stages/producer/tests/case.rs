@@ -4,7 +4,7 @@ use {
     super::*,
     crate::{
         stages::testing::{store::TestKv, world_of},
-        topology::{BallotInput, ProducerOut, Readers, ReplayInput, RoleInput, ShredInput},
+        topology::{ProducerOut, Readers, ReplayInput, RoleInput, ShredInput, VotorInput},
     },
     std::time::Duration,
     tandem_chain::TransactionRecord,
@@ -26,7 +26,7 @@ pub(super) struct Case {
     pub replay: Rx<ReplayInput>,
     pub shreds: Rx<ShredInput>,
     pub role: Rx<RoleInput>,
-    pub ballots: Rx<BallotInput>,
+    pub ballots: Rx<VotorInput>,
     pub sent: Vec<(Slot, Shred)>,
     pub made: Vec<(Arc<Bank>, Vec<TransactionRecord>)>,
     pub votes: Footer,
@@ -92,7 +92,7 @@ impl Case {
     /// With what the test gives.
     fn answer_as_voter(&mut self) {
         while let Some(input) = self.ballots.pop() {
-            let BallotInput::OwnBegun(slot) = input else { panic!("one question only") };
+            let VotorInput::OwnBegun(slot) = input else { panic!("one question only") };
             let footer = Box::new(self.votes.clone());
             self.world.writers.producer.waits().send(ProducerInput::Votes { slot, footer }).expect("a reader");
         }

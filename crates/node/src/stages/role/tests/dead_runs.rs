@@ -140,7 +140,7 @@ fn a_report_tells_the_slots_missed_also_where_nobody_asked_for_it() {
 }
 
 #[test]
-fn a_ballot_for_a_late_block_does_not_take_the_last_vote_back() {
+fn a_vote_for_a_late_block_does_not_take_the_last_vote_back() {
     let (world, readers, _ledger) = world();
     let mut stage = stage(&world, readers.role, InstanceId([1; 16]));
     for slot in [7, 5] {

@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::stages::ballots::block_of,
+    crate::stages::votor::block_of,
     agave_feature_set::alpenglow_fast_leader_handover,
     tandem_epoch::{gate_ids, release_gates},
 };

@@ -18,7 +18,7 @@ use {
 
 /// The stage, and a chain of blocks to tell it of, each with this node's last recorded vote in it.
 struct Case {
-    stage: VoteStage,
+    stage: TowerStage,
     world: World,
     observer: Observer,
     tip: Arc<Bank>,
@@ -36,7 +36,7 @@ impl Case {
         let Readers { vote, voter, promise, role, replay, producer, .. } = readers;
         let config = tandem_vote::Config { vote_account: VOTE, identity: leader().pubkey() };
         let (observer, tip) = (Observer::new(Some(VOTE)), world.root.clone());
-        let stage = VoteStage::new(
+        let stage = TowerStage::new(
             world.shared.clone(),
             VoteOut::of(&world.writers),
             TowerLinks { chain: vote, voter },
@@ -55,7 +55,7 @@ impl Case {
         case
     }
 
-    fn tell(&mut self, input: VoteInput) {
+    fn tell(&mut self, input: ChainInput) {
         self.world.writers.vote.waits().send(input).expect("a reader");
         settle(&mut self.stage);
     }
@@ -99,7 +99,7 @@ impl Case {
 
     fn decided(&self) -> Option<Decision> {
         match self.promise.pop()? {
-            PromiseInput::Vote { decision, .. } => Some(*decision),
+            PromiseInput::TowerVote { decision, .. } => Some(*decision),
             _other => panic!("votes only"),
         }
     }
@@ -246,7 +246,7 @@ fn the_producer_builds_on_the_newest_block_and_listeners_hear_of_it() {
 fn an_absurd_vote_of_ours_is_not_remembered() {
     let mut case = Case::active();
     let seen = BlockKey::new(u64::MAX - 1, Hash::new_from_array([5; 32]));
-    case.tell(VoteInput::SeenVotes(vec![(VOTE, seen)]));
+    case.tell(ChainInput::SeenVotes(vec![(VOTE, seen)]));
     assert_eq!(case.world.shared.views.own_vote_seen.load(Relaxed), 0);
 }
 
@@ -254,7 +254,7 @@ fn an_absurd_vote_of_ours_is_not_remembered() {
 fn a_vote_of_ours_that_the_tower_does_not_know_stops_voting_and_is_told() {
     let mut case = Case::active();
     let seen = BlockKey::new(5, Hash::new_from_array([5; 32]));
-    case.tell(VoteInput::SeenVotes(vec![(VOTE, seen)]));
+    case.tell(ChainInput::SeenVotes(vec![(VOTE, seen)]));
     let Some(RoleInput::Event(RoleEvent::VoteElsewhere { slot: 5, voter_stopped: true })) = case.role.pop() else {
         panic!("the role stage must hear of it")
     };

@@ -1,5 +1,5 @@
 //! Slots of 200 ms: in the first half every voter notarizes, in any order, and in the second it finalizes. Nobody sends certificates, which would spare
-//! us ballots; then one comes behind as many ballots as a slot has.
+//! us votes; then one comes behind as many votes as a slot has.
 
 use {
     crate::{
@@ -13,12 +13,12 @@ use {
         thread::sleep,
         time::{Duration, Instant},
     },
-    tandem_bls::{Ballot, Certificate, Certified, Message, SignatureSum, bitmap},
+    tandem_bls::{AggregateSignature, Certificate, Certified, Message, Vote, bitmap},
     tandem_net::{DatagramPeers, DatagramSender, PeerDatagram, TpuIdentity},
     tandem_node::{
         stage::{ExitLatch, StageThread},
-        stages::ballots::{BallotPorts, BallotStage, VotorLinks},
-        topology::{BallotsOut, VoteInput},
+        stages::votor::{VotorLinks, VotorPorts, VotorStage},
+        topology::{ChainInput, VotorOut},
     },
     tandem_types::{BlockId, Hash, Pubkey, Signer, Slot},
 };
@@ -37,11 +37,11 @@ pub fn measure(cluster: Cluster) -> Outcome {
     let sender =
         DatagramSender::spawn(runtime.handle(), port().socket()?, &TpuIdentity::new(&leader()), Arc::default())?;
     let (out, links) = (
-        BallotsOut::of(&world.writers),
+        VotorOut::of(&world.writers),
         VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter },
     );
-    let (ports, bell) = (BallotPorts { peers: DatagramPeers::default(), sender }, &world.bells.ballots);
-    let stage = BallotStage::new(world.shared.clone(), out, links, ports, bell, &world.root)?;
+    let (ports, bell) = (VotorPorts { peers: DatagramPeers::default(), sender }, &world.bells.ballots);
+    let stage = VotorStage::new(world.shared.clone(), out, links, ports, bell, &world.root)?;
     let exit = ExitLatch::default();
     let thread = StageThread::spawn("ballots", Box::new(stage), bell.clone(), world.shared.clock, exit.clone())?;
     let link = world.writers.ballot_packets.drops();
@@ -54,7 +54,7 @@ pub fn measure(cluster: Cluster) -> Outcome {
     }
     sleep(SLOT);
     let each = (processor_time()? - worked) / SLOTS as u32;
-    let finals = std::iter::from_fn(|| readers.vote.pop()).filter(|told| matches!(told, VoteInput::Final(_))).count();
+    let finals = std::iter::from_fn(|| readers.vote.pop()).filter(|told| matches!(told, ChainInput::Final(_))).count();
     assert_eq!(finals, SLOTS as usize, "the ballots have made every block final");
     println!("{} ballots of {} voters in a slot of {SLOT:?}: {each:.0?} of processor time", flood.len(), voters.len());
 
@@ -78,24 +78,27 @@ struct Others {
 
 impl Others {
     fn say(&self, slot: Slot) -> Vec<PeerDatagram> {
-        let all_say = |ballot| {
-            let mut signed = self.sign(ballot);
+        let all_say = |vote| {
+            let mut signed = self.sign(vote);
             shuffle(&mut signed, slot);
-            signed.into_iter().map(move |(peer, signature)| self.sent(peer, &Message::Ballot { ballot, signature }))
+            signed.into_iter().map(move |(peer, signature)| self.sent(peer, &Message::Vote { vote, signature }))
         };
-        [Ballot::Notarize { slot, block: BLOCK }, Ballot::Finalize { slot }].into_iter().flat_map(all_say).collect()
+        [Vote::Notarize { slot, block: BLOCK }, Vote::Finalize { slot }].into_iter().flat_map(all_say).collect()
     }
 
     fn certify(&self, slot: Slot, ranks: &[usize]) -> PeerDatagram {
-        let (proves, mut sum) = (Certified::FinalizedFast { slot, block: BLOCK }, SignatureSum::default());
-        let signed = self.sign(proves.ballots().0);
-        signed.iter().filter_map(|(_, signature)| SignatureSum::of_verified(*signature)).for_each(|one| sum.add(&one));
+        let (proves, mut sum) = (Certified::FinalizedFast { slot, block: BLOCK }, AggregateSignature::default());
+        let signed = self.sign(proves.votes().0);
+        signed
+            .iter()
+            .filter_map(|(_, signature)| AggregateSignature::of_verified(*signature))
+            .for_each(|one| sum.add(&one));
         let certificate = Certificate { proves, signature: sum.to_bytes(), signers: bitmap(ranks, &[]) };
         self.sent(signed[0].0, &Message::Certificate(certificate))
     }
 
-    fn sign(&self, ballot: Ballot) -> Vec<(Pubkey, [u8; 192])> {
-        let bytes = ballot.signed_bytes(self.version);
+    fn sign(&self, vote: Vote) -> Vec<(Pubkey, [u8; 192])> {
+        let bytes = vote.signed_bytes(self.version);
         self.keys.par_iter().map(|(node, key)| (*node, Signature::from(key.sign(&bytes)).0)).collect()
     }
 
@@ -107,5 +110,5 @@ impl Others {
 const BLOCK: BlockId = BlockId(Hash::new_from_array([7; 32]));
 const SLOTS: Slot = 10;
 const SLOT: Duration = Duration::from_millis(200);
-/// In which a slot's ballots come.
+/// In which a slot's votes come.
 const STEPS: usize = 200;

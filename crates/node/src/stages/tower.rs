@@ -8,13 +8,13 @@ use {
     crate::{
         reasons,
         stage::{Progress, Stage},
-        topology::{ProducerInput, ReplayInput, RoleInput, Shared, VoteInput, VoteOut},
+        topology::{ChainInput, ProducerInput, ReplayInput, RoleInput, Shared, VoteOut},
     },
     std::sync::{Arc, atomic::Ordering::Relaxed},
     tandem_bank::Bank,
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_failover::{
-        VotePort, VoteShell, VoterInput,
+        TowerPort, TowerShell, VoterInput,
         orders::{Prepared, PromiseInput},
     },
     tandem_role::event::Event as RoleEvent,
@@ -22,17 +22,17 @@ use {
     tandem_vote::{Decision, Event, Hold, Ignored, Now},
 };
 
-pub struct VoteStage {
-    inbox: Rx<VoteInput>,
+pub struct TowerStage {
+    inbox: Rx<ChainInput>,
     voter: Rx<VoterInput>,
     observer: Observer,
-    shell: VoteShell,
+    shell: TowerShell,
     wires: Wires,
 }
 
 /// The links that the Tower stage reads.
 pub struct TowerLinks {
-    pub chain: Rx<VoteInput>,
+    pub chain: Rx<ChainInput>,
     pub voter: Rx<VoterInput>,
 }
 
@@ -46,37 +46,37 @@ struct Wires {
     held: Option<(&'static str, Slot)>,
 }
 
-impl VoteStage {
+impl TowerStage {
     /// `root` is frozen: the genesis block, or the ledger's root.
     pub fn new(shared: Shared, out: VoteOut, links: TowerLinks, config: tandem_vote::Config, root: Arc<Bank>) -> Self {
         let mut observer = Observer::new(shared.views.vote_account);
-        let shell = VoteShell::new(config, observer.block(&root), shared.views.vote_account);
+        let shell = TowerShell::new(config, observer.block(&root), shared.views.vote_account);
         let publisher = Publisher::new(shared.views.clone(), root);
         let TowerLinks { chain: inbox, voter } = links;
         Self { inbox, voter, observer, shell, wires: Wires { shared, out, publisher, resets: Vec::new(), held: None } }
     }
 
-    fn take(&mut self, now: Now, input: VoteInput) -> Result<(), Failure> {
+    fn take(&mut self, now: Now, input: ChainInput) -> Result<(), Failure> {
         let (shell, wires) = (&mut self.shell, &mut self.wires);
         match input {
-            VoteInput::Frozen { bank, at } => {
+            ChainInput::Frozen { bank, at } => {
                 let block = self.observer.block(&bank);
                 wires.publisher.add(bank);
                 shell.frozen(now, block, at, wires)
             }
-            VoteInput::SeenVotes(votes) => shell.seen(now, votes, wires),
-            VoteInput::Purged(slot) => {
+            ChainInput::SeenVotes(votes) => shell.seen(now, votes, wires),
+            ChainInput::Purged(slot) => {
                 wires.publisher.purge(slot);
                 shell.event(now, Event::Purged(slot), wires)
             }
-            VoteInput::DuplicateSlot(slot) => shell.event(now, Event::DuplicateSlot(slot), wires),
+            ChainInput::DuplicateSlot(slot) => shell.event(now, Event::DuplicateSlot(slot), wires),
             // Only Alpenglow has certificates.
-            VoteInput::Final(_) | VoteInput::ParentReady { .. } => Ok(()),
+            ChainInput::Final(_) | ChainInput::ParentReady { .. } => Ok(()),
         }
     }
 }
 
-impl Stage for VoteStage {
+impl Stage for TowerStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
         let now = Now { tick: now, wall: wall_clock() };
         if let Some(input) = self.inbox.pop() {
@@ -100,7 +100,7 @@ impl Stage for VoteStage {
     }
 }
 
-impl VotePort for Wires {
+impl TowerPort for Wires {
     fn is_replayed(&self, block: &BlockKey) -> bool {
         self.publisher.bank(block).is_some()
     }
@@ -111,7 +111,7 @@ impl VotePort for Wires {
 
     fn record(&mut self, decision: Decision, frozen_at: Option<Tick>) -> Result<(), Failure> {
         let decision = Box::new(decision);
-        self.out.promise.answer(PromiseInput::Vote { decision, frozen_at })
+        self.out.promise.answer(PromiseInput::TowerVote { decision, frozen_at })
     }
 
     fn prepared(&mut self, prepared: Prepared) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! The ballots of Alpenglow: read once after a claim, then written by the owner alone.
+//! The votes of Alpenglow: read once after a claim, then written by the owner alone.
 //!
 //! ```text
 //!   read     owner, account == my claim                       read head, windows
@@ -13,24 +13,24 @@ use {
         record, still_own, unchanged, view_of,
     },
     crate::{
-        ballots::{BallotHead, WindowBallots},
         keys::Keys,
         kv::{KeyValue, Op, Revision, Txn, TxnReply},
         records::Record,
+        votes::{HistoryHead, WindowVotes},
     },
     std::collections::BTreeMap,
 };
 
 /// Everything that was said and is not closed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct BallotView {
-    /// `None`: this vote account never cast a ballot from this store.
-    pub head: Option<Versioned<BallotHead>>,
-    pub windows: BTreeMap<u64, WindowBallots>,
+pub struct HistoryView {
+    /// `None`: this vote account never cast a vote from this store.
+    pub head: Option<Versioned<HistoryHead>>,
+    pub windows: BTreeMap<u64, WindowVotes>,
 }
 
 #[derive(Clone, Debug)]
-pub struct ReadBallots {
+pub struct ReadHistory {
     txn: Txn,
     shape: Shape,
     prefix: String,
@@ -38,54 +38,54 @@ pub struct ReadBallots {
 
 /// The same, whoever owns the identity: an owner at work has said more a moment later.
 #[derive(Clone, Debug)]
-pub struct LookAtBallots {
+pub struct InspectHistory {
     txn: Txn,
     prefix: String,
 }
 
-impl ReadBallots {
+impl ReadHistory {
     /// Only the owner asks: of anybody else's answer it is not known what was written a moment later.
     pub fn new(keys: &Keys, fence: &Fence) -> Self {
         let txn = Txn {
             compares: owned(keys, fence),
-            then: vec![get(keys.owner()), get(keys.ballots()), all_windows(keys)],
+            then: vec![get(keys.owner()), get(keys.votes()), all_windows(keys)],
             otherwise: get_all(keys),
         };
-        Self { txn, shape: Shape::of(keys), prefix: keys.ballot_windows() }
+        Self { txn, shape: Shape::of(keys), prefix: keys.vote_windows() }
     }
 }
 
-impl LookAtBallots {
+impl InspectHistory {
     /// Of the vote account that the keys are for.
     pub fn new(keys: &Keys) -> Self {
-        let then = vec![get(keys.ballots()), all_windows(keys)];
-        Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, prefix: keys.ballot_windows() }
+        let then = vec![get(keys.votes()), all_windows(keys)];
+        Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, prefix: keys.vote_windows() }
     }
 }
 
 /// One more than there may be, so that one too many is seen.
 fn all_windows(keys: &Keys) -> Op {
-    Op::GetPrefix { prefix: keys.ballot_windows(), limit: WINDOWS_MAX as u32 + 1 }
+    Op::GetPrefix { prefix: keys.vote_windows(), limit: WINDOWS_MAX as u32 + 1 }
 }
 
-fn ballots_of(prefix: &str, head: &[KeyValue], windows: &[KeyValue]) -> Result<BallotView, Fault> {
+fn votes_of(prefix: &str, head: &[KeyValue], windows: &[KeyValue]) -> Result<HistoryView, Fault> {
     if windows.len() > WINDOWS_MAX {
-        return Err(Quarantine::MalformedReply("there are more windows of ballots than any owner writes").into());
+        return Err(Quarantine::MalformedReply("there are more windows of votes than any owner writes").into());
     }
     let head = record(head)?;
     if head.is_none() && !windows.is_empty() {
-        return Err(Quarantine::MalformedReply("there are ballots without their head").into());
+        return Err(Quarantine::MalformedReply("there are votes without their head").into());
     }
     let window = |entry: &KeyValue| {
         let number = entry.key.strip_prefix(prefix).and_then(|number| number.parse().ok());
-        let number = number.ok_or(Quarantine::MalformedReply("a window of ballots has a name that is no number"))?;
-        Ok::<_, Fault>((number, WindowBallots::decode(&entry.value)?))
+        let number = number.ok_or(Quarantine::MalformedReply("a window of votes has a name that is no number"))?;
+        Ok::<_, Fault>((number, WindowVotes::decode(&entry.value)?))
     };
-    Ok(BallotView { head, windows: windows.iter().map(window).collect::<Result<_, _>>()? })
+    Ok(HistoryView { head, windows: windows.iter().map(window).collect::<Result<_, _>>()? })
 }
 
-impl Operation for ReadBallots {
-    type Output = BallotView;
+impl Operation for ReadHistory {
+    type Output = HistoryView;
 
     fn txn(&self) -> &Txn {
         &self.txn
@@ -95,19 +95,19 @@ impl Operation for ReadBallots {
         false
     }
 
-    fn interpret(&self, reply: &TxnReply) -> Result<BallotView, Fault> {
+    fn interpret(&self, reply: &TxnReply) -> Result<HistoryView, Fault> {
         if !reply.succeeded {
             return Err(Fault::Fenced { owner: view_of(self.shape, reply)?.owner.map(|owner| Box::new(owner.value)) });
         }
         let [_, head, windows] = reply.reads.as_slice() else {
-            return Err(Quarantine::MalformedReply("ballots are a head and windows").into());
+            return Err(Quarantine::MalformedReply("votes are a head and windows").into());
         };
-        ballots_of(&self.prefix, head, windows)
+        votes_of(&self.prefix, head, windows)
     }
 }
 
-impl Operation for LookAtBallots {
-    type Output = BallotView;
+impl Operation for InspectHistory {
+    type Output = HistoryView;
 
     fn txn(&self) -> &Txn {
         &self.txn
@@ -117,42 +117,40 @@ impl Operation for LookAtBallots {
         false
     }
 
-    fn interpret(&self, reply: &TxnReply) -> Result<BallotView, Fault> {
+    fn interpret(&self, reply: &TxnReply) -> Result<HistoryView, Fault> {
         let [head, windows] = reply.reads.as_slice() else {
-            return Err(Quarantine::MalformedReply("ballots are a head and windows").into());
+            return Err(Quarantine::MalformedReply("votes are a head and windows").into());
         };
-        ballots_of(&self.prefix, head, windows)
+        votes_of(&self.prefix, head, windows)
     }
 }
 
-/// Writes ballots. Its output is the revision the next write must compare.
+/// Writes votes. Its output is the revision the next write must compare.
 #[derive(Clone, Debug)]
-pub struct RecordBallots {
+pub struct RecordVotes {
     txn: Txn,
     shape: Shape,
     fence: Fence,
     before: Revision,
-    head: BallotHead,
+    head: HistoryHead,
 }
 
-impl RecordBallots {
+impl RecordVotes {
     /// `before`: the head's revision, 0 for the first. `changed`: whole windows, as they are from now on. `closed`: windows that are in the store
     /// and need not be.
     pub fn new<'a>(
         keys: &Keys,
         fence: Fence,
         before: Revision,
-        head: BallotHead,
-        changed: impl Iterator<Item = (u64, &'a WindowBallots)>,
+        head: HistoryHead,
+        changed: impl Iterator<Item = (u64, &'a WindowVotes)>,
         closed: impl Iterator<Item = u64>,
     ) -> Self {
         let mut compares = owned(keys, &fence);
-        compares.push(unchanged(keys.ballots(), before));
-        let mut then = vec![get(keys.owner()), Op::Put { key: keys.ballots(), value: head.encode() }];
-        then.extend(
-            changed.map(|(number, window)| Op::Put { key: keys.ballot_window(number), value: window.encode() }),
-        );
-        then.extend(closed.map(|number| Op::Delete { key: keys.ballot_window(number) }));
+        compares.push(unchanged(keys.votes(), before));
+        let mut then = vec![get(keys.owner()), Op::Put { key: keys.votes(), value: head.encode() }];
+        then.extend(changed.map(|(number, window)| Op::Put { key: keys.vote_window(number), value: window.encode() }));
+        then.extend(closed.map(|number| Op::Delete { key: keys.vote_window(number) }));
         Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: Shape::of(keys), fence, before, head }
     }
 
@@ -167,7 +165,7 @@ impl RecordBallots {
     }
 }
 
-impl Operation for RecordBallots {
+impl Operation for RecordVotes {
     type Output = Revision;
 
     fn txn(&self) -> &Txn {
@@ -181,14 +179,14 @@ impl Operation for RecordBallots {
     fn interpret(&self, reply: &TxnReply) -> Result<Revision, Fault> {
         if reply.succeeded {
             let [owner, ..] = reply.reads.as_slice() else {
-                return Err(Quarantine::MalformedReply("a write of ballots reads the owner").into());
+                return Err(Quarantine::MalformedReply("a write of votes reads the owner").into());
             };
             insist_on_own(&self.fence, owner)?;
             return Ok(reply.revision);
         }
         let view = view_of(self.shape, reply)?;
         still_own(&self.fence, &view)?;
-        match view.ballots {
+        match view.votes {
             // The nonce is of this attempt, and of no clone of this process.
             Some(found) if found.mod_revision > self.before && found.value == self.head => Ok(found.mod_revision),
             found => {
@@ -199,19 +197,19 @@ impl Operation for RecordBallots {
     }
 }
 
-/// Looks at the head of the ballots, whoever owns the identity.
+/// Looks at the head of the votes, whoever owns the identity.
 #[derive(Clone, Debug)]
-pub struct ReadBallotHead(Txn);
+pub struct ReadHistoryHead(Txn);
 
-impl ReadBallotHead {
+impl ReadHistoryHead {
     /// Of the vote account that the keys are for.
     pub fn new(keys: &Keys) -> Self {
-        Self(Txn { compares: vec![], then: vec![get(keys.ballots())], otherwise: vec![] })
+        Self(Txn { compares: vec![], then: vec![get(keys.votes())], otherwise: vec![] })
     }
 }
 
-impl Operation for ReadBallotHead {
-    type Output = Option<Versioned<BallotHead>>;
+impl Operation for ReadHistoryHead {
+    type Output = Option<Versioned<HistoryHead>>;
 
     fn txn(&self) -> &Txn {
         &self.0
@@ -228,27 +226,27 @@ impl Operation for ReadBallotHead {
 
 /// A person gives up what this store may have lost: the head, put in the place of the one that was looked at, closes those slots.
 #[derive(Clone, Debug)]
-pub struct CloseBallots {
+pub struct CloseSlots {
     txn: Txn,
-    head: BallotHead,
+    head: HistoryHead,
 }
 
-impl CloseBallots {
+impl CloseSlots {
     /// `owners`: who owned the vote account's identities then, each by its key. `before`: the revision of the head that was looked at.
     pub fn new(
         keys: &Keys,
         owners: impl Iterator<Item = (String, Revision)>,
         before: Revision,
-        head: BallotHead,
+        head: HistoryHead,
     ) -> Self {
-        let then = vec![Op::Put { key: keys.ballots(), value: head.encode() }];
-        let mut compares = vec![unchanged(keys.ballots(), before)];
+        let then = vec![Op::Put { key: keys.votes(), value: head.encode() }];
+        let mut compares = vec![unchanged(keys.votes(), before)];
         compares.extend(owners.map(|(key, revision)| unchanged(key, revision)));
-        Self { txn: Txn { compares, then, otherwise: vec![get(keys.ballots())] }, head }
+        Self { txn: Txn { compares, then, otherwise: vec![get(keys.votes())] }, head }
     }
 }
 
-impl Operation for CloseBallots {
+impl Operation for CloseSlots {
     /// False: somebody wrote since it was looked at.
     type Output = bool;
 
@@ -262,7 +260,7 @@ impl Operation for CloseBallots {
 
     fn interpret(&self, reply: &TxnReply) -> Result<bool, Fault> {
         // An earlier copy of this transaction has succeeded: the nonce is of this attempt.
-        let found = || record::<BallotHead>(reply.reads.first().map_or(&[], Vec::as_slice));
+        let found = || record::<HistoryHead>(reply.reads.first().map_or(&[], Vec::as_slice));
         Ok(reply.succeeded || found()?.is_some_and(|found| found.value == self.head))
     }
 }

@@ -5,7 +5,7 @@ use {
     super::{voters::SLOTS_AHEAD_MAX, *},
     crate::{
         stages::testing::{World, leader, port, world_of},
-        topology::{Readers, RoleInput, VoteInput},
+        topology::{ChainInput, Readers, RoleInput},
     },
     solana_bls_signatures::{Keypair, Signature},
     std::sync::atomic::Ordering::Relaxed,
@@ -13,7 +13,7 @@ use {
     tandem_entry::Footer,
     tandem_failover::{
         Takeover,
-        orders::{BallotOrder, PromiseInput},
+        orders::{PromiseInput, VoteRequest},
     },
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
     tandem_net::TpuIdentity,
@@ -26,8 +26,8 @@ use {
 /// One voter with all the stake.
 struct Case {
     world: World,
-    stage: BallotStage,
-    voter: Rx<VoteInput>,
+    stage: VotorStage,
+    voter: Rx<ChainInput>,
     promise: Rx<PromiseInput>,
     role: Rx<RoleInput>,
     producer: Rx<ProducerInput>,
@@ -46,17 +46,17 @@ impl Case {
             plan.alpenglow = true;
             change(plan);
         });
-        let out = BallotsOut::of(&world.writers);
+        let out = VotorOut::of(&world.writers);
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let socket = port().socket().unwrap();
         let sender =
             DatagramSender::spawn(runtime.handle(), socket, &TpuIdentity::new(&leader()), Arc::default()).unwrap();
         let (links, ports) = (
             VotorLinks { packets: readers.ballot_packets, blocks: readers.ballots, voter: readers.voter },
-            BallotPorts { peers: DatagramPeers::default(), sender },
+            VotorPorts { peers: DatagramPeers::default(), sender },
         );
         let stage =
-            BallotStage::new(world.shared.clone(), out, links, ports, &world.bells.ballots, &world.root).unwrap();
+            VotorStage::new(world.shared.clone(), out, links, ports, &world.bells.ballots, &world.root).unwrap();
         let stage = stage.with_relayed(readers.relayed);
         let Readers { vote: voter, promise, role, producer, .. } = readers;
         Self { world, stage, voter, promise, role, producer, _runtime: runtime }
@@ -67,7 +67,7 @@ impl Case {
         settle(&mut self.stage);
     }
 
-    fn tell(&mut self, input: BallotInput) {
+    fn tell(&mut self, input: VotorInput) {
         self.world.writers.ballots.waits().send(input).expect("a reader");
         settle(&mut self.stage);
     }
@@ -78,18 +78,18 @@ impl Case {
         settle(&mut self.stage);
     }
 
-    fn votes(&mut self, ballot: Ballot) {
+    fn votes(&mut self, vote: Vote) {
         let version = self.world.shared.views.shred_version;
         let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
-        let signature = Signature::from(pair.sign(&ballot.signed_bytes(version))).0;
-        self.sends(Message::Ballot { ballot, signature }.write(version));
+        let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
+        self.sends(Message::Vote { vote, signature }.write(version));
     }
 
     /// A certificate signed by the first voter.
     fn certifies(&mut self, proves: Certified, change: impl FnOnce(&mut Certificate)) {
         let version = self.world.shared.views.shred_version;
         let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
-        let signature = Signature::from(pair.sign(&proves.ballots().0.signed_bytes(version))).0;
+        let signature = Signature::from(pair.sign(&proves.votes().0.signed_bytes(version))).0;
         let mut certificate = Certificate { proves, signature, signers: vec![0, 1, 0, 1] };
         change(&mut certificate);
         self.sends(Message::Certificate(certificate).write(version));
@@ -104,7 +104,7 @@ impl Case {
     fn finals(&self) -> Vec<Slot> {
         let told = std::iter::from_fn(|| self.voter.pop());
         told.filter_map(|input| match input {
-            VoteInput::Final(block) if block.id == BLOCK => Some(block.slot),
+            ChainInput::Final(block) if block.id == BLOCK => Some(block.slot),
             _other => None,
         })
         .collect()
@@ -112,7 +112,7 @@ impl Case {
 
     /// What a block of ours in this slot says of votes.
     fn footer(&mut self, slot: Slot) -> Footer {
-        self.tell(BallotInput::OwnBegun(slot));
+        self.tell(VotorInput::OwnBegun(slot));
         let answer = std::iter::from_fn(|| self.producer.pop()).find_map(|input| match input {
             ProducerInput::Votes { slot: for_slot, footer } if for_slot == slot => Some(*footer),
             _other => None,
@@ -126,7 +126,7 @@ impl Case {
 }
 
 /// Steps until there is nothing to do, for its workers either.
-fn settle(stage: &mut BallotStage) {
+fn settle(stage: &mut VotorStage) {
     crate::stages::testing::settle(stage);
     while stage.intake.checks.is_busy() {
         std::thread::yield_now();
@@ -148,7 +148,7 @@ fn a_true_certificate_says_how_far_the_cluster_is() {
     assert_eq!((case.tip(), case.refused()), (6, vec![]));
 }
 
-/// Nobody sends our own ballots to another machine. But their certificates come.
+/// Nobody sends our own votes to another machine. But their certificates come.
 #[test]
 fn a_certificate_with_our_vote_says_that_somebody_votes_for_us() {
     let mut case = Case::new();
@@ -159,7 +159,7 @@ fn a_certificate_with_our_vote_says_that_somebody_votes_for_us() {
     let seen = |case: &Case| case.world.shared.views.own_vote_seen.load(Relaxed);
     case.certifies(Certified::Notarized { slot: 5, block: BLOCK }, |_| {});
     assert_eq!((seen(&case), told(&case)), (5, 1));
-    case.world.shared.views.own_ballots.releases(Ballot::Notarize { slot: 6, block: BLOCK });
+    case.world.shared.views.own_votes.releases(Vote::Notarize { slot: 6, block: BLOCK });
     case.certifies(Certified::FinalizedFast { slot: 6, block: BLOCK }, |_| {});
     assert_eq!((seen(&case), told(&case)), (5, 0), "that was this process");
     case.certifies(Certified::Finalized { slot: 6 }, |_| {});
@@ -198,16 +198,16 @@ fn what_is_not_true_is_counted_by_reason() {
 
 /// What this node's own voter says is sent elsewhere: here it comes back as if another machine had said it.
 #[test]
-fn ballots_are_checked_and_those_of_the_stake_make_a_block_final() {
+fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     let mut case = Case::new();
     let version = case.world.shared.views.shred_version;
-    let ballot = Ballot::Notarize { slot: 5, block: BLOCK };
+    let vote = Vote::Notarize { slot: 5, block: BLOCK };
     let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
-    let signature = Signature::from(pair.sign(&ballot.signed_bytes(version))).0;
-    let message = Message::Ballot { ballot, signature }.write(version);
+    let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
+    let message = Message::Vote { vote, signature }.write(version);
     let stranger = PeerDatagram { peer: Pubkey::new_from_array([99; 32]), bytes: message.clone().into() };
     case.world.writers.ballot_packets.drops().offer(stranger);
-    case.sends(Message::Ballot { ballot, signature: [0; 192] }.write(version));
+    case.sends(Message::Vote { vote, signature: [0; 192] }.write(version));
     assert_eq!(case.refused(), [("no_voter", 1), ("signature", 1)]);
     assert!(case.finals().is_empty());
     case.sends(message);
@@ -230,7 +230,7 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
     case.certifies(Certified::FinalizedFast { slot: 5, block: BLOCK }, |_| {});
     let version = case.world.shared.views.shred_version;
     let lies = |case: &mut Case, slot| {
-        let bytes = Message::Ballot { ballot: Ballot::Finalize { slot }, signature: [0; 192] }.write(version);
+        let bytes = Message::Vote { vote: Vote::Finalize { slot }, signature: [0; 192] }.write(version);
         case.world.writers.ballot_packets.drops().offer(PeerDatagram { peer: other, bytes: bytes.into() });
         settle(&mut case.stage);
         // It decides nothing, and is gathered for a while.
@@ -250,17 +250,17 @@ fn our_own_block_names_the_last_final_one_and_who_is_paid() {
     let nothing = case.footer(9);
     assert!(nothing.finalized.is_none() && nothing.skipped.is_none() && nothing.notarized.is_none());
 
-    case.votes(Ballot::Skip { slot: 1 });
-    case.votes(Ballot::Notarize { slot: 2, block: BLOCK });
+    case.votes(Vote::Skip { slot: 1 });
+    case.votes(Vote::Notarize { slot: 2, block: BLOCK });
     case.certifies(Certified::Notarized { slot: 3, block: BLOCK }, |_| {});
     case.certifies(Certified::Finalized { slot: 3 }, |_| {});
     // Late, and of no use to decide anything.
-    case.votes(Ballot::Notarize { slot: 3, block: BLOCK });
+    case.votes(Vote::Notarize { slot: 3, block: BLOCK });
     let footers = [9, 10, 11, 12].map(|slot| case.footer(slot));
     let paid = footers.each_ref().map(|footer| (footer.skipped.is_some(), footer.notarized.is_some()));
     assert_eq!(paid, [(true, false), (false, true), (false, true), (false, false)]);
-    case.votes(Ballot::Skip { slot: UNPAID_MAX });
-    case.votes(Ballot::Skip { slot: UNPAID_MAX + 1 });
+    case.votes(Vote::Skip { slot: UNPAID_MAX });
+    case.votes(Vote::Skip { slot: UNPAID_MAX + 1 });
     let is_kept = [UNPAID_MAX, UNPAID_MAX + 1].map(|slot| case.footer(slot + PAID_AFTER).skipped.is_some());
     assert_eq!(is_kept, [true, false], "nobody fills our memory with slots that are far away");
     let version = case.world.shared.views.shred_version;
@@ -281,16 +281,16 @@ fn a_voter_reads_its_record_and_votes_when_it_may() {
     bank.set_block_id(BLOCK);
     bank.freeze();
     let (block, parent) = (block_of(&bank), block_of(&case.world.root));
-    case.tell(BallotInput::Frozen { block, parent, at: Tick::ZERO });
+    case.tell(VotorInput::Frozen { block, parent, at: Tick::ZERO });
     assert!(case.promise.pop().is_none(), "it follows, and says nothing");
 
     let takeover =
         Takeover { term: Term(3), identity: leader().pubkey(), outlives: Some(50), tower: Default::default() };
     case.tell_voter(VoterInput::Prepare(Box::new(takeover)));
-    let Some(PromiseInput::OpenBallots { term: Term(3), floor }) = case.promise.pop() else { panic!("the record") };
+    let Some(PromiseInput::OpenHistory { term: Term(3), floor }) = case.promise.pop() else { panic!("the record") };
     assert!(floor >= 50, "what the last owner may have said is not said again");
     // There is a record, so that did not count.
-    let recorded = Recorded { closed: 0, newest: None, ballots: vec![] };
+    let recorded = Recorded { closed: 0, newest: None, votes: vec![] };
     case.tell_voter(VoterInput::HistoryOpened { term: Term(2), recorded: recorded.clone() });
     assert!(case.role.pop().is_none(), "an answer to an older claim");
     case.tell_voter(VoterInput::HistoryOpened { term: Term(3), recorded });
@@ -298,11 +298,11 @@ fn a_voter_reads_its_record_and_votes_when_it_may() {
     assert!(case.promise.pop().is_none());
 
     case.tell_voter(VoterInput::Activate);
-    let Some(PromiseInput::Ballots(BallotOrder { id: Some(id), ballots, root: 0, .. })) = case.promise.pop() else {
+    let Some(PromiseInput::Votes(VoteRequest { id: Some(id), votes, root: 0, .. })) = case.promise.pop() else {
         panic!("a vote")
     };
     let parent = Some((0, case.world.root.block_id().unwrap()));
-    assert_eq!(ballots, [Cast { ballot: Ballot::Notarize { slot: 1, block: BLOCK }, parent }]);
+    assert_eq!(votes, [Cast { vote: Vote::Notarize { slot: 1, block: BLOCK }, parent }]);
     case.tell_voter(VoterInput::Answered { id, recorded: false });
     let told = |case: &Case| matches!(case.role.pop(), Some(RoleInput::Event(RoleEvent::TowerQuarantined { .. })));
     assert!(told(&case), "an owner that votes no more is none");

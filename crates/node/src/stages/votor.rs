@@ -1,6 +1,6 @@
-//! The ballot stage: a thread for the ballot shell (`crates/failover`), which votes under Alpenglow, and follows where it may not.
+//! The Votor stage: a thread for the Votor shell (`crates/failover`), which votes under Alpenglow, and follows where it may not.
 //!
-//! What comes from other voters is read in `intake.rs`, and ballots are checked in `checks.rs`; the shell's port is `wires.rs`; who the voters are: `voters.rs`.
+//! What comes from other voters is read in `intake.rs`, and votes are checked in `checks.rs`; the shell's port is `wires.rs`; who the voters are: `voters.rs`.
 
 mod checks;
 mod footer;
@@ -16,17 +16,17 @@ pub use voters::block_of;
 use {
     crate::{
         stage::{Progress, Stage},
-        topology::{BallotInput, BallotsOut, ProducerInput, RelayedMessage, Shared},
+        topology::{ProducerInput, RelayedMessage, Shared, VotorInput, VotorOut},
     },
     checks::{Checks, Stakes},
     footer::footer,
     intake::Intake,
     std::{collections::BTreeSet, io, sync::Arc, time::Duration},
     tandem_bank::Bank,
-    tandem_bls::{Ballot, SignatureSum},
+    tandem_bls::{AggregateSignature, Vote},
     tandem_env::{Doorbell, Rx, exit::Failure},
-    tandem_failover::{BallotShell, VoterInput},
-    tandem_identity::SignedBallots,
+    tandem_failover::{VoterInput, VotorShell},
+    tandem_identity::SignedVotes,
     tandem_net::{DatagramPeers, DatagramSender, PeerDatagram},
     tandem_types::{Epoch, Slot, Tick},
     tandem_votor::{Event, PAID_AFTER, Pay, Start},
@@ -34,13 +34,13 @@ use {
     wires::Wires,
 };
 
-pub struct BallotStage {
+pub struct VotorStage {
     packets: Rx<PeerDatagram>,
-    inbox: Rx<BallotInput>,
+    inbox: Rx<VotorInput>,
     voter: Rx<VoterInput>,
     intake: Intake,
-    shell: BallotShell,
-    pay: Pay<SignatureSum>,
+    shell: VotorShell,
+    pay: Pay<AggregateSignature>,
     wires: Wires,
     peers: DatagramPeers,
     /// Epochs whose voters the shell knows.
@@ -51,24 +51,24 @@ pub struct BallotStage {
 /// The links that the Votor stage reads.
 pub struct VotorLinks {
     pub packets: Rx<PeerDatagram>,
-    pub blocks: Rx<BallotInput>,
+    pub blocks: Rx<VotorInput>,
     pub voter: Rx<VoterInput>,
 }
 
 /// How this node and the other voters reach each other.
-pub struct BallotPorts {
+pub struct VotorPorts {
     /// Who may send to this node; the stage keeps the list.
     pub peers: DatagramPeers,
     pub sender: DatagramSender,
 }
 
-impl BallotStage {
+impl VotorStage {
     /// `root` is frozen, and final. `bell` is this stage's own, for its workers.
     pub fn new(
         shared: Shared,
-        out: BallotsOut,
+        out: VotorOut,
         links: VotorLinks,
-        ports: BallotPorts,
+        ports: VotorPorts,
         bell: &Doorbell,
         root: &Bank,
     ) -> io::Result<Self> {
@@ -80,7 +80,7 @@ impl BallotStage {
             inbox,
             voter,
             intake: Intake::new(shared.clone(), ports.peers.clone(), checks),
-            shell: BallotShell::new(shared.clock.now(), start),
+            shell: VotorShell::new(shared.clock.now(), start),
             pay: Pay::default(),
             wires: Wires::new(shared, out, ports.sender),
             peers: ports.peers,
@@ -114,14 +114,14 @@ impl BallotStage {
         Ok(())
     }
 
-    fn take(&mut self, now: Tick, input: BallotInput) -> Result<(), Failure> {
+    fn take(&mut self, now: Tick, input: VotorInput) -> Result<(), Failure> {
         let (shell, wires) = (&mut self.shell, &mut self.wires);
         match input {
-            BallotInput::Frozen { block, parent, at } => shell.frozen(now, (block, parent), at, wires),
-            BallotInput::Certificates(certificates) => {
+            VotorInput::Frozen { block, parent, at } => shell.frozen(now, (block, parent), at, wires),
+            VotorInput::Certificates(certificates) => {
                 certificates.into_iter().try_for_each(|it| shell.event(now, Event::Certificate(it), wires))
             }
-            BallotInput::OwnBegun(slot) => {
+            VotorInput::OwnBegun(slot) => {
                 let paid = slot.checked_sub(PAID_AFTER).and_then(|paid| Some((paid, self.pay.of(paid)?)));
                 let footer = Box::new(footer(&shell.finality(), paid));
                 wires.answer_producer(ProducerInput::Votes { slot, footer })
@@ -131,7 +131,7 @@ impl BallotStage {
 
     fn take_voter_input(&mut self, now: Tick, root: &Bank, input: VoterInput) -> Result<(), Failure> {
         match &input {
-            VoterInput::Signed(ballots) => return self.count_own(now, root, ballots),
+            VoterInput::Signed(votes) => return self.count_own(now, root, votes),
             // The connections to the other voters are made at once under the new identity.
             VoterInput::Activate => self.next_look = now,
             _other => {}
@@ -140,42 +140,42 @@ impl BallotStage {
     }
 
     /// What we have said counts like that of anybody else, once it is out.
-    fn count_own(&mut self, now: Tick, root: &Bank, ballots: &SignedBallots) -> Result<(), Failure> {
+    fn count_own(&mut self, now: Tick, root: &Bank, votes: &SignedVotes) -> Result<(), Failure> {
         let own = self.wires.shared.views.vote_account;
-        for (ballot, signature) in ballots.ballots() {
-            self.intake.relay_own_vote(root, *ballot, *signature);
-            let Ok(ranks) = root.ranks(ballot.slot()) else { continue };
+        for (vote, signature) in votes.votes() {
+            self.intake.relay_own_vote(root, *vote, *signature);
+            let Ok(ranks) = root.ranks(vote.slot()) else { continue };
             let rank = ranks.voters().iter().position(|voter| Some(voter.vote) == own);
-            if let Some((rank, signature)) = rank.zip(SignatureSum::of_verified(*signature)) {
+            if let Some((rank, signature)) = rank.zip(AggregateSignature::of_verified(*signature)) {
                 let stakes = Stakes { voter: ranks.voters()[rank].stake, total: ranks.total_stake() };
-                self.intake.checks.count_own(now, *ballot, rank, stakes);
-                self.hear(now, root, Event::Ballot { rank, ballot: *ballot, signature })?;
+                self.intake.checks.count_own(now, *vote, rank, stakes);
+                self.hear(now, root, Event::Vote { rank, vote: *vote, signature })?;
             }
         }
         Ok(())
     }
 
-    fn hear(&mut self, now: Tick, root: &Bank, event: Event<SignatureSum>) -> Result<(), Failure> {
-        if let Event::Ballot { rank, ballot, signature } = &event {
-            self.keep_to_pay(root, &[*rank], *ballot, signature);
-        } else if let Event::Ballots { ranks, ballot, signature } = &event {
-            self.keep_to_pay(root, ranks, *ballot, signature);
+    fn hear(&mut self, now: Tick, root: &Bank, event: Event<AggregateSignature>) -> Result<(), Failure> {
+        if let Event::Vote { rank, vote, signature } = &event {
+            self.keep_to_pay(root, &[*rank], *vote, signature);
+        } else if let Event::Votes { ranks, vote, signature } = &event {
+            self.keep_to_pay(root, ranks, *vote, signature);
         }
         self.shell.event(now, event, &mut self.wires)
     }
 
-    fn keep_to_pay(&mut self, root: &Bank, ranks: &[usize], ballot: Ballot, signature: &SignatureSum) {
-        if ballot.slot() <= root.slot() + UNPAID_MAX
-            && self.intake.pays(root, ballot)
-            && let Ok(all) = root.ranks(ballot.slot())
+    fn keep_to_pay(&mut self, root: &Bank, ranks: &[usize], vote: Vote, signature: &AggregateSignature) {
+        if vote.slot() <= root.slot() + UNPAID_MAX
+            && self.intake.pays(root, vote)
+            && let Ok(all) = root.ranks(vote.slot())
             && let Some(stake) = ranks.iter().map(|rank| Some(all.voters().get(*rank)?.stake)).sum()
         {
-            self.pay.add((ranks, stake), ballot, signature);
+            self.pay.add((ranks, stake), vote, signature);
         }
     }
 }
 
-impl Stage for BallotStage {
+impl Stage for VotorStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
         let root: Arc<Bank> = self.wires.shared.views.chain.load().finalized.clone();
         if now >= self.next_look {
@@ -190,7 +190,7 @@ impl Stage for BallotStage {
             self.take_voter_input(now, &root, input)?;
             return Ok(Progress::Busy);
         }
-        let admits = |ranks: &[usize], ballot| self.shell.admits(ranks, ballot) && self.pay.admits(ranks, ballot);
+        let admits = |ranks: &[usize], vote| self.shell.admits(ranks, vote) && self.pay.admits(ranks, vote);
         let events = self.intake.read(now, &root, self.shell.finalized(), &self.packets, admits);
         let is_busy = events.is_some();
         self.intake.take_own().into_iter().for_each(|slot| self.wires.saw_own(slot));
@@ -209,5 +209,5 @@ impl Stage for BallotStage {
 }
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Slots past the root whose ballots are kept to be paid. A voter may speak of thousands, and each would take its place in memory.
+/// Slots past the root whose votes are kept to be paid. A voter may speak of thousands, and each would take its place in memory.
 const UNPAID_MAX: Slot = 512;

@@ -13,7 +13,7 @@ use {
     tandem_wire::contact_info::SocketTag,
 };
 
-/// A block as ballots name it. Only the root of a snapshot that does not say its id has none.
+/// A block as votes name it. Only the root of a snapshot that does not say its id has none.
 pub fn block_of(bank: &Bank) -> Block {
     Block { slot: bank.slot(), id: bank.block_id().unwrap_or_default() }
 }

@@ -9,7 +9,7 @@ impl Case {
         settle(&mut self.stage);
     }
 
-    fn signature(&self, vote: Ballot) -> [u8; 192] {
+    fn signature(&self, vote: Vote) -> [u8; 192] {
         let keypair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
         Signature::from(keypair.sign(&vote.signed_bytes(self.world.shared.views.shred_version))).0
     }
@@ -25,7 +25,7 @@ impl Case {
 fn a_relayed_certificate_is_verified_and_proves_no_twin() {
     let mut case = Case::new();
     let proves = Certified::FinalizedFast { slot: 5, block: BLOCK };
-    let (forged, genuine) = (case.signature(Ballot::Skip { slot: 5 }), case.signature(proves.ballots().0));
+    let (forged, genuine) = (case.signature(Vote::Skip { slot: 5 }), case.signature(proves.votes().0));
     let certificate = |signature| Message::Certificate(Certificate { proves, signature, signers: vec![0, 1, 0, 1] });
     case.relays(None, &certificate(forged));
     assert_eq!((case.refused(), case.finals()), (vec![("signature", 1)], vec![]));
@@ -39,14 +39,14 @@ fn a_relayed_certificate_is_verified_and_proves_no_twin() {
 fn a_standby_keeps_the_owners_relayed_vote_for_the_reward_certificate() {
     let mut case = Case::new();
     case.world.shared.views.identity.store(Arc::new(Pubkey::new_from_array([42; 32])));
-    let ballot = Ballot::Notarize { slot: 5, block: BLOCK };
-    let vote = Message::Ballot { ballot, signature: case.signature(ballot) };
-    case.relays(None, &vote);
-    let forged = Message::Ballot { ballot: Ballot::Skip { slot: 6 }, signature: case.signature(ballot) };
+    let vote = Vote::Notarize { slot: 5, block: BLOCK };
+    let message = Message::Vote { vote, signature: case.signature(vote) };
+    case.relays(None, &message);
+    let forged = Message::Vote { vote: Vote::Skip { slot: 6 }, signature: case.signature(vote) };
     case.relays(Some(leader().pubkey()), &forged);
     assert_eq!(case.refused(), [("no_voter", 1), ("signature", 1)]);
     assert!(case.footer(5 + PAID_AFTER).notarized.is_none() && case.footer(6 + PAID_AFTER).skipped.is_none());
-    case.relays(Some(leader().pubkey()), &vote);
+    case.relays(Some(leader().pubkey()), &message);
     assert_eq!(case.footer(5 + PAID_AFTER).notarized.map(|(block, votes)| (block, votes.slot)), Some((BLOCK, 5)));
     case.assert_no_twin();
 }

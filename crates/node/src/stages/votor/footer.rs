@@ -1,16 +1,19 @@
 //! What the footer of our own block says of votes: which block is final, and who is paid.
 
 use {
-    tandem_bls::{Certified, SignatureSum},
+    tandem_bls::{AggregateSignature, Certified},
     tandem_entry::{Aggregate, Finalized, Footer, SlotVotes},
     tandem_types::Slot,
     tandem_votor::{Certificate, Earned, Signed},
 };
 
 /// Time, bank hash and name are those of who makes the block. `paid`: a slot, and who earned something there.
-pub fn footer(finality: &[&Certificate<SignatureSum>], paid: Option<(Slot, Earned<SignatureSum>)>) -> Footer {
+pub fn footer(
+    finality: &[&Certificate<AggregateSignature>],
+    paid: Option<(Slot, Earned<AggregateSignature>)>,
+) -> Footer {
     let (skipped, notarized) = paid.map_or((None, None), |(slot, Earned { skipped, notarized })| {
-        let votes = |Signed { signature, signers }: Signed<SignatureSum>| SlotVotes {
+        let votes = |Signed { signature, signers }: Signed<AggregateSignature>| SlotVotes {
             slot,
             votes: Aggregate { signature: signature.to_short_bytes(), signers },
         };
@@ -19,8 +22,8 @@ pub fn footer(finality: &[&Certificate<SignatureSum>], paid: Option<(Slot, Earne
     Footer { finalized: finalized(finality), skipped, notarized, ..Footer::default() }
 }
 
-fn finalized(finality: &[&Certificate<SignatureSum>]) -> Option<Finalized> {
-    let votes = |certificate: &Certificate<SignatureSum>| Aggregate {
+fn finalized(finality: &[&Certificate<AggregateSignature>]) -> Option<Finalized> {
+    let votes = |certificate: &Certificate<AggregateSignature>| Aggregate {
         signature: certificate.signature.to_short_bytes(),
         signers: certificate.signers.to_vec(),
     };

@@ -1,11 +1,11 @@
-//! The ballot shell's port: links to the other stages, and the connections to the other voters.
+//! The Votor shell's port: links to the other stages, and the connections to the other voters.
 
 use {
-    crate::topology::{BallotsOut, ProducerInput, RepairInput, RoleInput, Shared, VoteInput},
-    tandem_bls::{Certificate as SentCertificate, Certified, Message, SignatureSum},
+    crate::topology::{ChainInput, ProducerInput, RepairInput, RoleInput, Shared, VotorOut},
+    tandem_bls::{AggregateSignature, Certificate as SentCertificate, Certified, Message},
     tandem_env::exit::Failure,
     tandem_failover::{
-        BallotPort,
+        VotorPort,
         orders::{Prepared, PromiseInput},
     },
     tandem_net::{DatagramSender, datagram_client::Voters},
@@ -16,13 +16,13 @@ use {
 
 pub struct Wires {
     pub shared: Shared,
-    out: BallotsOut,
+    out: VotorOut,
     sender: DatagramSender,
 }
 
 impl Wires {
     /// `sender` reaches the other voters.
-    pub fn new(shared: Shared, out: BallotsOut, sender: DatagramSender) -> Self {
+    pub fn new(shared: Shared, out: VotorOut, sender: DatagramSender) -> Self {
         Self { shared, out, sender }
     }
 
@@ -42,7 +42,7 @@ impl Wires {
     }
 }
 
-impl BallotPort for Wires {
+impl VotorPort for Wires {
     fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
         self.out.promise.answer(input)
     }
@@ -55,7 +55,7 @@ impl BallotPort for Wires {
         self.out.role.answer(RoleInput::Event(event))
     }
 
-    fn pass_on(&mut self, certificate: &Certificate<SignatureSum>) -> Result<(), Failure> {
+    fn pass_on(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
         let Certificate { proves, signature, signers } = certificate;
         if let Some(block) = certified(*proves) {
             self.out.repair.offer(RepairInput::Certified { block, is_final: false });
@@ -71,14 +71,14 @@ impl BallotPort for Wires {
     }
 
     fn finalized(&mut self, block: Block) -> Result<(), Failure> {
-        self.out.follower.offer(VoteInput::Final(block));
+        self.out.follower.offer(ChainInput::Final(block));
         self.out.repair.offer(RepairInput::Certified { block, is_final: true });
         Ok(())
     }
 
     fn parent_ready(&mut self, first: Slot, parent: Block) -> Result<(), Failure> {
         self.out.producer.answer(ProducerInput::ParentReady { first, parent })?;
-        self.out.follower.offer(VoteInput::ParentReady { first, parent });
+        self.out.follower.offer(ChainInput::ParentReady { first, parent });
         Ok(())
     }
 

@@ -1,64 +1,64 @@
-//! Ballots of one vote account, by one owner after the other: whatever is lost or late, no two of them contradict each other.
+//! Votes of one vote account, by one owner after the other: whatever is lost or late, no two of them contradict each other.
 
 use {
-    super::{ballots::PromisedBallots, tests::claim, *},
+    super::{tests::claim, votes::PromisedVotes, *},
     crate::{
-        ballots::{BallotDecision, Cast, Contradicts},
         testing::{Network, SharedKv, TestSigner, network, open, request, vote_account},
         tower::TowerSigner,
+        votes::{Cast, Contradicts, VoteDecision},
     },
     proptest::prelude::*,
-    tandem_bls::Ballot::{self, Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
+    tandem_bls::Vote::{self, Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
     tandem_types::{BlockId, Hash},
 };
 
 pub(super) const A: BlockId = BlockId(Hash::new_from_array([1; 32]));
 const B: BlockId = BlockId(Hash::new_from_array([2; 32]));
 
-pub(super) fn decision(ballots: &[Ballot], root: Slot) -> BallotDecision {
+pub(super) fn decision(votes: &[Vote], root: Slot) -> VoteDecision {
     // Each is built on block A of the slot before.
-    let cast = |ballot: &Ballot| Cast { ballot: *ballot, parent: Some((ballot.slot().saturating_sub(1), A)) };
-    let ballots = ballots.iter().map(cast).collect();
-    BallotDecision { identity: TestSigner::new().identity(), vote_account: vote_account(), ballots, root }
+    let cast = |vote: &Vote| Cast { vote: *vote, parent: Some((vote.slot().saturating_sub(1), A)) };
+    let votes = votes.iter().map(cast).collect();
+    VoteDecision { identity: TestSigner::new().identity(), vote_account: vote_account(), votes, root }
 }
 
 /// An owner whose account never voted before.
 pub(super) fn beginner(kv: &SharedKv, node: u8, closed: Slot) -> PromiseStore {
     let mut store = open(kv, node);
     claim(&mut store);
-    assert_eq!(store.open_ballots(closed), Ok(Recorded { closed, newest: None, ballots: vec![] }));
+    assert_eq!(store.open_history(closed), Ok(Recorded { closed, newest: None, votes: vec![] }));
     store
 }
 
-pub(super) fn refused(store: &mut PromiseStore, ballots: &[Ballot]) -> Contradicts {
-    match store.record_ballots(decision(ballots, 0)) {
+pub(super) fn refused(store: &mut PromiseStore, votes: &[Vote]) -> Contradicts {
+    match store.record_votes(decision(votes, 0)) {
         Err(RecordError::Contradicts(why)) => why,
-        other => panic!("{ballots:?}: {other:?}"),
+        other => panic!("{votes:?}: {other:?}"),
     }
 }
 
 #[test]
-fn a_ballot_is_promised_after_it_is_in_the_store_and_binds_the_next_owner() {
+fn a_vote_is_promised_after_it_is_in_the_store_and_binds_the_next_owner() {
     let kv = SharedKv::new();
     let mut first = open(&kv, 1);
-    let ballots = [Notarize { slot: 8, block: A }, Finalize { slot: 8 }];
-    let not_owned = first.record_ballots(decision(&ballots, 0));
+    let votes = [Notarize { slot: 8, block: A }, Finalize { slot: 8 }];
+    let not_owned = first.record_votes(decision(&votes, 0));
     assert!(matches!(not_owned, Err(RecordError::NotOwner { .. })), "holding the key gives no right (I4)");
     claim(&mut first);
-    assert_eq!(first.record_ballots(decision(&ballots, 0)), Err(RecordError::BallotsNotOpen));
-    first.open_ballots(7).unwrap();
-    let promised = first.record_ballots(decision(&ballots, 0)).unwrap();
-    assert_eq!((promised.ballots(), promised.term()), (&ballots[..], Term(1)));
+    assert_eq!(first.record_votes(decision(&votes, 0)), Err(RecordError::HistoryNotOpen));
+    first.open_history(7).unwrap();
+    let promised = first.record_votes(decision(&votes, 0)).unwrap();
+    assert_eq!((promised.votes(), promised.term()), (&votes[..], Term(1)));
 
     let mut second = open(&kv, 2);
     claim(&mut second);
-    let recorded = second.open_ballots(20).unwrap();
-    assert_eq!((recorded.closed, recorded.newest, recorded.ballots.as_slice()), (7, Some(8), &ballots[..]));
+    let recorded = second.open_history(20).unwrap();
+    assert_eq!((recorded.closed, recorded.newest, recorded.votes.as_slice()), (7, Some(8), &votes[..]));
     refused(&mut second, &[Skip { slot: 8 }]);
-    let again = second.record_ballots(decision(&recorded.ballots, 0)).unwrap();
-    assert_eq!((again.ballots(), again.term()), (&ballots[..], Term(2)), "the first may not have come to send them");
-    assert!(second.record_ballots(decision(&[Notarize { slot: 9, block: B }], 0)).is_ok());
-    let late = first.record_ballots(decision(&[Notarize { slot: 9, block: A }], 0));
+    let again = second.record_votes(decision(&recorded.votes, 0)).unwrap();
+    assert_eq!((again.votes(), again.term()), (&votes[..], Term(2)), "the first may not have come to send them");
+    assert!(second.record_votes(decision(&[Notarize { slot: 9, block: B }], 0)).is_ok());
+    let late = first.record_votes(decision(&[Notarize { slot: 9, block: A }], 0));
     assert!(matches!(late, Err(RecordError::Fenced { .. })), "{late:?}");
 }
 
@@ -68,27 +68,27 @@ fn what_other_software_has_said_binds_and_comes_whole_or_not_at_all() {
     let mut tool = open(&kv, 1);
     claim(&mut tool);
     let torn = [Notarize { slot: 8, block: A }, Skip { slot: 8 }];
-    assert!(matches!(tool.import_ballots(7, &torn), Err(RecordError::Contradicts(_))));
+    assert!(matches!(tool.import_votes(7, &torn), Err(RecordError::Contradicts(_))));
     assert_eq!(tool.read().unwrap().record(), None, "an empty record would bind nobody");
     let said = [Notarize { slot: 7, block: A }, Notarize { slot: 8, block: A }, Skip { slot: 9 }];
-    assert_eq!(tool.import_ballots(7, &said), Ok(()));
+    assert_eq!(tool.import_votes(7, &said), Ok(()));
     let mut owner = open(&kv, 2);
     claim(&mut owner);
-    assert_eq!(owner.open_ballots(90), Ok(Recorded { closed: 7, newest: Some(9), ballots: said.to_vec() }));
+    assert_eq!(owner.open_history(90), Ok(Recorded { closed: 7, newest: Some(9), votes: said.to_vec() }));
     refused(&mut owner, &[Notarize { slot: 9, block: A }]);
     // It comes back with what it has said since.
-    let _ = owner.record_ballots(decision(&[Skip { slot: 10 }], 0)).unwrap();
+    let _ = owner.record_votes(decision(&[Skip { slot: 10 }], 0)).unwrap();
     claim(&mut tool);
-    assert_eq!(tool.import_ballots(9, &[Skip { slot: 9 }, Skip { slot: 10 }, Skip { slot: 11 }]), Ok(()));
+    assert_eq!(tool.import_votes(9, &[Skip { slot: 9 }, Skip { slot: 10 }, Skip { slot: 11 }]), Ok(()));
     claim(&mut owner);
-    let recorded = owner.open_ballots(0).unwrap();
-    assert_eq!((recorded.closed, recorded.newest, recorded.ballots.len()), (9, Some(11), 3));
-    assert!(matches!(tool.look_at_ballots(), Ok(Some(seen)) if seen == recorded), "whoever owns it");
+    let recorded = owner.open_history(0).unwrap();
+    assert_eq!((recorded.closed, recorded.newest, recorded.votes.len()), (9, Some(11), 3));
+    assert!(matches!(tool.inspect_history(), Ok(Some(seen)) if seen == recorded), "whoever owns it");
 }
 
-/// Every pair of ballots for a slot, in both orders, against the rules as the design has them.
+/// Every pair of votes for a slot, in both orders, against the rules as the design has them.
 #[test]
-fn no_two_ballots_of_a_slot_contradict_each_other() {
+fn no_two_votes_of_a_slot_contradict_each_other() {
     let slot = 8;
     let all = [
         Notarize { slot, block: A },
@@ -113,12 +113,12 @@ fn no_two_ballots_of_a_slot_contradict_each_other() {
     for (first, row) in all.into_iter().zip(table) {
         for (second, expected) in all.into_iter().zip(row.chars()) {
             let mut store = beginner(&SharedKv::new(), 1, 7);
-            let began = store.record_ballots(decision(&[first], 0));
+            let began = store.record_votes(decision(&[first], 0));
             let found = match (began, expected) {
                 (Err(_), _) => '.',
-                (Ok(_), '=') if store.record_ballots(decision(&[second], 0)).is_ok() => '=',
+                (Ok(_), '=') if store.record_votes(decision(&[second], 0)).is_ok() => '=',
                 (Ok(_), _) => {
-                    if store.record_ballots(decision(&[second], 0)).is_ok() {
+                    if store.record_votes(decision(&[second], 0)).is_ok() {
                         '+'
                     } else {
                         '-'
@@ -128,7 +128,7 @@ fn no_two_ballots_of_a_slot_contradict_each_other() {
             assert_eq!(found, expected, "{first:?}, then {second:?}");
         }
     }
-    // What may follow the first ballot, but not each other.
+    // What may follow the first vote, but not each other.
     for (said, new) in [
         (vec![Notarize { slot, block: A }, Finalize { slot }], SkipFallback { slot }),
         (vec![Notarize { slot, block: A }, Finalize { slot }], NotarizeFallback { slot, block: B }),
@@ -136,7 +136,7 @@ fn no_two_ballots_of_a_slot_contradict_each_other() {
         (vec![Notarize { slot, block: A }, NotarizeFallback { slot, block: B }], Finalize { slot }),
     ] {
         let mut store = beginner(&SharedKv::new(), 1, 7);
-        let _ = store.record_ballots(decision(&said, 0)).unwrap();
+        let _ = store.record_votes(decision(&said, 0)).unwrap();
         assert!(matches!(refused(&mut store, &[new]), Contradicts::Said { .. }), "{said:?}, then {new:?}");
     }
 }
@@ -147,22 +147,22 @@ fn what_else_a_store_can_see() {
     let mut store = beginner(&kv, 1, 7);
     assert_eq!(refused(&mut store, &[Skip { slot: 7 }]), Contradicts::Closed { slot: 7, closed: 7 });
     assert_eq!(refused(&mut store, &[Notarize { slot: 9, block: A }]), Contradicts::Parent(9), "8 was not voted on");
-    let _ = store.record_ballots(decision(&[Notarize { slot: 8, block: B }], 0)).unwrap();
+    let _ = store.record_votes(decision(&[Notarize { slot: 8, block: B }], 0)).unwrap();
     assert_eq!(refused(&mut store, &[Notarize { slot: 9, block: B }]), Contradicts::Parent(9), "it is built on A");
-    let _ = store.record_ballots(decision(&[Skip { slot: 9 }, Skip { slot: 10 }, Skip { slot: 11 }], 0)).unwrap();
+    let _ = store.record_votes(decision(&[Skip { slot: 9 }, Skip { slot: 10 }, Skip { slot: 11 }], 0)).unwrap();
     for byte in 3..6 {
         let block = BlockId(Hash::new_from_array([byte; 32]));
-        let _ = store.record_ballots(decision(&[NotarizeFallback { slot: 9, block }], 0)).unwrap();
+        let _ = store.record_votes(decision(&[NotarizeFallback { slot: 9, block }], 0)).unwrap();
     }
     assert_eq!(refused(&mut store, &[NotarizeFallback { slot: 9, block: A }]), Contradicts::Fallbacks(9));
 
     let before = kv.memory();
     let mixed = [Notarize { slot: 12, block: A }, Notarize { slot: 8, block: A }];
     refused(&mut store, &mixed);
-    let stranger = BallotDecision { vote_account: Pubkey::default(), ..decision(&mixed, 0) };
-    assert!(matches!(store.record_ballots(stranger), Err(RecordError::WrongVoteAccount { .. })));
-    let stranger = BallotDecision { identity: Pubkey::default(), ..decision(&mixed, 0) };
-    assert!(matches!(store.record_ballots(stranger), Err(RecordError::WrongIdentity { .. })));
+    let stranger = VoteDecision { vote_account: Pubkey::default(), ..decision(&mixed, 0) };
+    assert!(matches!(store.record_votes(stranger), Err(RecordError::WrongVoteAccount { .. })));
+    let stranger = VoteDecision { identity: Pubkey::default(), ..decision(&mixed, 0) };
+    assert!(matches!(store.record_votes(stranger), Err(RecordError::WrongIdentity { .. })));
     assert_eq!(kv.memory(), before, "all of a decision, or nothing");
 }
 
@@ -172,22 +172,22 @@ fn what_is_rooted_is_closed_and_soon_forgotten() {
     let mut store = beginner(&kv, 1, 3);
     let windows = || kv.memory().entries.keys().filter(|key| key.contains("/ballots/window/")).count();
     for first in (4..100).step_by(4) {
-        let ballots: Vec<Ballot> = (first..first + 4).map(|slot| Notarize { slot, block: A }).collect();
-        let _ = store.record_ballots(decision(&ballots, 0)).unwrap();
+        let votes: Vec<Vote> = (first..first + 4).map(|slot| Notarize { slot, block: A }).collect();
+        let _ = store.record_votes(decision(&votes, 0)).unwrap();
     }
     assert_eq!(windows(), 24);
     for _ in 0..3 {
         // In the middle of its window: the next block is built on 97.
-        let _ = store.record_ballots(decision(&[], 97)).unwrap();
+        let _ = store.record_votes(decision(&[], 97)).unwrap();
     }
     assert_eq!(windows(), 1);
-    let _ = store.record_ballots(decision(&[], 5)).unwrap();
+    let _ = store.record_votes(decision(&[], 5)).unwrap();
     assert_eq!(refused(&mut store, &[Skip { slot: 97 }]), Contradicts::Closed { slot: 97, closed: 97 }, "for ever");
 
     let mut next = open(&kv, 2);
     claim(&mut next);
-    let recorded = next.open_ballots(0).unwrap();
-    assert_eq!((recorded.closed, recorded.ballots.len()), (97, 3), "and the one that the next block is built on");
+    let recorded = next.open_history(0).unwrap();
+    assert_eq!((recorded.closed, recorded.votes.len()), (97, 3), "and the one that the next block is built on");
 }
 
 #[test]
@@ -197,10 +197,10 @@ fn lost_replies_are_resolved() {
         let kv = SharedKv::new();
         let mut store = beginner(&kv, 1, 7);
         kv.plan(&plan);
-        let promised = store.record_ballots(decision(&[Notarize { slot: 8, block: A }], 0));
+        let promised = store.record_votes(decision(&[Notarize { slot: 8, block: A }], 0));
         assert!(promised.is_ok(), "{plan:?}: {promised:?}");
         if plan != [NoSpace] {
-            assert!(store.record_ballots(decision(&[Notarize { slot: 9, block: A }], 0)).is_ok(), "{plan:?}");
+            assert!(store.record_votes(decision(&[Notarize { slot: 9, block: A }], 0)).is_ok(), "{plan:?}");
         }
     }
 }
@@ -210,11 +210,11 @@ fn lost_replies_are_resolved() {
 fn a_late_copy_takes_nothing_back() {
     let kv = SharedKv::new();
     let mut store = beginner(&kv, 1, 7);
-    let ballots = [Notarize { slot: 8, block: A }, Finalize { slot: 8 }];
+    let votes = [Notarize { slot: 8, block: A }, Finalize { slot: 8 }];
     kv.plan(&[Network::Late]);
-    let _sent = ballots.map(|ballot| store.record_ballots(decision(&[ballot], 0)).unwrap());
+    let _sent = votes.map(|vote| store.record_votes(decision(&[vote], 0)).unwrap());
     kv.deliver(0);
-    assert_eq!(store.open_ballots(0).unwrap().ballots, ballots);
+    assert_eq!(store.open_history(0).unwrap().votes, votes);
 }
 
 #[derive(Clone, Debug)]
@@ -228,10 +228,10 @@ enum Act {
 }
 
 fn act() -> impl Strategy<Value = Act> {
-    let ballot = (0u8..5, 8u64..14, any::<bool>());
+    let vote = (0u8..5, 8u64..14, any::<bool>());
     prop_oneof![
         2 => Just(Act::Claim),
-        12 => proptest::collection::vec(ballot, 1..3).prop_map(Act::Say),
+        12 => proptest::collection::vec(vote, 1..3).prop_map(Act::Say),
         1 => Just(Act::Repeat),
         1 => Just(Act::Release),
         2 => (0usize..3).prop_map(Act::Deliver),
@@ -239,7 +239,7 @@ fn act() -> impl Strategy<Value = Act> {
 }
 
 /// All that was released, judged without the code under test: stake that is counted twice or on both sides.
-fn judge(released: &[Ballot]) -> Result<(), String> {
+fn judge(released: &[Vote]) -> Result<(), String> {
     for one in released {
         let of_slot = released.iter().filter(|other| other.slot() == one.slot());
         let bad = of_slot.clone().find(|other| match (one, other) {
@@ -265,9 +265,9 @@ proptest! {
         let kv = SharedKv::new();
         drop(beginner(&kv, 9, 7));
         let mut nodes = [open(&kv, 1), open(&kv, 2)];
-        let mut released: Vec<Ballot> = Vec::new();
-        let mut release = |promised: Result<PromisedBallots, RecordError>| {
-            released.extend(promised.iter().flat_map(|promised| promised.ballots().iter().copied()));
+        let mut released: Vec<Vote> = Vec::new();
+        let mut release = |promised: Result<PromisedVotes, RecordError>| {
+            released.extend(promised.iter().flat_map(|promised| promised.votes().iter().copied()));
             judge(&released)
         };
         for (who, act, network) in acts {
@@ -279,11 +279,11 @@ proptest! {
                         && node.claim(request(&snapshot)).is_ok()
                     {
                         // That it fails is another way to lose a term.
-                        let _ = node.open_ballots(0);
+                        let _ = node.open_history(0);
                     }
                 }
-                Act::Say(ballots) => {
-                    let ballots = ballots.into_iter().map(|(kind, slot, is_a)| {
+                Act::Say(votes) => {
+                    let votes = votes.into_iter().map(|(kind, slot, is_a)| {
                         let block = if is_a { A } else { B };
                         match kind {
                             0 => Notarize { slot, block },
@@ -293,11 +293,11 @@ proptest! {
                             _ => SkipFallback { slot },
                         }
                     });
-                    release(node.record_ballots(decision(&ballots.collect::<Vec<_>>(), 0))).map_err(TestCaseError::fail)?;
+                    release(node.record_votes(decision(&votes.collect::<Vec<_>>(), 0))).map_err(TestCaseError::fail)?;
                 }
                 Act::Repeat => {
-                    if let Ok(recorded) = node.open_ballots(0) {
-                        release(node.record_ballots(decision(&recorded.ballots, 0))).map_err(TestCaseError::fail)?;
+                    if let Ok(recorded) = node.open_history(0) {
+                        release(node.record_votes(decision(&recorded.votes, 0))).map_err(TestCaseError::fail)?;
                     }
                 }
                 Act::Release => _ = node.release(UnixMillis(0)),

@@ -16,7 +16,7 @@ use {
 
 /// Writes a tower. Its output is the revision the next one must compare.
 #[derive(Clone, Debug)]
-pub struct RecordVote {
+pub struct RecordTowerVote {
     txn: Txn,
     shape: Shape,
     fence: Fence,
@@ -24,7 +24,7 @@ pub struct RecordVote {
     tower: Vec<u8>,
 }
 
-impl RecordVote {
+impl RecordTowerVote {
     pub fn new(keys: &Keys, held: &Held, tower: Vec<u8>) -> Self {
         let mut compares = owned(keys, &held.fence);
         // Owner and vote account: a claim writes both, so either alone still refuses what is older.
@@ -38,7 +38,7 @@ impl RecordVote {
     }
 }
 
-impl Operation for RecordVote {
+impl Operation for RecordTowerVote {
     type Output = Revision;
 
     fn txn(&self) -> &Txn {

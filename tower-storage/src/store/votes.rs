@@ -1,43 +1,43 @@
-//! Ballots of Alpenglow: read after a claim, checked, recorded under the term, and only then promised.
+//! Votes of Alpenglow: read after a claim, checked, recorded under the term, and only then promised.
 
 use {
     super::{PromiseStore, PromisedAt, Tenure, hints::IdleOwner},
     crate::{
-        ballots::{BallotDecision, Book},
         error::{RecordError, StoreError},
         tower::StoredTower,
+        votes::{Book, VoteDecision},
     },
     std::collections::BTreeSet,
-    tandem_bls::Ballot,
+    tandem_bls::Vote,
     tandem_fence::{
-        ballots::{BALLOTS_SHAPE, BallotHead, window_of},
         kv::Revision,
         protocol::{
-            BallotView, ClaimLeaderSlot, CloseBallots, Held, LookAtBallots, ReadBallotHead, ReadBallots, RecordBallots,
+            ClaimLeaderSlot, CloseSlots, Held, HistoryView, InspectHistory, ReadHistory, ReadHistoryHead, RecordVotes,
             Versioned, WINDOWS_MAX,
         },
+        votes::{HistoryHead, VOTES_SHAPE, window_of},
     },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Term},
 };
 
-/// Proof that ballots contradict nothing that was ever said, are durable, and were recorded while the term was ours.
+/// Proof that votes contradict nothing that was ever said, are durable, and were recorded while the term was ours.
 #[derive(PartialEq, Eq, Debug)]
-#[must_use = "a recorded ballot that is not sent is a vote lost"]
-pub struct PromisedBallots {
+#[must_use = "a recorded vote that is not sent is a vote lost"]
+pub struct PromisedVotes {
     identity: Pubkey,
-    ballots: Vec<Ballot>,
+    votes: Vec<Vote>,
     at: PromisedAt,
 }
 
-impl PromisedBallots {
+impl PromisedVotes {
     /// Under whose identity they go out.
     pub fn identity(&self) -> &Pubkey {
         &self.identity
     }
 
     /// In the order of the decision.
-    pub fn ballots(&self) -> &[Ballot] {
-        &self.ballots
+    pub fn votes(&self) -> &[Vote] {
+        &self.votes
     }
 
     /// The term they were recorded under.
@@ -54,24 +54,24 @@ impl PromisedBallots {
 /// What an owner finds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recorded {
-    /// No ballot may be cast up to this slot.
+    /// No vote may be cast up to this slot.
     pub closed: Slot,
     /// The highest slot that was ever voted in.
     pub newest: Option<Slot>,
     /// Of that slot, and of those after it, which may be sent again: whoever recorded them may not have come to it.
-    pub ballots: Vec<Ballot>,
+    pub votes: Vec<Vote>,
 }
 
 /// The record while we own it.
 #[derive(Clone, Debug)]
-pub(super) struct Ballots {
+pub(super) struct Votes {
     book: Book,
     /// Of the head, which the next write compares.
     revision: Revision,
 }
 
 /// The votes of one decision after the check, or the reason for its refusal.
-pub(super) type CheckedVotes = Result<Vec<Ballot>, RecordError>;
+pub(super) type CheckedVotes = Result<Vec<Vote>, RecordError>;
 
 /// A change of the vote history that is not written yet.
 #[derive(Clone)]
@@ -95,7 +95,7 @@ impl Tenure {
     /// By either consensus.
     pub(super) fn last_vote(&self) -> Option<Slot> {
         let tower = self.tower.as_ref().and_then(StoredTower::last_slot);
-        tower.max(self.ballots.as_ref().and_then(|ballots| ballots.book.newest))
+        tower.max(self.votes.as_ref().and_then(|votes| votes.book.newest))
     }
 }
 
@@ -105,31 +105,31 @@ impl PromiseStore {
         self.keys.account().map(|(account, _)| account)
     }
 
-    /// After a claim, before the first ballot. `floor`: where there is no record, nobody knows what was said, and no ballot will ever be cast for slots
+    /// After a claim, before the first vote. `floor`: where there is no record, nobody knows what was said, and no vote will ever be cast for slots
     /// up to this one.
-    pub fn open_ballots(&mut self, floor: Slot) -> Result<Recorded, RecordError> {
+    pub fn open_history(&mut self, floor: Slot) -> Result<Recorded, RecordError> {
         let held = self.tenure()?.held;
-        let ballots = match self.read_ballots(&held)? {
-            Some(ballots) => ballots,
+        let votes = match self.read_history(&held)? {
+            Some(votes) => votes,
             None => {
                 let closed = floor.max(self.accepted.unwrap_or(0));
                 self.write_history(&held, HistoryUpdate::new(0, Book { closed, ..Book::default() }), None)?
             }
         };
-        let Book { closed, newest, .. } = ballots.book;
+        let Book { closed, newest, .. } = votes.book;
         // Nor is a block made for them: where a record was lost, so was the watermark.
         self.tenure_mut()?.leader_slots.close_through(Some(closed).filter(|closed| *closed > 0).max(newest));
-        let recorded = Recorded { closed, newest, ballots: ballots.book.open().collect() };
-        self.tenure_mut()?.ballots = Some(ballots);
+        let recorded = Recorded { closed, newest, votes: votes.book.open().collect() };
+        self.tenure_mut()?.votes = Some(votes);
         Ok(recorded)
     }
 
-    fn read_ballots(&mut self, held: &Held) -> Result<Option<Ballots>, RecordError> {
-        let BallotView { head, windows } = self.write(ReadBallots::new(&self.keys, &held.fence))?;
+    fn read_history(&mut self, held: &Held) -> Result<Option<Votes>, RecordError> {
+        let HistoryView { head, windows } = self.write(ReadHistory::new(&self.keys, &held.fence))?;
         // What a person gave up here while another owner was at work: its record may know nothing of what was lost. The first write keeps it.
-        Ok(head.map(|Versioned { value: BallotHead { closed, newest, .. }, mod_revision }| {
+        Ok(head.map(|Versioned { value: HistoryHead { closed, newest, .. }, mod_revision }| {
             let (closed, newest) = (closed.max(self.accepted.unwrap_or(0)), newest.max(self.accepted));
-            Ballots { book: Book { closed, newest, windows }, revision: mod_revision }
+            Votes { book: Book { closed, newest, windows }, revision: mod_revision }
         }))
     }
 
@@ -137,14 +137,14 @@ impl PromiseStore {
     /// share. Returns the update to write, unless all were refused, and the votes or the refusal of each decision.
     ///
     /// A vote that is already recorded passes again. That is how a new owner sends what the last one may not have sent.
-    pub(super) fn check_decisions(&self, decisions: Vec<BallotDecision>) -> (Option<HistoryUpdate>, Vec<CheckedVotes>) {
+    pub(super) fn check_decisions(&self, decisions: Vec<VoteDecision>) -> (Option<HistoryUpdate>, Vec<CheckedVotes>) {
         let mut update: Option<HistoryUpdate> = None;
         let mut root = 0;
         let mut checked = Vec::new();
         for decision in decisions {
             checked.push(self.check_decision(update.as_ref(), &decision).map(|next| {
                 (update, root) = (Some(next), root.max(decision.root));
-                decision.ballots.iter().map(|cast| cast.ballot).collect()
+                decision.votes.iter().map(|cast| cast.vote).collect()
             }));
         }
         if let Some(update) = &mut update {
@@ -157,7 +157,7 @@ impl PromiseStore {
     fn check_decision(
         &self,
         before: Option<&HistoryUpdate>,
-        decision: &BallotDecision,
+        decision: &VoteDecision,
     ) -> Result<HistoryUpdate, RecordError> {
         if decision.identity != self.identity {
             return Err(RecordError::WrongIdentity { expected: self.identity, found: decision.identity });
@@ -165,9 +165,9 @@ impl PromiseStore {
         if decision.vote_account != self.vote_account {
             return Err(RecordError::WrongVoteAccount { expected: self.vote_account, found: decision.vote_account });
         }
-        let Some(Ballots { book, revision }) = &self.tenure()?.ballots else { return Err(RecordError::BallotsNotOpen) };
+        let Some(Votes { book, revision }) = &self.tenure()?.votes else { return Err(RecordError::HistoryNotOpen) };
         let mut update = before.cloned().unwrap_or_else(|| HistoryUpdate::new(*revision, book.clone()));
-        update.changed.extend(update.book.cast(&decision.ballots)?);
+        update.changed.extend(update.book.cast(&decision.votes)?);
         // The write deletes a window that the root has passed, which makes room for one more.
         let is_freeing = book.windows.range(..window_of(decision.root)).any(|(old, _)| !update.changed.contains(old));
         if update.book.windows.len() > WINDOWS_MAX + usize::from(is_freeing) {
@@ -183,35 +183,35 @@ impl PromiseStore {
         update: HistoryUpdate,
         claim: Option<&ClaimLeaderSlot>,
     ) -> Result<Revision, RecordError> {
-        let ballots = self.write_history(held, update, claim)?;
-        let revision = ballots.revision;
-        self.tenure_mut()?.ballots = Some(ballots);
+        let votes = self.write_history(held, update, claim)?;
+        let revision = votes.revision;
+        self.tenure_mut()?.votes = Some(votes);
         self.accepted = None;
         Ok(revision)
     }
 
     /// Creates the proof for votes that the write at `at` has made durable.
-    pub(super) fn promise_votes(&self, ballots: Vec<Ballot>, at: PromisedAt) -> PromisedBallots {
+    pub(super) fn promise_votes(&self, votes: Vec<Vote>, at: PromisedAt) -> PromisedVotes {
         let identity = self.identity;
-        PromisedBallots { identity, ballots, at }
+        PromisedVotes { identity, votes, at }
     }
 
-    /// All that is on record and open, whoever owns the identity. `None`: nobody ever voted by ballots here.
-    pub fn look_at_ballots(&mut self) -> Result<Option<Recorded>, StoreError> {
-        let BallotView { head, windows } = self.answered(LookAtBallots::new(&self.keys))?;
-        Ok(head.map(|Versioned { value: BallotHead { closed, newest, .. }, .. }| {
+    /// All that is on record and open, whoever owns the identity. `None`: nobody ever voted by votes here.
+    pub fn inspect_history(&mut self) -> Result<Option<Recorded>, StoreError> {
+        let HistoryView { head, windows } = self.answered(InspectHistory::new(&self.keys))?;
+        Ok(head.map(|Versioned { value: HistoryHead { closed, newest, .. }, .. }| {
             let book = Book { closed, newest, windows };
-            Recorded { closed, newest, ballots: book.open().collect() }
+            Recorded { closed, newest, votes: book.open().collect() }
         }))
     }
 
     /// What the identity has said through other software, with everything up to `root` behind it: on record from now on, beside what is there. In one
-    /// write: a record that has begun without these ballots would let them be contradicted.
-    pub fn import_ballots(&mut self, root: Slot, said: &[Ballot]) -> Result<(), RecordError> {
+    /// write: a record that has begun without these votes would let them be contradicted.
+    pub fn import_votes(&mut self, root: Slot, said: &[Vote]) -> Result<(), RecordError> {
         let held = self.tenure()?.held;
-        let found = self.read_ballots(&held)?;
+        let found = self.read_history(&held)?;
         let none = Book { closed: self.accepted.unwrap_or(0), ..Book::default() };
-        let (mut book, revision) = found.map_or((none, 0), |ballots| (ballots.book, ballots.revision));
+        let (mut book, revision) = found.map_or((none, 0), |votes| (votes.book, votes.revision));
         let changed = book.take_in(root, said)?;
         if changed.len() > IMPORTED_MAX || book.windows.len() > WINDOWS_MAX {
             return Err(RecordError::TooManyOpenSlots { closed: book.closed });
@@ -221,16 +221,15 @@ impl PromiseStore {
 
     /// Whatever was said of slots up to this one, and may be missing here, is never contradicted. Nothing to do where there is no record: the next owner
     /// begins one. `false`: somebody wrote meanwhile.
-    pub(super) fn close_ballots(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
-        let Some(found) = self.answered(ReadBallotHead::new(&self.keys))? else { return Ok(true) };
+    pub(super) fn close_votes(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
+        let Some(found) = self.answered(ReadHistoryHead::new(&self.keys))? else { return Ok(true) };
         self.close_from(owners, (slot, Some(slot)), found.value, found.mod_revision)
     }
 
     /// The same, and where there is no record it begins one.
-    pub(super) fn begin_ballots(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
-        let none =
-            BallotHead { shape: BALLOTS_SHAPE, term: Term(0), nonce: self.pace.nonce(), closed: 0, newest: None };
-        let found = self.answered(ReadBallotHead::new(&self.keys))?;
+    pub(super) fn begin_votes(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {
+        let none = HistoryHead { shape: VOTES_SHAPE, term: Term(0), nonce: self.pace.nonce(), closed: 0, newest: None };
+        let found = self.answered(ReadHistoryHead::new(&self.keys))?;
         let (before, revision) = found.map_or((none, 0), |found| (found.value, found.mod_revision));
         // Who led then has made blocks before it voted for them.
         let led = (slot > 0).then_some((slot + 1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1));
@@ -241,16 +240,16 @@ impl PromiseStore {
         &mut self,
         owners: &[IdleOwner],
         (slot, newest): (Slot, Option<Slot>),
-        before: BallotHead,
+        before: HistoryHead,
         revision: Revision,
     ) -> Result<bool, StoreError> {
         if revision > 0 && before.closed >= slot {
             return Ok(true);
         }
         let (closed, newest) = (before.closed.max(slot), before.newest.max(newest));
-        let head = BallotHead { closed, newest, nonce: self.pace.nonce(), ..before };
+        let head = HistoryHead { closed, newest, nonce: self.pace.nonce(), ..before };
         let owners = owners.iter().map(|owner| (owner.keys.owner(), owner.revision));
-        self.answered(CloseBallots::new(&self.keys, owners, revision, head))
+        self.answered(CloseSlots::new(&self.keys, owners, revision, head))
     }
 
     fn write_history(
@@ -258,16 +257,16 @@ impl PromiseStore {
         held: &Held,
         update: HistoryUpdate,
         claim: Option<&ClaimLeaderSlot>,
-    ) -> Result<Ballots, RecordError> {
+    ) -> Result<Votes, RecordError> {
         let HistoryUpdate { before, book, changed, deleted } = update;
         let nonce = self.pace.nonce();
         let (closed, newest) = (book.closed, book.newest);
-        let head = BallotHead { shape: BALLOTS_SHAPE, term: held.fence.term, nonce, closed, newest };
+        let head = HistoryHead { shape: VOTES_SHAPE, term: held.fence.term, nonce, closed, newest };
         let changed = changed.iter().map(|number| (*number, &book.windows[number]));
-        let write = RecordBallots::new(&self.keys, held.fence, before, head, changed, deleted.into_iter());
-        let revision = self.write(claim.into_iter().fold(write, RecordBallots::with_claim))?;
+        let write = RecordVotes::new(&self.keys, held.fence, before, head, changed, deleted.into_iter());
+        let revision = self.write(claim.into_iter().fold(write, RecordVotes::with_claim))?;
         self.newest_vote = self.newest_vote.max(newest);
-        Ok(Ballots { book, revision })
+        Ok(Votes { book, revision })
     }
 }
 

@@ -1,4 +1,4 @@
-//! What other voters say: ballots and certificates, as they came over QUIC. What is not true ends here, and so does who sent it for a while.
+//! What other voters say: votes and certificates, as they came over QUIC. What is not true ends here, and so does who sent it for a while.
 
 use {
     super::{
@@ -12,7 +12,7 @@ use {
     },
     std::{collections::HashSet, sync::atomic::Ordering::Relaxed},
     tandem_bank::Bank,
-    tandem_bls::{AggregateError, Ballot, Certificate, Certified, Message, MessageError, SignatureSum},
+    tandem_bls::{AggregateError, AggregateSignature, Certificate, Certified, Message, MessageError, Vote},
     tandem_env::Rx,
     tandem_epoch::CertificateError,
     tandem_net::{DatagramPeers, PeerDatagram},
@@ -78,8 +78,8 @@ impl Intake {
         root: &Bank,
         finalized: Slot,
         packets: &Rx<PeerDatagram>,
-        admits: impl Fn(&[usize], Ballot) -> bool,
-    ) -> Option<Vec<Event<SignatureSum>>> {
+        admits: impl Fn(&[usize], Vote) -> bool,
+    ) -> Option<Vec<Event<AggregateSignature>>> {
         self.handover.update(now, &self.shared);
         let (mut events, mut has_read) = (Vec::new(), false);
         for _ in 0..DATAGRAMS_AT_ONCE {
@@ -99,7 +99,7 @@ impl Intake {
                 Err(refused) => self.refuse(None, &refused),
             }
         }
-        // A certificate is counted first: it may save us the ballots.
+        // A certificate is counted first: it may save us the votes.
         if events.is_empty() {
             if let Some(checked) = self.checks.take() {
                 has_read = true;
@@ -115,20 +115,20 @@ impl Intake {
         now: Tick,
         (root, finalized): (&Bank, Slot),
         datagram: &PeerDatagram,
-    ) -> Result<Option<Event<SignatureSum>>, Refused> {
+    ) -> Result<Option<Event<AggregateSignature>>, Refused> {
         let message = Message::read(&datagram.bytes, self.shared.views.shred_version).map_err(Refused::Message)?;
         self.shared.views.figures.alpenglow_received.add(kind(&message));
         match message {
             Message::Certificate(certificate) => self.take_certificate(now, root, certificate),
-            Message::Ballot { ballot, signature } => {
-                let (cast, stakes) = self.attribute(root, &datagram.peer, ballot, signature)?;
+            Message::Vote { vote, signature } => {
+                let (cast, stakes) = self.attribute(root, &datagram.peer, vote, signature)?;
                 // A vote of our own account that arrives directly is a twin's, so it is not relayed.
                 if !cast.is_own {
                     self.handover.direct_vote(now, &self.shared.views, &datagram.peer);
                     self.shared.relay.vote(datagram.peer, &datagram.bytes, cast.is_paid);
                 }
-                if cast.matters(ballot, finalized) {
-                    self.checks.add(now, ballot, cast, stakes);
+                if cast.matters(vote, finalized) {
+                    self.checks.add(now, vote, cast, stakes);
                 }
                 Ok(None)
             }
@@ -142,7 +142,7 @@ impl Intake {
         now: Tick,
         (root, finalized): (&Bank, Slot),
         relayed: &RelayedMessage,
-    ) -> Result<Option<Event<SignatureSum>>, Refused> {
+    ) -> Result<Option<Event<AggregateSignature>>, Refused> {
         let shred_version = self.shared.views.shred_version;
         match Message::read(&relayed.bytes, shred_version).map_err(Refused::Message)? {
             Message::Certificate(certificate) => {
@@ -156,12 +156,12 @@ impl Intake {
                 self.shared.relay.note_received(proves);
                 Ok(event_of(certificate))
             }
-            Message::Ballot { ballot, signature } => {
+            Message::Vote { vote, signature } => {
                 let voter = relayed.voter.ok_or(Refused::NoVoter)?;
-                let (cast, stakes) = self.attribute(root, &voter, ballot, signature)?;
+                let (cast, stakes) = self.attribute(root, &voter, vote, signature)?;
                 let cast = Cast { sender: None, is_own: false, ..cast };
-                if cast.matters(ballot, finalized) {
-                    self.checks.add(now, ballot, cast, stakes);
+                if cast.matters(vote, finalized) {
+                    self.checks.add(now, vote, cast, stakes);
                 }
                 Ok(None)
             }
@@ -173,14 +173,14 @@ impl Intake {
         &self,
         root: &Bank,
         node: &Pubkey,
-        ballot: Ballot,
+        vote: Vote,
         signature: [u8; 192],
     ) -> Result<(Cast, Stakes), Refused> {
-        let is_paid = self.pays(root, ballot);
-        if !is_paid || !is_late(root, ballot) {
-            is_near(root, ballot.slot())?;
+        let is_paid = self.pays(root, vote);
+        if !is_paid || !is_late(root, vote) {
+            is_near(root, vote.slot())?;
         }
-        let ranks = root.ranks(ballot.slot()).map_err(|_| Refused::Epoch)?;
+        let ranks = root.ranks(vote.slot()).map_err(|_| Refused::Epoch)?;
         let rank = ranks.rank_of(node).ok_or(Refused::NoVoter)?;
         let voter = &ranks.voters()[rank];
         let is_own = Some(voter.vote) == self.shared.views.vote_account;
@@ -189,17 +189,17 @@ impl Intake {
     }
 
     /// Forwards a vote that this machine has sent, so that a block of the other machine can reward it after a handover.
-    pub fn relay_own_vote(&self, root: &Bank, ballot: Ballot, signature: [u8; 192]) {
+    pub fn relay_own_vote(&self, root: &Bank, vote: Vote, signature: [u8; 192]) {
         let Shared { views, relay, .. } = &self.shared;
         if relay.has_subscriber() {
-            let bytes = Message::Ballot { ballot, signature }.write(views.shred_version);
-            relay.vote(**views.identity.load(), &bytes, self.pays(root, ballot));
+            let bytes = Message::Vote { vote, signature }.write(views.shred_version);
+            relay.vote(**views.identity.load(), &bytes, self.pays(root, vote));
         }
     }
 
     /// Returns true if a block of the pair will reward this vote, whichever machine produces it.
-    pub fn pays(&self, root: &Bank, ballot: Ballot) -> bool {
-        let payer = root.leader_at(ballot.slot().saturating_add(PAID_AFTER)).filter(|_| earns(ballot));
+    pub fn pays(&self, root: &Bank, vote: Vote) -> bool {
+        let payer = root.leader_at(vote.slot().saturating_add(PAID_AFTER)).filter(|_| earns(vote));
         payer.is_some_and(|leader| is_own_leader(&self.shared.views, &leader))
     }
 
@@ -208,7 +208,7 @@ impl Intake {
         now: Tick,
         root: &Bank,
         certificate: Certificate,
-    ) -> Result<Option<Event<SignatureSum>>, Refused> {
+    ) -> Result<Option<Event<AggregateSignature>>, Refused> {
         let proves = certificate.proves;
         let slot = proves.slot();
         is_near(root, slot)?;
@@ -220,9 +220,9 @@ impl Intake {
         let voters = ranks.certifiers(proves, certificate.votes(), views.shred_version).map_err(Refused::Untrue)?;
         self.proven.insert(proves);
         views.has_certificate.store(true, Relaxed);
-        let (first, fallback) = proves.ballots();
-        let ballots: Vec<Ballot> = std::iter::once(first).chain(fallback).collect();
-        if views.saw_certified(slot, &ballots, voters.iter().map(|voter| &voter.vote)) {
+        let (first, fallback) = proves.votes();
+        let votes: Vec<Vote> = std::iter::once(first).chain(fallback).collect();
+        if views.saw_certified(slot, &votes, voters.iter().map(|voter| &voter.vote)) {
             self.own = self.own.max(Some(slot));
         }
         if has_block(proves) {
@@ -235,38 +235,38 @@ impl Intake {
     fn take_checked(
         &mut self,
         checked: Checked,
-        admits: impl Fn(&[usize], Ballot) -> bool,
-        events: &mut Vec<Event<SignatureSum>>,
+        admits: impl Fn(&[usize], Vote) -> bool,
+        events: &mut Vec<Event<AggregateSignature>>,
     ) {
         match checked {
-            Checked::Together(ballot, cast, signature) => {
+            Checked::Together(vote, cast, signature) => {
                 let ranks: Vec<usize> = cast.iter().map(|cast| cast.rank).collect();
-                if !admits(&ranks, ballot) {
-                    return self.checks.check_apart(ballot, cast);
+                if !admits(&ranks, vote) {
+                    return self.checks.check_apart(vote, cast);
                 }
-                cast.iter().for_each(|cast| self.note_own(cast, ballot));
+                cast.iter().for_each(|cast| self.note_own(cast, vote));
                 self.shared.views.counters.add("ballots_checked_together", ranks.len() as u64);
-                events.push(Event::Ballots { ranks, ballot, signature: *signature });
+                events.push(Event::Votes { ranks, vote, signature: *signature });
             }
-            Checked::Apart(ballot, cast) => {
+            Checked::Apart(vote, cast) => {
                 self.shared.views.counters.add("ballots_checked_apart", cast.len() as u64);
                 for (cast, signature) in cast {
                     let Some(signature) = signature else {
                         self.refuse(cast.sender, &Refused::Untrue(AggregateError::Signature.into()));
                         continue;
                     };
-                    self.note_own(&cast, ballot);
-                    events.push(Event::Ballot { rank: cast.rank, ballot, signature });
+                    self.note_own(&cast, vote);
+                    events.push(Event::Vote { rank: cast.rank, vote, signature });
                 }
             }
         }
     }
 
     /// `cast` is true.
-    fn note_own(&mut self, cast: &Cast, ballot: Ballot) {
+    fn note_own(&mut self, cast: &Cast, vote: Vote) {
         if cast.is_own {
-            self.shared.views.own_vote_seen.fetch_max(ballot.slot(), Relaxed);
-            self.own = self.own.max(Some(ballot.slot()));
+            self.shared.views.own_vote_seen.fetch_max(vote.slot(), Relaxed);
+            self.own = self.own.max(Some(vote.slot()));
         }
     }
 
@@ -280,15 +280,15 @@ impl Intake {
 }
 
 /// Converts a verified certificate into the voter's event.
-fn event_of(certificate: Certificate) -> Option<Event<SignatureSum>> {
+fn event_of(certificate: Certificate) -> Option<Event<AggregateSignature>> {
     let Certificate { proves, signature, signers } = certificate;
-    let signature = SignatureSum::of_verified(signature)?;
+    let signature = AggregateSignature::of_verified(signature)?;
     Some(Event::Certificate(Proof { proves, signature, signers: signers.into() }))
 }
 
 /// Whether it comes too late to decide anything, and in time for the next blocks to pay it.
-fn is_late(root: &Bank, ballot: Ballot) -> bool {
-    (root.slot()..root.slot() + PAID_AFTER).contains(&ballot.slot().saturating_add(PAID_AFTER))
+fn is_late(root: &Bank, vote: Vote) -> bool {
+    (root.slot()..root.slot() + PAID_AFTER).contains(&vote.slot().saturating_add(PAID_AFTER))
 }
 
 fn is_near(root: &Bank, slot: Slot) -> Result<(), Refused> {
@@ -308,12 +308,12 @@ fn has_block(proves: Certified) -> bool {
 /// As the metrics name it.
 fn kind(message: &Message) -> &'static str {
     match message {
-        Message::Ballot { ballot, .. } => match ballot {
-            Ballot::Notarize { .. } => "notarize",
-            Ballot::Finalize { .. } => "finalize",
-            Ballot::Skip { .. } => "skip",
-            Ballot::NotarizeFallback { .. } => "notarize_fallback",
-            Ballot::SkipFallback { .. } => "skip_fallback",
+        Message::Vote { vote, .. } => match vote {
+            Vote::Notarize { .. } => "notarize",
+            Vote::Finalize { .. } => "finalize",
+            Vote::Skip { .. } => "skip",
+            Vote::NotarizeFallback { .. } => "notarize_fallback",
+            Vote::SkipFallback { .. } => "skip_fallback",
         },
         Message::Certificate(certificate) => match certificate.proves {
             Certified::Notarized { .. } => "notarized",

@@ -17,7 +17,7 @@ use {
 };
 
 /// What the vote shell needs of the node, or of the world, around it. An error ends the node.
-pub trait VotePort {
+pub trait TowerPort {
     /// Whether this very block was replayed here, and is not below the root.
     fn is_replayed(&self, block: &BlockKey) -> bool;
     /// A vote of our vote account was seen on its way.
@@ -38,7 +38,7 @@ pub trait VotePort {
     fn ignored(&mut self, what: &Ignored);
 }
 
-pub struct VoteShell {
+pub struct TowerShell {
     voter: Voter,
     vote_account: Option<Pubkey>,
     /// Claimed and looked at, in use from `activate` on.
@@ -53,7 +53,7 @@ const FROZEN_SLOTS_KEPT: u64 = 64;
 /// make every store look too old for ever.
 const OWN_VOTE_DISTANCE_MAX: u64 = 50_000;
 
-impl VoteShell {
+impl TowerShell {
     /// `root` is frozen: the genesis block, or the ledger's root.
     pub fn new(config: Config, root: FrozenBlock, vote_account: Option<Pubkey>) -> Self {
         Self {
@@ -73,14 +73,14 @@ impl VoteShell {
         self.voter.next_deadline()
     }
 
-    pub fn frozen(&mut self, now: Now, block: FrozenBlock, at: Tick, port: &mut impl VotePort) -> Result<(), Failure> {
+    pub fn frozen(&mut self, now: Now, block: FrozenBlock, at: Tick, port: &mut impl TowerPort) -> Result<(), Failure> {
         self.frozen_at = self.frozen_at.split_off(&block.key.slot.saturating_sub(FROZEN_SLOTS_KEPT));
         self.frozen_at.insert(block.key.slot, at);
         self.event(now, Event::Frozen(block), port)
     }
 
     /// Votes seen in gossip, on the vote port or in blocks; signatures checked.
-    pub fn seen(&mut self, now: Now, votes: Vec<(Pubkey, BlockKey)>, port: &mut impl VotePort) -> Result<(), Failure> {
+    pub fn seen(&mut self, now: Now, votes: Vec<(Pubkey, BlockKey)>, port: &mut impl TowerPort) -> Result<(), Failure> {
         for (vote_account, block) in votes {
             let sane = block.slot <= self.voter.view().root.slot.saturating_add(OWN_VOTE_DISTANCE_MAX);
             if Some(vote_account) == self.vote_account && sane {
@@ -92,13 +92,13 @@ impl VoteShell {
     }
 
     /// What the voter is told besides: a block that replay has dropped, another version of one.
-    pub fn event(&mut self, now: Now, event: Event, port: &mut impl VotePort) -> Result<(), Failure> {
+    pub fn event(&mut self, now: Now, event: Event, port: &mut impl TowerPort) -> Result<(), Failure> {
         self.voter.handle(now, event, &mut self.effects);
         self.perform(port)
     }
 
     /// Handles an input of the role shell or the promise shell.
-    pub fn take(&mut self, now: Now, input: VoterInput, port: &mut impl VotePort) -> Result<(), Failure> {
+    pub fn take(&mut self, now: Now, input: VoterInput, port: &mut impl TowerPort) -> Result<(), Failure> {
         match input {
             VoterInput::Prepare(takeover) => self.prepare(*takeover, port),
             VoterInput::Activate => match self.prepared.take() {
@@ -119,7 +119,7 @@ impl VoteShell {
     }
 
     /// Examines the claimed tower, which the voter adopts when it is activated.
-    fn prepare(&mut self, takeover: Takeover, port: &mut impl VotePort) -> Result<(), Failure> {
+    fn prepare(&mut self, takeover: Takeover, port: &mut impl TowerPort) -> Result<(), Failure> {
         let Takeover { term, identity, tower: adopted, .. } = takeover;
         self.voter.speak_for(identity);
         let block = adopted.last_vote.map(|last| last.block);
@@ -132,7 +132,7 @@ impl VoteShell {
 
     /// To be called when `next_deadline` has come. False: nothing can be done about it now, and there is no use in asking again before
     /// something else has happened.
-    pub fn timer(&mut self, now: Now, port: &mut impl VotePort) -> Result<bool, Failure> {
+    pub fn timer(&mut self, now: Now, port: &mut impl TowerPort) -> Result<bool, Failure> {
         let deadline = self.voter.next_deadline();
         self.voter.handle(now, Event::Timer, &mut self.effects);
         let idle = self.effects.is_empty() && self.voter.next_deadline() == deadline;
@@ -140,7 +140,7 @@ impl VoteShell {
         Ok(!idle)
     }
 
-    fn perform(&mut self, port: &mut impl VotePort) -> Result<(), Failure> {
+    fn perform(&mut self, port: &mut impl TowerPort) -> Result<(), Failure> {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Decide(decision) => {

@@ -3,10 +3,10 @@
 
 use {
     crate::{
-        orders::{BallotOrder, Prepared, PromiseInput},
+        orders::{Prepared, PromiseInput, VoteRequest},
         voter::{VoteRequestId, VoterInput},
     },
-    tandem_bls::{Ballot, SignatureSum},
+    tandem_bls::{AggregateSignature, Vote},
     tandem_env::exit::Failure,
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::{Cast, Recorded},
@@ -15,7 +15,7 @@ use {
 };
 
 /// Performs the effects of the Votor shell. An error ends the node.
-pub trait BallotPort {
+pub trait VotorPort {
     /// Sends an input to the promise shell, which answers with a `VoterInput`.
     fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure>;
     /// Tells the role shell that the vote history is loaded.
@@ -23,7 +23,7 @@ pub trait BallotPort {
     /// Sends an event to the role shell.
     fn tell_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
     /// Sends a certificate to all other voters.
-    fn pass_on(&mut self, certificate: &Certificate<SignatureSum>) -> Result<(), Failure>;
+    fn pass_on(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure>;
     /// Reports a finalized block, which may not have been replayed here yet.
     fn finalized(&mut self, block: Block) -> Result<(), Failure>;
     /// Reports that the window beginning with `first` may be built on `parent`, whoever leads it.
@@ -35,9 +35,9 @@ pub trait BallotPort {
 }
 
 /// Drives Votor for one node.
-pub struct BallotShell {
-    voter: Voter<SignatureSum>,
-    effects: Vec<Effect<SignatureSum>>,
+pub struct VotorShell {
+    voter: Voter<AggregateSignature>,
+    effects: Vec<Effect<AggregateSignature>>,
     /// The term whose vote history is being loaded.
     term: Option<Term>,
     /// The loaded vote history, which Votor adopts when it is activated.
@@ -46,7 +46,7 @@ pub struct BallotShell {
     frozen: Option<(Slot, Tick)>,
 }
 
-impl BallotShell {
+impl VotorShell {
     /// Creates a shell that follows the cluster and does not vote yet.
     pub fn new(now: Tick, start: Start) -> Self {
         let mut effects = vec![];
@@ -60,7 +60,7 @@ impl BallotShell {
     }
 
     /// Returns the certificates that finalize the newest finalized block, for our next block's footer.
-    pub fn finality(&self) -> Vec<&Certificate<SignatureSum>> {
+    pub fn finality(&self) -> Vec<&Certificate<AggregateSignature>> {
         self.voter.finality()
     }
 
@@ -70,12 +70,17 @@ impl BallotShell {
     }
 
     /// Returns true if the pool can count this vote of all these voters as one aggregate.
-    pub fn admits(&self, ranks: &[usize], ballot: Ballot) -> bool {
-        self.voter.admits(ranks, ballot)
+    pub fn admits(&self, ranks: &[usize], vote: Vote) -> bool {
+        self.voter.admits(ranks, vote)
     }
 
     /// Handles a vote, a certificate, a new epoch or a timeout.
-    pub fn event(&mut self, now: Tick, event: Event<SignatureSum>, port: &mut impl BallotPort) -> Result<(), Failure> {
+    pub fn event(
+        &mut self,
+        now: Tick,
+        event: Event<AggregateSignature>,
+        port: &mut impl VotorPort,
+    ) -> Result<(), Failure> {
         self.voter.handle(now, event, &mut self.effects);
         self.perform(port)
     }
@@ -86,7 +91,7 @@ impl BallotShell {
         now: Tick,
         (block, parent): (Block, Block),
         at: Tick,
-        port: &mut impl BallotPort,
+        port: &mut impl VotorPort,
     ) -> Result<(), Failure> {
         self.event(now, Event::Received { block, parent }, port)?;
         self.frozen = Some((block.slot, at));
@@ -97,7 +102,7 @@ impl BallotShell {
 
     /// Handles an input of the role shell or the promise shell. The caller counts `VoterInput::Signed` itself, because
     /// that takes our rank in the epoch.
-    pub fn take(&mut self, now: Tick, input: VoterInput, port: &mut impl BallotPort) -> Result<(), Failure> {
+    pub fn take(&mut self, now: Tick, input: VoterInput, port: &mut impl VotorPort) -> Result<(), Failure> {
         match input {
             VoterInput::Prepare(takeover) => self.prepare(takeover.term, takeover.outlives, port),
             VoterInput::HistoryOpened { term, recorded } => self.opened(term, recorded, port),
@@ -114,7 +119,7 @@ impl BallotShell {
         }
     }
 
-    fn prepare(&mut self, term: Term, outlives: Option<Slot>, port: &mut impl BallotPort) -> Result<(), Failure> {
+    fn prepare(&mut self, term: Term, outlives: Option<Slot>, port: &mut impl VotorPort) -> Result<(), Failure> {
         (self.term, self.prepared) = (Some(term), None);
         // Nothing is finalized yet when a cluster begins.
         let begins = outlives.is_none() && self.voter.finality().is_empty();
@@ -123,20 +128,20 @@ impl BallotShell {
             true => self.voter.root().slot,
             false => self.voter.floor_without_record().max(outlives.unwrap_or(0)),
         };
-        port.tell_promise(PromiseInput::OpenBallots { term, floor })
+        port.tell_promise(PromiseInput::OpenHistory { term, floor })
     }
 
-    fn opened(&mut self, term: Term, recorded: Recorded, port: &mut impl BallotPort) -> Result<(), Failure> {
+    fn opened(&mut self, term: Term, recorded: Recorded, port: &mut impl VotorPort) -> Result<(), Failure> {
         if self.term != Some(term) {
             return Ok(());
         }
-        let Recorded { closed: floor, newest: last_vote, ballots } = recorded;
-        self.prepared = Some(Record { ballots, floor });
+        let Recorded { closed: floor, newest: last_vote, votes } = recorded;
+        self.prepared = Some(Record { votes, floor });
         // There are no lockouts, so there is no block to wait for.
         port.prepared(Prepared { term, last_vote, block: None, last_vote_replayed: true, free_from: 0 })
     }
 
-    fn answered(&mut self, now: Tick, id: RecordId, recorded: bool, port: &mut impl BallotPort) -> Result<(), Failure> {
+    fn answered(&mut self, now: Tick, id: RecordId, recorded: bool, port: &mut impl VotorPort) -> Result<(), Failure> {
         self.voter.handle(now, if recorded { Event::Recorded(id) } else { Event::Refused(id) }, &mut self.effects);
         let is_late = self.effects.iter().any(|effect| matches!(effect, Effect::Ignored(Ignored::StaleAnswer(_))));
         self.perform(port)?;
@@ -148,23 +153,21 @@ impl BallotShell {
         port.tell_role(RoleEvent::TowerQuarantined { reason, safe_from: None })
     }
 
-    fn perform(&mut self, port: &mut impl BallotPort) -> Result<(), Failure> {
+    fn perform(&mut self, port: &mut impl VotorPort) -> Result<(), Failure> {
         let mut repeated = Vec::new();
         for effect in std::mem::take(&mut self.effects) {
             match effect {
-                Effect::Record { id, ballots, root } => {
-                    let ballots: Vec<Cast> = ballots.into_iter().map(cast).collect();
+                Effect::Record { id, votes, root } => {
+                    let votes: Vec<Cast> = votes.into_iter().map(cast).collect();
                     let notarizes = |slot| {
-                        ballots
-                            .iter()
-                            .any(|cast| matches!(cast.ballot, Ballot::Notarize { slot: of, .. } if of == slot))
+                        votes.iter().any(|cast| matches!(cast.vote, Vote::Notarize { slot: of, .. } if of == slot))
                     };
                     let frozen_at = self.frozen.filter(|(slot, _)| notarizes(*slot)).map(|(_, at)| at);
                     let id = Some(VoteRequestId(id.0));
-                    port.tell_promise(PromiseInput::Ballots(BallotOrder { id, ballots, root, frozen_at }))?;
+                    port.tell_promise(PromiseInput::Votes(VoteRequest { id, votes, root, frozen_at }))?;
                 }
                 // The store does not check the parent of a vote that it has already recorded.
-                Effect::Repeat(ballot) => repeated.push(Cast { ballot, parent: None }),
+                Effect::Repeat(vote) => repeated.push(Cast { vote, parent: None }),
                 Effect::Certificate(certificate) => port.pass_on(&certificate)?,
                 Effect::Fetch(block) => port.fetch(block)?,
                 Effect::Finalized(block) => port.finalized(block)?,
@@ -182,11 +185,11 @@ impl BallotShell {
             return Ok(());
         }
         let root = self.voter.root().slot;
-        port.tell_promise(PromiseInput::Ballots(BallotOrder { id: None, ballots: repeated, root, frozen_at: None }))
+        port.tell_promise(PromiseInput::Votes(VoteRequest { id: None, votes: repeated, root, frozen_at: None }))
     }
 }
 
 fn cast(proposal: Proposal) -> Cast {
-    let Proposal { ballot, parent } = proposal;
-    Cast { ballot, parent: parent.map(|parent| (parent.slot, parent.id)) }
+    let Proposal { vote, parent } = proposal;
+    Cast { vote, parent: parent.map(|parent| (parent.slot, parent.id)) }
 }

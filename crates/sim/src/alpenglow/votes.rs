@@ -1,23 +1,23 @@
-//! The ballot shell of a running node in the world: its port, and where its ballots go.
+//! The Votor shell of a running node in the world: its port, and where its votes go.
 
 use {
     super::{OWN_RANK, SIGNATURE, block_of, key_of},
     crate::{
         chain,
         promise::Inbox,
-        votor::{ballots_in, signers},
+        votor::{signers, votes_in},
         wire::{Heard, ProducerInput, RoleInput},
         world::{MS, SECOND, Time, What, World},
     },
     std::sync::Arc,
-    tandem_bls::{Ballot, Certified, SignatureSum},
+    tandem_bls::{AggregateSignature, Certified, Vote},
     tandem_env::exit::Failure,
     tandem_failover::{
-        BallotPort, BallotShell, VoterInput,
+        VoterInput, VotorPort, VotorShell,
         orders::{Prepared, PromiseInput},
     },
     tandem_follow::certified,
-    tandem_identity::SignedBallots,
+    tandem_identity::SignedVotes,
     tandem_role::event::Event as RoleEvent,
     tandem_types::{Slot, Tick},
     tandem_votor::{Block, Certificate, Event, Ignored},
@@ -44,7 +44,7 @@ impl Wires {
     }
 }
 
-impl BallotPort for Wires {
+impl VotorPort for Wires {
     fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
         self.say(Said::Promise(input))
     }
@@ -57,7 +57,7 @@ impl BallotPort for Wires {
         self.say(Said::Role(RoleInput::Event(event)))
     }
 
-    fn pass_on(&mut self, certificate: &Certificate<SignatureSum>) -> Result<(), Failure> {
+    fn pass_on(&mut self, certificate: &Certificate<AggregateSignature>) -> Result<(), Failure> {
         self.say(Said::PassOn(certificate.proves, certificate.signers.clone()))
     }
 
@@ -79,25 +79,25 @@ impl BallotPort for Wires {
 }
 
 impl World {
-    /// Gives the ballot shell of a node something to do, and carries out what it says.
-    fn ballots(&mut self, node: usize, act: impl FnOnce(&mut BallotShell, Tick, &mut Wires) -> Result<(), Failure>) {
+    /// Gives the Votor shell of a node something to do, and carries out what it says.
+    fn votes(&mut self, node: usize, act: impl FnOnce(&mut VotorShell, Tick, &mut Wires) -> Result<(), Failure>) {
         let now = self.now;
         let Some(life) = self.hosts[node].life.as_mut() else { return };
         let tick = life.tick(now);
-        let Some(shell) = &mut life.ballots else { return };
+        let Some(shell) = &mut life.votes else { return };
         let mut wires = Wires::default();
         let done = act(shell, tick, &mut wires);
-        wires.0.into_iter().for_each(|said| self.ballots_said(node, said));
+        wires.0.into_iter().for_each(|said| self.votor_said(node, said));
         if let Err(failure) = done {
             self.oracle.violate("order", format!("node {node}: the ballot shell failed: {failure}"));
         }
-        self.arm_ballots(node);
+        self.arm_votor(node);
     }
 
-    fn arm_ballots(&mut self, node: usize) {
+    fn arm_votor(&mut self, node: usize) {
         let now = self.now;
         let Some(life) = self.life(node) else { return };
-        let Some(deadline) = life.ballots.as_ref().map(BallotShell::next_deadline) else { return };
+        let Some(deadline) = life.votes.as_ref().map(VotorShell::next_deadline) else { return };
         let at = life.time_of(deadline).max(now + MS);
         if life.timers[1].is_none_or(|armed| at < armed) {
             life.timers[1] = Some(at);
@@ -106,14 +106,14 @@ impl World {
     }
 
     /// Its deadline has come.
-    pub fn ballot_timer(&mut self, node: usize) {
-        self.ballots(node, |shell, now, port| shell.event(now, Event::Timer, port));
+    pub fn votor_timer(&mut self, node: usize) {
+        self.votes(node, |shell, now, port| shell.event(now, Event::Timer, port));
     }
 
     /// Gives a node's Votor a vote or a certificate of the cluster.
     pub fn hear(&mut self, node: usize, heard: Heard) {
         self.heard(node, &heard);
-        self.ballots(node, |shell, now, port| shell.event(now, heard.event(*SIGNATURE), port));
+        self.votes(node, |shell, now, port| shell.event(now, heard.event(*SIGNATURE), port));
     }
 
     /// Gives a node's Votor an input of the role shell or the promise shell, as the node's Votor stage does.
@@ -121,23 +121,23 @@ impl World {
         if let (VoterInput::HistoryOpened { recorded, .. }, Some(life)) = (&input, self.life(node)) {
             life.seen.opened = recorded.newest.max(Some(recorded.closed));
         }
-        let VoterInput::Signed(ballots) = input else {
-            return self.ballots(node, |shell, now, port| shell.take(now, input, port));
+        let VoterInput::Signed(votes) = input else {
+            return self.votes(node, |shell, now, port| shell.take(now, input, port));
         };
-        for (ballot, _) in ballots.ballots() {
-            let own = Heard::Ballot { voter: OWN_RANK, ballot: *ballot };
-            self.ballots(node, |shell, now, port| shell.event(now, own.event(*SIGNATURE), port));
+        for (vote, _) in votes.votes() {
+            let own = Heard::Vote { voter: OWN_RANK, vote: *vote };
+            self.votes(node, |shell, now, port| shell.event(now, own.event(*SIGNATURE), port));
         }
     }
 
-    /// What the node makes of it besides (`stages/ballots/intake.rs` in `crates/node`).
+    /// What the node makes of it besides (`stages/votes/intake.rs` in `crates/node`).
     fn heard(&mut self, node: usize, heard: &Heard) {
         let now = self.now;
         let Some(life) = self.life(node) else { return };
         let tick = life.tick(now);
         match heard {
-            Heard::Ballot { voter: OWN_RANK, ballot } => self.own_elsewhere(node, *ballot),
-            Heard::Ballot { .. } => {}
+            Heard::Vote { voter: OWN_RANK, vote } => self.own_elsewhere(node, *vote),
+            Heard::Vote { .. } => {}
             Heard::Certificate { proves, signers: bitmap } => {
                 life.sight.has_certificate = true;
                 if !matches!(proves, Certified::Skipped { .. } | Certified::NotarizedFallback { .. }) {
@@ -145,7 +145,7 @@ impl World {
                         life.sight.reach.note(tick, chain::account(rank), proves.slot());
                     }
                 }
-                let (first, fallback) = ballots_in(*proves);
+                let (first, fallback) = votes_in(*proves);
                 for (_, is_fallback) in signers(bitmap).into_iter().filter(|(rank, _)| *rank == OWN_RANK) {
                     self.own_elsewhere(node, fallback.filter(|_| is_fallback).unwrap_or(first));
                 }
@@ -154,16 +154,16 @@ impl World {
     }
 
     /// Our voter has said this, and perhaps on another machine.
-    fn own_elsewhere(&mut self, node: usize, ballot: Ballot) {
-        let (now, slot) = (self.now, ballot.slot());
+    fn own_elsewhere(&mut self, node: usize, vote: Vote) {
+        let (now, slot) = (self.now, vote.slot());
         let Some(life) = self.life(node) else { return };
-        if !life.own_ballots.insert(ballot) {
+        if !life.own_votes.insert(vote) {
             return;
         }
         life.saw_vote(Some(slot));
         life.sight.own_vote_seen = life.sight.own_vote_seen.max(slot);
         let (process, is_unlocked) = (life.instance, life.vault.is_unlocked());
-        self.oracle.ballots.iter_mut().for_each(|ballots| ballots.heard(process, ballot, now));
+        self.oracle.votes.iter_mut().for_each(|votes| votes.heard(process, vote, now));
         let event = RoleEvent::VoteElsewhere { slot, voter_stopped: false };
         if is_unlocked {
             self.must_yield(node, slot);
@@ -171,7 +171,7 @@ impl World {
         self.post(node, What::Role(RoleInput::Event(event)));
     }
 
-    fn ballots_said(&mut self, node: usize, said: Said) {
+    fn votor_said(&mut self, node: usize, said: Said) {
         match said {
             Said::Promise(order) => self.post(node, What::Promise(Inbox::Order(order))),
             Said::Role(input) => {
@@ -185,7 +185,7 @@ impl World {
             Said::PassOn(proves, signers) => {
                 self.oracle.certified(node, proves, &signers);
                 if !self.hosts[node].cluster_cut {
-                    self.oracle.ballots.iter_mut().for_each(|ballots| ballots.arrived_in(proves, &signers));
+                    self.oracle.votes.iter_mut().for_each(|votes| votes.arrived_in(proves, &signers));
                     self.send_others(None, &Heard::Certificate { proves, signers });
                 }
             }
@@ -200,8 +200,8 @@ impl World {
                     self.node_after(delay, node, What::Fetched(block));
                 }
             }
-            Said::Ignored(Ignored::Contradiction { rank, ballot }) => {
-                self.contradicted(rank, &format!("node {node} refuses {ballot:?}"));
+            Said::Ignored(Ignored::Contradiction { rank, vote }) => {
+                self.contradicted(rank, &format!("node {node} refuses {vote:?}"));
             }
             Said::Ignored(_) => {}
         }
@@ -217,7 +217,7 @@ impl World {
     }
 
     /// A block is executed, and its parent was before.
-    pub fn ballot_block(&mut self, node: usize, block: usize) {
+    pub fn votor_block(&mut self, node: usize, block: usize) {
         let (key, parent) = self.chain.with_parent(block);
         let footer =
             self.alpenglow.as_ref().and_then(|cluster| cluster.footers.get(&block).cloned()).unwrap_or_default();
@@ -226,7 +226,7 @@ impl World {
         let (block, parent) = (block_of(key), block_of(parent));
         // Its footer's certificates are heard below.
         self.follow(node, certified::Event::Frozen { block, parent, finalizes: None });
-        self.ballots(node, |shell, now, port| shell.frozen(now, (block, parent), now, port));
+        self.votes(node, |shell, now, port| shell.frozen(now, (block, parent), now, port));
         for proof in footer {
             self.hear(node, proof);
         }
@@ -251,27 +251,27 @@ impl World {
     }
 
     /// They leave a node: who can be reached hears of them.
-    pub fn release_ballots(&mut self, node: usize, signed: &SignedBallots) {
+    pub fn release_votes(&mut self, node: usize, signed: &SignedVotes) {
         let Some(life) = self.hosts[node].life.as_ref() else { return };
-        self.oracle.ballots_released(node, life.instance, signed);
+        self.oracle.votes_released(node, life.instance, signed);
         self.check_alone(node);
-        for (ballot, _) in signed.ballots() {
-            self.note(node, "ballot", ballot.slot());
-            self.count(match ballot {
-                Ballot::Notarize { .. } => "notarize",
-                Ballot::Finalize { .. } => "finalize",
-                Ballot::Skip { .. } => "skip",
-                Ballot::NotarizeFallback { .. } => "notarize fallback",
-                Ballot::SkipFallback { .. } => "skip fallback",
+        for (vote, _) in signed.votes() {
+            self.note(node, "ballot", vote.slot());
+            self.count(match vote {
+                Vote::Notarize { .. } => "notarize",
+                Vote::Finalize { .. } => "finalize",
+                Vote::Skip { .. } => "skip",
+                Vote::NotarizeFallback { .. } => "notarize fallback",
+                Vote::SkipFallback { .. } => "skip fallback",
             });
             if let Some(life) = self.life(node) {
-                life.own_ballots.insert(*ballot);
+                life.own_votes.insert(*vote);
             }
             if self.hosts[node].cluster_cut {
                 continue;
             }
-            self.oracle.ballots.iter_mut().for_each(|ballots| ballots.arrived(*ballot));
-            let heard = Heard::Ballot { voter: OWN_RANK, ballot: *ballot };
+            self.oracle.votes.iter_mut().for_each(|votes| votes.arrived(*vote));
+            let heard = Heard::Vote { voter: OWN_RANK, vote: *vote };
             self.send_others(None, &heard);
             if !self.gossip_cut {
                 self.send_machines(&heard);

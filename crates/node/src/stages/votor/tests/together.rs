@@ -1,4 +1,4 @@
-//! Ballots of which only the sum is checked: what is built of them holds for everybody, and nobody's is lost for the sake of another's.
+//! Votes of which only the sum is checked: what is built of them holds for everybody, and nobody's is lost for the sake of another's.
 
 use {super::*, tandem_genesis::bls_pubkey};
 
@@ -23,11 +23,11 @@ fn voter(n: u8) -> tandem_types::Keypair {
 impl Case {
     /// All at once; each with who sends it, and whose signature it is.
     fn notarize(&mut self, slot: Slot, sent: &[(u8, u8)]) {
-        let (version, ballot) = (self.world.shared.views.shred_version, Ballot::Notarize { slot, block: BLOCK });
+        let (version, vote) = (self.world.shared.views.shred_version, Vote::Notarize { slot, block: BLOCK });
         for (sender, signer) in sent {
             let pair = Keypair::derive_from_signer(&voter(*signer), b"alpenglow").unwrap();
-            let signature = Signature::from(pair.sign(&ballot.signed_bytes(version))).0;
-            let bytes = Message::Ballot { ballot, signature }.write(version).into();
+            let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
+            let bytes = Message::Vote { vote, signature }.write(version).into();
             self.world.writers.ballot_packets.drops().offer(PeerDatagram { peer: voter(*sender).pubkey(), bytes });
         }
         settle(&mut self.stage);
@@ -61,7 +61,7 @@ impl Case {
 }
 
 #[test]
-fn ballots_that_come_together_count_as_one() {
+fn votes_that_come_together_count_as_one() {
     let mut case = five();
     let slot = case.slot(true);
     case.notarize(slot, &[(3, 3), (1, 2), (2, 1), (4, 4)]);

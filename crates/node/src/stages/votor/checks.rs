@@ -1,4 +1,4 @@
-//! Ballots are checked by workers, those of one kind together: many cost little more than one, and nothing else that comes waits for them.
+//! Votes are checked by workers, those of one kind together: many cost little more than one, and nothing else that comes waits for them.
 //!
 //! Their sum is checked, and they count as one. Only where that is false, or one of them cannot be counted, each is checked by itself.
 //!
@@ -12,7 +12,7 @@ use {
         io,
         time::Duration,
     },
-    tandem_bls::{Ballot, BallotKey, SignatureSum, verify_each, verify_sum},
+    tandem_bls::{AggregateSignature, BlsPublicKey, Vote, verify_each, verify_sum},
     tandem_env::{Doorbell, random_seed},
     tandem_types::{Pubkey, Slot, Tick},
 };
@@ -20,11 +20,11 @@ use {
 pub struct Checks {
     shred_version: u16,
     workers: Workers<Job, Checked>,
-    kinds: HashMap<Ballot, Kind>,
+    kinds: HashMap<Vote, Kind>,
     /// What all who were heard say of a slot, apart from that it is final. `None`: they differ.
-    agreed: HashMap<Slot, Option<Ballot>>,
+    agreed: HashMap<Slot, Option<Vote>>,
     /// Of the kinds of which something waits.
-    due: BTreeSet<(Tick, Ballot)>,
+    due: BTreeSet<(Tick, Vote)>,
     waiting: usize,
 }
 
@@ -33,7 +33,7 @@ pub struct Cast {
     pub rank: usize,
     /// The peer that is banned if the signature is false. `None` for a vote that the pair's other machine relayed.
     pub sender: Option<Pubkey>,
-    pub key: BallotKey,
+    pub key: BlsPublicKey,
     pub signature: [u8; 192],
     /// It speaks for our own account.
     pub is_own: bool,
@@ -41,7 +41,7 @@ pub struct Cast {
     pub is_paid: bool,
 }
 
-/// In the epoch of a ballot.
+/// In the epoch of a vote.
 #[derive(Clone, Copy)]
 pub struct Stakes {
     pub voter: u64,
@@ -50,13 +50,13 @@ pub struct Stakes {
 
 pub enum Checked {
     /// All have signed, and this is the sum; no part of it is known to be true. In the order of their ranks.
-    Together(Ballot, Vec<Cast>, Box<SignatureSum>),
+    Together(Vote, Vec<Cast>, Box<AggregateSignature>),
     /// Each with its signature, if that is true.
-    Apart(Ballot, Vec<(Cast, Option<SignatureSum>)>),
+    Apart(Vote, Vec<(Cast, Option<AggregateSignature>)>),
 }
 
 struct Job {
-    ballot: Ballot,
+    vote: Vote,
     shred_version: u16,
     cast: Vec<Cast>,
     apart: bool,
@@ -73,9 +73,9 @@ struct Kind {
 }
 
 impl Cast {
-    /// Half of all ballots come when their slot is decided. Whoever speaks for our own account is heard all the same.
-    pub fn matters(&self, ballot: Ballot, finalized: Slot) -> bool {
-        ballot.slot() > finalized || self.is_paid || self.is_own
+    /// Half of all votes come when their slot is decided. Whoever speaks for our own account is heard all the same.
+    pub fn matters(&self, vote: Vote, finalized: Slot) -> bool {
+        vote.slot() > finalized || self.is_paid || self.is_own
     }
 }
 
@@ -111,26 +111,26 @@ impl Checks {
     }
 
     /// Keeps it until it is due.
-    pub fn add(&mut self, now: Tick, ballot: Ballot, cast: Cast, stakes: Stakes) {
+    pub fn add(&mut self, now: Tick, vote: Vote, cast: Cast, stakes: Stakes) {
         let (rank, is_own) = (cast.rank, cast.is_own);
-        self.kinds.entry(ballot).or_default().waiting.push(cast);
+        self.kinds.entry(vote).or_default().waiting.push(cast);
         self.waiting += 1;
-        self.count(now, (ballot, rank), stakes, if is_own { now } else { now + GATHER_FOR });
+        self.count(now, (vote, rank), stakes, if is_own { now } else { now + GATHER_FOR });
     }
 
     /// Our own, which needs no check: but with it those that wait may decide something.
-    pub fn count_own(&mut self, now: Tick, ballot: Ballot, rank: usize, stakes: Stakes) {
-        self.count(now, (ballot, rank), stakes, now + GATHER_FOR);
+    pub fn count_own(&mut self, now: Tick, vote: Vote, rank: usize, stakes: Stakes) {
+        self.count(now, (vote, rank), stakes, now + GATHER_FOR);
     }
 
     /// What waits of its kind is due by `latest`.
-    fn count(&mut self, now: Tick, (ballot, rank): (Ballot, usize), stakes: Stakes, latest: Tick) {
-        let is_disputed = !matches!(ballot, Ballot::Finalize { .. }) && {
-            let agreed = self.agreed.entry(ballot.slot()).or_insert(Some(ballot));
-            agreed.take_if(|agreed| *agreed != ballot);
+    fn count(&mut self, now: Tick, (vote, rank): (Vote, usize), stakes: Stakes, latest: Tick) {
+        let is_disputed = !matches!(vote, Vote::Finalize { .. }) && {
+            let agreed = self.agreed.entry(vote.slot()).or_insert(Some(vote));
+            agreed.take_if(|agreed| *agreed != vote);
             agreed.is_none()
         };
-        let kind = self.kinds.entry(ballot).or_default();
+        let kind = self.kinds.entry(vote).or_default();
         let before = kind.stake;
         if kind.ranks.insert(rank) {
             kind.stake = before.saturating_add(stakes.voter);
@@ -144,22 +144,22 @@ impl Checks {
             false => latest,
         };
         if !kind.waiting.is_empty() && kind.due.is_none_or(|known| due < known) {
-            kind.due.replace(due).into_iter().for_each(|known| _ = self.due.remove(&(known, ballot)));
-            self.due.insert((due, ballot));
+            kind.due.replace(due).into_iter().for_each(|known| _ = self.due.remove(&(known, vote)));
+            self.due.insert((due, vote));
         }
     }
 
     /// Gives the workers what is due, the most urgent first. `finalized`: the last final slot.
     pub fn hand_out(&mut self, now: Tick, finalized: Slot) {
         while self.next_deadline().is_some_and(|due| due <= now)
-            && let Some((_, ballot)) = self.due.pop_first()
+            && let Some((_, vote)) = self.due.pop_first()
         {
-            let kind = self.kinds.get_mut(&ballot).expect("invariant: a kind is kept while something of it waits");
+            let kind = self.kinds.get_mut(&vote).expect("invariant: a kind is kept while something of it waits");
             let mut cast = std::mem::take(&mut kind.waiting);
             (kind.due, self.waiting) = (None, self.waiting - cast.len());
-            cast.retain(|cast| cast.matters(ballot, finalized));
+            cast.retain(|cast| cast.matters(vote, finalized));
             if !cast.is_empty() {
-                self.workers.give(Job { ballot, shred_version: self.shred_version, apart: cast.len() == 1, cast });
+                self.workers.give(Job { vote, shred_version: self.shred_version, apart: cast.len() == 1, cast });
             }
         }
     }
@@ -170,32 +170,32 @@ impl Checks {
     }
 
     /// What `take` has just given together, once more.
-    pub fn check_apart(&mut self, ballot: Ballot, cast: Vec<Cast>) {
-        self.workers.give(Job { ballot, shred_version: self.shred_version, cast, apart: true });
+    pub fn check_apart(&mut self, vote: Vote, cast: Vec<Cast>) {
+        self.workers.give(Job { vote, shred_version: self.shred_version, cast, apart: true });
     }
 
     /// Kinds of which nothing has come for a while: a voter can make up any number of them.
     pub fn forget(&mut self, now: Tick) {
         self.kinds.retain(|_, kind| kind.due.is_some() || now < kind.heard_at + KEPT_FOR);
-        let heard: HashSet<Slot> = self.kinds.keys().map(|ballot| ballot.slot()).collect();
+        let heard: HashSet<Slot> = self.kinds.keys().map(|vote| vote.slot()).collect();
         self.agreed.retain(|slot, _| heard.contains(slot));
     }
 }
 
 impl Job {
     fn run(self) -> Checked {
-        let Self { ballot, shred_version, mut cast, apart } = self;
+        let Self { vote, shred_version, mut cast, apart } = self;
         cast.sort_by_cached_key(|cast| cast.rank);
         let signed: Vec<_> = cast.iter().map(|cast| (cast.key, cast.signature)).collect();
-        if !apart && let Some(sum) = verify_sum(ballot, shred_version, &signed) {
-            return Checked::Together(ballot, cast, Box::new(sum));
+        if !apart && let Some(sum) = verify_sum(vote, shred_version, &signed) {
+            return Checked::Together(vote, cast, Box::new(sum));
         }
-        let are_true = verify_each(ballot, shred_version, &signed, random_seed);
+        let are_true = verify_each(vote, shred_version, &signed, random_seed);
         let signatures = signed
             .into_iter()
             .zip(are_true)
-            .map(|((_, it), is_true)| is_true.then(|| SignatureSum::of_verified(it))?);
-        Checked::Apart(ballot, cast.into_iter().zip(signatures).collect())
+            .map(|((_, it), is_true)| is_true.then(|| AggregateSignature::of_verified(it))?);
+        Checked::Apart(vote, cast.into_iter().zip(signatures).collect())
     }
 }
 
@@ -215,7 +215,7 @@ const KEPT_FOR: Duration = Duration::from_secs(1);
 mod tests {
     use {super::*, crate::stages::testing::leader};
 
-    const SKIP: Ballot = Ballot::Skip { slot: 5 };
+    const SKIP: Vote = Vote::Skip { slot: 5 };
 
     fn now() -> Tick {
         Tick::from_millis(1_000)
@@ -235,10 +235,10 @@ mod tests {
         checks.workers.wait().is_some()
     }
 
-    fn hear(checks: &mut Checks, ballot: Ballot, rank: usize, stake: u64) -> bool {
-        let key = BallotKey::read(tandem_genesis::bls_pubkey(&leader()).unwrap()).unwrap();
+    fn hear(checks: &mut Checks, vote: Vote, rank: usize, stake: u64) -> bool {
+        let key = BlsPublicKey::read(tandem_genesis::bls_pubkey(&leader()).unwrap()).unwrap();
         let cast = Cast { rank, sender: None, key, signature: [0; 192], is_own: false, is_paid: false };
-        checks.add(now(), ballot, cast, percent(stake));
+        checks.add(now(), vote, cast, percent(stake));
         begins(checks)
     }
 
@@ -248,13 +248,13 @@ mod tests {
     }
 
     #[test]
-    fn ballots_wait_only_while_they_decide_nothing() {
+    fn votes_wait_only_while_they_decide_nothing() {
         assert_eq!(checked_after(&mut checks(), 0..90), [20, 40, 60, 80]);
         assert_eq!(checked_after(&mut checks(), [7; 30].into_iter()), [0; 0], "a voter counts once");
     }
 
     #[test]
-    fn our_own_ballot_counts_whether_it_comes_before_the_others_or_behind() {
+    fn our_own_vote_counts_whether_it_comes_before_the_others_or_behind() {
         let mut first = checks();
         first.count_own(now(), SKIP, 99, percent(3));
         assert_eq!(first.next_deadline(), None);
@@ -267,8 +267,8 @@ mod tests {
 
     #[test]
     fn a_heavy_voter_waits_only_while_all_say_the_same() {
-        let (mut checks, notarize) = (checks(), Ballot::Notarize { slot: 5, block: Default::default() });
-        assert!(!hear(&mut checks, notarize, 0, 4) && !hear(&mut checks, Ballot::Finalize { slot: 5 }, 0, 4));
+        let (mut checks, notarize) = (checks(), Vote::Notarize { slot: 5, block: Default::default() });
+        assert!(!hear(&mut checks, notarize, 0, 4) && !hear(&mut checks, Vote::Finalize { slot: 5 }, 0, 4));
         assert!(!hear(&mut checks, notarize, 1, 4) && !hear(&mut checks, SKIP, 2, 1));
         assert!(hear(&mut checks, notarize, 3, 4));
     }

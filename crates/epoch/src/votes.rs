@@ -13,12 +13,12 @@ pub(crate) const FIRST_OF_ALPENGLOW: (Epoch, u64, u64) = (u64::MAX, u64::MAX, u6
 
 /// A vote account while a block's votes are written into it.
 #[derive(Clone, PartialEq, Debug)]
-pub struct BallotRecord {
+pub struct VoteRecord {
     account: AccountSharedData,
     state: Box<VoteStateV4>,
 }
 
-impl BallotRecord {
+impl VoteRecord {
     /// `None`: it has another layout than those with a key for Alpenglow have.
     pub fn read(vote: &Pubkey, account: &AccountSharedData) -> Option<Self> {
         let is_v4 = VoteStateV4::is_correct_size_and_initialized(account.data());
@@ -87,8 +87,8 @@ mod tests {
         crate::test_accounts::{key, v5_data, vote_data},
     };
 
-    fn record(state: VoteStateV4) -> BallotRecord {
-        BallotRecord::read(&key(1), &vote_data(state)).unwrap()
+    fn record(state: VoteStateV4) -> VoteRecord {
+        VoteRecord::read(&key(1), &vote_data(state)).unwrap()
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
         record.rooted(5);
         record.rooted(3);
         record.voted(6, 4 * NS_PER_SECOND);
-        let again = BallotRecord::read(&key(1), &record.clone().into_account()).unwrap();
+        let again = VoteRecord::read(&key(1), &record.clone().into_account()).unwrap();
         assert_eq!(again.state, record.state);
         let state = again.state;
         assert_eq!(state.votes.iter().map(|vote| (vote.lockout.slot(), vote.latency)).collect::<Vec<_>>(), [(7, 0)]);
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn the_fifth_layout_is_read_and_not_written() {
         assert!(crate::VoteAccount::parse(&v5_data()).is_ok());
-        assert_eq!(BallotRecord::read(&key(1), &v5_data()), None);
+        assert_eq!(VoteRecord::read(&key(1), &v5_data()), None);
     }
 
     #[test]
