@@ -27,6 +27,7 @@ mod promise;
 mod races;
 #[cfg(test)]
 mod resolve_tests;
+mod retry;
 mod shown;
 mod snapshot;
 mod succession;
@@ -55,7 +56,6 @@ use {
         tower::StoredTower,
     },
     leader_slots::LeaderSlots,
-    patience::Patience,
     snapshot::last_vote,
     std::time::Duration,
     succession::Seen,
@@ -64,8 +64,8 @@ use {
         keys::Keys,
         kv::{Kv, KvError, Revision},
         protocol::{
-            self, ClaimOutcome, Fault, Held, InFlight, IntentOutcome, Knowledge, Operation, Quarantine, ReadLogs,
-            RecordTowerVote, Release, Step, StoreView, Versioned,
+            self, ClaimOutcome, Fault, Held, IntentOutcome, Knowledge, Quarantine, ReadLogs, RecordTowerVote, Release,
+            StoreView, Versioned,
         },
         records::{AccountRecord, IntentRecord, LogRecord, OwnerRecord, Preference, WindowRecord},
         votes::HistoryHead,
@@ -465,61 +465,6 @@ impl PromiseStore {
         self.tenure.as_mut().map_err(|why| RecordError::NotOwner { why: why.clone() })
     }
 
-    /// A write of the owner. Any failure ends the tenure: what the store holds then is no longer known.
-    fn write<O: Operation>(&mut self, operation: O) -> Result<O::Output, RecordError> {
-        self.drive(operation).map_err(|ended| {
-            let store = self.kv.describe();
-            let error = match ended {
-                Ended::Fault(Fault::Fenced { owner }) => {
-                    RecordError::Fenced { by: protocol::describe_owner(owner.as_deref()) }
-                }
-                Ended::Fault(Fault::Quarantined(quarantine)) => {
-                    let reason = quarantine.to_string();
-                    self.quarantine = Some(reason.clone());
-                    RecordError::Quarantined { store, reason }
-                }
-                Ended::TimedOut { unresolved, source } => RecordError::StoreLost { store, unresolved, source },
-            };
-            self.tenure = Err(error.to_string());
-            error
-        })
-    }
-
-    /// Sends an operation until its outcome is known or time is up.
-    fn drive<O: Operation>(&mut self, operation: O) -> Result<O::Output, Ended> {
-        let mut flight = InFlight::new(operation);
-        let gave_up_at = self.gave_up_at.take().filter(|_| self.tenure.is_ok());
-        let mut patience = Patience::from(self.pace.now(), self.limits, gave_up_at);
-        let mut pause = RETRY_PAUSE_MIN;
-        loop {
-            let (answer, shown) = self.ask(flight.txn(), &mut patience);
-            let source = match flight.handle(&mut self.knowledge, answer) {
-                Ok(Step::Done(output)) => return Ok(output),
-                Ok(Step::Again(source)) => source,
-                Err(fault) => return Err(Ended::Fault(self.refused(fault, shown))),
-            };
-            if flight.unresolved() {
-                let (answer, shown) = self.ask(&flight.read_back(), &mut patience);
-                match flight.handle_read_back(&mut self.knowledge, answer) {
-                    Ok(Some(output)) => return Ok(output),
-                    Ok(None) => {}
-                    Err(fault) => return Err(Ended::Fault(self.refused(fault, shown))),
-                }
-            }
-            let paused_at = self.pace.now();
-            if !patience.outlasts(pause, paused_at) {
-                self.gave_up_at = Some(paused_at);
-                return Err(Ended::TimedOut { unresolved: flight.unresolved(), source });
-            }
-            if pause == RETRY_PAUSE_MIN {
-                tracing::warn!(store = self.kv.describe(), error = %source, "the promise store did not answer, asking again");
-            }
-            self.pace.pause(pause);
-            patience.ran(paused_at, pause, self.pace.now());
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
-        }
-    }
-
     /// Decodes what was read, and compares it with all that was ever seen (I6). `Err`: why it cannot be trusted.
     fn snapshot(&mut self, view: StoreView) -> Result<StoreSnapshot, String> {
         let owner_revision = view.owner_revision();
@@ -621,6 +566,3 @@ fn claim_error(error: StoreError) -> ClaimError {
         }
     }
 }
-
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);

@@ -65,14 +65,17 @@ impl TowerShell {
         }
     }
 
+    /// Returns the Tower BFT state machine.
     pub fn voter(&self) -> &Voter {
         &self.voter
     }
 
+    /// Returns when [`Self::timer`] is due.
     pub fn next_deadline(&self) -> Option<Tick> {
         self.voter.next_deadline()
     }
 
+    /// Handles a block that replay has frozen at the time `at`.
     pub fn frozen(&mut self, now: Now, block: FrozenBlock, at: Tick, port: &mut impl TowerPort) -> Result<(), Failure> {
         self.frozen_at = self.frozen_at.split_off(&block.key.slot.saturating_sub(FROZEN_SLOTS_KEPT));
         self.frozen_at.insert(block.key.slot, at);

@@ -1,7 +1,8 @@
 //! The keys, and the few things that may be signed with them.
 //! Owns: every secret key of the node; the permit that locks them at once; key files.   Never knows: what a good vote is.
-//! In: `PromisedTowerVote`, `PromisedVotes`, `LeaderSlotClaim`, gossip and repair messages.  Out: `SignedTowerVote`, `SignedVotes`, signatures.  Invariant: no vote, no vote and no block root is signed without its promise under a live permit.
-//! Read first: `handles.rs` (who may sign what), `tower_vote.rs` (the one constructor of `SignedTowerVote`), `block.rs`, then `permit.rs` and `vault.rs`.
+//! In: `PromisedVotes`, `PromisedTowerVote`, `LeaderSlotClaim`, gossip and repair messages.  Out: signatures.
+//! Invariant: no vote and no block is signed without the store's proof and a valid permit.
+//! Read first: `handles.rs` (who may sign what), `vote.rs`, `block.rs`, then `permit.rs` and `vault.rs`.
 //! Must match: agave 4.4.0 replay_stage.rs:generate_vote_tx, solana-keypair's JSON files.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]

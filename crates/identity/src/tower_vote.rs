@@ -1,5 +1,5 @@
-//! Vote transactions. [`SignedTowerVote`] has private fields and one constructor, and that takes a `PromisedTowerVote`: there is no
-//! other way to a vote signature in this program.
+//! Signs Tower BFT's vote transactions. [`SignedTowerVote`] has private fields and one constructor, which takes a
+//! `PromisedTowerVote`. There is no other way to sign such a vote in this program.
 
 use {
     crate::{permit::Permit, refusal::Refusal, vault::Vault},

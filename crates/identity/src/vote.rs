@@ -1,5 +1,5 @@
-//! Votes of Alpenglow. [`SignedVotes`] has private fields and one constructor, and that takes `PromisedVotes`: there is no other way to a
-//! vote's signature in this program.
+//! Signs Alpenglow votes. [`SignedVotes`] has private fields and one constructor, which takes `PromisedVotes`. There is
+//! no other way to sign such a vote in this program.
 
 use {
     crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Vault},

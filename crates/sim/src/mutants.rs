@@ -9,10 +9,6 @@ use crate::{
 
 /// The names of all planted bugs, as `planted/bugs.toml` has them.
 pub const MUTANTS: &[&str] = &[
-    "ballots: a refused write is taken for done",
-    "ballots: an empty record is adopted",
-    "ballots: the owner is not compared",
-    "ballots: the window written last is not read",
     "batch: a decision replaces those before it",
     "batch: a vote that a later root has passed is not written",
     "batch: the claim is left out of the votes' transaction",
@@ -94,6 +90,10 @@ pub const MUTANTS: &[&str] = &[
     "voter: lockouts are ignored",
     "voter: lockouts grow too slowly",
     "voter: outlived votes stop it",
+    "votes: a refused write is taken for done",
+    "votes: an empty record is adopted",
+    "votes: the owner is not compared",
+    "votes: the window written last is not read",
     "votor: a ballot that comes twice counts twice",
     "votor: a block is notarized on one that was not",
     "votor: a block that it did not notarize is finalized",
@@ -133,7 +133,7 @@ pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
     use tandem_types::mutant::{plant, reached};
     let run = match mutant.split_once(": ") {
         Some(("votor", _)) => run_votor_seed,
-        Some(("ballots" | "batch" | "early start" | "give back", _)) => run_alpenglow_seed,
+        Some(("votes" | "batch" | "early start" | "give back", _)) => run_alpenglow_seed,
         Some(_) | None => run_seed,
     };
     let mut passed = 0;

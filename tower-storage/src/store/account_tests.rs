@@ -54,11 +54,8 @@ fn take(store: &mut PromiseStore) -> Claim {
 
 fn decision(store: &PromiseStore, slot: Slot, letter: u8) -> TowerVoteDecision {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
-    TowerVoteDecision {
-        identity: key(letter).identity(),
-        vote_account: store.vote_account,
-        ..vote(&tower, slot, letter)
-    }
+    let (identity, vote_account) = (key(letter).identity(), store.vote_account);
+    TowerVoteDecision { identity, vote_account, ..vote(&tower, slot, letter) }
 }
 
 fn record(store: &mut PromiseStore, slot: Slot, letter: u8) -> Result<PromisedTowerVote, RecordError> {

@@ -59,7 +59,7 @@ impl PromiseStore {
         }
         let at = self.place(held.fence.term, revision);
         let claims = leader_slots.into_iter().map(|slot| self.issue_claim(slot, at)).collect::<Result<_, _>>()?;
-        let votes = checked.into_iter().map(|votes| Ok(self.promise_votes(votes?, at))).collect();
+        let votes = checked.into_iter().map(|votes| self.promise_votes(votes?, at)).collect();
         Ok(RecordedBatch { claims, votes })
     }
 

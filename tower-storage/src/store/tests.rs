@@ -559,7 +559,6 @@ fn machines_say_that_they_are_there() {
         identity: "b".into(),
         tip: 5,
         caught_up: true,
-        auto: None,
         at: UnixMillis(3),
         ..PresenceRecord::default()
     };

@@ -191,9 +191,8 @@ impl PromiseStore {
     }
 
     /// Creates the proof for votes that the write at `at` has made durable.
-    pub(super) fn promise_votes(&self, votes: Vec<Vote>, at: PromisedAt) -> PromisedVotes {
-        let identity = self.identity;
-        PromisedVotes { identity, votes, at }
+    pub(super) fn promise_votes(&self, votes: Vec<Vote>, at: PromisedAt) -> Result<PromisedVotes, RecordError> {
+        self.tenure().map(|_| PromisedVotes { identity: self.identity, votes, at })
     }
 
     /// All that is on record and open, whoever owns the identity. `None`: nobody ever voted by votes here.

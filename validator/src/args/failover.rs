@@ -84,7 +84,7 @@ pub struct RunHandoverArgs {
     #[arg(long)]
     pub no_wait: bool,
 
-    /// Refuse, before anything is claimed, when the store holds no votes of that identity (votes, or a tower)
+    /// Refuse, before anything is claimed, when the store holds no votes of that identity
     #[arg(long)]
     pub require_tower: bool,
 

@@ -34,7 +34,7 @@ pub struct SetIdentityArgs {
     /// Keypair file; read from standard input when left out
     pub identity: Option<PathBuf>,
 
-    /// Refuse, before anything is claimed, when the store holds no votes of that identity (votes, or a tower)
+    /// Refuse, before anything is claimed, when the store holds no votes of that identity
     #[arg(long)]
     pub require_tower: bool,
 

@@ -154,7 +154,7 @@ pub struct RunArgs {
     #[arg(long, value_enum, default_value = "exit")]
     pub on_store_loss: OnLoss,
 
-    /// Refuse to vote unless the store already holds votes of this identity (votes, or a tower)
+    /// Refuse to vote unless the store already holds votes of this identity
     #[arg(long)]
     pub require_tower: bool,
 

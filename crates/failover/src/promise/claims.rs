@@ -72,6 +72,7 @@ impl Claims {
         self.submitted_max = None;
     }
 
+    /// Removes the unused claims, which the next request takes to the store.
     pub fn take_returned(&mut self) -> Vec<LeaderSlotClaim> {
         std::mem::take(&mut self.returned)
     }

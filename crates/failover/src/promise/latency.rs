@@ -11,6 +11,7 @@ impl StoreLatency {
         Self([claim].into())
     }
 
+    /// Adds the duration of a successful write.
     pub fn add(&mut self, write: Duration) {
         if self.0.len() == SAMPLES {
             self.0.pop_front();

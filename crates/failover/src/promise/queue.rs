@@ -52,18 +52,22 @@ pub(super) enum Next {
 }
 
 impl Queue {
+    /// Queues leader slots to be claimed.
     pub fn push_slots(&mut self, slots: Vec<Slot>) {
         self.items.extend((!slots.is_empty()).then_some(Item::Slots(slots)));
     }
 
+    /// Queues the Alpenglow votes of one decision.
     pub fn push_votes(&mut self, votes: QueuedVotes) {
         self.items.push_back(Item::Votes(votes));
     }
 
+    /// Queues a Tower vote.
     pub fn push_tower_vote(&mut self, vote: QueuedTowerVote) {
         self.items.push_back(Item::TowerVote(vote));
     }
 
+    /// Queues a request that is a transaction of its own.
     pub fn push_task(&mut self, task: Task) {
         self.items.push_back(Item::Task(task));
     }

@@ -345,8 +345,7 @@ impl Model for Protocol {
             return properties;
         }
         if self.bound.nodes.iter().any(|wishes| wishes.claims_ahead) {
-            let is_reused = |_: &Self, world: &World| world.judge.has_reused_a_slot;
-            properties.push(Property::sometimes("a slot that was given back is claimed again", is_reused));
+            properties.push(Property::sometimes("a slot is reused", |_, w: &World| w.judge.has_reused_a_slot));
             return properties;
         }
         properties.push(Property::sometimes("a second owner votes on", |_, world: &World| {
