@@ -93,7 +93,8 @@ pub enum StoreCommand {
 pub enum Vouch {
     /// It is the identity's own, and has lost nothing.
     Store,
-    /// It may have lost votes, for slots up to this one. Those of a tower bind no more; votes are never cast there again.
+    /// It may have lost votes for slots up to this one. Tower votes bind no more by then, and no Alpenglow vote is ever
+    /// cast there again.
     NoTower {
         slot: Slot,
         /// See [`PromiseStore::forget_tower`](tandem_tower_storage::PromiseStore::forget_tower).

@@ -14,7 +14,7 @@ use {
 /// For the role shell.
 pub enum Hint {
     Failover(FailoverInput),
-    Event(Event),
+    Event(Box<Event>),
 }
 
 /// The keys of one identity that are looked at.
@@ -50,7 +50,7 @@ impl Watched {
             hints.extend(self.beat(entry).map(FailoverInput::Beat).map(Hint::Failover));
             hints.extend(self.sign(entry).map(Hint::Failover));
         }
-        hints.extend(self.event(event).map(Hint::Event));
+        hints.extend(self.event(event).map(Box::new).map(Hint::Event));
         hints
     }
 

@@ -24,7 +24,7 @@ pub struct Genesis {
 }
 
 impl Genesis {
-    /// Whether votes were never anything else tha votes. Other clusters have moved to Alpenglow, or will.
+    /// Returns true if the cluster has run Alpenglow since slot 0. Other clusters have moved to it, or will.
     pub fn begins_with_alpenglow(&self) -> bool {
         self.config.accounts.contains_key(&agave_feature_set::alpenglow::id())
     }

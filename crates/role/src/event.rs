@@ -225,7 +225,7 @@ pub struct StoreFacts {
     pub has_earlier_chain: bool,
     /// The last vote on record; `None` also for a record without votes.
     pub last_vote: Option<Slot>,
-    /// The last vote, where the next one has to build on its block. Votes do not, and many of them are for slots without one.
+    /// The last vote, if the next one must build on its block. That is never so under Alpenglow.
     pub builds_on: Option<Slot>,
     /// Up to which slot blocks were made, as far as this store knows.
     pub watermark: Option<Slot>,

@@ -296,7 +296,7 @@ impl World {
         for hint in watched.hints(event) {
             match hint {
                 Hint::Failover(input) => self.role(node, |shell, now, port| shell.hint(now, input, port)),
-                Hint::Event(event) => self.role_event(node, event),
+                Hint::Event(event) => self.role_event(node, *event),
             }
         }
     }

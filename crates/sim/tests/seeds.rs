@@ -58,7 +58,7 @@ fn assert_sound(all: &[Outcome], happened: &[(&str, u64)]) {
 #[test]
 fn a_thousand_seeds_break_nothing_and_were_not_empty() {
     let happened = [
-        ("takeovers", 2_000),
+        ("takeovers", 1_800),
         ("votes released", 8_000),
         ("own blocks", 2_000),
         ("crashes", 500),

@@ -48,8 +48,7 @@ fn first_version(kv: &SharedKv, node: u8, letter: u8) -> PromiseStore {
 }
 
 fn take(store: &mut PromiseStore) -> Claim {
-    let snapshot = store.read().unwrap();
-    store.claim(request(&snapshot)).unwrap()
+    store.read().map(|snapshot| store.claim(request(&snapshot))).unwrap().unwrap()
 }
 
 fn decision(store: &PromiseStore, slot: Slot, letter: u8) -> TowerVoteDecision {

@@ -59,7 +59,7 @@ fn forward(
                 for hint in watched.hints(event) {
                     let input = match hint {
                         Hint::Failover(input) => RoleInput::Failover(input),
-                        Hint::Event(event) => RoleInput::Event(event),
+                        Hint::Event(event) => RoleInput::Event(*event),
                     };
                     if role.send(input).is_err() {
                         return;

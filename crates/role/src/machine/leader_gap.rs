@@ -3,7 +3,10 @@
 //! the leader schedule leaves that much time.
 
 use {
-    super::{Machine, State, pursuit::Step},
+    super::{
+        Machine, State,
+        pursuit::{Step, Why},
+    },
     crate::event::{Effect, LeaderSchedule},
     std::time::Duration,
     tandem_types::Tick,
@@ -26,10 +29,13 @@ impl Machine {
         if now < *until && facts.builds_on > Some(self.chain.tip) {
             return;
         }
-        // An owner that does not beat, or whose cluster stands still, makes no block that waiting could save.
+        // Waiting saves no block of an owner that does not beat, that is unhealthy, or whose cluster stands still.
         let is_leading = self.chain.owner.is_some_and(|owner| owner.finalizes);
         let patience = GAP_WAIT_MAX.saturating_sub(now.since(pursuit.mark));
-        if is_leading && should_wait(self.chain.schedule, Duration::from_millis(pursuit.phases.read_ms), patience) {
+        if is_leading
+            && !matches!(pursuit.why, Why::Automatic(..))
+            && should_wait(self.chain.schedule, Duration::from_millis(pursuit.phases.read_ms), patience)
+        {
             *until = now + RECHECK_EVERY;
             return;
         }

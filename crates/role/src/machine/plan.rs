@@ -45,7 +45,7 @@ pub struct Recovery {
 
 impl Recovery {
     /// Whether the votes of a store that cannot be trusted may be forgotten, given that a person says `slot`. `Ok`: up to where there may have been any.
-    /// A tower's bind no more by then; votes bind in their slot for ever, and an owner before us may have cast them as far as the cluster had come.
+    /// A tower's bind no more by then; Alpenglow votes bind in their slot for ever, and an owner before us may have cast them as far as the cluster had come.
     pub fn accepts(&self, slot: Slot) -> Result<Slot, String> {
         if self.is_indispensable {
             return Err("the cluster makes no block final without this identity: it would wait for ever in the slots that are given up; say the last slot it has voted for \

@@ -46,7 +46,7 @@ impl Machine {
         }
     }
 
-    /// How long what nobody knows may bind a voter that has the chain's word alone: a tower's votes by their lockouts, votes in their own slots, which
+    /// How long what nobody knows may bind a voter that has the chain's word alone: a tower's votes by their lockouts, Alpenglow votes in their own slots, which
     /// are passed over anyway. Then it is a twin that is listened for.
     ///
     /// With a folder for a store gossip knows this node by the identity's own name from the start. Until others have told the two apart they send the owner's

@@ -73,6 +73,11 @@ impl Judge {
     /// A transaction of `sender` has made `after` of `before`. `keys`: as the product has them, where there is one identity.
     pub fn write(&mut self, sender: Sender, before: &Memory, after: &Memory, keys: Option<&Keys>) {
         let changed = |key: &str| revision(before, key) != revision(after, key);
+        // A release gives slots back in the transaction that ends the term, so the window is judged first.
+        for names in RECORDS.identities.iter().filter(|names| changed(&names.window)) {
+            self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
+            self.insist(watermark(after, names) >= watermark(before, names), Breach::WatermarkNotGrown);
+        }
         if RECORDS.identities.iter().any(|names| changed(&names.owner)) {
             self.write_owner(sender, before, after);
             keys.iter().for_each(|keys| self.look(after, keys));
@@ -88,10 +93,6 @@ impl Judge {
             let is_copy = RECORDS.towers().any(|other| value(before, other) == value(after, key));
             let last = last_vote(after, key);
             self.insist(last > newest || is_copy && last == newest, Breach::TowerNotGrown);
-        }
-        for names in RECORDS.identities.iter().filter(|names| changed(&names.window)) {
-            self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
-            self.insist(watermark(after, names) >= watermark(before, names), Breach::WatermarkNotGrown);
         }
     }
 

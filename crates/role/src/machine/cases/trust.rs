@@ -152,7 +152,7 @@ fn without_a_record_nobody_speaks_into_silence() {
     }
 }
 
-/// A tower's lockouts pass while blocks are made. Votes bind for ever, and the slots that the cluster waits in are those that may be taken.
+/// A tower's lockouts pass while blocks are made. Alpenglow votes bind for ever, and the slots that the cluster waits in are those that may be taken.
 #[test]
 fn a_cluster_that_waits_for_a_lost_record_gets_no_votes() {
     check(

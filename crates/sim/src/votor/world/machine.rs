@@ -20,10 +20,11 @@ impl World {
             }
             node.disk.floor = machine.floor_without_record();
         }
-        let root = node.disk.root.slot;
+        // The real store also reports the slots up to the root of the last write as closed.
+        let (root, floor) = (node.disk.root.slot.min(node.disk.closed), node.disk.floor.max(node.disk.closed));
         let votes = node.disk.record.get_or_insert_default().iter();
         let votes = votes.filter(|vote| vote.slot() >= root).copied().collect();
-        let record = Record { votes, floor: node.disk.floor };
+        let record = Record { votes, floor };
         node.is_active = true;
         self.tell(at, Event::Adopt(record));
     }
@@ -80,10 +81,10 @@ impl World {
             match effect {
                 Effect::Record { id, votes, root } => {
                     let node = &mut self.nodes[at];
-                    node.disk.closed = node.disk.closed.max(root);
                     for proposal in &votes {
                         self.judge.proposed(node.voter, *proposal, node.disk.closed);
                     }
+                    node.disk.closed = node.disk.closed.max(root);
                     if !node.is_active {
                         self.judge.fail("V2", format!("node {at} decides {votes:?} without a term"));
                     }

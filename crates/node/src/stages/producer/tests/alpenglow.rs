@@ -157,7 +157,7 @@ fn without_leave_nothing_is_claimed_and_nothing_made() {
     let mut case = new_case();
     case.ready(1, case.root());
     case.pass(case.slot_ms() * 2);
-    assert!(case.promise.is_empty() && case.is_quiet());
+    assert!(case.asks_for_no_claim() && case.is_quiet());
 }
 
 #[test]

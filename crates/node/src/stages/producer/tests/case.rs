@@ -106,10 +106,18 @@ impl Case {
         of_slot.into_iter().map(|(_, shred)| shred).collect()
     }
 
+    fn next_asked_slot(&self) -> Option<Slot> {
+        let asked = |input| if let PromiseInput::ClaimSlot(slot) = input { Some(slot) } else { None };
+        std::iter::from_fn(|| self.promise.pop()).find_map(asked)
+    }
+
+    pub(super) fn asks_for_no_claim(&self) -> bool {
+        self.next_asked_slot().is_none()
+    }
+
     /// Answers the claim that is out. The slot it was for.
     pub(super) fn claim(&mut self, granted: bool) -> Option<Slot> {
-        let asked = |input| if let PromiseInput::ClaimSlot(slot) = input { Some(slot) } else { None };
-        let slot = std::iter::from_fn(|| self.promise.pop()).find_map(asked)?;
+        let slot = self.next_asked_slot()?;
         let answer = match self.store.claim_leader_slot(slot) {
             Ok(claim) if granted => ProducerInput::SlotClaimed(claim),
             Ok(_) | Err(_) => ProducerInput::SlotRefused(slot),

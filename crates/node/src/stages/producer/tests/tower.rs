@@ -100,7 +100,7 @@ fn without_leave_nothing_is_claimed_and_nothing_made() {
     let mut case = new_case();
     case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     case.pass(case.slot_ms() * 2);
-    assert!(case.promise.is_empty() && case.told().is_empty() && case.sent.is_empty());
+    assert!(case.asks_for_no_claim() && case.told().is_empty() && case.sent.is_empty());
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn halting_now_ends_the_block_and_is_answered() {
     assert!(case.told().is_empty() && case.sent.is_empty());
     assert_eq!(case.claim(true), Some(2), "asked for before the halt");
     case.pass(case.slot_ms() * 3);
-    assert!(case.told().is_empty() && case.sent.is_empty() && case.promise.is_empty());
+    assert!(case.told().is_empty() && case.sent.is_empty() && case.asks_for_no_claim());
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn another_parent_restarts_the_block_with_the_same_transactions() {
     case.world.occupy(&mut case.stage, case.now);
     case.ready(4, case.root());
     assert_eq!(case.told(), ["begun 4 on 0"]);
-    assert!(case.promise.is_empty(), "the slot is claimed once");
+    assert!(case.asks_for_no_claim(), "the slot is claimed once");
     case.pass(case.slot_ms());
     assert_eq!(case.told(), ["frozen 4", "begun 5 on 4"]);
     let (bank, records) = case.made.remove(0);
@@ -136,7 +136,7 @@ fn without_the_gate_nothing_starts_early() {
     let mut case = case_without(ids.into_iter().filter(|id| release_gates().contains(id)).collect());
     let last = block_of(&after_first_window(&mut case));
     case.pass(case.slot_ms());
-    assert!(case.promise.is_empty() && case.is_quiet());
+    assert!(case.asks_for_no_claim() && case.is_quiet());
     case.ready(4, last);
     assert_eq!(case.claim(true), Some(4));
     assert_eq!((case.told(), case.world.count("leader_early_starts")), (vec!["begun 4 on 3".to_owned()], 0));
