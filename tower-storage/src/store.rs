@@ -130,6 +130,8 @@ struct Tenure {
     base: Tower,
     /// Under Alpenglow, once they were read.
     votes: Option<votes::Votes>,
+    /// The vote history as the claim has read it, until it is used.
+    history_at_claim: Option<protocol::HistoryView>,
     leader_slots: LeaderSlots,
 }
 
@@ -352,8 +354,16 @@ impl PromiseStore {
         };
         let StoreSnapshot { tower, window, votes, .. } = snapshot;
         let leader_slots = LeaderSlots::new(window.as_ref(), fence.term);
-        let tenure =
-            Tenure { held, owner, log, tower: tower.clone(), base: Tower::default(), votes: None, leader_slots };
+        let tenure = Tenure {
+            held,
+            owner,
+            log,
+            tower: tower.clone(),
+            base: Tower::default(),
+            votes: None,
+            history_at_claim: found.history,
+            leader_slots,
+        };
         let beater = Beater::of(&self.keys, &tenure);
         self.tenure = Ok(tenure);
         if let Some(tower) = &tower

@@ -83,6 +83,21 @@ fn a_vote_is_written_even_if_a_later_root_in_the_batch_has_passed_it() {
 }
 
 #[test]
+fn the_claim_brings_the_vote_history_unless_its_reply_is_lost() {
+    for (plan, needs_a_read) in [(vec![], false), (vec![Network::ReplyLost], true)] {
+        let kv = SharedKv::new();
+        let _sent = beginner(&kv, 1, 3).record_votes(decision(&[Skip { slot: 4 }], 3)).unwrap();
+        let mut next = open(&kv, 2);
+        let seen = next.read().unwrap();
+        kv.plan(&plan);
+        next.claim(crate::testing::request(&seen)).unwrap();
+        kv.always(Some(Network::Unavailable));
+        let expected = (!needs_a_read).then(|| vec![Skip { slot: 4 }]);
+        assert_eq!(next.open_history(0).ok().map(|recorded| recorded.votes), expected);
+    }
+}
+
+#[test]
 fn a_fenced_batch_yields_neither_a_vote_nor_a_claim() {
     let kv = SharedKv::new();
     let mut old = beginner(&kv, 1, 3);

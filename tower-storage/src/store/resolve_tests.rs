@@ -54,6 +54,7 @@ fn what_a_clone_of_this_process_wrote_is_not_ours() {
     clone.recall(&store.known());
     let Ok(tenure) = &store.tenure else { panic!("an owner") };
     clone.tenure = Ok(Tenure {
+        history_at_claim: None,
         leader_slots: tenure.leader_slots.clone(),
         held: tenure.held,
         owner: tenure.owner.clone(),

@@ -125,7 +125,12 @@ impl PromiseStore {
     }
 
     fn read_history(&mut self, held: &Held) -> Result<Option<Votes>, RecordError> {
-        let HistoryView { head, windows } = self.write(ReadHistory::new(&self.keys, &held.fence))?;
+        // Only the first read may use what the claim has read: this owner may have written since.
+        let view = match self.tenure_mut()?.history_at_claim.take() {
+            Some(view) => view,
+            None => self.write(ReadHistory::new(&self.keys, &held.fence))?,
+        };
+        let HistoryView { head, windows } = view;
         // What a person gave up here while another owner was at work: its record may know nothing of what was lost. The first write keeps it.
         Ok(head.map(|Versioned { value: HistoryHead { closed, newest, .. }, mod_revision }| {
             let (closed, newest) = (closed.max(self.accepted.unwrap_or(0)), newest.max(self.accepted));

@@ -4,6 +4,7 @@ use {
     super::{
         Fault, Fence, Held, Operation, Quarantine, Shape, StoreView, Succession, Versioned, claimed, get, get_all, raw,
         record, unchanged, view_of,
+        votes::{HistoryView, all_windows, votes_of},
     },
     crate::{
         agave_keys::instance_value,
@@ -62,6 +63,9 @@ pub struct Found {
     pub votes: Option<Versioned<HistoryHead>>,
     /// The tower in agave's key: what an agave node may have voted meanwhile.
     pub agave_tower: Option<Versioned<Vec<u8>>>,
+    /// The whole Alpenglow vote history, which saves the new owner a round trip. It is `None` if the claim's own reply
+    /// was lost or the history is damaged; a separate read then gets it, or reports the damage.
+    pub history: Option<HistoryView>,
 }
 
 #[derive(Clone, Debug)]
@@ -75,6 +79,8 @@ pub struct Claim {
     shape: Shape,
     /// Where in the reply its reads begin.
     reads_at: usize,
+    /// The prefix of the vote history's windows.
+    windows: String,
 }
 
 impl Claim {
@@ -126,7 +132,7 @@ impl Claim {
             then.extend(succession.writes(keys, &owner, &log));
         }
         let reads_at = then.len();
-        then.extend([get(keys.tower()), get(keys.window()), get(keys.votes())]);
+        then.extend([get(keys.tower()), get(keys.window()), get(keys.votes()), all_windows(keys)]);
         if let Some(agave) = keys.agave() {
             // From here on no agave node can store a tower, and without storing it it sends no vote.
             then.push(Op::Put { key: agave.instance.clone(), value: instance_value(&instance) });
@@ -137,7 +143,17 @@ impl Claim {
         }
         let account = request.succession.as_ref().map(|succession| succession.record(&owner));
         let txn = Txn { compares, then, otherwise: get_all(keys) };
-        Self { txn, term, instance, owner, account, log, shape: Shape::of(keys), reads_at }
+        Self {
+            txn,
+            term,
+            instance,
+            owner,
+            account,
+            log,
+            shape: Shape::of(keys),
+            reads_at,
+            windows: keys.vote_windows(),
+        }
     }
 
     /// The term this claim is for.
@@ -181,8 +197,8 @@ impl Operation for Claim {
     fn interpret(&self, reply: &TxnReply) -> Result<ClaimOutcome, Fault> {
         if reply.succeeded {
             let reads = reply.reads.get(self.reads_at..).unwrap_or_default();
-            let [tower, window, votes, rest @ ..] = reads else {
-                return Err(Quarantine::MalformedReply("a claim reads the tower, the window and the ballots").into());
+            let [tower, window, votes, windows, rest @ ..] = reads else {
+                return Err(Quarantine::MalformedReply("a claim reads the tower, the window and the votes").into());
             };
             let agave_tower = match rest {
                 [_, tower, ..] if self.shape.mirrored => raw(tower)?,
@@ -193,7 +209,8 @@ impl Operation for Claim {
             };
             let tower = raw(tower)?;
             let window = record(window)?;
-            let found = Found { tower, window, votes: record(votes)?, agave_tower };
+            let history = votes_of(&self.windows, votes, windows).ok();
+            let found = Found { tower, window, votes: record(votes)?, agave_tower, history };
             return Ok(self.claimed(reply.revision, found));
         }
         let view = view_of(self.shape, reply)?;
@@ -207,7 +224,8 @@ impl Operation for Claim {
             {
                 let owner_revision = owner.mod_revision;
                 let agave_tower = view.agave.and_then(|agave| agave.tower);
-                let found = Found { tower: view.tower, window: view.window, votes: view.votes, agave_tower };
+                let found =
+                    Found { tower: view.tower, window: view.window, votes: view.votes, agave_tower, history: None };
                 Ok(self.claimed(owner_revision, found))
             }
             Some(_) | None => Ok(ClaimOutcome::Refused(Box::new(view))),

@@ -64,11 +64,11 @@ impl InspectHistory {
 }
 
 /// One more than there may be, so that one too many is seen.
-fn all_windows(keys: &Keys) -> Op {
+pub(super) fn all_windows(keys: &Keys) -> Op {
     Op::GetPrefix { prefix: keys.vote_windows(), limit: WINDOWS_MAX as u32 + 1 }
 }
 
-fn votes_of(prefix: &str, head: &[KeyValue], windows: &[KeyValue]) -> Result<HistoryView, Fault> {
+pub(super) fn votes_of(prefix: &str, head: &[KeyValue], windows: &[KeyValue]) -> Result<HistoryView, Fault> {
     if windows.len() > WINDOWS_MAX {
         return Err(Quarantine::MalformedReply("there are more windows of votes than any owner writes").into());
     }

@@ -476,7 +476,8 @@ impl Machine {
         let State::Standby(Some(pursuit)) = &mut self.state else { return };
         let Step::WritingIntent { facts, owner_changed } = &pursuit.step else { return };
         let until = now + self.config.intent_deadline;
-        let poll_at = now + self.config.release_poll;
+        // The watch reports a release. A poll that is in flight then delays the claim, so a slow store gets fewer.
+        let poll_at = now + self.config.release_poll + 4 * self.store_latency;
         let owner_changed = *owner_changed;
         pursuit.step = Step::Waiting { until, poll_at, reading: None, facts: facts.clone() };
         if owner_changed {

@@ -258,6 +258,7 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         tower: tenure.tower.clone(),
         base: tenure.base.clone(),
         votes: tenure.votes.clone(),
+        history_at_claim: tenure.history_at_claim.clone(),
         leader_slots: tenure.leader_slots.clone(),
     });
     PromiseStore {
@@ -287,7 +288,7 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
 fn digest(store: &PromiseStore, unused: Option<&LeaderSlotClaim>) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&store.known().encode(), store.instance, unused.map(LeaderSlotClaim::slot)).hash(&mut hasher);
-    if let Ok(Tenure { held, owner, log, tower, base, votes, leader_slots }) = &store.tenure {
+    if let Ok(Tenure { held, owner, log, tower, base, votes, history_at_claim: _, leader_slots }) = &store.tenure {
         (
             format!("{held:?}{owner:?}{log:?}{base:?}{votes:?}{leader_slots:?}"),
             tower.as_ref().map(|tower| tower.bytes()),
