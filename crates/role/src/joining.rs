@@ -16,7 +16,7 @@
 
 use {
     std::{collections::VecDeque, time::Duration},
-    tandem_types::{Slot, Tick},
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
 
 /// What does not change while the node runs.
@@ -72,6 +72,8 @@ pub struct Sight {
     pub others_asked: bool,
     /// Voters with the stake for it have certified something, and be it that a slot is skipped: then the cluster has begun.
     pub has_certificate: bool,
+    /// Is true if the cluster votes by Alpenglow.
+    pub under_alpenglow: bool,
     /// This node's vote account holds a third of the stake or more: without it nothing can be confirmed.
     pub holds_third: bool,
 }
@@ -307,7 +309,11 @@ impl Joining {
     /// Whether the cluster has yet to make its first block final, and nobody can have voted for this identity before. Then all its voters are waited for,
     /// however little each of them has.
     fn begins(&self, now: Tick, news: News) -> bool {
-        let Sight { root, confirmed, others_asked, has_certificate, .. } = self.seen;
+        let Sight { tip, root, confirmed, others_asked, has_certificate, under_alpenglow, .. } = self.seen;
+        // After the first leader window, a leader needs certificates to complete a block. Such a block proves that
+        // somebody has voted, even if no footer carries the certificates yet.
+        let first_window_end = self.start.cluster.first().saturating_add(1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
+        let has_certificate = has_certificate || (under_alpenglow && tip > first_window_end);
         let is_quiet = self.moved_at.is_none_or(|at| now.since(at) >= QUIET_FOR);
         let has_none = match news {
             News::None => false,

@@ -262,13 +262,12 @@ impl World {
         let status = match &self.alpenglow {
             None => {
                 let is_heard = life.sight.others(&self.chain) > 0;
-                life.sight.status(tick, &self.chain, adopted, owner, (is_heard, is_heard))
+                life.sight.status(tick, &self.chain, adopted, owner, (is_heard, is_heard), false)
             }
             Some(cluster) => {
                 let is_answered = life.asks_since.is_some_and(|since| now - since >= SECOND);
-                let status = life.sight.status(tick, &self.chain, adopted, owner, (!is_cut, is_answered));
+                let status = life.sight.status(tick, &self.chain, adopted, owner, (!is_cut, is_answered), true);
                 ChainStatus {
-                    under_alpenglow: true,
                     is_indispensable: self.profile.weight == Weight::Needed,
                     own_vote_on_chain: cluster.own_paid(status.tip),
                     ..status

@@ -90,6 +90,7 @@ impl Sight {
         adopted_vote: Option<BlockKey>,
         owner: Option<OwnerSign>,
         (has_peers, others_asked): (bool, bool),
+        under_alpenglow: bool,
     ) -> ChainStatus {
         let (tip, others) = (self.tip(chain), self.others(chain));
         let judgement = self.joining.look(
@@ -104,6 +105,7 @@ impl Sight {
                 has_peers,
                 others_asked,
                 has_certificate: self.has_certificate,
+                under_alpenglow,
                 holds_third: chain.needs_us(),
             },
         );
@@ -115,7 +117,7 @@ impl Sight {
             is_deaf: judgement.is_deaf,
             begins: judgement.begins,
             arrives: judgement.arrives,
-            under_alpenglow: false,
+            under_alpenglow,
             is_indispensable: false,
             root_advancing: judgement.root_advancing,
             stands_still: judgement.stands_still,

@@ -125,6 +125,8 @@ fn what_was_found_stays_mended() {
     for seed in [6_109, 7_939, 10_931, 20_201, 23_257, 23_889, 26_377, 40_812, 42_196, 48_548, 54_839] {
         assert_eq!(run_seed(seed).violation.as_ref().map(|found| format!("{found:?}")), None, "seed {seed}");
     }
+    // Both machines and etcd are lost just after the cluster has finalized its first blocks.
+    assert_eq!(run_alpenglow_seed(22_155).violation.as_ref().map(|found| format!("{found:?}")), None);
 }
 
 #[test]

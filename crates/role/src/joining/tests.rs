@@ -46,6 +46,7 @@ pub(super) fn check(start: &str, lines: &str) {
                 },
                 None if word == "peers" => sight.has_peers = true,
                 None if word == "third" => sight.holds_third = true,
+                None if word == "alpenglow" => sight.under_alpenglow = true,
                 None if word == "asked" => sight.others_asked = true,
                 None if word == "certified" => sight.has_certificate = true,
                 None => panic!("unknown word `{word}`"),
@@ -156,6 +157,13 @@ fn silence_is_not_slot_zero() {
          8350  certified        => unknown, silent, needed
          8360  root=1           => unknown, silent, final moves, needed",
     );
+}
+
+#[test]
+fn a_block_after_the_first_leader_window_proves_that_alpenglow_votes_were_cast() {
+    for (facts, begins) in [("alpenglow tip=3", "begins, "), ("alpenglow tip=4", ""), ("tip=4", "begins, ")] {
+        check("joins", &format!("0 third peers asked {facts} => unknown\n 6000 => unknown, silent, {begins}needed"));
+    }
 }
 
 #[test]

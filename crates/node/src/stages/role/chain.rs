@@ -70,6 +70,7 @@ impl ChainWatch {
             // Whoever waits for the same restart answers no questions, and cannot have gone on.
             others_asked: awaits_others || views.others_asked.load(Relaxed),
             has_certificate: views.has_certificate.load(Relaxed),
+            under_alpenglow: bank.is_alpenglow(),
             has_peers: !views.peers.load().is_empty(),
             holds_third: holds(1, 3),
         };
