@@ -91,7 +91,11 @@ pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) 
     match plan {
         Genesis::Usual | Genesis::Weighty | Genesis::Rotating | Genesis::Alpenglow | Genesis::WeightyAlpenglow => {}
         Genesis::FastSlots => _ = command.args(FAST_SLOTS_FLAGS),
-        Genesis::FastSlotsOfAgave44 => _ = command.args(FAST_SLOTS_FLAGS).args(["--agave-release", "4.4"]),
+        Genesis::FastSlotsOfAgave44 => {
+            // Agave 4.4 has a placeholder for this gate, and earlier versions cannot replay the blocks that it allows.
+            let fast_handover = agave_feature_set::alpenglow_fast_leader_handover::id().to_string();
+            command.args(FAST_SLOTS_FLAGS).args(["--agave-release", "4.4", "--deactivate-feature", &fast_handover]);
+        }
         Genesis::ShortAlpenglow => _ = command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string()),
         Genesis::SmallVoter | Genesis::SmallVoterAlpenglow => {
             command.arg("--bootstrap-validator");
