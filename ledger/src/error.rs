@@ -2,6 +2,7 @@
 
 use {
     std::{io, path::PathBuf},
+    tandem_env::DiskError,
     tandem_types::Slot,
 };
 
@@ -24,6 +25,8 @@ pub enum LedgerError {
         #[source]
         source: io::Error,
     },
+    #[error(transparent)]
+    Disk(#[from] DiskError),
     /// Two versions of one block are what slashing is about.
     #[error("slot {slot} already has {what} in this ledger; another version of our block for it must not be made")]
     OwnSlotTaken { slot: Slot, what: &'static str },

@@ -19,6 +19,15 @@ pub struct Inspection {
     pub shreds: BTreeMap<Source, u32>,
     /// Indices of shreds that are not what was written. They count as missing.
     pub damaged: Vec<u32>,
+    /// Is true if the slot is rooted and its file does not hold the whole block.
+    pub is_incomplete_root: bool,
+}
+
+impl Inspection {
+    /// Returns whether the file has lost shreds that cannot be explained by shreds that never arrived.
+    pub fn is_damaged(&self) -> bool {
+        !self.damaged.is_empty() || self.is_incomplete_root
+    }
 }
 
 impl LedgerReader {
@@ -40,6 +49,9 @@ impl LedgerReader {
             Ok(file.metadata()?.len())
         };
         let bytes = read().map_err(LedgerError::io("reading", &path))?;
-        Ok(Some(Inspection { path, bytes, shreds, damaged }))
+        // The root that a snapshot brought was never replayed, so the ledger need not have its block.
+        let is_replayed_root = self.is_root(slot) && self.bank_hash(slot).is_some();
+        let is_incomplete_root = is_replayed_root && !self.is_complete(slot);
+        Ok(Some(Inspection { path, bytes, shreds, damaged, is_incomplete_root }))
     }
 }

@@ -1,7 +1,8 @@
 //! Facts about slots that do not follow from their shreds: roots, dead slots, bank hashes, block times, our own slots.
 //!
 //! A file that is only appended to, fixed-size records with checksums. Half a record at its end (a process killed while
-//! writing) is cut off at opening, a damaged one is passed over. It is written anew when most of it is out of date.
+//! writing) is cut off at opening. A damaged record is reported and skipped, and a commit file beside the journal shows
+//! when records are missing at its end. The journal is compacted when most of it is out of date.
 
 use {
     crate::{checksum::checksum, error::LedgerError},
@@ -11,6 +12,7 @@ use {
         io::Write,
         path::{Path, PathBuf},
     },
+    tandem_env::{CommitFile, LogEnd, LogId},
     tandem_types::{Hash, Slot, UnixTimestamp},
 };
 
@@ -115,36 +117,72 @@ impl Facts {
     }
 }
 
-pub struct Journal {
-    path: PathBuf,
-    file: File,
+/// Records of the journal that were committed and cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{} is damaged at byte {at}: {records} records are unreadable or missing", path.display())]
+pub struct JournalDamage {
+    pub path: PathBuf,
+    /// The position of the first such record.
+    pub at: u64,
+    pub records: u64,
+}
+
+/// What a journal file holds.
+pub struct Contents {
+    pub facts: Facts,
+    pub damage: Option<JournalDamage>,
+    /// Counts the records up to the last one that is valid or was committed. The rest is an interrupted write.
     records: usize,
 }
 
-impl Journal {
-    /// Opens or makes `path`; returns what it says, and how many records did not hold.
-    pub fn open(path: PathBuf) -> Result<(Self, Facts, usize), LedgerError> {
-        let bytes = match fs::read(&path) {
+impl Contents {
+    /// Reads the journal without changing it. A missing file counts as empty.
+    pub fn read(path: &Path) -> Result<Self, LedgerError> {
+        let bytes = match fs::read(path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(LedgerError::io("reading", path)(error)),
         };
+        let present = bytes.len() / RECORD_BYTES;
+        // Without a commit file, as earlier versions wrote the journal, every complete record counts as committed.
+        let committed = CommitFile::required_end(&commit_path(path), LOG_ID)?;
+        let committed = committed.map_or(present, |end| end.at as usize / RECORD_BYTES);
+        let decoded = || bytes.chunks_exact(RECORD_BYTES).map(decode);
+        let records = decoded().rposition(|fact| fact.is_some()).map_or(0, |last| last + 1).max(committed.min(present));
         let mut facts = Facts::default();
-        let mut lost = 0;
-        for record in bytes.chunks(RECORD_BYTES) {
-            match decode(record) {
+        let (mut first_lost, mut lost) = (present, committed.saturating_sub(present));
+        for (number, fact) in decoded().take(records).enumerate() {
+            match fact {
                 Some(fact) => facts.apply(fact),
-                None => lost += 1,
+                None => (first_lost, lost) = (first_lost.min(number), lost + 1),
             }
         }
+        let at = (first_lost * RECORD_BYTES) as u64;
+        let damage = (lost > 0).then(|| JournalDamage { path: path.to_owned(), at, records: lost as u64 });
+        Ok(Self { facts, damage, records })
+    }
+}
+
+pub struct Journal {
+    path: PathBuf,
+    file: File,
+    commit_file: CommitFile,
+    records: usize,
+}
+
+impl Journal {
+    /// Opens or creates `path`, and returns its facts and its damage. Damaged records stay in the file.
+    pub fn open(path: PathBuf) -> Result<(Self, Facts, Option<JournalDamage>), LedgerError> {
+        let Contents { facts, damage, records } = Contents::read(&path)?;
         let file = append_to(&path)?;
-        let records = bytes.len() / RECORD_BYTES;
-        if !bytes.len().is_multiple_of(RECORD_BYTES) {
-            file.set_len((records * RECORD_BYTES) as u64).map_err(LedgerError::io("truncating", &path))?;
+        let end = end_of(records);
+        file.set_len(end.at).and_then(|()| file.sync_data()).map_err(LedgerError::io("truncating", &path))?;
+        let commit_file = CommitFile::create(&commit_path(&path), LOG_ID, end)?;
+        let mut journal = Self { path, file, commit_file, records };
+        if damage.is_none() {
+            journal.shrink(&facts)?;
         }
-        let mut journal = Self { path, file, records };
-        journal.shrink(&facts)?;
-        Ok((journal, facts, lost))
+        Ok((journal, facts, damage))
     }
 
     /// Appends and applies. A killed process keeps what was appended; a lost machine only what was synced.
@@ -152,6 +190,7 @@ impl Journal {
         self.file.write_all(&encode(fact)).map_err(LedgerError::io("appending to", &self.path))?;
         self.records += 1;
         facts.apply(fact);
+        self.commit_file.set_written(end_of(self.records))?;
         if matches!(fact, Fact::PurgedBelow(_)) {
             self.shrink(facts)?;
         }
@@ -159,7 +198,8 @@ impl Journal {
     }
 
     pub fn sync(&self) -> Result<(), LedgerError> {
-        self.file.sync_data().map_err(LedgerError::io("syncing", &self.path))
+        self.file.sync_data().map_err(LedgerError::io("syncing", &self.path))?;
+        Ok(self.commit_file.set_synced(end_of(self.records))?)
     }
 
     fn shrink(&mut self, facts: &Facts) -> Result<(), LedgerError> {
@@ -167,6 +207,9 @@ impl Journal {
         if self.records < live.saturating_mul(2).saturating_add(RECORDS_SPARE) {
             return Ok(());
         }
+        // The commit file must hold for the old journal and for the shorter new one, whichever a crash leaves.
+        self.commit_file.set_written(end_of(0))?;
+        self.commit_file.set_synced(end_of(0))?;
         let fresh = self.path.with_extension("new");
         let bytes: Vec<u8> = facts.iter().flat_map(encode).collect();
         let write = || {
@@ -179,8 +222,17 @@ impl Journal {
         sync_folder_of(&self.path)?;
         self.file = append_to(&self.path)?;
         self.records = live;
-        Ok(())
+        self.commit_file.set_written(end_of(live))?;
+        Ok(self.commit_file.set_synced(end_of(live))?)
     }
+}
+
+fn end_of(records: usize) -> LogEnd {
+    LogEnd { segment: 0, at: (records * RECORD_BYTES) as u64 }
+}
+
+fn commit_path(journal: &Path) -> PathBuf {
+    journal.with_extension("committed")
 }
 
 /// Makes the names in the folder durable.
@@ -240,106 +292,12 @@ fn decode(record: &[u8]) -> Option<Fact> {
     }
 }
 
+pub const FILE_NAME: &str = "facts";
+const LOG_ID: LogId = *b"ledger facts v1 ";
 /// crc 4, kind 1, slot 8, value 32.
 const RECORD_BYTES: usize = 45;
 /// Out-of-date records that are not worth a rewrite: 190 KB.
 const RECORDS_SPARE: usize = 4096;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn all() -> Vec<Fact> {
-        let hash = Hash::new_from_array([3; 32]);
-        vec![
-            Fact::Root(5),
-            Fact::Root(6),
-            Fact::Dead(7),
-            Fact::BankHash(6, hash),
-            Fact::BlockTime(6, -5),
-            Fact::BlockHeight(6, 4),
-            Fact::Own(8),
-            Fact::Dead(9),
-            Fact::BankHash(9, hash),
-            Fact::Forgotten(9),
-            Fact::Own(10),
-            Fact::Root(10),
-            Fact::Abandoned(10),
-        ]
-    }
-
-    #[test]
-    fn what_was_added_is_there_again() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("facts");
-        let (mut journal, mut facts, _) = Journal::open(path.clone()).unwrap();
-        for fact in all() {
-            journal.add(&mut facts, fact).unwrap();
-        }
-        assert_eq!(facts.root(), 6);
-        assert_eq!((&facts.dead, &facts.own), (&BTreeSet::from([7]), &BTreeSet::from([8])));
-        let (_, again, lost) = Journal::open(path).unwrap();
-        assert_eq!((again, lost), (facts, 0));
-    }
-
-    #[test]
-    fn of_dead_and_executed_the_later_word_counts_after_a_restart_too() {
-        let hash = Hash::new_from_array([1; 32]);
-        for (facts_in_order, is_dead) in
-            [([Fact::Dead(7), Fact::BankHash(7, hash)], false), ([Fact::BankHash(7, hash), Fact::Dead(7)], true)]
-        {
-            let mut facts = Facts::default();
-            facts_in_order.into_iter().for_each(|fact| facts.apply(fact));
-            assert_eq!(facts.dead.contains(&7), is_dead);
-            let mut written_anew = Facts::default();
-            facts.iter().for_each(|fact| written_anew.apply(fact));
-            assert_eq!(written_anew, facts);
-        }
-    }
-
-    #[test]
-    fn a_torn_end_is_cut_off_and_written_over() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("facts");
-        let bytes: Vec<u8> = all().into_iter().flat_map(encode).collect();
-        for keep in 0..=bytes.len() {
-            fs::write(&path, &bytes[..keep]).unwrap();
-            let (mut journal, mut facts, lost) = Journal::open(path.clone()).unwrap();
-            assert_eq!(lost, usize::from(keep % RECORD_BYTES > 0));
-            journal.add(&mut facts, Fact::Root(100)).unwrap();
-            let (_, again, lost) = Journal::open(path.clone()).unwrap();
-            assert_eq!((again, lost), (facts, 0));
-        }
-    }
-
-    #[test]
-    fn a_damaged_record_costs_only_itself() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("facts");
-        let mut bytes: Vec<u8> = all().into_iter().flat_map(encode).collect();
-        bytes[2 * RECORD_BYTES + 20] ^= 1;
-        fs::write(&path, &bytes).unwrap();
-        let (_, facts, lost) = Journal::open(path).unwrap();
-        assert_eq!(lost, 1);
-        assert!(facts.dead.is_empty(), "the damaged one said that 7 is dead");
-        assert_eq!((facts.root(), facts.own), (6, BTreeSet::from([8])));
-    }
-
-    #[test]
-    fn purging_keeps_the_root_and_shrinks_the_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("facts");
-        let (mut journal, mut facts, _) = Journal::open(path.clone()).unwrap();
-        journal.add(&mut facts, Fact::Own(3)).unwrap();
-        journal.add(&mut facts, Fact::Own(7000)).unwrap();
-        for slot in 0..6000 {
-            journal.add(&mut facts, Fact::Root(slot)).unwrap();
-        }
-        journal.add(&mut facts, Fact::PurgedBelow(7000)).unwrap();
-        assert_eq!(facts.roots, BTreeSet::from([5999]));
-        assert_eq!(facts.own, BTreeSet::from([7000]));
-        assert!(fs::metadata(&path).unwrap().len() < 1000);
-        let (_, again, _) = Journal::open(path).unwrap();
-        assert_eq!(again, facts);
-    }
-}
+mod tests;

@@ -1,6 +1,6 @@
 //! The one writer: inserts shreds, records facts about slots, purges.
 
-mod folder;
+pub(crate) mod folder;
 mod purge;
 mod strict;
 
@@ -8,7 +8,7 @@ use {
     crate::{
         error::LedgerError,
         insert::SlotInsert,
-        journal::{Fact, Journal, sync_folder_of},
+        journal::{self, Fact, Journal, sync_folder_of},
         limit::Kept,
         options::Options,
         reader::LedgerReader,
@@ -29,7 +29,7 @@ use {
     },
     tandem_shred::{CODE_PAYLOAD_BYTES, DATA_PAYLOAD_BYTES, Shred},
     tandem_types::{Hash, Slot, UnixMillis},
-    tracing::warn,
+    tracing::error,
 };
 
 pub struct Ledger {
@@ -62,19 +62,12 @@ impl Ledger {
         fs::create_dir_all(&slots_dir).map_err(LedgerError::io("creating", &slots_dir))?;
         let lock = lock_folder(dir)?;
         check_format(dir)?;
-        let (journal, facts, lost) = Journal::open(dir.join("facts"))?;
-        if lost > 0 {
-            warn!(dir = %dir.display(), lost, "records of the facts file did not hold; one at its end is what a killed process leaves");
+        let (journal, facts, damage) = Journal::open(dir.join(journal::FILE_NAME))?;
+        if let Some(damage) = damage {
+            error!("{damage}; check the disk. The node goes on, but JSON-RPC may leave out some blocks");
         }
-        let slots = slot_file::list(&slots_dir)?;
         let root = facts.root();
-        let shared = Arc::new(Shared::new(slots_dir, slots, facts));
-        for slot in shared.slots_in(root..) {
-            let state = shared.load(slot)?;
-            if let Some(cell) = shared.cell(slot) {
-                *cell.write() = Some(state);
-            }
-        }
+        let shared = Arc::new(Shared::open(slots_dir, facts)?);
         let reader = LedgerReader::new(shared.clone());
         let kept = options.limit.map(|limit| Kept::of(limit, &shared.dir, shared.slots_in(..=root)));
         let ledger = Ledger {

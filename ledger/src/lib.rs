@@ -18,6 +18,7 @@ mod journal;
 mod ledger;
 mod limit;
 mod options;
+mod read_only;
 mod reader;
 mod report;
 mod shared;
@@ -34,8 +35,10 @@ mod update_parent;
 pub use {
     error::LedgerError,
     inspect::Inspection,
+    journal::JournalDamage,
     ledger::Ledger,
     options::{Limit, Options},
+    read_only::ReadOnlyLedger,
     reader::LedgerReader,
     report::{ConflictKind, DuplicateEvidence, InsertReport, Progress, Rejection},
     source::Source,

@@ -57,7 +57,21 @@ impl Cell {
 }
 
 impl Shared {
-    pub fn new(dir: PathBuf, slots: Vec<Slot>, facts: Facts) -> Self {
+    /// Lists the slot files in `dir`, and loads the slots from the root on.
+    pub fn open(dir: PathBuf, facts: Facts) -> Result<Self, LedgerError> {
+        let slots = if dir.exists() { slot_file::list(&dir)? } else { Vec::new() };
+        let root = facts.root();
+        let shared = Self::new(dir, slots, facts);
+        for slot in shared.slots_in(root..) {
+            let state = shared.load(slot)?;
+            if let Some(cell) = shared.cell(slot) {
+                *cell.write() = Some(state);
+            }
+        }
+        Ok(shared)
+    }
+
+    fn new(dir: PathBuf, slots: Vec<Slot>, facts: Facts) -> Self {
         let cell = |slot| (slot, Arc::new(Cell { state: RwLock::new(None) }));
         Self {
             dir,

@@ -11,6 +11,7 @@ use {
     tandem_types::{BlockId, Hash, Slot, UnixMillis},
 };
 
+mod damage;
 mod losses;
 mod sets;
 mod strict;

@@ -6,6 +6,8 @@
 mod alone;
 #[path = "refusals/alpenglow.rs"]
 mod alpenglow;
+#[path = "refusals/damage.rs"]
+mod damage;
 #[path = "refusals/far_vote.rs"]
 mod far_vote;
 #[path = "refusals/files.rs"]

@@ -9,16 +9,17 @@
 //!   image:  the index itself, written now and then: a start reads it, and the log since
 //! ```
 //! Kill the process at any write, or cut the power: what was committed before the last sync is there afterwards, in whole batches.
+//! The file `committed` records how far the log was written, so that damage is never taken for a crash.
 //!
 //! Why not a database: docs/decisions/accounts-store.md.
 
-mod damage;
 mod error;
 mod image;
 mod index;
 mod open;
 mod progress;
 mod record;
+mod recovery;
 mod segment;
 mod sweep;
 #[cfg(test)]
@@ -43,7 +44,7 @@ use {
         path::PathBuf,
         sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak},
     },
-    tandem_env::FolderLock,
+    tandem_env::{CommitFile, FolderLock},
     tandem_types::{Pubkey, Slot},
     walk::Replaced,
 };
@@ -51,6 +52,10 @@ use {
 pub struct DiskStore {
     folder: PathBuf,
     _lock: FolderLock,
+    access: Access,
+    /// This is set once the folder's index checkpoint belongs to this store, and never in a read-only store.
+    commit_file: OnceLock<CommitFile>,
+    uncommitted_bytes: u64,
     index: Arc<Index>,
     segments: RwLock<BTreeMap<u32, Arc<Segment>>>,
     owners: Owners,
@@ -59,6 +64,12 @@ pub struct DiskStore {
     writer: Mutex<Writer>,
     /// The first thing that went wrong while reading: what was computed since may be wrong too.
     broken: OnceLock<StoreError>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Access {
+    ReadOnly,
+    ReadWrite,
 }
 
 /// How a store behaves.
@@ -156,6 +167,7 @@ impl DiskStore {
 
     /// Adds a batch, nothing of which is later than `slot`, to the end of the log. A failure leaves the log as it was.
     fn append(&self, writer: &mut Writer, buffer: &[u8], slot: Slot) -> Result<(u32, u64), StoreError> {
+        self.ensure_writable()?;
         let bytes = buffer.len() as u64;
         if writer.end > 0 && writer.end + bytes > self.segment_bytes(&writer.usage) {
             let next = Arc::new(Segment::create(&self.folder, writer.tail.number + 1)?);
@@ -175,7 +187,18 @@ impl DiskStore {
         writer.end += bytes;
         writer.since_image += bytes;
         writer.usage.entry(segment).or_default().total = writer.end;
+        if let Some(Err(error)) = self.commit_file.get().map(|file| file.set_written(writer.log_end())) {
+            // The batch is in the log, and an older position in the commit file is still true.
+            tracing::warn!("{error}");
+        }
         Ok((segment, begin))
+    }
+
+    fn ensure_writable(&self) -> Result<(), StoreError> {
+        match self.access {
+            Access::ReadWrite => Ok(()),
+            Access::ReadOnly => Err(StoreError::ReadOnly { folder: self.folder.clone() }),
+        }
     }
 
     /// Makes the index name a record instead of the one before it.
@@ -215,8 +238,13 @@ impl DiskStore {
         }
         for place in self.index.candidates(self.index.hashed(&head.key)).iter() {
             let segment = self.segment(place).ok_or_else(|| self.missing(place))?;
-            let found = segment.head(place)?;
-            if found.key == head.key && found.is_note() == head.is_note() {
+            let is_same = |found: &Head| found.key == head.key && found.is_note() == head.is_note();
+            // The header alone has no checksum. If it differs from the new one, the whole record is read and verified.
+            let found = match segment.head(place)? {
+                found if is_same(&found) && found.owner == head.owner => Some(found),
+                _ => segment.read(place, is_same)?.map(|(found, _)| found),
+            };
+            if let Some(found) = found {
                 return Ok(Some((place, found.owner)));
             }
         }
@@ -257,7 +285,7 @@ impl DiskStore {
     }
 
     fn missing(&self, place: Place) -> StoreError {
-        StoreError::damaged(&self.folder, place.at_bytes(), Damage::Missing)
+        StoreError::damaged(&Segment::path(&self.folder, place.segment), place.at_bytes(), Damage::Missing)
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
@@ -325,6 +353,10 @@ impl RootedStore for DiskStore {
 
     fn is_durable(&self) -> bool {
         true
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
+        self.sync_log().map(drop)
     }
 
     fn tend(&self) -> Result<(), StoreError> {

@@ -28,6 +28,11 @@ pub trait RootedStore: Send + Sync {
     /// Whether the next process finds it again.
     fn is_durable(&self) -> bool;
 
+    /// Makes every commit so far survive a power cut.
+    fn sync(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// Makes it durable and gives space back. May take long: for a thread of its own, every few seconds.
     fn tend(&self) -> Result<(), StoreError> {
         Ok(())

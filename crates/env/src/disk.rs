@@ -57,7 +57,7 @@ pub fn sync_folder(folder: &Path) -> Result<(), DiskError> {
 /// it ends.
 #[derive(Debug)]
 pub struct FolderLock {
-    _file: File,
+    _file: Option<File>,
     folder: PathBuf,
 }
 
@@ -77,15 +77,7 @@ impl FolderLock {
             .truncate(false)
             .open(&path)
             .map_err(doing("opening"))?;
-        match file.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                let mut holder = String::new();
-                let _unknown_holder = file.read_to_string(&mut holder);
-                return Err(DiskError::Locked { folder: folder.to_owned(), holder: holder.trim().parse().ok() });
-            }
-            Err(TryLockError::Error(source)) => return Err(doing("locking")(source)),
-        }
+        explain_lock(file.try_lock(), &file, folder)?;
         // Who holds it, for the error of the one who does not get it. The lock itself is the kernel's.
         let note = |file: &mut File| {
             file.set_len(0)?;
@@ -93,12 +85,37 @@ impl FolderLock {
             writeln!(file, "{}", process::id())
         };
         note(&mut file).map_err(doing("writing"))?;
+        Ok(Self { _file: Some(file), folder: folder.to_owned() })
+    }
+
+    /// Keeps writers out, and creates or changes nothing. A folder without a lock file has no writer to wait for.
+    pub fn acquire_shared(folder: &Path) -> Result<Self, DiskError> {
+        let path = folder.join(LOCK_NAME);
+        let file = match File::open(&path) {
+            Ok(file) => explain_lock(file.try_lock_shared(), &file, folder).map(|()| Some(file))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(source) => return Err(DiskError::Io { action: "opening", path, source }),
+        };
         Ok(Self { _file: file, folder: folder.to_owned() })
     }
 
     pub fn folder(&self) -> &Path {
         &self.folder
     }
+}
+
+/// Turns a failed attempt to lock into an error that names the holder.
+fn explain_lock(attempt: Result<(), TryLockError>, mut file: &File, folder: &Path) -> Result<(), DiskError> {
+    attempt.map_err(|error| match error {
+        TryLockError::WouldBlock => {
+            let mut holder = String::new();
+            let _unknown_holder = file.read_to_string(&mut holder);
+            // A reader does not write its pid, so the file may name a writer that has exited.
+            let holder = holder.trim().parse().ok().filter(|pid| Path::new(&format!("/proc/{pid}")).exists());
+            DiskError::Locked { folder: folder.to_owned(), holder }
+        }
+        TryLockError::Error(source) => DiskError::Io { action: "locking", path: folder.join(LOCK_NAME), source },
+    })
 }
 
 fn parent(path: &Path) -> PathBuf {

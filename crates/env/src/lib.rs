@@ -3,6 +3,7 @@
 //! Read first: `doorbell.rs`, `link.rs`.
 
 mod clock;
+mod commit_file;
 mod disk;
 mod doorbell;
 mod entropy;
@@ -13,6 +14,7 @@ mod pulse;
 
 pub use {
     clock::{MonotonicClock, unix_nanos, wall_clock},
+    commit_file::{CommitFile, LogEnd, LogId},
     disk::{DiskError, FolderLock, disk_remedy, is_disk_full, sync_folder, write_durably},
     doorbell::Doorbell,
     entropy::{random_instance_id, random_seed},

@@ -17,20 +17,25 @@ pub struct Checked {
     pub lamports: u64,
     /// Checksum of the lattice hash.
     pub lattice: Hash,
+    /// The size of a write that a crash interrupted. The next start removes these bytes.
+    pub uncommitted_bytes: u64,
 }
 
 /// The node must not run: the folder is locked meanwhile. An error is the first thing that is wrong.
+/// No file is changed.
 pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Checked, Failure> {
     if !folder.is_dir() {
         return Err(Failure::usage(format!("there is no folder of accounts {}", folder.display()))
             .remedy("name the node's ledger with --ledger, or the folder with --accounts"));
     }
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
-    let store = DiskStore::open(folder, &StoreOptions::default(), progress).map_err(|error| failed(&error))?;
-    let Some(root) = SavedBank::read(&store).map_err(|error| failed(&error))? else {
-        return Err(Failure::refused(format!("{} holds no root yet", folder.display()))
-            .remedy("let the node run until it has one; until then it begins from its genesis"));
+    let no_root = || {
+        Failure::refused(format!("{} holds no root yet", folder.display()))
+            .remedy("let the node run until it has one; until then it begins from its genesis")
     };
+    let store = DiskStore::open_read_only(folder, &StoreOptions::default(), progress);
+    let store = store.map_err(|error| failed(&error))?.ok_or_else(no_root)?;
+    let root = SavedBank::read(&store).map_err(|error| failed(&error))?.ok_or_else(no_root)?;
     let (frozen, mut done, mut walked) = (store.frozen(), 0, Ok(()));
     let of = frozen.len() as u64;
     let totals = Totals::of(|add| {
@@ -44,8 +49,13 @@ pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Resu
     walked.map_err(|error| failed(&error))?;
 
     let (slot, (lattice, lamports)) = (root.slot(), root.totals().map_err(|error| failed(&error))?);
-    let found =
-        Checked { slot, accounts: totals.accounts, lamports: totals.lamports, lattice: totals.lattice.checksum() };
+    let found = Checked {
+        slot,
+        accounts: totals.accounts,
+        lamports: totals.lamports,
+        lattice: totals.lattice.checksum(),
+        uncommitted_bytes: store.uncommitted_bytes(),
+    };
     let differs = |what: &str, ours: &dyn std::fmt::Display, said: &dyn std::fmt::Display| {
         Failure::failed(format!(
             "the {what} of the accounts in {} is {ours}, but the root of slot {slot} has {said}",

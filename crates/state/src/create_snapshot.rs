@@ -15,7 +15,7 @@ use {
     tandem_bank::{Bank, RootView},
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_ledger::{Ledger, LedgerReader, Options},
+    tandem_ledger::{LedgerReader, ReadOnlyLedger},
     tandem_shred::shred_version,
     tandem_snapshot::{Base, Compression, Snapshot, Written, find_highest, remove_leftovers, write},
     tandem_types::Slot,
@@ -65,7 +65,8 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
             .remedy("name the node's with --ledger"));
     }
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
-    let (_lock, ledger) = Ledger::open(&order.ledger, Options::default()).map_err(|error| failed(&error))?;
+    let read_only = ReadOnlyLedger::open(&order.ledger).map_err(|error| failed(&error))?;
+    let ledger = read_only.reader();
     if order.folder.is_dir() {
         remove_leftovers(&order.folder)
             .map_err(|error| Failure::failed(format!("clearing up {}: {error}", order.folder.display())))?;
@@ -116,7 +117,7 @@ fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure>
     if order.is_restart || !order.accounts.is_dir() {
         return Ok(None);
     }
-    let kept = Kept::open(&order.accounts, None)?;
+    let Some(kept) = Kept::open_read_only(&order.accounts)? else { return Ok(None) };
     let Some(slot) = kept.root().map(|(slot, _)| slot) else { return Ok(None) };
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     let highest = match order.snapshots.is_dir() {

@@ -6,7 +6,7 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_accounts::{Accounts, DiskStore, OwnerFilter, StoreError, StoreOptions},
+    tandem_accounts::{Accounts, DiskStore, OwnerFilter, Progress, StoreError, StoreOptions},
     tandem_bank::{Bank, SavedBank},
     tandem_env::{
         exit::{Failure, Status},
@@ -28,13 +28,28 @@ impl Kept {
     /// `owners`: whose accounts are found without a walk through all; `None`: the same as the last time. What cannot be read ends the start: see the
     /// remedy.
     pub fn open(folder: &Path, owners: Option<OwnerFilter>) -> Result<Self, Failure> {
+        let opened =
+            Self::open_with(folder, owners, |options, progress| DiskStore::open(folder, options, progress).map(Some));
+        Ok(opened?.expect("invariant: a store that is opened for writing is created if it is missing"))
+    }
+
+    /// Opens the accounts for a tool, which must not change them. Returns `None` if the folder holds no accounts.
+    pub fn open_read_only(folder: &Path) -> Result<Option<Self>, Failure> {
+        Self::open_with(folder, None, |options, progress| DiskStore::open_read_only(folder, options, progress))
+    }
+
+    fn open_with(
+        folder: &Path,
+        owners: Option<OwnerFilter>,
+        open: impl FnOnce(&StoreOptions, &mut dyn FnMut(Progress)) -> Result<Option<DiskStore>, StoreError>,
+    ) -> Result<Option<Self>, Failure> {
         let started = Instant::now();
         let damaged = |error: &dyn std::error::Error| {
             Failure::caused(Status::Failed, error).remedy(format!("see {}; {REMEDY}", folder.display()))
         };
         let mut said = started;
         let options = options(owners);
-        let store = DiskStore::open(folder, &options, &mut |progress| {
+        let store = open(&options, &mut |progress| {
             if said.elapsed() >= PROGRESS_EVERY {
                 said = Instant::now();
                 tracing::info!("{}", progress.told(started.elapsed()));
@@ -45,12 +60,13 @@ impl Kept {
             StoreError::Io { .. } | StoreError::Disk(_) => Failure::caused(Status::Failed, &error),
             damage => damaged(damage),
         })?;
+        let Some(store) = store else { return Ok(None) };
         let root = SavedBank::read(&store).map_err(|error| damaged(&error))?;
         if let Some(root) = &root {
             let seconds = started.elapsed().as_secs_f64();
             tracing::info!(root = root.slot(), seconds, "opened the accounts of the last run");
         }
-        Ok(Self { folder: folder.to_owned(), store, root, options })
+        Ok(Some(Self { folder: folder.to_owned(), store, root, options }))
     }
 
     /// The last root, and how long ago its block was made, by this machine's clock.

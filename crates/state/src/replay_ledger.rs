@@ -10,7 +10,7 @@ use {
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_ledger::{Ledger, LedgerReader, Options},
+    tandem_ledger::{LedgerReader, ReadOnlyLedger},
     tandem_shred::Component,
     tandem_types::{Hash, Slot},
 };
@@ -35,7 +35,8 @@ pub fn replay_ledger(
         return Err(Failure::usage(format!("there is no ledger in {}", ledger.display()))
             .remedy("name the validator's with --ledger"));
     }
-    let (_lock, reader) = Ledger::open(ledger, Options::default()).map_err(|error| failed(&error))?;
+    let read_only = ReadOnlyLedger::open(ledger).map_err(|error| failed(&error))?;
+    let reader = read_only.reader();
     let genesis = Genesis::load(ledger).map_err(|error| failed(&error))?;
     let until = until.unwrap_or_else(|| reader.root());
     let first = first_bank(Some(snapshots), &genesis, until)?.bank;

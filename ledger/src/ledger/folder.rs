@@ -1,43 +1,61 @@
-//! What makes a folder a ledger, and this process its one writer.
+//! The lock file and the format file of a ledger folder.
 
 use {
     crate::error::LedgerError,
     std::{
         fs::{self, File, TryLockError},
         io,
-        path::{Path, PathBuf},
+        path::Path,
     },
 };
 
+/// Makes this process the only user of the ledger.
 pub(super) fn lock_folder(dir: &Path) -> Result<File, LedgerError> {
-    let path = dir.join("lock");
-    let file = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(LedgerError::io("opening", &path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(LedgerError::Busy { dir: dir.to_owned() }),
-        Err(TryLockError::Error(error)) => Err(LedgerError::io("locking", path)(error)),
+    let path = dir.join(LOCK_FILE);
+    let file = File::options().create(true).truncate(false).write(true).open(&path);
+    let file = file.map_err(LedgerError::io("opening", &path))?;
+    file.try_lock().map_err(|error| lock_error(dir, error))?;
+    Ok(file)
+}
+
+/// Keeps writers out without creating a file. A folder without a lock file has no writer to wait for.
+pub(crate) fn lock_folder_shared(dir: &Path) -> Result<Option<File>, LedgerError> {
+    let path = dir.join(LOCK_FILE);
+    match File::open(&path) {
+        Ok(file) => file.try_lock_shared().map(|()| Some(file)).map_err(|error| lock_error(dir, error)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(LedgerError::io("opening", path)(error)),
     }
 }
 
+fn lock_error(dir: &Path, error: TryLockError) -> LedgerError {
+    match error {
+        TryLockError::WouldBlock => LedgerError::Busy { dir: dir.to_owned() },
+        TryLockError::Error(error) => LedgerError::io("locking", dir.join(LOCK_FILE))(error),
+    }
+}
+
+/// Refuses a ledger of another format, and writes the format file of a new ledger.
 pub(super) fn check_format(dir: &Path) -> Result<(), LedgerError> {
-    let path: PathBuf = dir.join("format");
-    match fs::read_to_string(&path) {
-        Ok(found) if found.trim() == FORMAT => Ok(()),
-        // Empty: the process that made it was killed before it wrote.
-        Ok(found) if !found.is_empty() => {
-            Err(LedgerError::Format { dir: dir.to_owned(), found: found.trim().to_owned(), expected: FORMAT })
-        }
-        Ok(_) => fs::write(&path, FORMAT).map_err(LedgerError::io("writing", path)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            fs::write(&path, FORMAT).map_err(LedgerError::io("writing", path))
-        }
-        Err(error) => Err(LedgerError::io("reading", path)(error)),
+    let path = dir.join(FORMAT_FILE);
+    if has_format(dir)? { Ok(()) } else { fs::write(&path, FORMAT).map_err(LedgerError::io("writing", path)) }
+}
+
+/// Refuses a ledger of another format. Returns false if the format file is missing, or empty after a crash.
+pub(crate) fn has_format(dir: &Path) -> Result<bool, LedgerError> {
+    let path = dir.join(FORMAT_FILE);
+    let bytes = match fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(error) => return Err(LedgerError::io("reading", path)(error)),
+    };
+    match String::from_utf8_lossy(&bytes).trim() {
+        FORMAT => Ok(true),
+        _ if bytes.is_empty() => Ok(false),
+        found => Err(LedgerError::Format { dir: dir.to_owned(), found: found.to_owned(), expected: FORMAT }),
     }
 }
 
+const LOCK_FILE: &str = "lock";
+const FORMAT_FILE: &str = "format";
 const FORMAT: &str = "tandem-ledger-1";

@@ -8,7 +8,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::exit::{Failure, Status},
-    tandem_ledger::{Ledger, LedgerError, LedgerReader, Options, SlotMeta},
+    tandem_ledger::{Ledger, LedgerError, LedgerReader, Options, ReadOnlyLedger, SlotMeta},
     tandem_types::Slot,
 };
 
@@ -121,7 +121,7 @@ pub fn shreds(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
 
 /// Reads everything; damage is named, and makes the command fail.
 pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
-    let (_lock, reader) = open(ledger)?;
+    let (read_only, reader) = open(ledger)?;
     let slots = reader.slots();
     let (started, mut said) = (Instant::now(), Instant::now());
     let (mut shreds, mut bytes, mut incomplete, mut dead) = (0u64, 0u64, 0u64, 0u64);
@@ -132,7 +132,7 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
         bytes += found.bytes;
         incomplete += u64::from(!reader.is_complete(*slot));
         dead += u64::from(reader.is_dead(*slot));
-        if !found.damaged.is_empty() {
+        if found.is_damaged() {
             damaged.push((*slot, found));
         }
         if said.elapsed() >= PROGRESS_EVERY {
@@ -153,6 +153,9 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
                 "lowest_slot": ends.map(|ends| ends.0), "highest_slot": ends.map(|ends| ends.1), "root": reader.root(),
                 "slots": slots.len(), "incomplete": incomplete, "dead": dead, "shreds": shreds, "bytes": bytes,
                 "damaged": damaged,
+                "journal_damage": read_only.journal_damage().map(|damage| {
+                    json!({ "file": damage.path, "byte": damage.at, "records": damage.records })
+                }),
             })
         );
     } else {
@@ -161,12 +164,19 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
         println!("{incomplete} not whole, {dead} dead");
         println!("{shreds} shreds in {:.1} MB", bytes as f64 / 1e6);
     }
+    if let Some(damage) = read_only.journal_damage() {
+        return Err(Failure::failed(damage)
+            .remedy("check the disk; the validator still starts, but JSON-RPC may leave out some blocks"));
+    }
     let Some((slot, found)) = damaged.first() else { return Ok(()) };
+    let what = match found.damaged.as_slice() {
+        [] => "the slot is rooted, but shreds are missing".to_owned(),
+        shreds => format!("shred {}", ranges(shreds)),
+    };
     Err(Failure::failed(format!(
-        "shreds of {} slots are damaged, the first in {}: shred {}",
+        "shreds of {} slots are damaged, the first in {}: {what}",
         damaged.len(),
         found.path.display(),
-        ranges(&found.damaged)
     ))
     .remedy(format!(
         "check the disk; the validator fetches them again if slot {slot} is after the root that it begins from"
@@ -175,7 +185,8 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
 
 /// One block, or all before a slot that is not after the root.
 pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
-    let (mut writer, reader) = open(ledger)?;
+    ensure_exists(ledger)?;
+    let (mut writer, reader) = Ledger::open(ledger, Options::default()).map_err(failed)?;
     let root = reader.root();
     let purged = match (args.below, args.slot) {
         (Some(below), _) if below > root => {
@@ -202,12 +213,19 @@ pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn open(ledger: &Path) -> Result<(Ledger, LedgerReader), Failure> {
+fn open(ledger: &Path) -> Result<(ReadOnlyLedger, LedgerReader), Failure> {
+    ensure_exists(ledger)?;
+    let read_only = ReadOnlyLedger::open(ledger).map_err(failed)?;
+    let reader = read_only.reader();
+    Ok((read_only, reader))
+}
+
+fn ensure_exists(ledger: &Path) -> Result<(), Failure> {
     if !ledger.join("slots").is_dir() {
         return Err(Failure::usage(format!("there is no ledger in {}", ledger.display()))
             .remedy("name the validator's with --ledger"));
     }
-    Ledger::open(ledger, Options::default()).map_err(failed)
+    Ok(())
 }
 
 fn meta(reader: &LedgerReader, slot: Slot) -> Result<SlotMeta, Failure> {

@@ -24,6 +24,8 @@ pub enum StoreError {
     Unreadable(String),
     #[error("a note of {bytes} bytes is larger than a record can be")]
     TooLarge { bytes: usize },
+    #[error("the accounts in {} were opened for reading only", folder.display())]
+    ReadOnly { folder: PathBuf },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +35,7 @@ pub enum Damage {
     Short,
     /// A batch without its end.
     Uncommitted,
-    /// The index names a file that is not there.
+    /// A file of the store is missing.
     Missing,
     /// Of another version, or no index at all.
     Form,
@@ -63,6 +65,7 @@ impl StoreError {
             Self::Disk(DiskError::Locked { .. })
             | Self::Damaged { .. }
             | Self::Unreadable(_)
+            | Self::ReadOnly { .. }
             | Self::TooLarge { .. } => false,
         }
     }
@@ -75,7 +78,7 @@ impl fmt::Display for Damage {
             Self::Kind => "a record of no known kind",
             Self::Short => "it ends too early",
             Self::Uncommitted => "a batch has no end",
-            Self::Missing => "the index names a file that is not there",
+            Self::Missing => "the file is missing",
             Self::Form => "it is no index of this version",
         })
     }

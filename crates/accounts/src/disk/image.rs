@@ -20,16 +20,9 @@ use {
         io::{self, BufReader, BufWriter, Read, Write},
         path::Path,
     },
-    tandem_env::sync_folder,
+    tandem_env::{LogEnd, sync_folder},
     tandem_types::Pubkey,
 };
-
-/// A byte of the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct LogEnd {
-    pub(super) segment: u32,
-    pub(super) at: u64,
-}
 
 pub(super) struct Image {
     pub(super) index: Index,
@@ -118,12 +111,9 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Makes the log durable as far as it goes.
-    pub(super) fn sync(&self) -> Result<(), StoreError> {
-        self.sync_log().map(|_| ())
-    }
-
-    fn sync_log(&self) -> Result<LogEnd, StoreError> {
+    /// Makes the log durable up to its current end, records that in the commit file, and returns that end.
+    pub(super) fn sync_log(&self) -> Result<LogEnd, StoreError> {
+        self.ensure_writable()?;
         let (end, since) = {
             let writer = self.writer();
             (writer.log_end(), writer.synced_before)
@@ -140,6 +130,7 @@ impl DiskStore {
             sync_folder(&self.folder)?;
         }
         self.writer().synced_before = end.segment;
+        self.commit_file.get().map_or(Ok(()), |file| file.set_synced(end))?;
         Ok(end)
     }
 }
@@ -305,7 +296,7 @@ impl<R: Read> Summed<R> {
     }
 }
 
-const NAME: &str = "index";
+pub(super) const NAME: &str = "index";
 const NAME_UNFINISHED: &str = "index.new";
 const MAGIC: &[u8; 8] = b"TDMACCT1";
 const EVERYBODY_BUT: u32 = u32::MAX;

@@ -1,41 +1,61 @@
-//! A start: the image of the index, and the log since. Also a new store, and one that is to take another's place.
+//! Opens a store from its index checkpoint and the log after it, creates a new store, or replaces one store by another.
 
 use {
     super::{
-        Damage, DiskStore, NO_PANIC, Progress, StoreError, StoreOptions, Usage, Writer, Written,
-        damage::was_whole,
-        image::{Image, LogEnd},
-        index::Index,
-        record::{HEAD_BYTES, Head, Kind, Place},
-        segment::{Segment, Walked},
+        Access, Damage, DiskStore, NO_PANIC, Progress, StoreError, StoreOptions, Usage, Writer,
+        image::{self, Image},
+        index::{Index, Seed},
+        record::{HEAD_BYTES, Head},
+        recovery::NO_PREDECESSOR,
+        segment::Segment,
     },
     crate::{FrozenAccounts, owners::Owners},
     quick_cache::sync::Cache,
     std::{
         collections::BTreeMap,
-        ops::{ControlFlow, Range},
+        ops::ControlFlow,
         path::Path,
         sync::{Arc, Mutex, OnceLock, RwLock},
     },
-    tandem_env::{FolderLock, random_seed},
+    tandem_env::{CommitFile, FolderLock, LogId, random_seed},
 };
 
 impl DiskStore {
-    /// The store in `folder`, which is made if it is missing. A batch that was not written to its end never happened.
+    /// Opens the store in `folder`, or creates one. It removes what a crash left uncommitted. If it finds damage, it
+    /// returns an error and leaves the store's files as they are.
     pub fn open(folder: &Path, options: &StoreOptions, progress: &mut dyn FnMut(Progress)) -> Result<Self, StoreError> {
         let lock = FolderLock::acquire(folder)?;
-        if let Some(image) = Image::read(folder, progress)? {
-            return Self::from_image(folder, lock, image, options, progress);
-        }
-        // Its first image was not finished: there is nothing in it yet.
-        Segment::list(folder)?.into_iter().try_for_each(|number| Segment::remove(folder, number))?;
-        let store = Self::create(folder, lock, 0, options)?;
-        store.take_place()?;
+        let Some(image) = read_checkpoint(folder, progress)? else {
+            Segment::list(folder)?.into_iter().try_for_each(|number| Segment::remove(folder, number))?;
+            let store = Self::create(folder, lock, 0, options)?;
+            store.take_place()?;
+            return Ok(store);
+        };
+        let store = Self::from_image(lock, Access::ReadWrite, image, options, progress)?;
+        store.remove_uncommitted()?;
+        store.create_commit_file()?;
         Ok(store)
+    }
+
+    /// Opens the store in `folder` without changing any file. Returns `None` if the folder holds no store.
+    pub fn open_read_only(
+        folder: &Path,
+        options: &StoreOptions,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Option<Self>, StoreError> {
+        let lock = FolderLock::acquire_shared(folder)?;
+        let image = read_checkpoint(folder, progress)?;
+        image.map(|image| Self::from_image(lock, Access::ReadOnly, image, options, progress)).transpose()
+    }
+
+    /// Returns how many bytes lay behind the last complete batch when the store was opened.
+    pub fn uncommitted_bytes(&self) -> u64 {
+        self.uncommitted_bytes
     }
 
     /// An empty store in the same folder. What was there stays on disk, and is what the next `open` finds, until `take_place`.
     pub fn begin_beside(self, options: &StoreOptions) -> Result<Self, StoreError> {
+        self.ensure_writable()?;
         let first = self.writer().tail.number + 1;
         let Self { folder, _lock: lock, .. } = self;
         Self::create(&folder, lock, first, options)
@@ -44,7 +64,9 @@ impl DiskStore {
     /// Makes this what the folder holds, durably and at one stroke; what was there before goes.
     pub fn take_place(&self) -> Result<(), StoreError> {
         let first = self.segments.read().expect(NO_PANIC).keys().next().copied().unwrap_or_default();
+        self.ensure_writable()?;
         self.write_image()?;
+        self.create_commit_file()?;
         let before = Segment::list(&self.folder)?.into_iter().filter(|number| *number < first);
         before.into_iter().try_for_each(|number| Segment::remove(&self.folder, number))
     }
@@ -55,59 +77,88 @@ impl DiskStore {
         let half = |at: usize| u64::from_le_bytes(*seed[at..].first_chunk().expect("invariant: a seed has 32 bytes"));
         let tail = Arc::new(Segment::create(folder, first)?);
         let mut begin = Vec::new();
-        Head::begin(u64::MAX).write(&[], &mut begin);
+        Head::begin(NO_PREDECESSOR).write(&[], &mut begin);
         tail.write(&begin, 0)?;
         let end = begin.len() as u64;
         let segments = BTreeMap::from([(first, tail.clone())]);
         let writer = Writer { end, ..Writer::new(tail, BTreeMap::from([(first, Usage { live: 0, total: end })])) };
         let owners = Owners::of(options.owners.clone().unwrap_or_default());
-        Ok(Self::over(folder, lock, Index::new([half(0), half(8)]), owners, segments, writer, options))
+        Ok(Self::over(lock, Access::ReadWrite, Index::new([half(0), half(8)]), owners, segments, writer, options))
     }
 
+    /// Builds the store in memory and verifies the end of its log. It writes nothing.
     fn from_image(
-        folder: &Path,
         lock: FolderLock,
+        access: Access,
         image: Image,
         options: &StoreOptions,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, StoreError> {
-        let damaged = |damage| StoreError::damaged(folder, 0, damage);
+        let folder = &lock.folder().to_owned();
+        let missing = |number| StoreError::damaged(&Segment::path(folder, number), 0, Damage::Missing);
         let wanted = options.owners.clone().unwrap_or_else(|| image.owners_known.clone());
         let owners = image.owners(&wanted);
         let Image { index, segments: listed, from, to_at_least, .. } = image;
+        let committed = CommitFile::required_end(&folder.join(COMMIT_FILE), log_id(index.seed()))?;
         let mut segments = BTreeMap::new();
         for number in Segment::list(folder)? {
-            if number <= from.segment && !listed.iter().any(|(listed, _)| *listed == number) {
-                // Swept, and the process ended before it could remove it.
-                Segment::remove(folder, number)?;
-            } else {
-                segments.insert(number, Arc::new(Segment::open(folder, number)?));
+            // An older segment that the checkpoint does not list was compacted, and only waits for its removal.
+            if number > from.segment || listed.iter().any(|(listed, _)| *listed == number) {
+                segments.insert(number, Arc::new(Segment::open(folder, number, access)?));
             }
         }
         for (number, bytes) in &listed {
-            let segment: &Arc<Segment> = segments.get(number).ok_or_else(|| damaged(Damage::Missing))?;
+            let segment: &Arc<Segment> = segments.get(number).ok_or_else(|| missing(*number))?;
             let found = segment.bytes()?;
             if found < *bytes {
                 return Err(segment.damaged(found, Damage::Short));
             }
         }
-        let tail = segments.get(&from.segment).cloned().ok_or_else(|| damaged(Damage::Missing))?;
+        let tail = segments.get(&from.segment).cloned().ok_or_else(|| missing(from.segment))?;
         let mut usage: BTreeMap<u32, Usage> =
             listed.into_iter().map(|(number, total)| (number, Usage { live: 0, total })).collect();
         index.add_usage(&mut usage);
         let needs_owners = owners.is_none();
         let owners = owners.unwrap_or_else(|| Owners::of(wanted));
-        let store = Self::over(folder, lock, index, owners, segments, Writer::new(tail, usage), options);
-        store.take_up_log(from, to_at_least, progress)?;
+        let mut store = Self::over(lock, access, index, owners, segments, Writer::new(tail, usage), options);
+        let remainder = store.replay_log(from, progress)?;
+        remainder.verify(to_at_least, committed)?;
+        store.uncommitted_bytes = remainder.bytes()?;
+        for segment in &remainder.later {
+            store.segments.get_mut().expect(NO_PANIC).remove(&segment.number);
+        }
         if needs_owners {
             store.find_owners(progress)?;
         }
         Ok(store)
     }
 
+    /// Cuts the log behind its last complete batch, and removes the segments that are not part of it.
+    fn remove_uncommitted(&self) -> Result<(), StoreError> {
+        if self.uncommitted_bytes > 0 {
+            let (folder, bytes) = (self.folder.display(), self.uncommitted_bytes);
+            tracing::info!(%folder, bytes, "removing accounts data that the last run did not commit");
+        }
+        let writer = self.writer();
+        let segments = self.segments.read().expect(NO_PANIC);
+        // Newest first, so that the first of the remaining files still shows where they came from after a crash.
+        let mut unused = Segment::list(&self.folder)?.into_iter().rev().filter(|number| !segments.contains_key(number));
+        unused.try_for_each(|number| Segment::remove(&self.folder, number))?;
+        if writer.tail.bytes()? > writer.end { writer.tail.cut(writer.end) } else { Ok(()) }
+    }
+
+    fn create_commit_file(&self) -> Result<(), StoreError> {
+        let end = self.sync_log()?;
+        if self.commit_file.get().is_none() {
+            let file = CommitFile::create(&self.folder.join(COMMIT_FILE), log_id(self.index.seed()), end)?;
+            self.commit_file.get_or_init(|| file);
+        }
+        Ok(())
+    }
+
     fn over(
-        folder: &Path,
         lock: FolderLock,
+        access: Access,
         index: Index,
         owners: Owners,
         segments: BTreeMap<u32, Arc<Segment>>,
@@ -115,8 +166,11 @@ impl DiskStore {
         options: &StoreOptions,
     ) -> Self {
         Self {
-            folder: folder.to_owned(),
+            folder: lock.folder().to_owned(),
             _lock: lock,
+            access,
+            commit_file: OnceLock::new(),
+            uncommitted_bytes: 0,
             index: Arc::new(index),
             segments: RwLock::new(segments),
             owners,
@@ -125,87 +179,6 @@ impl DiskStore {
             writer: Mutex::new(writer),
             broken: OnceLock::new(),
         }
-    }
-
-    /// Reads the log from where the image began, and cuts off what a crash left unfinished.
-    fn take_up_log(
-        &self,
-        from: LogEnd,
-        to_at_least: LogEnd,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Result<(), StoreError> {
-        let segments: Vec<_> =
-            self.segments.read().expect(NO_PANIC).range(from.segment..).map(|(_, segment)| segment.clone()).collect();
-        let lengths: Vec<u64> = segments.iter().map(|segment| segment.bytes()).collect::<Result<_, _>>()?;
-        let of = lengths.iter().sum::<u64>().saturating_sub(from.at);
-        let mut bytes_before = 0;
-        let mut writer = self.writer();
-        let mut is_cut_off = false;
-        for (index, segment) in segments.iter().cloned().enumerate() {
-            is_cut_off |= segment.number != from.segment && !follows(&segment, &writer)?;
-            if is_cut_off {
-                self.segments.write().expect(NO_PANIC).remove(&segment.number);
-                Segment::remove(&self.folder, segment.number)?;
-                continue;
-            }
-            let begin = if segment.number == from.segment { from.at } else { 0 };
-            let bytes = segment.bytes()?;
-            let (end, Walked { end: walked, damage }) =
-                self.take_up_segment(&mut writer, &segment, begin..bytes, &mut |at| {
-                    let done = bytes_before + at - begin;
-                    progress(Progress { doing: "reading the accounts written last", done, of, unit: "bytes" });
-                })?;
-            bytes_before += end - begin;
-            is_cut_off = end < bytes;
-            if is_cut_off {
-                let place = LogEnd { segment: segment.number, at: end };
-                if place < to_at_least {
-                    return Err(segment.damaged(end, damage.unwrap_or(Damage::Uncommitted)));
-                }
-                // To go on from before it would lose all that came after, without a word. One that is too short ends the file.
-                if let Some(damage) = damage.filter(|damage| *damage != Damage::Short)
-                    && was_whole(&segment, walked, segments.get(index + 1).map(AsRef::as_ref))?
-                {
-                    return Err(segment.damaged(walked, damage));
-                }
-                segment.cut(end)?;
-            }
-            writer.usage.entry(segment.number).or_default().total = end;
-            writer.since_image += end - begin;
-            (writer.tail, writer.end) = (segment, end);
-        }
-        if writer.log_end() < to_at_least {
-            return Err(writer.tail.damaged(writer.end, Damage::Short));
-        }
-        Ok(())
-    }
-
-    /// Returns where the last whole batch ends, and how far the records are whole.
-    fn take_up_segment(
-        &self,
-        writer: &mut Writer,
-        segment: &Segment,
-        range: Range<u64>,
-        reached: &mut dyn FnMut(u64),
-    ) -> Result<(u64, Walked), StoreError> {
-        let mut committed = range.start;
-        let mut batch: Vec<(Head, Place)> = Vec::new();
-        let walked = segment.walk(range.start, range.end, |place, head, _| {
-            if head.kind != Kind::Commit {
-                batch.push((*head, place));
-                return Ok(());
-            }
-            if head.lamports != batch.len() as u64 {
-                return Err(segment.damaged(place.at_bytes(), Damage::Uncommitted));
-            }
-            for (head, place) in batch.drain(..) {
-                self.take_up(writer, Written { head, place, account: None })?;
-            }
-            committed = place.at_bytes() + place.record_bytes();
-            reached(committed);
-            Ok(())
-        })?;
-        Ok((committed, walked))
     }
 
     /// Other owners are asked for than before.
@@ -222,20 +195,23 @@ impl DiskStore {
     }
 }
 
-/// Whether nothing is missing between the end of the log so far and this segment.
-fn follows(segment: &Segment, writer: &Writer) -> Result<bool, StoreError> {
-    Ok(segment.number == writer.tail.number + 1 && begins_after(segment, writer.end)?)
+/// Returns `None` for a folder without accounts. A store writes its first checkpoint while its log is still empty, so a
+/// log with records and no checkpoint is damaged.
+fn read_checkpoint(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Option<Image>, StoreError> {
+    if let Some(image) = Image::read(folder, progress)? {
+        return Ok(Some(image));
+    }
+    for number in Segment::list(folder)? {
+        if Segment::open(folder, number, Access::ReadOnly)?.bytes()? > HEAD_BYTES as u64 {
+            return Err(StoreError::damaged(&folder.join(image::NAME), 0, Damage::Missing));
+        }
+    }
+    Ok(None)
 }
 
-/// Whether the segment before this one was so long when it began.
-pub(super) fn begins_after(segment: &Segment, end_before: u64) -> Result<bool, StoreError> {
-    let mut follows = false;
-    let first = segment.bytes()?.min(HEAD_BYTES as u64);
-    segment.walk(0, first, |_, head, _| {
-        follows = head.begins_after(end_before);
-        Ok(())
-    })?;
-    Ok(follows)
+/// Each store has a random seed of its own, which also identifies its log.
+fn log_id([low, high]: Seed) -> LogId {
+    (u128::from(high) << 64 | u128::from(low)).to_le_bytes()
 }
 
 impl Writer {
@@ -245,5 +221,6 @@ impl Writer {
     }
 }
 
+pub(super) const COMMIT_FILE: &str = "committed";
 /// The cache grows from here.
 const CACHED_AT_FIRST: usize = 1_024;

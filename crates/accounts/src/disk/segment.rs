@@ -2,7 +2,7 @@
 
 use {
     super::{
-        Damage, StoreError,
+        Access, Damage, StoreError,
         record::{HEAD_BYTES, Head, Place, record_bytes},
     },
     std::{
@@ -28,16 +28,25 @@ pub(super) struct Segment {
 
 impl Segment {
     pub(super) fn create(folder: &Path, number: u32) -> Result<Self, StoreError> {
-        Self::open_with(folder, number, OpenOptions::new().create(true).truncate(true), 0)
+        Self::open_with(folder, number, OpenOptions::new().write(true).create(true).truncate(true), 0)
     }
 
-    pub(super) fn open(folder: &Path, number: u32) -> Result<Self, StoreError> {
-        Self::open_with(folder, number, &mut OpenOptions::new(), Slot::MAX)
+    pub(super) fn open(folder: &Path, number: u32, access: Access) -> Result<Self, StoreError> {
+        Self::open_with(folder, number, OpenOptions::new().write(access == Access::ReadWrite), Slot::MAX)
+    }
+
+    pub(super) fn path(folder: &Path, number: u32) -> PathBuf {
+        folder.join(format!("{number:08}.{EXTENSION}"))
+    }
+
+    /// Returns the path of another segment of the same store.
+    pub(super) fn sibling_path(&self, number: u32) -> PathBuf {
+        Self::path(self.path.parent().unwrap_or(Path::new("")), number)
     }
 
     fn open_with(folder: &Path, number: u32, options: &mut OpenOptions, newest: Slot) -> Result<Self, StoreError> {
-        let path = folder.join(format!("{number:08}.{EXTENSION}"));
-        let file = options.read(true).write(true).open(&path).map_err(StoreError::io("opening", &path))?;
+        let path = Self::path(folder, number);
+        let file = options.read(true).open(&path).map_err(StoreError::io("opening", &path))?;
         Ok(Self { number, path, file, newest_slot: AtomicU64::new(newest) })
     }
 
@@ -56,7 +65,7 @@ impl Segment {
     }
 
     pub(super) fn remove(folder: &Path, number: u32) -> Result<(), StoreError> {
-        let path = folder.join(format!("{number:08}.{EXTENSION}"));
+        let path = Self::path(folder, number);
         fs::remove_file(&path).map_err(StoreError::io("removing", &path))
     }
 
@@ -114,10 +123,11 @@ impl Segment {
             self.file.read_exact_at(buffer, place.at_bytes()).map_err(StoreError::io("reading", &self.path))?;
             let (head_bytes, data) = buffer.split_first_chunk().expect("invariant: a place has room for a head");
             let head = Head::parse(head_bytes).map_err(|damage| self.damaged(place.at_bytes(), damage))?;
+            // The checksum comes first: a damaged key would otherwise look like another account's record.
+            head.check(head_bytes, data).map_err(|damage| self.damaged(place.at_bytes(), damage))?;
             if !wanted(&head) {
                 return Ok(None);
             }
-            head.check(head_bytes, data).map_err(|damage| self.damaged(place.at_bytes(), damage))?;
             let data = data.to_vec();
             if buffer.capacity() > READ_BUFFER_BYTES_KEPT {
                 *buffer = Vec::new();

@@ -20,7 +20,7 @@ struct Living {
 impl DiskStore {
     /// What was rooted is durable first: for the rest, which keeps the folder small and the next start short, there may be no room.
     pub(super) fn sync_and_sweep(&self) -> Result<(), StoreError> {
-        self.sync()?;
+        self.sync_log()?;
         while let Some(segment) = self.most_wasteful() {
             self.sweep(&segment)?;
         }

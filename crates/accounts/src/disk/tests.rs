@@ -8,6 +8,7 @@ use {
     crate::{MemoryStore, Note},
     rand::{Rng, SeedableRng, rngs::StdRng},
     std::{fs, path::Path},
+    tandem_env::LogEnd,
     tempfile::TempDir,
 };
 
@@ -142,13 +143,14 @@ fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
             let (end, _) = &history[rng.random_range(0..history.len())];
             // Of several files a power cut may take the end of one and leave the next: also exactly between two batches.
             let at = if rng.random() { end.at } else { rng.random_range(0..=end.at) };
-            let cut = image::LogEnd { segment: end.segment, at };
+            let cut = LogEnd { segment: end.segment, at };
             let copy = TempDir::new().unwrap();
             for entry in fs::read_dir(folder.path()).unwrap() {
                 let path = entry.unwrap().path();
                 fs::copy(&path, copy.path().join(path.file_name().unwrap())).unwrap();
             }
-            let Ok(segment) = Segment::open(copy.path(), cut.segment) else {
+            CommitFile::simulate_reboot(&copy.path().join(open::COMMIT_FILE)).unwrap();
+            let Ok(segment) = Segment::open(copy.path(), cut.segment, Access::ReadWrite) else {
                 assert!(cut < synced, "only what an image no longer needs is swept away");
                 continue;
             };
@@ -160,7 +162,7 @@ fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
             let later = Segment::list(copy.path()).unwrap().into_iter().filter(|number| *number > cut.segment);
             let removed: Vec<u32> = later.filter(|_| rng.random()).collect();
             removed.iter().for_each(|number| Segment::remove(copy.path(), *number).unwrap());
-            let first_removed = removed.first().map(|number| image::LogEnd { segment: *number, at: 0 });
+            let first_removed = removed.first().map(|number| LogEnd { segment: *number, at: 0 });
             let lost = if is_shorter { Some(cut) } else { first_removed };
             if lost.is_some_and(|lost| lost < synced) {
                 let refused =
@@ -317,7 +319,7 @@ fn what_is_loaded_beside_a_store_counts_once_it_takes_its_place() {
         drop(beside);
         // Of what was never synced any part may be gone.
         for number in Segment::list(folder.path()).unwrap().into_iter().filter(|number| !ours.contains(number)) {
-            let segment = Segment::open(folder.path(), number).unwrap();
+            let segment = Segment::open(folder.path(), number, Access::ReadWrite).unwrap();
             match rng.random_range(0..3) {
                 0 => segment.cut(rng.random_range(0..=segment.bytes().unwrap())).unwrap(),
                 1 => Segment::remove(folder.path(), number).unwrap(),

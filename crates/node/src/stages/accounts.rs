@@ -36,6 +36,12 @@ impl Stage for AccountsStage {
             Err(error) => Err(Failure::caused(Status::Failed, &error)),
         }
     }
+
+    fn stop(&mut self) {
+        if let Err(error) = self.forks.accounts().rooted().sync() {
+            tracing::warn!("the newest roots may not survive a power cut: {error}");
+        }
+    }
 }
 
 /// So much of what was rooted may a power cut take back; the ledger has it, and it is replayed.

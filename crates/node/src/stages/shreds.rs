@@ -253,7 +253,12 @@ impl ShredStage {
                 self.own.insert(slot, Own::Refused);
                 return self.out.producer.answer(ProducerInput::OwnRefused(slot));
             }
-            Err(error @ (LedgerError::Busy { .. } | LedgerError::Format { .. } | LedgerError::Io { .. })) => {
+            Err(
+                error @ (LedgerError::Busy { .. }
+                | LedgerError::Format { .. }
+                | LedgerError::Io { .. }
+                | LedgerError::Disk(_)),
+            ) => {
                 return Err(broken(error));
             }
         }

@@ -6,7 +6,7 @@ use {
     tandem_entry::{Entry, create_ticks},
     tandem_env::wall_clock,
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
-    tandem_ledger::Source,
+    tandem_ledger::{Ledger, Options, Source},
     tandem_shred::{Cursor, Shredded, Shredder},
     tandem_types::{BlockId, Hash, Keypair, Pubkey, Signature, Signer},
     tempfile::TempDir,

@@ -1,0 +1,171 @@
+//! Replays the log that was written after the index checkpoint, and decides whether an early end is damage.
+//!
+//! The commit file says how far the log must reach. An end before that position is damage. What lies behind the last
+//! complete batch after that position was never committed. Nothing in this file writes to the disk.
+
+use {
+    super::{
+        Damage, DiskStore, NO_PANIC, Progress, StoreError, Writer, Written,
+        record::{HEAD_BYTES, Head, Kind, Place},
+        segment::{Segment, Walked},
+    },
+    std::{ops::Range, sync::Arc},
+    tandem_env::LogEnd,
+};
+
+/// What a replay of the log has found behind the last complete batch.
+pub(super) struct Remainder {
+    /// The last segment that continues the log.
+    tail: Arc<Segment>,
+    /// The end of the last complete batch in `tail`.
+    end: u64,
+    /// How far the records of `tail` are valid.
+    walked: Walked,
+    /// The segments after `tail`, which do not continue the log.
+    pub(super) later: Vec<Arc<Segment>>,
+}
+
+impl DiskStore {
+    /// Applies every complete batch from `from` on to the index, and moves the writer behind the last one.
+    pub(super) fn replay_log(&self, from: LogEnd, progress: &mut dyn FnMut(Progress)) -> Result<Remainder, StoreError> {
+        let mut segments: Vec<_> =
+            self.segments.read().expect(NO_PANIC).range(from.segment..).map(|(_, segment)| segment.clone()).collect();
+        let total: u64 = segments.iter().map(|segment| segment.bytes()).sum::<Result<_, _>>()?;
+        let of = total.saturating_sub(from.at);
+        let mut writer = self.writer();
+        let (mut bytes_before, mut replayed) = (0, 0);
+        let mut walked = Walked { end: from.at, damage: None };
+        for segment in &segments {
+            let is_first = segment.number == from.segment;
+            if !is_first && !continues(segment, writer.log_end())? {
+                break;
+            }
+            let begin = if is_first { from.at } else { 0 };
+            let end;
+            (end, walked) = self.replay_segment(&mut writer, segment, begin..segment.bytes()?, &mut |at| {
+                let done = bytes_before + at - begin;
+                progress(Progress { doing: "reading the accounts written last", done, of, unit: "bytes" });
+            })?;
+            bytes_before += end - begin;
+            replayed += 1;
+            writer.usage.entry(segment.number).or_default().total = end;
+            writer.since_image += end - begin;
+            (writer.tail, writer.end) = (segment.clone(), end);
+        }
+        Ok(Remainder { tail: writer.tail.clone(), end: writer.end, walked, later: segments.split_off(replayed) })
+    }
+
+    /// Returns the end of the last complete batch, and how far the records are valid.
+    fn replay_segment(
+        &self,
+        writer: &mut Writer,
+        segment: &Segment,
+        range: Range<u64>,
+        reached: &mut dyn FnMut(u64),
+    ) -> Result<(u64, Walked), StoreError> {
+        let mut committed = range.start;
+        let mut batch: Vec<(Head, Place)> = Vec::new();
+        let walked = segment.walk(range.start, range.end, |place, head, _| {
+            if head.kind != Kind::Commit {
+                batch.push((*head, place));
+                return Ok(());
+            }
+            if head.lamports != batch.len() as u64 {
+                return Err(segment.damaged(place.at_bytes(), Damage::Uncommitted));
+            }
+            for (head, place) in batch.drain(..) {
+                self.take_up(writer, Written { head, place, account: None })?;
+            }
+            committed = place.at_bytes() + place.record_bytes();
+            reached(committed);
+            Ok(())
+        })?;
+        Ok((committed, walked))
+    }
+}
+
+impl Remainder {
+    /// Returns the damage if committed data is missing. The index checkpoint needs the log up to `checkpointed`, and
+    /// `committed` is the position in the commit file, if the store has a valid one.
+    pub(super) fn verify(&self, checkpointed: LogEnd, committed: Option<LogEnd>) -> Result<(), StoreError> {
+        let required = committed.map_or(checkpointed, |committed| committed.max(checkpointed));
+        let reached = LogEnd { segment: self.tail.number, at: self.end };
+        if reached >= required && (committed.is_some() || self.is_interrupted_write()?) {
+            return Ok(());
+        }
+        if self.end < self.tail.bytes()? {
+            return Err(self.tail.damaged(self.walked.end, self.walked.damage.unwrap_or(Damage::Short)));
+        }
+        let next = self.tail.number + 1;
+        Err(match self.later.first().filter(|segment| segment.number == next) {
+            Some(segment) => match first_record(segment)? {
+                Ok(_) => self.tail.damaged(self.end, Damage::Short),
+                Err(damage) => segment.damaged(0, damage),
+            },
+            None if reached < required && required.segment == reached.segment => {
+                self.tail.damaged(self.end, Damage::Short)
+            }
+            None => StoreError::damaged(&self.tail.sibling_path(next), 0, Damage::Missing),
+        })
+    }
+
+    /// Returns the number of bytes that were never committed.
+    pub(super) fn bytes(&self) -> Result<u64, StoreError> {
+        let later: u64 = self.later.iter().map(|segment| segment.bytes()).sum::<Result<_, _>>()?;
+        Ok(self.tail.bytes()? - self.end + later)
+    }
+
+    /// Judges a store without a commit file, as earlier versions wrote it. Only an unfinished last batch, or the files
+    /// of a snapshot that was not loaded to its end, pass as interrupted. Every other early end counts as damage.
+    fn is_interrupted_write(&self) -> Result<bool, StoreError> {
+        if let Some(next) = self.later.first() {
+            let is_unwritten = next.bytes()? < HEAD_BYTES as u64 && self.later.len() == 1;
+            if !is_unwritten && !first_record(next)?.is_ok_and(|head| head.begins_after(NO_PREDECESSOR)) {
+                return Ok(false);
+            }
+        }
+        let Some(damage) = self.walked.damage else { return Ok(true) };
+        let (at, bytes) = (self.walked.end, self.tail.bytes()?);
+        if bytes - at < HEAD_BYTES as u64 {
+            return Ok(true);
+        }
+        let is_commit = self.tail.head(Place::new(self.tail.number, at, 0)).is_ok_and(|head| head.kind == Kind::Commit);
+        // Some file systems extend a file before they write its data. A commit record is never all zeros.
+        let ends_in_zeros = self.tail.bytes_of(bytes - HEAD_BYTES as u64..bytes)?.iter().all(|byte| *byte == 0);
+        let is_unfinished = ends_in_zeros || (damage == Damage::Short && !is_commit);
+        Ok(is_unfinished && !has_commit_record(&self.tail, at..bytes)?)
+    }
+}
+
+/// Returns whether the segment was created when the log ended at `end`.
+fn continues(segment: &Segment, end: LogEnd) -> Result<bool, StoreError> {
+    Ok(segment.number == end.segment + 1 && first_record(segment)?.is_ok_and(|head| head.begins_after(end.at)))
+}
+
+/// Reads the record at the start of a segment, which holds the length of the previous segment.
+fn first_record(segment: &Segment) -> Result<Result<Head, Damage>, StoreError> {
+    let mut first = None;
+    let walked = segment.walk(0, segment.bytes()?.min(HEAD_BYTES as u64), |_, head, _| {
+        first = Some(*head);
+        Ok(())
+    })?;
+    Ok(first.ok_or(walked.damage.unwrap_or(Damage::Short)))
+}
+
+/// Returns whether a valid commit record begins at any multiple of 8 in the range.
+fn has_commit_record(segment: &Segment, range: Range<u64>) -> Result<bool, StoreError> {
+    let is_commit = |bytes: &[u8; HEAD_BYTES]| {
+        Head::parse(bytes).is_ok_and(|head| head.kind == Kind::Commit && head.check(bytes, &[]).is_ok())
+    };
+    for begin in range.clone().step_by(SCAN_BYTES) {
+        let bytes = segment.bytes_of(begin..range.end.min(begin + (SCAN_BYTES + HEAD_BYTES) as u64))?;
+        if bytes.windows(HEAD_BYTES).step_by(8).filter_map(<[u8]>::first_chunk).any(is_commit) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The first segment of a store has this in place of the previous segment's length.
+pub(super) const NO_PREDECESSOR: u64 = u64::MAX;
+const SCAN_BYTES: usize = 1 << 20;

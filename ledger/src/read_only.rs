@@ -1,0 +1,42 @@
+//! Opens the ledger of a stopped validator for the tools that must not change it.
+
+use {
+    crate::{
+        error::LedgerError,
+        journal::{self, Contents, JournalDamage},
+        ledger::folder::{has_format, lock_folder_shared},
+        reader::LedgerReader,
+        shared::Shared,
+    },
+    std::{fs::File, path::Path, sync::Arc},
+};
+
+/// A ledger that no validator can open while this value lives.
+pub struct ReadOnlyLedger {
+    reader: LedgerReader,
+    journal_damage: Option<JournalDamage>,
+    _lock: Option<File>,
+}
+
+impl ReadOnlyLedger {
+    /// Opens the ledger in `dir` without creating or changing any file. A folder without a ledger reads as empty.
+    pub fn open(dir: &Path) -> Result<Self, LedgerError> {
+        let lock = lock_folder_shared(dir)?;
+        has_format(dir)?;
+        let Contents { facts, damage, .. } = Contents::read(&dir.join(journal::FILE_NAME))?;
+        if let Some(damage) = &damage {
+            tracing::warn!("{damage}");
+        }
+        let reader = LedgerReader::new(Arc::new(Shared::open(dir.join("slots"), facts)?));
+        Ok(Self { reader, journal_damage: damage, _lock: lock })
+    }
+
+    pub fn reader(&self) -> LedgerReader {
+        self.reader.clone()
+    }
+
+    /// Returns the damage in the file that holds roots, bank hashes and block times.
+    pub fn journal_damage(&self) -> Option<&JournalDamage> {
+        self.journal_damage.as_ref()
+    }
+}

@@ -1,0 +1,75 @@
+//! Damage on disk is named and never cleaned away, and the tools that read a ledger change nothing in it.
+
+use {
+    super::*,
+    std::{collections::BTreeMap, path::PathBuf},
+};
+
+const CHECK_ACCOUNTS: &str = "-l @ledger ledger check-accounts";
+const STATS: &str = "-l @ledger ledger stats";
+
+/// Returns a bench with the ledger folder that release 5d4af12 wrote.
+fn released_ledger() -> Bench {
+    let bench = empty_bench();
+    let archive = fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/ledger-5d4af12.tar.zst")).unwrap();
+    tar::Archive::new(zstd::Decoder::new(archive).unwrap()).unpack(bench.folder()).unwrap();
+    bench
+}
+
+fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let read = |path: PathBuf| match path.is_dir() {
+        true => files(&path),
+        false => fs::read(&path).map(|bytes| (path, bytes)).into_iter().collect(),
+    };
+    fs::read_dir(folder).unwrap().flat_map(|entry| read(entry.unwrap().path())).collect()
+}
+
+/// Flips a bit at nine places of the accounts log, in turn. A check and a start must name the file and keep it.
+fn assert_flips_are_named(bench: &Bench) {
+    let log = bench.path("ledger/accounts/00000001.log");
+    let good = fs::read(&log).unwrap();
+    for tenth in 1..10 {
+        let mut bytes = good.clone();
+        bytes[good.len() * tenth / 10] ^= 4;
+        fs::write(&log, &bytes).unwrap();
+        let before = files(&bench.path("ledger"));
+        bench.fails(CHECK_ACCOUNTS, FAILED, &["00000001.log is damaged at byte"]);
+        assert!(files(&bench.path("ledger")) == before, "the check changed a file");
+        if tenth % 4 == 1 {
+            refuses(bench, "", FAILED, &["00000001.log is damaged at byte"]);
+            assert!(fs::read(&log).unwrap() == bytes, "the start changed the damaged file");
+        }
+    }
+    fs::write(&log, good).unwrap();
+}
+
+#[test]
+fn a_released_ledger_opens_whole_and_its_damage_is_named_before_and_after_the_upgrade() {
+    let bench = released_ledger();
+    let before = files(&bench.path("ledger"));
+    let checked = bench.json(CHECK_ACCOUNTS);
+    assert_eq!((&checked["slot"], &checked["accounts"]), (&29.into(), &324.into()), "{checked}");
+    assert_eq!(checked["lattice_checksum"], "44b1v1trDjARJAuAtahaDeK9LASCRvQ5L3SWbqcfXv9A");
+    let stats = bench.json(STATS);
+    assert_eq!((&stats["root"], &stats["shreds"]), (&29.into(), &2880.into()), "{stats}");
+    for tool in ["slots", "shreds 5", "replay", "create-snapshot --to @archives"] {
+        bench.text(&format!("-l @ledger ledger {tool}"));
+    }
+    assert!(files(&bench.path("ledger")) == before, "a tool changed a file");
+    assert_flips_are_named(&bench);
+
+    let mut node = bench.start("");
+    node.wait_until("it roots new blocks", || bench.status().is_some_and(|status| status.root > 35));
+    node.kill();
+    assert!(bench.json(CHECK_ACCOUNTS)["slot"].as_u64() > Some(29));
+    assert_flips_are_named(&bench);
+
+    // The commit files also reveal a file that has lost its end.
+    for (file, check) in [("accounts/00000001.log", CHECK_ACCOUNTS), ("facts", STATS), ("slots/0/5.shreds", STATS)] {
+        let path = bench.path("ledger").join(file);
+        let good = fs::read(&path).unwrap();
+        fs::write(&path, &good[..if file.starts_with("slots") { 64 + 1208 } else { good.len() / 2 }]).unwrap();
+        bench.fails(check, FAILED, &[file, "damaged"]);
+        fs::write(&path, good).unwrap();
+    }
+}
