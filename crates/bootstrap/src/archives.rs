@@ -6,7 +6,7 @@ use {
         download::{Download, DownloadError, get},
         offers::Offer,
         pair::offer_of,
-        part, place,
+        place,
     },
     std::{
         collections::VecDeque,
@@ -29,33 +29,36 @@ struct Asked {
 }
 
 impl Fetcher<'_> {
-    /// From the first of the offers that keeps what it says; the last tries may be slow. What one has given is kept for the next. Returns the
-    /// archives that came in several pieces.
-    pub(crate) fn snapshot(&self, folder: &Path, offers: &[Offer], has_older: bool) -> Result<Vec<PathBuf>, Failure> {
+    /// Downloads the archives of the first offer that is kept, and returns that offer. The last tries may be slow, and
+    /// a partial download is resumed from the next node. Archives that came in several pieces are added to `in_pieces`.
+    pub(crate) fn download_one(
+        &self,
+        folder: &Path,
+        offers: &[Offer],
+        in_pieces: &mut Vec<PathBuf>,
+    ) -> Result<Offer, Failure> {
         fs::create_dir_all(folder).map_err(|error| {
             Failure::failed(format!("making {}: {error}", folder.display()))
                 .remedy("give a folder this user may write with --snapshots")
         })?;
-        let offered = offers.iter().flat_map(names).flatten().collect::<Vec<_>>();
-        part::remove_unless(folder, |name| offered.iter().any(|offered| offered == name));
         let first = offers.iter().take(TRIES_MAX).cloned();
         let mut queue: VecDeque<Asked> = first.map(|offer| Asked { offer, has_given: false, failures: 0 }).collect();
-        let (mut reasons, mut in_pieces, mut tries) = (Vec::new(), Vec::new(), 0);
+        let (mut reasons, mut tries) = (Vec::new(), 0);
         while let Some(mut asked) = queue.pop_front() {
             if asked.failures > 0 {
                 sleep(AGAIN_AFTER);
             }
             let speed_min = if tries < self.rules.aborts_max && offers.len() > 1 { self.rules.speed_min } else { 0 };
             tries += 1;
-            let Err(error) = self.archives(folder, &asked.offer, speed_min, &mut in_pieces) else {
-                part::remove_unless(folder, |_| false);
-                return Ok(in_pieces);
-            };
+            let Err(error) = self.archives(folder, &asked.offer, speed_min, in_pieces) else { return Ok(asked.offer) };
             let from = &asked.offer.from;
             tracing::warn!(%from, "no snapshot: {error}");
             // The other machine of the pair goes on writing snapshots, and removes the oldest.
             let moved_on = matches!(error, DownloadError::Refused { .. }) && from.tls.is_some();
             let newer = moved_on.then(|| offer_of(self.runtime, from).ok().flatten()).flatten();
+            // An offer without an incremental archive asks for the full one alone.
+            let newer =
+                newer.map(|newer| Offer { incremental: asked.offer.incremental.and(newer.incremental), ..newer });
             if let Some(offer) = newer.filter(|newer| newer.slot() > asked.offer.slot()) {
                 queue.push_front(Asked { offer, has_given: false, failures: 0 });
                 continue;
@@ -69,10 +72,6 @@ impl Fetcher<'_> {
             } else {
                 reasons.push(format!("{from}: {error}"));
             }
-        }
-        if has_older {
-            tracing::warn!("no node gave its snapshot: going on from the older one that is here");
-            return Ok(Vec::new());
         }
         Err(Failure::failed(format!("no node gave its snapshot ({})", reasons.join("; "))).remedy(
             "start again, name other nodes with --known-validator, or put an archive into the folder of --snapshots",

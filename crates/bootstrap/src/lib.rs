@@ -8,6 +8,7 @@
 
 mod archives;
 mod download;
+mod increment;
 mod listen;
 mod offers;
 mod pair;
@@ -121,35 +122,20 @@ pub fn fetch(here: &Here<'_>, rules: &Fetch, network: &Network, runtime: &Runtim
     }
     let Some(folder) = folder else { return Ok(Vec::new()) };
     let newest_here = local.max(ledger.highest_slot().filter(|_| has_first)).max(kept.map(|(slot, _)| slot));
-    let pairs = fetcher.offer_of_pair(&network.pair);
-    // Who names known validators wants a snapshot of theirs, however long it takes to hear of one; but a restart hangs on nobody.
-    let insists = !rules.known_validators.is_empty() && newest_here.is_none() && pairs.is_none();
-    let offers = |seen: &[Seen]| ranked(seen, &rules.known_validators, rules.only_known, &random_seed());
-    let patience = if insists { PATIENCE } else { 2 * NONE_AFTER };
-    let seen = listener.map(|mut listener| {
-        fetcher.wait(&mut listener, "a snapshot", patience, |seen, heard_for| {
-            let has_any = pairs.is_some() || !offers(seen).is_empty();
-            (heard_for >= LISTEN_MIN && has_any) || (!insists && heard_for >= NONE_AFTER)
-        })
-    });
-    // With a genesis and nobody to hear, this is the first node, or the cluster is yet to start.
-    let seen = match seen {
-        Some(Ok(seen)) => seen,
-        Some(Err(failure)) if insists => return Err(failure),
-        Some(Err(_)) | None => Vec::new(),
+    let offers = fetcher.offers(&network.pair, listener, newest_here.is_some())?;
+    // Gossip was not read during the download, so a new listener collects what the nodes offer now.
+    let ask_again = || {
+        let listener = (!network.entrypoints.is_empty()).then(|| Listener::start(network)).transpose();
+        let offers = listener.and_then(|listener| fetcher.offers(&network.pair, listener, newest_here.is_some()));
+        offers.inspect_err(|failure| tracing::warn!("{}", failure.what)).unwrap_or_default()
     };
-    let mut offers = with_pair(pairs, offers(&seen), rules.local_age_max);
-    if offers.is_empty() && newest_here.is_none() && rules.known_validators.is_empty() {
-        // Gossip may be late with it, and from the genesis nobody catches up with an old cluster.
-        offers.extend(first_offer(runtime, seen.iter().filter_map(|seen| seen.rpc)));
-    }
     match (offers.iter().map(Offer::slot).max(), newest_here) {
         (None, _) => {
             tracing::info!("nobody offers a snapshot: going on from what is here");
             Ok(Vec::new())
         }
         (Some(newest), Some(here)) if is_near(here, newest, rules.local_age_max) => Ok(Vec::new()),
-        (Some(_), _) => fetcher.snapshot(folder, &offers, local.is_some()),
+        (Some(_), _) => fetcher.snapshot(folder, offers, local.is_some(), ask_again),
     }
 }
 
@@ -174,6 +160,35 @@ struct Fetcher<'a> {
 impl Fetcher<'_> {
     fn may_ask(&self, seen: &Seen) -> bool {
         seen.rpc.is_some() && (!self.rules.only_known || self.rules.known_validators.contains(&seen.node))
+    }
+
+    /// Returns the snapshots that the other machine of the pair and the nodes in gossip offer, the best first.
+    /// `has_state` is true if this node could also start from what it has.
+    fn offers(&self, pair: &[Server], listener: Option<Listener>, has_state: bool) -> Result<Vec<Offer>, Failure> {
+        let rules = self.rules;
+        let pairs = self.offer_of_pair(pair);
+        // A first start waits for a snapshot of the known validators. A restart does not depend on anybody.
+        let insists = !rules.known_validators.is_empty() && !has_state && pairs.is_none();
+        let offers = |seen: &[Seen]| ranked(seen, &rules.known_validators, rules.only_known, &random_seed());
+        let patience = if insists { PATIENCE } else { 2 * NONE_AFTER };
+        let seen = listener.map(|mut listener| {
+            self.wait(&mut listener, "a snapshot", patience, |seen, heard_for| {
+                let has_any = pairs.is_some() || !offers(seen).is_empty();
+                (heard_for >= LISTEN_MIN && has_any) || (!insists && heard_for >= NONE_AFTER)
+            })
+        });
+        // If nobody is heard, this is the first node, or the cluster has not started yet.
+        let seen = match seen {
+            Some(Ok(seen)) => seen,
+            Some(Err(failure)) if insists => return Err(failure),
+            Some(Err(_)) | None => Vec::new(),
+        };
+        let mut offers = with_pair(pairs, offers(&seen), rules.local_age_max);
+        if offers.is_empty() && !has_state && rules.known_validators.is_empty() {
+            // Gossip may be late, and a node cannot catch up with an old cluster from its genesis.
+            offers.extend(first_offer(self.runtime, seen.iter().filter_map(|seen| seen.rpc)));
+        }
+        Ok(offers)
     }
 
     /// Listens until `enough`, which is told for how long somebody has been heard.
