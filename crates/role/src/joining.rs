@@ -131,6 +131,8 @@ pub struct Joining {
     looked_at: Option<Tick>,
     /// This process stood still until then, and has had no news since that can be trusted to be of now.
     woke_at: Option<Tick>,
+    /// The end of the last pause of this process. Silence counts from here, because a paused process hears nothing.
+    awake_since: Tick,
 }
 
 /// What a node has heard of where the cluster is.
@@ -179,6 +181,7 @@ impl Joining {
             watches: Since::default(),
             looked_at: None,
             woke_at: None,
+            awake_since: Tick::ZERO,
         }
     }
 
@@ -221,11 +224,21 @@ impl Joining {
 
     /// After a pause all that the node sees is of before, its own tip and the cluster's alike; and so is what has waited in its sockets.
     fn note_pause(&mut self, now: Tick, sight: &Sight) {
-        if self.looked_at.replace(now).is_some_and(|at| now.since(at) >= PAUSE_MIN) {
-            self.woke_at = Some(now);
+        let looked_at = self.looked_at.replace(now);
+        if now.since(looked_at.unwrap_or(Tick::ZERO)) >= PAUSE_MIN {
+            self.woke_at = looked_at.and(Some(now));
+            self.awake_since = now;
+            for unbroken in [&mut self.outrun, &mut self.on_time, &mut self.near, &mut self.watches] {
+                unbroken.note(now, false);
+            }
         }
         let is_over = if sight.cluster_tip > self.seen.cluster_tip { FIRST_NEWS_FOR } else { HEARD_FOR };
         self.woke_at = self.woke_at.filter(|at| now.since(*at) < is_over);
+    }
+
+    /// Returns for how long this process has been running without a pause since `at`.
+    fn awake_for(&self, now: Tick, at: Tick) -> Duration {
+        now.since(at.max(self.awake_since))
     }
 
     fn note(&mut self, now: Tick, sight: &Sight) {
@@ -284,7 +297,7 @@ impl Joining {
         if !self.joins() || self.has_met {
             return News::Tip;
         }
-        let listens_for = now.since(self.peers_since.unwrap_or(Tick::ZERO));
+        let listens_for = self.awake_for(now, self.peers_since.unwrap_or(Tick::ZERO));
         let is_outrun = self.outrun.0.is_some() && !self.outrun.lasts(now, OUTRUN_MAX);
         let is_enough = listens_for >= if self.seen.others_asked { ASKED_FOR } else { ALONE_AFTER };
         match self.seen.others_heard {
@@ -303,7 +316,8 @@ impl Joining {
         let Sight { tip, newest_shred, has_peers, others_asked, .. } = self.seen;
         let is_answered = others_asked || !has_peers;
         let first = self.start.cluster.first();
-        tip == first && newest_shred <= first && now >= Tick::ZERO + if is_answered { ALONE_AFTER } else { OUTRUN_MAX }
+        let patience = if is_answered { ALONE_AFTER } else { OUTRUN_MAX };
+        tip == first && newest_shred <= first && self.awake_for(now, Tick::ZERO) >= patience
     }
 
     /// Whether the cluster has yet to make its first block final, and nobody can have voted for this identity before. Then all its voters are waited for,
@@ -314,14 +328,16 @@ impl Joining {
         // somebody has voted, even if no footer carries the certificates yet.
         let first_window_end = self.start.cluster.first().saturating_add(1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         let has_certificate = has_certificate || (under_alpenglow && tip > first_window_end);
-        let is_quiet = self.moved_at.is_none_or(|at| now.since(at) >= QUIET_FOR);
+        let is_quiet = self.moved_at.is_none_or(|at| self.awake_for(now, at) >= QUIET_FOR);
         let has_none = match news {
             News::None => false,
             News::Tip if !self.joins() => self.start.cluster == Cluster::Begun || self.found_nothing,
             News::Tip => self.follows(now),
             News::Silence => others_asked && is_quiet,
         };
-        has_none && !has_certificate && root.max(confirmed) <= self.start.cluster.first()
+        // The cluster may have begun while this process was paused.
+        let is_current = self.woke_at.is_none();
+        is_current && has_none && !has_certificate && root.max(confirmed) <= self.start.cluster.first()
     }
 
     /// Nothing that was heard of has been waiting for long.
@@ -339,7 +355,7 @@ impl Joining {
 
     /// Neither we nor the cluster get any further, and nothing becomes final: if it takes us to go on, then from here.
     fn is_stuck(&self, now: Tick) -> bool {
-        self.moved_at.is_some_and(|at| now.since(at) >= STUCK_AFTER)
+        self.moved_at.is_some_and(|at| self.awake_for(now, at) >= STUCK_AFTER)
             && self.finality_moved_at.is_none_or(|at| now.since(at) >= STUCK_AFTER)
     }
 }
@@ -373,6 +389,8 @@ const STUCK_AFTER: Duration = Duration::from_secs(20);
 const ARRIVED_WITHIN: u64 = 2;
 const AWAITED_MAX: usize = 64;
 
+#[cfg(test)]
+mod pause_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -127,6 +127,8 @@ fn what_was_found_stays_mended() {
     }
     // Both machines and etcd are lost just after the cluster has finalized its first blocks.
     assert_eq!(run_alpenglow_seed(22_155).violation.as_ref().map(|found| format!("{found:?}")), None);
+    // A node is paused just after its start, while a process with another store votes for its identity.
+    assert_eq!(run_alpenglow_seed(82_284).violation.as_ref().map(|found| format!("{found:?}")), None);
 }
 
 #[test]
