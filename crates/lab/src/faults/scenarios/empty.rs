@@ -25,7 +25,7 @@ use {
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_witness::{RecordKind, read_log, skipped_slot},
+    tandem_witness::{RecordKind, read_log, skipped_slot, slot_of_ballot},
 };
 
 /// Several times what a node listens for before it may take itself for the first, and longer than anything that holds it off by the clock alone.
@@ -85,8 +85,8 @@ pub fn everything_adopting(lab: &mut Lab) -> Result<Round, Failure> {
 }
 
 fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
-    let last_vote = lab.recover(SECONDARY, &[])?["store_last_vote"].as_u64();
     lab.cluster.kill(SECONDARY);
+    let last_vote = last_signed_vote(lab)?;
     lab.etcd.lose_all()?;
     lab.cluster.empty_ledger(PRIMARY)?;
     lab.cluster.start(PRIMARY)?;
@@ -94,7 +94,7 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
     let started = Instant::now();
     if lab.genesis == Genesis::WeightyAlpenglow {
         // Somebody has its last vote in his monitoring.
-        let last_vote = last_vote.ok_or_else(|| Failure::failed("the store did not say what was voted last"))?;
+        let last_vote = last_vote.ok_or_else(|| Failure::failed("the release logs have no vote"))?;
         // A node that was slow to start has not watched the cluster stand still for long enough yet, and says so.
         harness::until("the last vote is believed", END, &mut [], || {
             lab.recover(PRIMARY, &["--last-vote", &last_vote.to_string()]).map_err(|refusal| refusal.to_string())
@@ -105,6 +105,20 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
         lab.cluster.wait_for(VOTER_A, "root blocks again", CATCH_UP, |status| status.root > root)?;
     }
     Ok(Round { ms: started.elapsed().as_secs_f64() * 1e3, ..Round::default() })
+}
+
+/// Returns the newest slot that either machine has signed an Alpenglow vote for.
+///
+/// The store can be one vote ahead: after a crash it may hold a vote whose confirmation never reached the owner. If that
+/// slot were given to `--last-vote`, the identity would never vote in it, and a cluster that needs its stake would halt.
+fn last_signed_vote(lab: &Lab) -> Result<Option<u64>, Failure> {
+    let mut newest = None;
+    for machine in [PRIMARY, SECONDARY] {
+        let released = read_log(&lab.cluster.nodes[machine].release_log).map_err(Failure::failed)?;
+        let votes = released.iter().filter(|record| record.kind == RecordKind::Ballot);
+        newest = newest.max(votes.filter_map(|record| slot_of_ballot(&record.bytes)).max());
+    }
+    Ok(newest)
 }
 
 fn stays_silent(lab: &mut Lab) -> Result<(), Failure> {
