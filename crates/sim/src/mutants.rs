@@ -127,6 +127,16 @@ pub struct Caught {
     pub reached: u64,
 }
 
+/// Lists the bugs that few seeds show, each with a seed that did. That seed is tried first, which saves minutes. After a
+/// change to the simulator it may show nothing, and then the search begins at the first seed as for any other bug.
+#[cfg(feature = "mutants")]
+const KNOWN_SEEDS: &[(&str, u64)] = &[
+    ("protocol: an answer that did not come is a no", 1_375),
+    ("role: late votes of owners before us are a twin's", 1_363),
+    ("role: newer votes do not move the hold", 522),
+    ("role: votes heard of while the claim was out are ignored", 5_895),
+];
+
 /// Runs seeds from `first` on, at most `seeds_max`, until the bug is seen: by a seed that is clean without it.
 #[cfg(feature = "mutants")]
 pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
@@ -137,14 +147,16 @@ pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
         Some(_) | None => run_seed,
     };
     let mut passed = 0;
-    for seed in first..first + seeds_max {
+    let seeds = first..first + seeds_max;
+    let known = KNOWN_SEEDS.iter().find(|(name, seed)| *name == mutant && seeds.contains(seed)).map(|(_, seed)| *seed);
+    for (seeds_run, seed) in (1..).zip(known.into_iter().chain(seeds)) {
         plant(mutant);
         let outcome = run(seed);
         passed += reached();
         plant("");
         if let Some(violation) = outcome.violation.filter(|_| run(seed).violation.is_none()) {
             let by = Some((violation.oracle, violation.what, seed));
-            return Caught { mutant, by, seeds_run: seed - first + 1, reached: passed };
+            return Caught { mutant, by, seeds_run, reached: passed };
         }
     }
     Caught { mutant, by: None, seeds_run: seeds_max, reached: passed }
