@@ -20,7 +20,7 @@ use {
         pin::Pin,
         task::{Context, Poll, ready},
     },
-    tandem_snapshot::{ArchiveName, find_highest},
+    tandem_snapshot::{ArchiveName, find_highest, locate},
     tokio::task::{JoinHandle, spawn_blocking},
 };
 
@@ -64,7 +64,7 @@ impl Files {
     pub async fn answer(self, wanted: Wanted, method: Method, headers: HeaderMap) -> HttpResponse {
         // A disk may be slow, and these threads are for others too.
         let answered = spawn_blocking(move || match wanted {
-            Wanted::File(path) => file(&path, &headers),
+            Wanted::File(path) => file(&locate(&path), &headers),
             Wanted::Newest { is_full } => self.newest(is_full),
         });
         let mut response = answered.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR));

@@ -86,7 +86,7 @@ impl Fetcher<'_> {
         in_pieces: &mut Vec<PathBuf>,
     ) -> Result<(), DownloadError> {
         for names in names(offer) {
-            if names.iter().any(|name| folder.join(name).exists()) {
+            if names.iter().any(|name| tandem_snapshot::locate(&folder.join(name)).exists()) {
                 continue;
             }
             // Nobody says which of the two it is.

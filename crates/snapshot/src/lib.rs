@@ -23,6 +23,6 @@ mod write_members;
 
 pub use error::{Member, SnapshotError};
 pub use load::{Loaded, Progress, Source, load, load_part, load_to_read};
-pub use name::{ArchiveName, Compression, Kind, find_highest, find_newest, find_newest_upto, find_states};
+pub use name::{ArchiveName, Compression, Kind, find_highest, find_newest, find_newest_upto, find_states, locate};
 pub use retention::Retention;
 pub use write::{Base, Snapshot, WriteError, Written, remove_leftovers, write};

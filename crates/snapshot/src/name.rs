@@ -3,7 +3,7 @@
 use {
     crate::SnapshotError,
     std::{
-        fmt, fs,
+        fmt, fs, io,
         path::{Path, PathBuf},
         str::FromStr,
     },
@@ -126,15 +126,32 @@ pub fn find_highest(folder: &Path) -> Result<Option<(ArchiveName, Option<Archive
     Ok(highest(Kind::Full).map(|full| (full, highest(Kind::Incremental { base: full.slot }))))
 }
 
+/// Returns `path`, or the archive of the same name in the subfolder `remote` if it is only there.
+pub fn locate(path: &Path) -> PathBuf {
+    let name = ArchiveName::of(path).ok().filter(|_| !path.exists());
+    let remote = name.map(|name| path.with_file_name(REMOTE).join(name.to_string()));
+    remote.filter(|remote| remote.exists()).unwrap_or_else(|| path.to_owned())
+}
+
 fn archives(folder: &Path) -> Result<Vec<(ArchiveName, PathBuf)>, SnapshotError> {
-    let broken = |source| SnapshotError::Read { path: folder.to_owned(), source };
+    list(folder).map_err(|source| SnapshotError::Read { path: folder.to_owned(), source })
+}
+
+/// Lists the archives in `folder` and in its subfolder `remote`. An archive that is in both is listed once.
+pub(crate) fn list(folder: &Path) -> io::Result<Vec<(ArchiveName, PathBuf)>> {
+    let named = |path: PathBuf| Some((ArchiveName::of(&path).ok()?, path));
     let mut archives = Vec::new();
-    for entry in fs::read_dir(folder).map_err(broken)? {
-        let path = entry.map_err(broken)?.path();
-        archives.extend(ArchiveName::of(&path).ok().map(|name| (name, path)));
+    for entry in fs::read_dir(folder)? {
+        archives.extend(named(entry?.path()));
     }
+    let remote = fs::read_dir(folder.join(REMOTE)).into_iter().flatten().flatten();
+    let only_remote = remote.filter(|entry| !folder.join(entry.file_name()).exists());
+    archives.extend(only_remote.filter_map(|entry| named(entry.path())));
     Ok(archives)
 }
+
+/// Agave keeps the archives that it has downloaded in this subfolder.
+const REMOTE: &str = "remote";
 
 /// Digits alone: `+5` would parse too, and `05` would be another name for 5.
 fn parse_slot(text: &str) -> Option<Slot> {
@@ -174,6 +191,22 @@ mod tests {
             increment(150, 150),
         ] {
             assert_eq!(ArchiveName::parse(&name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn archives_that_agave_has_downloaded_are_found() {
+        let folder = tempfile::tempdir().unwrap();
+        let (own, remote) = (folder.path(), folder.path().join("remote"));
+        fs::create_dir(&remote).unwrap();
+        let (base, newer) = (remote.join(full(100)), own.join(increment(100, 120)));
+        for path in [&base, &newer, &remote.join(increment(100, 120)), &remote.join("genesis.tar.bz2")] {
+            fs::write(path, b"").unwrap();
+        }
+        assert_eq!(find_states(own).unwrap(), [(base.clone(), Some(newer.clone())), (base.clone(), None)]);
+        assert_eq!([locate(&own.join(full(100))), locate(&newer)], [base, newer]);
+        for missing in [own.join(full(7)), own.join("genesis.tar.bz2")] {
+            assert_eq!(locate(&missing), missing);
         }
     }
 

@@ -22,8 +22,7 @@ pub struct Retention {
 impl Retention {
     /// Removes the others from `folder` and says which they were. What is later than `newest` is nobody's here, and is left alone.
     pub fn apply(self, folder: &Path, newest: Slot) -> io::Result<Vec<PathBuf>> {
-        let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-        let archives = paths.into_iter().filter_map(|path| Some((ArchiveName::of(&path).ok()?, path)));
+        let archives = crate::name::list(folder)?.into_iter();
         let removed = self.surplus(archives.filter(|(name, _)| name.slot <= newest).collect());
         removed.iter().try_for_each(fs::remove_file)?;
         Ok(removed)

@@ -55,7 +55,8 @@ impl Vouched {
     fn read(store: &dyn RootedStore, folder: &Path) -> Result<Option<Self>, StoreError> {
         let text = store.note(NOTE)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         let mut names = text.lines().map(|name| ArchiveName::of(&folder.join(name)).ok());
-        let mut next = || names.next().flatten().filter(|name| folder.join(name.to_string()).exists());
+        let mut next =
+            || names.next().flatten().filter(|name| tandem_snapshot::locate(&folder.join(name.to_string())).exists());
         Ok(next().map(|full| Self { full, incremental: next() }))
     }
 
