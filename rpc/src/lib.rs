@@ -27,6 +27,6 @@ pub use {
     account_index::{AccountIndex, IndexedBy},
     context::{ClusterNode, Context, Health, PubsubConfig, Submission, SubmitError},
     files::Files,
-    scans::Scans,
+    scans::{SCANS_RUNNING_MAX, Scans},
     server::{RpcServer, ServeError},
 };

@@ -6,6 +6,7 @@ use {
         methods::{self, supply},
         protocol,
         pubsub::{Hub, socket},
+        scans,
         table::Table,
     },
     futures_util::future::poll_immediate,
@@ -13,7 +14,7 @@ use {
     hyper::{Method, StatusCode, body::Incoming, header},
     jsonrpsee::server::{HttpBody, HttpResponse, StopHandle},
     std::{pin::pin, sync::Arc, time::Duration},
-    tokio::{task::spawn_blocking, time::timeout},
+    tokio::time::timeout,
 };
 
 #[derive(Clone)]
@@ -75,8 +76,9 @@ impl Site {
             "/health" => Some(health((self.context.health)()).to_owned()),
             "/v0/total-supply" => Some(in_sol(self.context.bank(None).capitalization())),
             "/v0/circulating-supply" => {
-                let context = self.context.clone();
-                spawn_blocking(move || in_sol(supply::circulating(&context.bank(None)))).await.ok()
+                let supply =
+                    scans::run(self.context.clone(), |context, scan| supply::circulating(scan, &context.bank(None)));
+                supply.await.ok().map(in_sol)
             }
             _ => None,
         }

@@ -1,52 +1,119 @@
-//! Walks through all accounts, and how much of what they find may be held in memory: by all requests together.
+//! Requests that scan accounts. Only a few run at once, so that they never take all of JSON-RPC's threads. They share a
+//! memory limit for their results, and a scan ends as soon as its client has left.
 
 use {
-    crate::error::{Reply, scan_too_large},
+    crate::{
+        context::Context,
+        error::{Reply, internal, scan_too_large},
+    },
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         cell::Cell,
-        sync::atomic::{AtomicUsize, Ordering::Relaxed},
+        sync::{
+            Arc,
+            atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        },
     },
+    tandem_bank::Bank,
+    tandem_types::Pubkey,
+    tokio::{sync::Semaphore, task::spawn_blocking},
 };
 
+/// How many scans run at once. Others wait for their turn without holding a thread.
+pub const SCANS_RUNNING_MAX: usize = 4;
+
+/// The limits that all scans share.
 pub struct Scans {
     bytes_max: usize,
     held: AtomicUsize,
+    turns: Arc<Semaphore>,
 }
 
 impl Scans {
-    /// All requests together hold at most `bytes_max`.
+    /// The results of all running scans together may take `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, held: AtomicUsize::new(0) }
+        Self { bytes_max, held: AtomicUsize::new(0), turns: Arc::new(Semaphore::new(SCANS_RUNNING_MAX)) }
     }
 
-    pub(crate) fn begin(&self) -> Scan<'_> {
-        Scan { all: self, held: Cell::new(0), is_over: Cell::new(false) }
+    fn begin<'a>(&'a self, is_abandoned: &'a AtomicBool) -> Scan<'a> {
+        Scan { all: self, is_abandoned, held: Cell::new(0), is_too_large: Cell::new(false) }
     }
 }
 
-/// What one request has found. It counts until this is dropped, so that has to outlive the reply's making.
-pub(crate) struct Scan<'a> {
+/// Waits for a turn, and runs `work` on a blocking thread. The server drops this future when the client disconnects,
+/// which cancels the scan.
+pub(crate) async fn run<T: Send + 'static>(
+    context: Arc<Context>,
+    work: impl FnOnce(&Context, &Scan<'_>) -> Reply<T> + Send + 'static,
+) -> Reply<T> {
+    let turn = context.scans.turns.clone().acquire_owned().await.expect("invariant: the semaphore is never closed");
+    let client = Client::default();
+    let is_abandoned = client.is_gone.clone();
+    let answered = spawn_blocking(move || {
+        let _turn = turn;
+        work(&context, &context.scans.begin(&is_abandoned))
+    });
+    answered.await.unwrap_or_else(|_panicked| Err(internal("Internal error")))
+}
+
+#[derive(Default)]
+struct Client {
+    is_gone: Arc<AtomicBool>,
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.is_gone.store(true, Relaxed);
+    }
+}
+
+/// One request's access to all accounts. Its results count against the memory limit until it is dropped.
+pub struct Scan<'a> {
     all: &'a Scans,
+    is_abandoned: &'a AtomicBool,
     held: Cell<usize>,
-    is_over: Cell<bool>,
+    is_too_large: Cell<bool>,
 }
 
 impl Scan<'_> {
-    /// Whether there is room for one more. After the first for which there is none nothing is taken.
-    pub fn takes(&self, account: &AccountSharedData) -> bool {
-        if self.is_over.get() {
-            return false;
+    /// Visits the accounts of `owner`, or all accounts. Returns an error if the scan did not reach its end.
+    pub fn visit(
+        &self,
+        bank: &Bank,
+        owner: Option<&Pubkey>,
+        visit: impl FnMut(&Pubkey, &AccountSharedData),
+    ) -> Reply<()> {
+        bank.visit_accounts(owner, || self.is_too_large.get() || self.is_abandoned.load(Relaxed), visit);
+        if self.is_too_large.get() {
+            return Err(scan_too_large());
         }
-        let bytes = account.data().len() + ACCOUNT_BYTES;
-        self.held.set(self.held.get() + bytes);
-        self.is_over.set(self.all.held.fetch_add(bytes, Relaxed) + bytes > self.all.bytes_max);
-        !self.is_over.get()
+        if self.is_abandoned.load(Relaxed) { Err(internal("the client has disconnected")) } else { Ok(()) }
     }
 
-    /// An error if not all was taken.
-    pub fn check(&self) -> Reply<()> {
-        if self.is_over.get() { Err(scan_too_large()) } else { Ok(()) }
+    /// Returns the accounts of `owner` for which `wanted` holds, or an error if they exceed the memory limit.
+    pub fn collect(
+        &self,
+        bank: &Bank,
+        owner: &Pubkey,
+        wanted: impl Fn(&AccountSharedData) -> bool,
+    ) -> Reply<Vec<(Pubkey, AccountSharedData)>> {
+        let mut found = Vec::new();
+        self.visit(bank, Some(owner), |key, account| {
+            if wanted(account) && self.reserve(account) {
+                found.push((*key, account.clone()));
+            }
+        })?;
+        Ok(found)
+    }
+
+    /// Counts the account against the memory limit, and returns whether it fits.
+    fn reserve(&self, account: &AccountSharedData) -> bool {
+        let bytes = account.data().len() + ACCOUNT_OVERHEAD_BYTES;
+        self.held.set(self.held.get() + bytes);
+        if self.all.held.fetch_add(bytes, Relaxed) + bytes > self.all.bytes_max {
+            self.is_too_large.set(true);
+        }
+        !self.is_too_large.get()
     }
 }
 
@@ -56,22 +123,21 @@ impl Drop for Scan<'_> {
     }
 }
 
-/// Of an account, besides its data.
-const ACCOUNT_BYTES: usize = 128;
+const ACCOUNT_OVERHEAD_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {
-    use {super::*, tandem_types::Pubkey};
+    use super::*;
 
     #[test]
-    fn all_share_the_room_and_give_it_back() {
-        let scans = Scans::new(3 * (100 + ACCOUNT_BYTES));
+    fn scans_share_the_memory_limit_and_give_their_part_back() {
+        let (scans, is_abandoned) = (Scans::new(3 * (100 + ACCOUNT_OVERHEAD_BYTES)), AtomicBool::new(false));
         let account = AccountSharedData::new(1, 100, &Pubkey::default());
-        let (one, other) = (scans.begin(), scans.begin());
-        assert!(one.takes(&account) && one.takes(&account) && other.takes(&account));
-        assert!(!other.takes(&account) && other.check().is_err() && one.check().is_ok());
+        let (one, other) = (scans.begin(&is_abandoned), scans.begin(&is_abandoned));
+        assert!(one.reserve(&account) && one.reserve(&account) && other.reserve(&account));
+        assert!(!other.reserve(&account) && other.is_too_large.get() && !one.is_too_large.get());
         drop(other);
-        assert!(one.takes(&account), "what the other held is free");
+        assert!(one.reserve(&account), "what the other held is free");
         drop(one);
         assert_eq!(scans.held.load(Relaxed), 0);
     }

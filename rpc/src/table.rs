@@ -5,6 +5,7 @@ use {
         context::Context,
         error::{self, Reply},
         protocol::{Answer, Callee, Params},
+        scans::{self, Scan},
     },
     serde::Serialize,
     std::{collections::HashMap, sync::Arc},
@@ -17,9 +18,11 @@ pub struct Table {
 
 type Run = dyn Fn(Params, &Context) -> Reply<Work<Answer>> + Send + Sync;
 
-struct Method {
-    run: Arc<Run>,
-    takes_long: bool,
+type RunScan = dyn Fn(Params, &Context, &Scan<'_>) -> Reply<Answer> + Send + Sync;
+
+enum Method {
+    Plain { run: Arc<Run>, takes_long: bool },
+    Scan(Arc<RunScan>),
 }
 
 /// What a method gives that only knows from what it is asked whether others would have to wait for it.
@@ -61,13 +64,25 @@ impl Table {
         self.add(name, run, false);
     }
 
-    /// A method that reads many accounts, executes, or writes out much: others must not wait for it.
+    /// A method that reads from disk, executes, or writes out much: others must not wait for it.
     pub fn slow<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
         run: impl Fn(Params, &Context) -> Reply<T> + Send + Sync + 'static,
     ) {
         self.add(name, move |params, context| run(params, context).map(Work::Done), true);
+    }
+
+    /// Adds a method that may read all accounts. It waits for its turn among the scans, and ends with its client.
+    pub fn scan<T: Serialize + 'static>(
+        &mut self,
+        name: &'static str,
+        run: impl Fn(Params, &Context, &Scan<'_>) -> Reply<T> + Send + Sync + 'static,
+    ) {
+        self.insert(
+            name,
+            Method::Scan(Arc::new(move |params, context, scan| Answer::with(&run(params, context, scan)?))),
+        );
     }
 
     fn add<T: Serialize + 'static>(
@@ -82,14 +97,24 @@ impl Table {
                 Work::Long(rest) => Work::Long(Box::new(move |context| Answer::with(&rest(context)?))),
             })
         };
-        let known = self.methods.insert(name, Method { run: Arc::new(run), takes_long });
+        self.insert(name, Method::Plain { run: Arc::new(run), takes_long });
+    }
+
+    fn insert(&mut self, name: &'static str, method: Method) {
+        let known = self.methods.insert(name, method);
         assert!(known.is_none(), "{name} is there twice");
     }
 }
 
 impl Callee for &Table {
     async fn call(&mut self, method: &str, params: Params) -> Reply<Answer> {
-        let Method { run, takes_long } = self.methods.get(method).ok_or_else(error::no_method)?;
+        let (run, takes_long) = match self.methods.get(method).ok_or_else(error::no_method)? {
+            Method::Plain { run, takes_long } => (run, takes_long),
+            Method::Scan(run) => {
+                let run = run.clone();
+                return scans::run(self.context.clone(), move |context, scan| run(params, context, scan)).await;
+            }
+        };
         let work = if *takes_long {
             let run = run.clone();
             Work::Long(Box::new(move |context: &Context| match run(params, context)? {

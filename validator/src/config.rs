@@ -4,6 +4,7 @@
 
 mod index;
 mod network;
+mod read_cache;
 mod snapshots;
 mod store;
 
@@ -62,7 +63,9 @@ fn read_with_keys(
         UseArchives::Never => None,
     };
     let (network, unknown) = network::read(args)?;
+    let (read_cache_bytes, ignored_limit) = read_cache::read(args);
     Ok(Config {
+        read_cache_bytes,
         snapshots,
         archives,
         write_snapshots: snapshots::read(&args.snapshot)?,
@@ -90,7 +93,7 @@ fn read_with_keys(
         influx: Target::from_environment().map_err(|error| {
             Failure::usage(error).remedy("write it as host=https://HOST:8086,db=NAME,u=USER,p=PASSWORD, or unset it")
         })?,
-        warnings: warnings(args, vote_account).into_iter().chain(unknown).collect(),
+        warnings: warnings(args, vote_account).into_iter().chain(unknown).chain(ignored_limit).collect(),
         keys,
         ledger,
     })

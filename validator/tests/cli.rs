@@ -190,6 +190,9 @@ fn a_snapshot_is_checked_before_a_validator_starts_from_it() {
     assert_eq!(report["capitalization"], 500_010_747_892_346_785u64);
     assert!(report["incremental"].as_str().unwrap().contains("incremental-snapshot-200-300-"), "{report}");
 
+    assert_eq!(bench.text(&format!("{check} --scratch @.")).lines().next(), text.lines().next());
+    bench.fails(&format!("{check} --scratch @missing"), 1, &["missing", "--scratch"]);
+
     let none = "--genesis";
     bench.fails(&format!("-l @l ledger check-snapshot {}", archives.display()), 1, &[none]);
     bench.text("genesis -l @l --bootstrap-validator @i.json @v.json @s.json");

@@ -18,6 +18,7 @@ mod image;
 mod index;
 mod open;
 mod progress;
+mod read_cache;
 mod record;
 mod recovery;
 mod segment;
@@ -29,18 +30,18 @@ mod walk;
 pub use {
     error::{Damage, StoreError},
     progress::Progress,
+    read_cache::{READ_CACHE_BYTES_MIN, ReadCacheStats, bypass_read_cache_on_this_thread, default_read_cache_bytes},
 };
 
 use {
-    crate::{Batch, FrozenAccounts, OwnerFilter, RootedStore, owners::Owners, rooted::Version},
-    index::{Hashed, Index},
-    quick_cache::{Weighter, sync::Cache},
+    crate::{Batch, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, owners::Owners, rooted::Version},
+    index::Index,
+    read_cache::{Cached, ReadCache},
     record::{Head, Kind, Place},
     segment::Segment,
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         collections::BTreeMap,
-        ops::ControlFlow,
         path::PathBuf,
         sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak},
     },
@@ -51,7 +52,8 @@ use {
 
 pub struct DiskStore {
     folder: PathBuf,
-    _lock: FolderLock,
+    /// A scratch store has no lock, because no other process can find its files.
+    _lock: Option<FolderLock>,
     access: Access,
     /// This is set once the folder's index checkpoint belongs to this store, and never in a read-only store.
     commit_file: OnceLock<CommitFile>,
@@ -59,7 +61,7 @@ pub struct DiskStore {
     index: Arc<Index>,
     segments: RwLock<BTreeMap<u32, Arc<Segment>>>,
     owners: Owners,
-    cache: Cache<Pubkey, Cached, Bytes>,
+    cache: ReadCache,
     segment_bytes_min: u64,
     writer: Mutex<Writer>,
     /// The first thing that went wrong while reading: what was computed since may be wrong too.
@@ -70,12 +72,14 @@ pub struct DiskStore {
 enum Access {
     ReadOnly,
     ReadWrite,
+    /// The store is written to files without a name, which vanish with the process.
+    Scratch,
 }
 
 /// How a store behaves.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// Accounts kept in memory because they were read or written lately.
+    /// The size of the read cache.
     pub cache_bytes_max: u64,
     /// Whose accounts are found without a walk through all of them; `None`: the same as the last time, which costs nothing, and nobody's in a new store.
     pub owners: Option<OwnerFilter>,
@@ -85,7 +89,7 @@ pub struct StoreOptions {
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { cache_bytes_max: 256 << 20, owners: None, segment_bytes_min: 16 << 20 }
+        Self { cache_bytes_max: READ_CACHE_BYTES_MIN, owners: None, segment_bytes_min: 16 << 20 }
     }
 }
 
@@ -109,22 +113,6 @@ struct Usage {
     /// Of records that the index names.
     live: u64,
     total: u64,
-}
-
-#[derive(Clone)]
-struct Cached {
-    account: AccountSharedData,
-    slot: Slot,
-    place: Place,
-}
-
-#[derive(Clone)]
-struct Bytes;
-
-impl Weighter<Pubkey, Cached> for Bytes {
-    fn weight(&self, _key: &Pubkey, cached: &Cached) -> u64 {
-        cached.account.data().len() as u64 + CACHED_OVERHEAD_BYTES
-    }
 }
 
 /// A record that was written and is not in the index yet.
@@ -170,7 +158,7 @@ impl DiskStore {
         self.ensure_writable()?;
         let bytes = buffer.len() as u64;
         if writer.end > 0 && writer.end + bytes > self.segment_bytes(&writer.usage) {
-            let next = Arc::new(Segment::create(&self.folder, writer.tail.number + 1)?);
+            let next = Arc::new(Segment::create(&self.folder, writer.tail.number + 1, self.access)?);
             let mut first = Vec::new();
             Head::begin(writer.end).write(&[], &mut first);
             next.write(&first, 0)?;
@@ -196,7 +184,7 @@ impl DiskStore {
 
     fn ensure_writable(&self) -> Result<(), StoreError> {
         match self.access {
-            Access::ReadWrite => Ok(()),
+            Access::ReadWrite | Access::Scratch => Ok(()),
             Access::ReadOnly => Err(StoreError::ReadOnly { folder: self.folder.clone() }),
         }
     }
@@ -291,11 +279,6 @@ impl DiskStore {
     fn writer(&self) -> MutexGuard<'_, Writer> {
         self.writer.lock().expect(NO_PANIC)
     }
-
-    fn remember(&self, key: Hashed, pubkey: &Pubkey, cached: Cached) {
-        // Not if it was written in the meantime: then the newer one is there already.
-        self.index.if_holds(key, cached.place, || self.cache.insert(*pubkey, cached.clone()));
-    }
 }
 
 impl RootedStore for DiskStore {
@@ -307,7 +290,12 @@ impl RootedStore for DiskStore {
             Ok(found) => {
                 let (place, head, data) = found?;
                 let (account, slot) = (head.into_account(data), head.slot);
-                self.remember(self.index.hashed(pubkey), pubkey, Cached { account: account.clone(), slot, place });
+                if self.cache.record_miss(&account) {
+                    // If the account was written in the meantime, the cache has the newer version already.
+                    self.index.if_holds(self.index.hashed(pubkey), place, || {
+                        self.cache.insert(*pubkey, Cached { account: account.clone(), slot, place });
+                    });
+                }
                 Some((account, slot))
             }
             Err(error) => {
@@ -325,16 +313,12 @@ impl RootedStore for DiskStore {
         Ok(self.find(&note_key(name), true)?.map(|(_, _, data)| data))
     }
 
-    fn keys_of(&self, owner: &Pubkey) -> Option<Vec<Pubkey>> {
+    fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
         self.owners.keys_of(owner)
     }
 
-    fn for_each(&self, visit: &mut dyn FnMut(&Pubkey, &AccountSharedData, Slot)) {
-        let walked = self.freeze().for_each_after(None, &mut |key, account, slot| {
-            visit(key, account, slot);
-            ControlFlow::Continue(())
-        });
-        if let Err(error) = walked {
+    fn for_each(&self, visit: &mut Visit<'_>) {
+        if let Err(error) = self.freeze().for_each_after(None, visit) {
             self.is_broken(error);
         }
     }
@@ -352,15 +336,19 @@ impl RootedStore for DiskStore {
     }
 
     fn is_durable(&self) -> bool {
-        true
+        self.access != Access::Scratch
+    }
+
+    fn read_cache_stats(&self) -> ReadCacheStats {
+        self.cache.stats()
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        self.sync_log().map(drop)
+        if self.is_durable() { self.sync_log().map(drop) } else { Ok(()) }
     }
 
     fn tend(&self) -> Result<(), StoreError> {
-        self.sync_and_sweep()
+        if self.is_durable() { self.sync_and_sweep() } else { Ok(()) }
     }
 }
 
@@ -381,7 +369,6 @@ fn note_key(name: &str) -> Pubkey {
 }
 
 const NO_PANIC: &str = "invariant: no panic while this is held";
-const CACHED_OVERHEAD_BYTES: u64 = 256;
 const KEPT_ACCOUNTS_MAX: usize = 1 << 15;
 const SEGMENTS_ABOUT: u64 = 64;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

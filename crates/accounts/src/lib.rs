@@ -10,16 +10,21 @@ mod ancestors;
 mod disk;
 mod lattice;
 mod load;
+mod overlay;
 mod owners;
 mod rooted;
 mod store;
 mod totals;
 
 pub use ancestors::Ancestors;
-pub use disk::{Damage, DiskStore, Progress, StoreError, StoreOptions};
+pub use disk::{
+    Damage, DiskStore, Progress, READ_CACHE_BYTES_MIN, ReadCacheStats, StoreError, StoreOptions,
+    bypass_read_cache_on_this_thread, default_read_cache_bytes,
+};
 pub use lattice::{Change, Delta, LtHash, RunningSum, account_element};
 pub use load::{Filled, Loader};
+pub use overlay::OverlayStore;
 pub use owners::OwnerFilter;
-pub use rooted::{Batch, FrozenAccounts, MemoryStore, Note, RootedStore, Version, Visit};
+pub use rooted::{Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit};
 pub use store::Accounts;
 pub use totals::Totals;

@@ -109,7 +109,13 @@ mod tests {
                 }
                 let filled = loader.finish().unwrap();
                 assert_eq!(filled.deleted, HashMap::from([(dead, 6)]));
-                assert_eq!(filled.totals, Totals::of(|visit| store.for_each(visit)));
+                assert_eq!(
+                    filled.totals,
+                    Totals::of(|add| store.for_each(&mut |key, account, slot| {
+                        add(key, account, slot);
+                        std::ops::ControlFlow::Continue(())
+                    }))
+                );
                 assert_eq!(store.load(&key).map(|(account, slot)| (account.lamports(), slot)), Some((3, 7)));
                 assert_eq!(store.len(), 1);
                 // The slots the other way round; within a slot the order is given.

@@ -1,6 +1,7 @@
 //! Which accounts a program owns, for programs that are asked for.
 
 use {
+    crate::Keys,
     dashmap::DashMap,
     std::collections::{BTreeSet, HashSet},
     tandem_types::Pubkey,
@@ -48,7 +49,9 @@ impl Default for OwnerFilter {
 }
 
 pub(crate) struct Owners {
-    by_owner: DashMap<Pubkey, HashSet<Pubkey>>,
+    /// An owner's keys are spread over buckets, because the token program alone has hundreds of millions. A reader
+    /// copies one bucket at a time, and a bucket that grows moves only its own keys.
+    by_owner: DashMap<(Pubkey, u8), HashSet<Pubkey>>,
     known: OwnerFilter,
 }
 
@@ -58,9 +61,13 @@ impl Owners {
     }
 
     /// `None` if nobody kept them.
-    pub(crate) fn keys_of(&self, owner: &Pubkey) -> Option<Vec<Pubkey>> {
-        let keys = || self.by_owner.get(owner).map(|keys| keys.iter().copied().collect()).unwrap_or_default();
-        self.known.contains(owner).then(keys)
+    pub(crate) fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
+        if !self.known.contains(owner) {
+            return None;
+        }
+        let owner = *owner;
+        let copy = move |bucket| self.by_owner.get(&(owner, bucket)).map(|keys| Vec::from_iter(keys.iter().copied()));
+        Some(Box::new((0..=u8::MAX).filter_map(copy).flatten()))
     }
 
     /// The account has another owner, came into being, or went.
@@ -68,7 +75,10 @@ impl Owners {
         if from == to {
             return;
         }
+        // People grind keys for their first and last characters, so the bucket is taken from the middle.
+        let bucket = key.as_array()[16];
         if let Some(from) = from.filter(|owner| self.known.contains(owner)) {
+            let from = (from, bucket);
             let is_last = self.by_owner.get_mut(&from).is_some_and(|mut keys| {
                 keys.remove(key);
                 keys.is_empty()
@@ -78,14 +88,14 @@ impl Owners {
             }
         }
         if let Some(to) = to.filter(|owner| self.known.contains(owner)) {
-            self.by_owner.entry(to).or_default().insert(*key);
+            self.by_owner.entry((to, bucket)).or_default().insert(*key);
         }
     }
 
     /// One owner after the other; what is written meanwhile may be in or not.
     pub(crate) fn copy(&self) -> Vec<(Pubkey, Vec<Pubkey>)> {
-        let owners: Vec<Pubkey> = self.by_owner.iter().map(|entry| *entry.key()).collect();
-        owners.into_iter().filter_map(|owner| Some((owner, self.keys_of(&owner)?))).collect()
+        let owners: HashSet<Pubkey> = self.by_owner.iter().map(|entry| entry.key().0).collect();
+        owners.into_iter().filter_map(|owner| Some((owner, self.keys_of(&owner)?.collect()))).collect()
     }
 
     pub(crate) fn known(&self) -> &OwnerFilter {

@@ -1,7 +1,7 @@
 //! The rooted state: what no fork can take back.
 
 use {
-    crate::{StoreError, owners::Owners},
+    crate::{ReadCacheStats, StoreError, owners::Owners},
     dashmap::DashMap,
     solana_account::{AccountSharedData, ReadableAccount},
     std::ops::ControlFlow,
@@ -17,9 +17,9 @@ pub trait RootedStore: Send + Sync {
     /// What was committed beside the accounts under this name.
     fn note(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError>;
     /// `None` if the store does not know whose accounts these are: then only a walk finds them.
-    fn keys_of(&self, owner: &Pubkey) -> Option<Vec<Pubkey>>;
-    /// All accounts as they are now; what is committed meanwhile does not wait and is not seen.
-    fn for_each(&self, visit: &mut dyn FnMut(&Pubkey, &AccountSharedData, Slot));
+    fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>>;
+    /// Visits all accounts as they are now, until `visit` breaks; what is committed meanwhile does not wait and is not seen.
+    fn for_each(&self, visit: &mut Visit<'_>);
     /// The same, to be walked through later and on any thread. What it takes grows with what is committed until it is dropped.
     fn frozen(&self) -> Box<dyn FrozenAccounts>;
     fn len(&self) -> usize;
@@ -27,6 +27,11 @@ pub trait RootedStore: Send + Sync {
     fn check(&self) -> Result<(), &StoreError>;
     /// Whether the next process finds it again.
     fn is_durable(&self) -> bool;
+
+    /// Returns zeros for a store without a read cache.
+    fn read_cache_stats(&self) -> ReadCacheStats {
+        ReadCacheStats::default()
+    }
 
     /// Makes every commit so far survive a power cut.
     fn sync(&self) -> Result<(), StoreError> {
@@ -56,6 +61,9 @@ pub trait FrozenAccounts: Send {
 
 /// Takes an account and the slot that wrote it. Once it breaks, it wants no more.
 pub type Visit<'a> = dyn FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFlow<()> + 'a;
+
+/// The keys of one owner's accounts. They are copied out of the index a part at a time, while it goes on changing.
+pub type Keys<'a> = Box<dyn Iterator<Item = Pubkey> + 'a>;
 
 /// What a new root changes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -112,14 +120,16 @@ impl RootedStore for MemoryStore {
         Ok(self.notes.get(name).map(|note| note.clone()))
     }
 
-    fn keys_of(&self, owner: &Pubkey) -> Option<Vec<Pubkey>> {
+    fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
         self.owners.keys_of(owner)
     }
 
-    fn for_each(&self, visit: &mut dyn FnMut(&Pubkey, &AccountSharedData, Slot)) {
+    fn for_each(&self, visit: &mut Visit<'_>) {
         for entry in &self.accounts {
             let (account, slot) = entry.value();
-            visit(entry.key(), account, *slot);
+            if visit(entry.key(), account, *slot).is_break() {
+                return;
+            }
         }
     }
 

@@ -16,6 +16,7 @@ use {
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         collections::{HashMap, HashSet},
+        ops::ControlFlow,
         sync::{Arc, Mutex, OnceLock},
     },
     tandem_types::{Pubkey, Slot},
@@ -113,56 +114,59 @@ impl Accounts {
         self.take_keys(slot).par_iter().with_min_len(KEYS_A_THREAD_MIN).for_each(|key| self.remove_version(key, slot));
     }
 
-    /// All accounts the view can see for which `wanted` holds. Walks everything: for checks and rare requests.
+    /// Visits once each account that a block on `ancestors` sees, or only those of `owner`, until it is cancelled.
+    ///
+    /// It reads the whole store unless the owner is indexed. `is_cancelled` is asked for every account that is read,
+    /// also for those of other owners.
     pub fn scan(
         &self,
+        owner: Option<&Pubkey>,
+        ancestors: &Ancestors,
+        is_cancelled: impl Fn() -> bool,
+        mut visit: impl FnMut(&Pubkey, &AccountSharedData),
+    ) {
+        let is_owned = |account: &AccountSharedData| owner.is_none_or(|owner| account.owner() == owner);
+        let mut offer = |key: &Pubkey, account: Option<&AccountSharedData>| {
+            if let Some(account) = account.filter(|account| is_owned(account)) {
+                visit(key, account);
+            }
+            if is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let load = |key: &Pubkey| self.load(key, ancestors).map(|(account, _)| account);
+        let indexed = owner.and_then(|owner| self.rooted.keys_of(owner));
+        // What is unrooted now may be rooted before the scan comes to it, and must not be seen twice.
+        let may_match = |versions: &[Version]| indexed.is_none() || versions.iter().any(|one| is_owned(&one.account));
+        let unrooted: HashSet<Pubkey> =
+            self.unrooted.iter().filter(|entry| may_match(entry.value())).map(|entry| *entry.key()).collect();
+        if unrooted.iter().try_for_each(|key| offer(key, load(key).as_ref())).is_break() {
+            return;
+        }
+        match indexed {
+            Some(keys) => {
+                let mut rooted = keys.filter(|key| !unrooted.contains(key));
+                let _is_cancelled = rooted.try_for_each(|key| offer(&key, load(&key).as_ref()));
+            }
+            None => {
+                self.rooted.for_each(&mut |key, account, _| offer(key, (!unrooted.contains(key)).then_some(account)))
+            }
+        }
+    }
+
+    /// Returns the accounts of `owner`, or of all owners, that a block on `ancestors` sees and for which `wanted` holds.
+    pub fn collect(
+        &self,
+        owner: Option<&Pubkey>,
         ancestors: &Ancestors,
         wanted: impl Fn(&Pubkey, &AccountSharedData) -> bool,
     ) -> Vec<(Pubkey, AccountSharedData)> {
         let mut found = Vec::new();
-        self.for_each(ancestors, |key, account| {
-            if wanted(key, account) {
-                found.push((*key, account.clone()));
-            }
-        });
+        self.scan(
+            owner,
+            ancestors,
+            || false,
+            |key, account| found.extend(wanted(key, account).then(|| (*key, account.clone()))),
+        );
         found
-    }
-
-    /// Every account the view can see, once.
-    pub fn for_each(&self, ancestors: &Ancestors, mut visit: impl FnMut(&Pubkey, &AccountSharedData)) {
-        // What is unrooted now may be rooted before the walk comes to it: it must not be seen twice.
-        let unrooted: HashSet<Pubkey> = self.unrooted.iter().map(|entry| *entry.key()).collect();
-        for key in &unrooted {
-            if let Some((account, _)) = self.load(key, ancestors) {
-                visit(key, &account);
-            }
-        }
-        self.rooted.for_each(&mut |key, account, _| {
-            if !unrooted.contains(key) {
-                visit(key, account);
-            }
-        });
-    }
-
-    /// The accounts of one owner that the view can see and for which `wanted` holds. A walk through everything, if the rooted store does not know
-    /// this owner's accounts.
-    pub fn owned_by(
-        &self,
-        owner: &Pubkey,
-        ancestors: &Ancestors,
-        wanted: impl Fn(&Pubkey, &AccountSharedData) -> bool,
-    ) -> Vec<(Pubkey, AccountSharedData)> {
-        let wanted = |pubkey: &Pubkey, account: &AccountSharedData| account.owner() == owner && wanted(pubkey, account);
-        let Some(rooted) = self.rooted.keys_of(owner) else { return self.scan(ancestors, wanted) };
-        let mut candidates: HashSet<Pubkey> = self
-            .unrooted
-            .iter()
-            .filter(|entry| entry.value().iter().any(|version| version.account.owner() == owner))
-            .map(|entry| *entry.key())
-            .collect();
-        candidates.extend(rooted);
-        let visible = candidates.into_iter().filter_map(|key| Some((key, self.load(&key, ancestors)?.0)));
-        visible.filter(|(key, account)| wanted(key, account)).collect()
     }
 
     /// An error if accounts could not be read or rooted: then nothing computed since may be believed.
@@ -278,7 +282,7 @@ mod tests {
         accounts.store(2, &[(key(1), other), (key(3), with(5))]);
         let sorted = |view: &[Slot]| {
             let mut keys: Vec<_> =
-                accounts.owned_by(&owner, &line(view), |_, _| true).into_iter().map(|(key, _)| key).collect();
+                accounts.collect(Some(&owner), &line(view), |_, _| true).into_iter().map(|(key, _)| key).collect();
             keys.sort_unstable();
             keys
         };

@@ -126,7 +126,7 @@ impl Bank {
 
     /// Gates on chain that this version does not have: active, or waiting for the next epoch.
     pub fn foreign_gates(&self) -> Vec<GateAccount> {
-        let accounts = self.forks.accounts.owned_by(&feature::id(), &self.ancestors, |_, _| true);
+        let accounts = self.forks.accounts.collect(Some(&feature::id()), &self.ancestors, |_, _| true);
         let gates = accounts.iter().filter_map(|(id, account)| GateAccount::of(id, account.data()));
         gates.filter(|gate| gate.lacks_rules() || gate.is_alpenglow() && !self.is_alpenglow()).collect()
     }

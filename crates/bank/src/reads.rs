@@ -141,12 +141,14 @@ impl Bank {
         self.load(pubkey)
     }
 
-    pub fn program_accounts(
+    /// Visits each account of `owner`, or of all owners, until `is_cancelled` returns true.
+    pub fn visit_accounts(
         &self,
-        owner: &Pubkey,
-        wanted: impl Fn(&Pubkey, &AccountSharedData) -> bool,
-    ) -> Vec<(Pubkey, AccountSharedData)> {
-        self.forks.accounts.owned_by(owner, &self.ancestors, wanted)
+        owner: Option<&Pubkey>,
+        is_cancelled: impl Fn() -> bool,
+        visit: impl FnMut(&Pubkey, &AccountSharedData),
+    ) {
+        self.forks.accounts.scan(owner, &self.ancestors, is_cancelled, visit);
     }
 
     /// Walks all accounts.
@@ -154,7 +156,7 @@ impl Bank {
         &self,
         wanted: impl Fn(&Pubkey, &AccountSharedData) -> bool,
     ) -> Vec<(Pubkey, AccountSharedData)> {
-        self.forks.accounts.scan(&self.ancestors, wanted)
+        self.forks.accounts.collect(None, &self.ancestors, wanted)
     }
 
     /// What this slot wrote so far; nothing once it is rooted.

@@ -9,6 +9,7 @@ mod doorbell;
 mod entropy;
 pub mod exit;
 mod link;
+pub mod machine;
 pub mod out;
 mod pulse;
 

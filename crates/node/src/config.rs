@@ -35,6 +35,8 @@ pub struct Config {
     pub always_from_archives: bool,
     /// Folder of the rooted accounts.
     pub accounts: PathBuf,
+    /// The size of the accounts read cache.
+    pub read_cache_bytes: u64,
     /// What JSON-RPC finds accounts by.
     pub account_index: AccountIndex,
     /// Data shreds of rooted slots that the ledger keeps; `None`: all.

@@ -83,7 +83,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let instance = random_instance_id();
     // The ledger is locked: whoever recorded itself there before has ended.
     let dead_runs = runs::record(&config.ledger, instance)?;
-    let kept = tandem_state::Kept::open(&config.accounts, Some(config.account_index.programs()))?;
+    let kept = start::open_accounts(&config)?;
     let kv = store::open(&config, &runtime)?;
     let last_root = kept.root();
     let fetch = || chain::fetch_missing(&config, &reader, last_root, &kv, &runtime);

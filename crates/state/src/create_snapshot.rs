@@ -1,5 +1,5 @@
-//! A snapshot archive from what a stopped node has: the accounts of its last root; or, for another slot, its newest archives or its genesis, and
-//! its ledger replayed up to there in memory.
+//! Writes a snapshot archive of a stopped node's state. It begins with the accounts of the last root if it can, and
+//! otherwise with the newest archives or the genesis, and replays the ledger from there.
 
 use {
     crate::{
@@ -37,6 +37,8 @@ pub struct Order {
     pub incremental: bool,
     /// Where to put it.
     pub folder: PathBuf,
+    /// The folder on whose disk the accounts of an archive are unpacked.
+    pub scratch: Option<PathBuf>,
 }
 
 /// How far it is.
@@ -79,7 +81,7 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
     // The fork is in the block's own hash, so it is executed once more.
     let newest = if order.is_restart { newest.saturating_sub(1) } else { newest };
     let First { bank: first, full, deletions } =
-        kept.map_or_else(|| first_bank(Some(&order.snapshots), &genesis, newest), Ok)?;
+        kept.map_or_else(|| first_bank(Some(&order.snapshots), &genesis, newest, order.scratch.as_deref()), Ok)?;
     let base = match (order.incremental, full) {
         (false, _) => None,
         (true, Some(full)) => {
@@ -114,10 +116,19 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
 
 /// The root that the last run kept, if all that is asked for can be made of it.
 fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure> {
-    if order.is_restart || !order.accounts.is_dir() {
+    if !order.accounts.is_dir() {
         return Ok(None);
     }
-    let Some(kept) = Kept::open_read_only(&order.accounts)? else { return Ok(None) };
+    let kept = match Kept::open_read_only(&order.accounts) {
+        Ok(Some(kept)) => kept,
+        Ok(None) => return Ok(None),
+        // A restart of the cluster must not depend on accounts that the outage may have damaged.
+        Err(failure) if order.is_restart => {
+            tracing::warn!("beginning with the archives, because the accounts cannot be used: {}", failure.what);
+            return Ok(None);
+        }
+        Err(failure) => return Err(failure),
+    };
     let Some(slot) = kept.root().map(|(slot, _)| slot) else { return Ok(None) };
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     let highest = match order.snapshots.is_dir() {
@@ -125,7 +136,9 @@ fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure>
         false => None,
     };
     let newest_archive = highest.map(|(full, incremental)| incremental.unwrap_or(full).slot);
-    if order.slot.is_some_and(|wanted| wanted != slot) || newest_archive > Some(slot) {
+    // The hard fork is in the hash of its block, so that block has to come after the root.
+    let reachable = slot + u64::from(order.is_restart)..=slot.saturating_add(REPLAYED_IN_MEMORY_MAX);
+    if order.slot.is_some_and(|wanted| !reachable.contains(&wanted)) || newest_archive > Some(slot) {
         return Ok(None);
     }
     let bank = kept.resume(genesis)?;
@@ -208,6 +221,8 @@ fn archive(
     .map_err(|error| failed(&error))
 }
 
+/// What the blocks after the last root write stays in memory, so a more distant slot is made from the archives.
+const REPLAYED_IN_MEMORY_MAX: u64 = 1_024;
 const ACCOUNTS_PER_STEP: u64 = 1 << 16;
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The first bank, for a start that has no last root to go on from: of the newest archives, or slot 0 of the genesis.
 
 use {
+    crate::scratch::{scratch_accounts, scratch_failure},
     solana_hard_forks::HardForks,
     std::{
         path::Path,
@@ -32,19 +33,25 @@ impl First {
 }
 
 /// The newest bank up to `slot` that is to be had without a block or what the last run kept: of the archives in `snapshots`, or of the
-/// genesis. Its accounts are in memory.
-pub fn first_bank(snapshots: Option<&Path>, genesis: &Genesis, slot: Slot) -> Result<First, Failure> {
+/// genesis. Its accounts are where `scratch_accounts` puts them.
+pub fn first_bank(
+    snapshots: Option<&Path>,
+    genesis: &Genesis,
+    slot: Slot,
+    scratch: Option<&Path>,
+) -> Result<First, Failure> {
     let newest = match snapshots {
         Some(folder) if folder.exists() => {
             find_newest_upto(folder, slot).map_err(|error| Failure::caused(Status::Failed, &error))?
         }
         Some(_) | None => None,
     };
-    match newest {
-        Some((full, incremental)) => {
-            snapshot_bank(&Source { full, incremental }, genesis, Accounts::new()).map_err(|error| refused(&error))
-        }
-        None => Ok(First::alone(genesis_bank(genesis, Accounts::new())?)),
+    let source = newest.map(|(full, incremental)| Source { full, incremental });
+    let accounts = scratch_accounts(source.as_ref(), scratch)?;
+    match source {
+        Some(source) => snapshot_bank(&source, genesis, accounts)
+            .map_err(|error| scratch_failure(&error).unwrap_or_else(|| refused(&error))),
+        None => Ok(First::alone(genesis_bank(genesis, accounts)?)),
     }
 }
 

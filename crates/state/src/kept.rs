@@ -6,7 +6,9 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_accounts::{Accounts, DiskStore, OwnerFilter, Progress, StoreError, StoreOptions},
+    tandem_accounts::{
+        Accounts, DiskStore, OverlayStore, OwnerFilter, Progress, READ_CACHE_BYTES_MIN, StoreError, StoreOptions,
+    },
     tandem_bank::{Bank, SavedBank},
     tandem_env::{
         exit::{Failure, Status},
@@ -22,25 +24,30 @@ pub struct Kept {
     store: DiskStore,
     root: Option<SavedBank>,
     options: StoreOptions,
+    is_read_only: bool,
 }
 
 impl Kept {
     /// `owners`: whose accounts are found without a walk through all; `None`: the same as the last time. What cannot be read ends the start: see the
     /// remedy.
-    pub fn open(folder: &Path, owners: Option<OwnerFilter>) -> Result<Self, Failure> {
+    pub fn open(folder: &Path, owners: Option<OwnerFilter>, read_cache_bytes: u64) -> Result<Self, Failure> {
+        let options = store_options(owners, read_cache_bytes);
         let opened =
-            Self::open_with(folder, owners, |options, progress| DiskStore::open(folder, options, progress).map(Some));
+            Self::open_with(folder, options, |options, progress| DiskStore::open(folder, options, progress).map(Some));
         Ok(opened?.expect("invariant: a store that is opened for writing is created if it is missing"))
     }
 
     /// Opens the accounts for a tool, which must not change them. Returns `None` if the folder holds no accounts.
     pub fn open_read_only(folder: &Path) -> Result<Option<Self>, Failure> {
-        Self::open_with(folder, None, |options, progress| DiskStore::open_read_only(folder, options, progress))
+        let options = store_options(None, READ_CACHE_BYTES_MIN);
+        let kept =
+            Self::open_with(folder, options, |options, progress| DiskStore::open_read_only(folder, options, progress));
+        Ok(kept?.map(|kept| Self { is_read_only: true, ..kept }))
     }
 
     fn open_with(
         folder: &Path,
-        owners: Option<OwnerFilter>,
+        options: StoreOptions,
         open: impl FnOnce(&StoreOptions, &mut dyn FnMut(Progress)) -> Result<Option<DiskStore>, StoreError>,
     ) -> Result<Option<Self>, Failure> {
         let started = Instant::now();
@@ -48,7 +55,6 @@ impl Kept {
             Failure::caused(Status::Failed, error).remedy(format!("see {}; {REMEDY}", folder.display()))
         };
         let mut said = started;
-        let options = options(owners);
         let store = open(&options, &mut |progress| {
             if said.elapsed() >= PROGRESS_EVERY {
                 said = Instant::now();
@@ -66,7 +72,7 @@ impl Kept {
             let seconds = started.elapsed().as_secs_f64();
             tracing::info!(root = root.slot(), seconds, "opened the accounts of the last run");
         }
-        Ok(Some(Self { folder: folder.to_owned(), store, root, options }))
+        Ok(Some(Self { folder: folder.to_owned(), store, root, options, is_read_only: false }))
     }
 
     /// The last root, and how long ago its block was made, by this machine's clock.
@@ -77,10 +83,13 @@ impl Kept {
         Some((root.slot(), Duration::from_secs(age)))
     }
 
-    /// The bank of the last root, frozen.
+    /// Returns the frozen bank of the last root. If the accounts are read-only, later roots are kept in memory.
     pub fn resume(self, genesis: &Genesis) -> Result<Arc<Bank>, Failure> {
         let root = self.root.expect("invariant: asked for where `root` says there is one");
-        let accounts = Accounts::over(Arc::new(self.store));
+        let accounts = match self.is_read_only {
+            true => Accounts::over(Arc::new(OverlayStore::new(self.store))),
+            false => Accounts::over(Arc::new(self.store)),
+        };
         Bank::resume(&genesis.config, genesis.hash, root, accounts).map_err(|error| {
             Failure::caused(Status::Refused, &error)
                 .remedy(format!("the last run's accounts in {} cannot be used: {REMEDY}", self.folder.display()))
@@ -103,9 +112,9 @@ impl Kept {
 }
 
 /// Stakes are asked for at each start, features at each epoch.
-fn options(owners: Option<OwnerFilter>) -> StoreOptions {
+pub(crate) fn store_options(owners: Option<OwnerFilter>, cache_bytes_max: u64) -> StoreOptions {
     let always = [solana_sdk_ids::vote::id(), solana_sdk_ids::stake::id(), solana_sdk_ids::feature::id()];
-    StoreOptions { owners: owners.map(|owners| owners.and(always)), ..StoreOptions::default() }
+    StoreOptions { owners: owners.map(|owners| owners.and(always)), cache_bytes_max, ..StoreOptions::default() }
 }
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);

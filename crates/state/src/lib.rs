@@ -14,6 +14,7 @@ mod making;
 mod marked;
 mod replay_blocks;
 mod replay_ledger;
+mod scratch;
 mod strict_shreds;
 #[cfg(test)]
 mod testing;
@@ -28,4 +29,5 @@ pub use {
     marked::block_tree,
     replay_blocks::{Attempt, replay_blocks},
     replay_ledger::{Replayed, replay_ledger},
+    scratch::{scratch_accounts, scratch_failure},
 };

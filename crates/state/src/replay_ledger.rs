@@ -22,12 +22,13 @@ pub struct Replayed {
     pub hash_before: Option<Hash>,
 }
 
-/// Replays up to `until`, or the last root. The node must not run, and nothing of it is changed; the accounts are in memory. Ends at the first
+/// Replays up to `until`, or the last root. The node must not run, and nothing of it is changed. Ends at the first
 /// block that is missing, not valid, or different.
 pub fn replay_ledger(
     ledger: &Path,
     snapshots: &Path,
     until: Option<Slot>,
+    scratch: Option<&Path>,
     each: &mut dyn FnMut(&Replayed),
 ) -> Result<(), Failure> {
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
@@ -39,7 +40,7 @@ pub fn replay_ledger(
     let reader = read_only.reader();
     let genesis = Genesis::load(ledger).map_err(|error| failed(&error))?;
     let until = until.unwrap_or_else(|| reader.root());
-    let first = first_bank(Some(snapshots), &genesis, until)?.bank;
+    let first = first_bank(Some(snapshots), &genesis, until, scratch)?.bank;
     let mut slots = reader.roots_from(first.slot() + 1, usize::MAX).into_iter().take_while(|slot| *slot <= until);
     // The next block is read while one is executed.
     let ((read, blocks), reader) = (sync_channel(1), &reader);

@@ -7,6 +7,7 @@ use {
         context::Context,
         error::{Reply, invalid, refused},
         params::{bank, bank_of, parse, with_context},
+        scans::Scan,
         table::{Table, Work},
     },
     solana_account::{AccountSharedData, ReadableAccount},
@@ -62,9 +63,9 @@ pub fn register(table: &mut Table) {
         let bytes = found.iter().map(|(_, account)| bytes(account)).sum();
         Work::of(bytes, context, move |_| several(&bank, found, encoding, slice))
     });
-    table.slow("getProgramAccounts", |params, context| {
+    table.scan("getProgramAccounts", |params, context, scan| {
         let (program, config): (String, Option<RpcProgramAccountsConfig>) = params.read(1..=2)?;
-        program_accounts(context, &parse(&program)?, config.unwrap_or_default())
+        program_accounts(context, scan, &parse(&program)?, config.unwrap_or_default())
     });
     table.quick("getMinimumBalanceForRentExemption", |params, context| {
         let (bytes, commitment): (usize, Option<CommitmentConfig>) = params.read(1..=2)?;
@@ -99,6 +100,7 @@ fn several(
 
 fn program_accounts(
     context: &Context,
+    scan: &Scan<'_>,
     owner: &Pubkey,
     config: RpcProgramAccountsConfig,
 ) -> Reply<OptionalContext<Vec<RpcKeyedAccount>>> {
@@ -107,11 +109,7 @@ fn program_accounts(
     let bank = bank(context, account_config.commitment, account_config.min_context_slot)?;
     let by_token = tokens::refine(owner, &mut filters)?;
     context.account_index.check(by_token.into_iter().chain([(IndexedBy::Program, *owner)]))?;
-    let scan = context.scans.begin();
-    let mut found = bank.program_accounts(owner, |_, account| {
-        filters.iter().all(|filter| matches(filter, account)) && scan.takes(account)
-    });
-    scan.check()?;
+    let mut found = scan.collect(&bank, owner, |account| filters.iter().all(|filter| matches(filter, account)))?;
     if config.sort_results.unwrap_or(true) {
         found.sort_unstable_by_key(|(key, _)| *key);
     }

@@ -1,7 +1,7 @@
 //! How many lamports there are, and who has most of them.
 
 use {
-    crate::{context::Context, params::with_context, table::Table},
+    crate::{context::Context, error::Reply, params::with_context, scans::Scan, table::Table},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_rpc_client_types::{
         config::{RpcLargestAccountsConfig, RpcLargestAccountsFilter, RpcSupplyConfig},
@@ -10,7 +10,6 @@ use {
     solana_sdk_ids::stake,
     solana_stake_interface::state::StakeStateV2,
     std::{
-        cell::RefCell,
         cmp::Reverse,
         collections::{BinaryHeap, HashSet},
         sync::LazyLock,
@@ -21,29 +20,29 @@ use {
 };
 
 pub fn register(table: &mut Table) {
-    table.slow("getSupply", |params, context| {
-        Ok(supply(context, params.optional::<RpcSupplyConfig>()?.unwrap_or_default()))
+    table.scan("getSupply", |params, context, scan| {
+        supply(context, scan, params.optional::<RpcSupplyConfig>()?.unwrap_or_default())
     });
-    table.slow("getLargestAccounts", |params, context| {
-        Ok(largest_accounts(context, params.optional::<RpcLargestAccountsConfig>()?.unwrap_or_default()))
+    table.scan("getLargestAccounts", |params, context, scan| {
+        largest_accounts(context, scan, params.optional::<RpcLargestAccountsConfig>()?.unwrap_or_default())
     });
 }
 
-fn supply(context: &Context, config: RpcSupplyConfig) -> Response<RpcSupply> {
+fn supply(context: &Context, scan: &Scan<'_>, config: RpcSupplyConfig) -> Reply<Response<RpcSupply>> {
     let bank = context.bank(config.commitment);
-    let held_back = held_back(&bank);
+    let held_back = held_back(scan, &bank)?;
     let (total, non_circulating) = (bank.capitalization(), lamports(&bank, &held_back));
     let non_circulating_accounts = match config.exclude_non_circulating_accounts_list {
         true => Vec::new(),
         false => held_back.iter().map(Pubkey::to_string).collect(),
     };
     let circulating = total.saturating_sub(non_circulating);
-    with_context(&bank, RpcSupply { total, circulating, non_circulating, non_circulating_accounts })
+    Ok(with_context(&bank, RpcSupply { total, circulating, non_circulating, non_circulating_accounts }))
 }
 
 /// Lamports that can be spent.
-pub fn circulating(bank: &Bank) -> u64 {
-    bank.capitalization().saturating_sub(lamports(bank, &held_back(bank)))
+pub fn circulating(scan: &Scan<'_>, bank: &Bank) -> Reply<u64> {
+    Ok(bank.capitalization().saturating_sub(lamports(bank, &held_back(scan, bank)?)))
 }
 
 fn lamports(bank: &Bank, keys: &HashSet<Pubkey>) -> u64 {
@@ -52,7 +51,7 @@ fn lamports(bank: &Bank, keys: &HashSet<Pubkey>) -> u64 {
 
 /// Accounts that do not circulate: those named on mainnet, and stakes that are locked up or whose withdrawer is one of those named
 /// (solana-runtime-4.4.0 non_circulating_supply.rs).
-fn held_back(bank: &Bank) -> HashSet<Pubkey> {
+fn held_back(scan: &Scan<'_>, bank: &Bank) -> Reply<HashSet<Pubkey>> {
     let clock = clock(bank);
     let is_held = |account: &AccountSharedData| match bincode::deserialize(account.data()) {
         Ok(StakeStateV2::Initialized(meta) | StakeStateV2::Stake(meta, ..)) => {
@@ -60,35 +59,31 @@ fn held_back(bank: &Bank) -> HashSet<Pubkey> {
         }
         Ok(StakeStateV2::Uninitialized | StakeStateV2::RewardsPool) | Err(_) => false,
     };
-    // Their keys are enough: the walk hands out nothing.
-    let held = RefCell::new(ACCOUNTS.clone());
-    bank.program_accounts(&stake::id(), |key, account| {
-        if is_held(account) {
-            held.borrow_mut().insert(*key);
-        }
-        false
-    });
-    held.into_inner()
+    let mut held = ACCOUNTS.clone();
+    scan.visit(bank, Some(&stake::id()), |key, account| held.extend(is_held(account).then_some(*key)))?;
+    Ok(held)
 }
 
-fn largest_accounts(context: &Context, config: RpcLargestAccountsConfig) -> Response<Vec<RpcAccountBalance>> {
+fn largest_accounts(
+    context: &Context,
+    scan: &Scan<'_>,
+    config: RpcLargestAccountsConfig,
+) -> Reply<Response<Vec<RpcAccountBalance>>> {
     let bank = context.bank(config.commitment);
-    let held_back = config.filter.as_ref().map(|_| held_back(&bank)).unwrap_or_default();
+    let held_back = config.filter.as_ref().map(|_| held_back(scan, &bank)).transpose()?.unwrap_or_default();
     let is_wanted = |key: &Pubkey| match config.filter {
         None => true,
         Some(RpcLargestAccountsFilter::Circulating) => !held_back.contains(key),
         Some(RpcLargestAccountsFilter::NonCirculating) => held_back.contains(key),
     };
-    // The walk hands out nothing: a copy of every account there is would be too much to hold.
-    let largest = RefCell::new(Largest::default());
-    bank.scan_accounts(|key, account| {
+    let mut largest = Largest::default();
+    scan.visit(&bank, None, |key, account| {
         if is_wanted(key) {
-            largest.borrow_mut().offer(account.lamports(), *key);
+            largest.offer(account.lamports(), *key);
         }
-        false
-    });
+    })?;
     let balance = |(lamports, key): (u64, Pubkey)| RpcAccountBalance { address: key.to_string(), lamports };
-    with_context(&bank, largest.into_inner().descending().map(balance).collect())
+    Ok(with_context(&bank, largest.descending().map(balance).collect()))
 }
 
 /// The twenty largest of what is offered.

@@ -9,6 +9,7 @@ use {
         error::{Reply, invalid},
         params::{bank, parse, with_context},
         protocol::Params,
+        scans::Scan,
         table::Table,
     },
     solana_account::{AccountSharedData, ReadableAccount},
@@ -31,7 +32,7 @@ use {
         generic_token_account::GenericTokenAccount,
         state::{Account as TokenAccount, Mint},
     },
-    std::{cell::RefCell, collections::HashMap},
+    std::collections::HashMap,
     tandem_bank::Bank,
     tandem_chain::clock,
     tandem_types::Pubkey,
@@ -61,48 +62,52 @@ pub fn register(table: &mut Table) {
             read_mint(&bank, account.data()).ok_or_else(|| invalid("Invalid param: mint could not be unpacked"))?;
         Ok(with_context(&bank, token_amount_to_ui_amount_v3(supply, &mint)))
     });
-    table.slow("getTokenLargestAccounts", |params, context| {
+    table.scan("getTokenLargestAccounts", |params, context, scan| {
         let (mint, commitment): (String, Option<CommitmentConfig>) = params.read(1..=2)?;
         let mint = parse(&mint)?;
-        largest_holders(context, &context.bank(commitment), &mint)
+        largest_holders(context, scan, &context.bank(commitment), &mint)
     });
-    table.slow("getTokenAccountsByOwner", |params, context| {
+    table.scan("getTokenAccountsByOwner", |params, context, scan| {
         let is_owned = |data: &[u8], owner: &Pubkey| key_at(data, OWNER_OFFSET) == Some(owner.as_array());
-        token_accounts(context, params, |owner, _| Some((IndexedBy::TokenOwner, owner)), is_owned)
+        token_accounts(context, scan, params, |owner, _| Some((IndexedBy::TokenOwner, owner)), is_owned)
     });
-    table.slow("getTokenAccountsByDelegate", |params, context| {
+    table.scan("getTokenAccountsByDelegate", |params, context, scan| {
         let is_delegated = |data: &[u8], delegate: &Pubkey| {
             let has_delegate = data.get(DELEGATE_OFFSET..DELEGATE_OFFSET + 4) == Some(&[1, 0, 0, 0]);
             has_delegate && key_at(data, DELEGATE_OFFSET + 4) == Some(delegate.as_array())
         };
-        token_accounts(context, params, |_, mint| mint.map(|mint| (IndexedBy::TokenMint, mint)), is_delegated)
+        token_accounts(context, scan, params, |_, mint| mint.map(|mint| (IndexedBy::TokenMint, mint)), is_delegated)
     });
 }
 
-fn largest_holders(context: &Context, bank: &Bank, mint: &Pubkey) -> Reply<Response<Vec<RpcTokenAccountBalance>>> {
+fn largest_holders(
+    context: &Context,
+    scan: &Scan<'_>,
+    bank: &Bank,
+    mint: &Pubkey,
+) -> Reply<Response<Vec<RpcTokenAccountBalance>>> {
     let (program, data) = mint_of(bank, mint)?;
     if !is_token_program(&program) {
         return Err(invalid("Invalid param: not a Token mint"));
     }
     context.account_index.check([(IndexedBy::TokenMint, *mint), (IndexedBy::Program, program)])?;
-    // The walk hands out nothing: of a popular token there are millions.
-    let largest = RefCell::new(Largest::default());
-    bank.program_accounts(&program, |key, account| {
+    let mut largest = Largest::default();
+    scan.visit(bank, Some(&program), |key, account| {
         if has_mint(account.data(), mint) {
-            largest.borrow_mut().offer(read_account(account).map_or(0, |token| token.amount), *key);
+            largest.offer(read_account(account).map_or(0, |token| token.amount), *key);
         }
-        false
-    });
+    })?;
     let holder = |(amount, key): (u64, Pubkey)| RpcTokenAccountBalance {
         address: key.to_string(),
         amount: token_amount_to_ui_amount_v3(amount, &data),
     };
-    Ok(with_context(bank, largest.into_inner().descending().map(holder).collect()))
+    Ok(with_context(bank, largest.descending().map(holder).collect()))
 }
 
 /// Parameters: whose they are, which mint or token program, and how to show. `found_by`: what agave's indexes have them by, of whose they are and the mint.
 fn token_accounts(
     context: &Context,
+    scan: &Scan<'_>,
     params: Params,
     found_by: impl Fn(Pubkey, Option<Pubkey>) -> Option<(IndexedBy, Pubkey)>,
     is_of: impl Fn(&[u8], &Pubkey) -> bool,
@@ -124,13 +129,10 @@ fn token_accounts(
         return Err(invalid(format!("Invalid param: {what}")));
     }
     context.account_index.check(found_by(who, mint).into_iter().chain([(IndexedBy::Program, program)]))?;
-    let scan = context.scans.begin();
-    let mut found = bank.program_accounts(&program, |_, account| {
+    let mut found = scan.collect(&bank, &program, |account| {
         let data = account.data();
-        let is_wanted = is_token_account_data(data) && is_of(data, &who);
-        is_wanted && mint.is_none_or(|mint| has_mint(data, &mint)) && scan.takes(account)
-    });
-    scan.check()?;
+        is_token_account_data(data) && is_of(data, &who) && mint.is_none_or(|mint| has_mint(data, &mint))
+    })?;
     found.sort_unstable_by_key(|(key, _)| *key);
     let encoding = config.encoding.unwrap_or(UiAccountEncoding::Binary);
     Ok(with_context(&bank, keyed(&bank, &program, found, encoding, config.data_slice)?))

@@ -9,5 +9,6 @@ mod node;
 mod prices;
 mod program_data;
 mod rewards;
+mod scans;
 mod websocket;
 mod whole;

@@ -11,6 +11,7 @@ use {
             atomic::{AtomicU8, Ordering},
         },
     },
+    tandem_accounts::Accounts,
     tandem_bank::{Bank, Verify},
     tandem_chain::{Arrived, BlockRecord, ChainEvent, ChainView, History, TransactionRecord, VoteSeen},
     tandem_genesis::{DevelopmentGenesis, GenesisConfig, ValidatorSpec, bls_pubkey},
@@ -48,18 +49,30 @@ impl Node {
     }
 
     pub fn start_with(pubsub: PubsubConfig, account_index: AccountIndex) -> Self {
-        Self::start_from(pubsub, account_index, false, |_| {})
+        Self::start_from(pubsub, account_index, false, Accounts::new(), |_| {})
+    }
+
+    /// Starts a chain whose accounts are kept in `accounts`, which is empty.
+    pub fn start_over(accounts: Accounts) -> Self {
+        Self::start_from(PubsubConfig { blocks: false, votes: false }, AccountIndex::default(), false, accounts, |_| {})
     }
 
     /// Starts a chain under Alpenglow, from the usual genesis after `change`.
     pub fn start_alpenglow(change: impl FnOnce(&mut GenesisConfig)) -> Self {
-        Self::start_from(PubsubConfig { blocks: false, votes: false }, AccountIndex::default(), true, change)
+        Self::start_from(
+            PubsubConfig { blocks: false, votes: false },
+            AccountIndex::default(),
+            true,
+            Accounts::new(),
+            change,
+        )
     }
 
     fn start_from(
         pubsub: PubsubConfig,
         account_index: AccountIndex,
         alpenglow: bool,
+        accounts: Accounts,
         change: impl FnOnce(&mut GenesisConfig),
     ) -> Self {
         let (faucet, identity, vote, stake) = (Keypair::new_from_array([1; 32]), key(10), key(11), key(12));
@@ -79,7 +92,7 @@ impl Node {
         let mut genesis = genesis.build().unwrap();
         genesis.config.accounts.insert(key(13), placed_vote_account());
         change(&mut genesis.config);
-        let start = Bank::from_genesis(&genesis.config, genesis.hash).unwrap();
+        let start = Bank::from_genesis_with(&genesis.config, genesis.hash, Default::default(), accounts).unwrap();
         start.forks().record_transactions(true);
         finish(&start);
         let view = ChainView { processed: start.clone(), confirmed: start.clone(), finalized: start };

@@ -50,6 +50,15 @@ pub struct SlotsArgs {
 }
 
 #[derive(Args, Debug)]
+pub struct ScratchArgs {
+    /// Unpack the accounts on the disk of DIR, which needs about six times the archives' size. The files have no names
+    /// and vanish when the command ends [default: memory for archives up to 64 MiB; otherwise the archives' folder, or
+    /// $TMPDIR if that folder is too full or not writable]
+    #[arg(id = "scratch", long = "scratch", value_name = "DIR")]
+    pub folder: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
 pub struct SlotArgs {
     #[arg(value_name = "SLOT")]
     pub slot: u64,
@@ -60,7 +69,7 @@ pub struct SlotArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "It begins with the newest snapshot up to that slot, or the genesis, and changes nothing; the accounts are held in memory. With --output \
+    after_help = "It begins with the newest snapshot up to that slot, or the genesis, and changes nothing. With --output \
                   json each block is a line of its own: its bank hash, and what that is the hash of.\n\
                   With --snapshot and --shreds no ledger is needed: every whole block of FILE that descends from the snapshot is replayed, forks too. FILE holds \
                   shreds as they are on the wire, each behind its length (u32, little-endian), compressed with zstd.\n\
@@ -94,6 +103,9 @@ pub struct ReplayArgs {
     /// All vote and stake accounts, and what the blocks read, must be there; every other check is made
     #[arg(long, requires = "snapshot")]
     pub skip_accounts_verification: bool,
+
+    #[command(flatten)]
+    pub scratch: ScratchArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -138,7 +150,7 @@ pub struct VerifyArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Nothing is unpacked to disk and nothing is changed. Checked: names, members and sizes of the archives; the accounts' lattice hash \
+    after_help = "Nothing is changed, and no file is left behind. Checked: names, members and sizes of the archives; the accounts' lattice hash \
                   against the file name; stakes against accounts, epoch stakes, leader, processed transactions against the slot history, \
                   capitalization, bank hash; and that this version knows every feature that is active. Where only that fails, what the snapshot \
                   holds is printed all the same.\n\
@@ -152,6 +164,9 @@ pub struct CheckSnapshotArgs {
     /// The cluster's genesis.bin or genesis.tar.bz2, or a folder with one of them; default: the ledger's
     #[arg(long, value_name = "FILE_OR_DIR")]
     pub genesis: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub scratch: ScratchArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -178,8 +193,8 @@ pub struct CheckAccountsArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Stop the validator first: its ledger is locked while it runs. The accounts of its last root are on disk, and need no blocks. The state \
-                  of another slot is made from the newest archives before it, or from the genesis, and by replaying the ledger's blocks. The archive is written under a temporary name and gets its \
+    after_help = "Stop the validator first: its ledger is locked while it runs. The accounts of its last root are on disk, and need no blocks; a slot shortly after it is replayed on top of them. The state \
+                  of any other slot is made from the newest archives before it, or from the genesis, and by replaying the ledger's blocks. The archive is written under a temporary name and gets its \
                   own when it is whole; an interrupted one is removed the next time.\n\
                   To start another node from it, copy it into that node's ledger folder, with the cluster's genesis. agave-validator wants \
                   --no-snapshot-fetch then, and loads it by itself.\n\
@@ -194,8 +209,8 @@ pub struct CreateSnapshotArgs {
     #[arg(long, value_name = "SLOT")]
     pub slot: Option<u64>,
 
-    /// The cluster is to be restarted on this slot, with a hard fork there: its last block that is final. The snapshot is of that slot, and begins with one
-    /// from before it
+    /// The cluster is to be restarted on this slot, with a hard fork there: its last block that is final. The snapshot is of that slot, and begins with the
+    /// accounts or an archive from before it
     #[arg(long, value_name = "SLOT", conflicts_with = "incremental")]
     pub hard_fork: Option<u64>,
 
@@ -214,6 +229,9 @@ pub struct CreateSnapshotArgs {
     /// Where to write the archive [default: the folder of --snapshots]
     #[arg(long, value_name = "DIR")]
     pub to: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub scratch: ScratchArgs,
 
     #[command(flatten)]
     pub format: OutputFormat,

@@ -192,6 +192,15 @@ pub struct RunArgs {
     #[arg(long, value_name = "DIR", value_delimiter = ',')]
     pub accounts: Vec<PathBuf>,
 
+    /// Memory for recently used accounts, as in 8GB or 7.5GiB. Of LOW,HIGH the higher one counts [default: a sixteenth of
+    /// the memory, at least 256MiB]
+    #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
+    pub accounts_db_read_cache_limit: Vec<String>,
+
+    /// The same as --accounts-db-read-cache-limit in MiB, as agave 2.3 takes it
+    #[arg(long, value_name = "MIB", allow_hyphen_values = true)]
+    pub accounts_db_read_cache_limit_mb: Vec<String>,
+
     /// The whole cluster restarts on this slot: neither vote nor make a block before 80 % of the stake are in gossip, and refuse to start from a state
     /// before it
     #[arg(long, value_name = "SLOT")]

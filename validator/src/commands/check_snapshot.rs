@@ -7,11 +7,11 @@ use {
         path::{Path, PathBuf},
         time::{Duration, Instant},
     },
-    tandem_accounts::Accounts,
     tandem_bank::RestoreError,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
     tandem_snapshot::{Progress, Source, find_newest, load_to_read},
+    tandem_state::{scratch_accounts, scratch_failure},
 };
 
 pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Failure> {
@@ -20,8 +20,9 @@ pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Fai
     let genesis = Genesis::load(genesis_path)
         .map_err(|error| Failure::caused(Status::Failed, &error).remedy("name the cluster's genesis with --genesis"))?;
     let started = Instant::now();
-    let loaded = load_to_read(&source, &genesis.config, genesis.hash, Accounts::new(), say_now_and_then())
-        .map_err(|error| Failure::caused(Status::Failed, &error))?;
+    let accounts = scratch_accounts(Some(&source), args.scratch.folder.as_deref())?;
+    let loaded = load_to_read(&source, &genesis.config, genesis.hash, accounts, say_now_and_then())
+        .map_err(|error| scratch_failure(&error).unwrap_or_else(|| Failure::caused(Status::Failed, &error)))?;
     let (bank, seconds) = (&loaded.bank, started.elapsed().as_secs_f64());
     let checksum = bank.lt_hash_checksum().map(|checksum| checksum.to_string()).unwrap_or_default();
     let refusal = bank.beyond_us().map(|beyond| Failure::caused(Status::Failed, &RestoreError::BeyondUs(beyond)));

@@ -30,6 +30,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
         is_restart: args.hard_fork.is_some(),
         incremental: args.incremental,
         folder: args.to.as_deref().unwrap_or(snapshots).to_owned(),
+        scratch: args.scratch.folder.clone(),
     };
     let started = Instant::now();
     let mut said = started;

@@ -8,13 +8,12 @@ use {
         path::{Path, PathBuf},
         time::{Duration, Instant},
     },
-    tandem_accounts::Accounts,
     tandem_bank::Bank,
     tandem_capture::Blocks,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE, Genesis},
     tandem_snapshot::{load, load_part},
-    tandem_state::Attempt,
+    tandem_state::{Attempt, scratch_accounts, scratch_failure},
     tandem_types::Hash,
 };
 
@@ -25,7 +24,7 @@ pub fn replay(ledger: &Path, args: &ReplayArgs) -> Result<(), Failure> {
         return replay_shreds(ledger, args, shreds, &mut shown);
     }
     let snapshots = args.snapshots.as_deref().unwrap_or(ledger);
-    tandem_state::replay_ledger(ledger, snapshots, args.slot, &mut |replayed| {
+    tandem_state::replay_ledger(ledger, snapshots, args.slot, args.scratch.folder.as_deref(), &mut |replayed| {
         shown.block(&replayed.bank, replayed.hash_before);
     })?;
     shown.end("all as the node had them");
@@ -40,12 +39,13 @@ fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut Sh
     let genesis = Genesis::load(args.genesis.as_deref().or(beside).unwrap_or(ledger))
         .map_err(|error| failed(&error).remedy("name the cluster's genesis with --genesis"))?;
     let blocks = Blocks::read(shreds, &mut |_| ()).map_err(|error| failed(&error))?;
-    let (config, hash, accounts) = (&genesis.config, genesis.hash, Accounts::new());
+    let (config, hash) = (&genesis.config, genesis.hash);
+    let accounts = scratch_accounts(Some(&source), args.scratch.folder.as_deref())?;
     let loaded = match args.skip_accounts_verification {
         false => load(&source, config, hash, accounts, say_now_and_then()),
         true => load_part(&source, config, hash, accounts, say_now_and_then()),
     };
-    let root = loaded.map_err(|error| failed(&error))?.bank;
+    let root = loaded.map_err(|error| scratch_failure(&error).unwrap_or_else(|| failed(&error)))?.bank;
 
     shown.last = Instant::now();
     let mut invalid = None;

@@ -5,20 +5,33 @@ use {
         Access, Damage, DiskStore, NO_PANIC, Progress, StoreError, StoreOptions, Usage, Writer,
         image::{self, Image},
         index::{Index, Seed},
+        read_cache::ReadCache,
         record::{HEAD_BYTES, Head},
         recovery::NO_PREDECESSOR,
         segment::Segment,
     },
     crate::{FrozenAccounts, owners::Owners},
-    quick_cache::sync::Cache,
     std::{
         collections::BTreeMap,
         ops::ControlFlow,
-        path::Path,
+        path::{Path, PathBuf},
         sync::{Arc, Mutex, OnceLock, RwLock},
     },
     tandem_env::{CommitFile, FolderLock, LogId, random_seed},
 };
+
+/// Where a store's files are, and how they are used.
+struct Location {
+    folder: PathBuf,
+    lock: Option<FolderLock>,
+    access: Access,
+}
+
+impl Location {
+    fn locked(lock: FolderLock, access: Access) -> Self {
+        Self { folder: lock.folder().to_owned(), lock: Some(lock), access }
+    }
+}
 
 impl DiskStore {
     /// Opens the store in `folder`, or creates one. It removes what a crash left uncommitted. If it finds damage, it
@@ -27,7 +40,7 @@ impl DiskStore {
         let lock = FolderLock::acquire(folder)?;
         let Some(image) = read_checkpoint(folder, progress)? else {
             Segment::list(folder)?.into_iter().try_for_each(|number| Segment::remove(folder, number))?;
-            let store = Self::create(folder, lock, 0, options)?;
+            let store = Self::create(Location::locked(lock, Access::ReadWrite), 0, options)?;
             store.take_place()?;
             return Ok(store);
         };
@@ -48,6 +61,12 @@ impl DiskStore {
         image.map(|image| Self::from_image(lock, Access::ReadOnly, image, options, progress)).transpose()
     }
 
+    /// Creates an empty store for a tool, on the disk of `folder`. Its files have no names, so their space is freed
+    /// however the process ends.
+    pub fn scratch(folder: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
+        Self::create(Location { folder: folder.to_owned(), lock: None, access: Access::Scratch }, 0, options)
+    }
+
     /// Returns how many bytes lay behind the last complete batch when the store was opened.
     pub fn uncommitted_bytes(&self) -> u64 {
         self.uncommitted_bytes
@@ -57,8 +76,8 @@ impl DiskStore {
     pub fn begin_beside(self, options: &StoreOptions) -> Result<Self, StoreError> {
         self.ensure_writable()?;
         let first = self.writer().tail.number + 1;
-        let Self { folder, _lock: lock, .. } = self;
-        Self::create(&folder, lock, first, options)
+        let Self { folder, _lock: lock, access, .. } = self;
+        Self::create(Location { folder, lock, access }, first, options)
     }
 
     /// Makes this what the folder holds, durably and at one stroke; what was there before goes.
@@ -72,10 +91,10 @@ impl DiskStore {
     }
 
     /// Its first segment follows no other, so that a start without its image takes it for what a crash left.
-    fn create(folder: &Path, lock: FolderLock, first: u32, options: &StoreOptions) -> Result<Self, StoreError> {
+    fn create(location: Location, first: u32, options: &StoreOptions) -> Result<Self, StoreError> {
         let seed = random_seed();
         let half = |at: usize| u64::from_le_bytes(*seed[at..].first_chunk().expect("invariant: a seed has 32 bytes"));
-        let tail = Arc::new(Segment::create(folder, first)?);
+        let tail = Arc::new(Segment::create(&location.folder, first, location.access)?);
         let mut begin = Vec::new();
         Head::begin(NO_PREDECESSOR).write(&[], &mut begin);
         tail.write(&begin, 0)?;
@@ -83,7 +102,7 @@ impl DiskStore {
         let segments = BTreeMap::from([(first, tail.clone())]);
         let writer = Writer { end, ..Writer::new(tail, BTreeMap::from([(first, Usage { live: 0, total: end })])) };
         let owners = Owners::of(options.owners.clone().unwrap_or_default());
-        Ok(Self::over(lock, Access::ReadWrite, Index::new([half(0), half(8)]), owners, segments, writer, options))
+        Ok(Self::over(location, Index::new([half(0), half(8)]), owners, segments, writer, options))
     }
 
     /// Builds the store in memory and verifies the end of its log. It writes nothing.
@@ -120,7 +139,8 @@ impl DiskStore {
         index.add_usage(&mut usage);
         let needs_owners = owners.is_none();
         let owners = owners.unwrap_or_else(|| Owners::of(wanted));
-        let mut store = Self::over(lock, access, index, owners, segments, Writer::new(tail, usage), options);
+        let mut store =
+            Self::over(Location::locked(lock, access), index, owners, segments, Writer::new(tail, usage), options);
         let remainder = store.replay_log(from, progress)?;
         remainder.verify(to_at_least, committed)?;
         store.uncommitted_bytes = remainder.bytes()?;
@@ -157,8 +177,7 @@ impl DiskStore {
     }
 
     fn over(
-        lock: FolderLock,
-        access: Access,
+        Location { folder, lock, access }: Location,
         index: Index,
         owners: Owners,
         segments: BTreeMap<u32, Arc<Segment>>,
@@ -166,7 +185,7 @@ impl DiskStore {
         options: &StoreOptions,
     ) -> Self {
         Self {
-            folder: lock.folder().to_owned(),
+            folder,
             _lock: lock,
             access,
             commit_file: OnceLock::new(),
@@ -174,7 +193,7 @@ impl DiskStore {
             index: Arc::new(index),
             segments: RwLock::new(segments),
             owners,
-            cache: Cache::with_weighter(CACHED_AT_FIRST, options.cache_bytes_max, super::Bytes),
+            cache: ReadCache::new(options.cache_bytes_max),
             segment_bytes_min: options.segment_bytes_min,
             writer: Mutex::new(writer),
             broken: OnceLock::new(),
@@ -222,5 +241,3 @@ impl Writer {
 }
 
 pub(super) const COMMIT_FILE: &str = "committed";
-/// The cache grows from here.
-const CACHED_AT_FIRST: usize = 1_024;

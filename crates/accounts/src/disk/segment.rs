@@ -9,7 +9,7 @@ use {
         cell::RefCell,
         fs::{self, File, OpenOptions},
         io::{self, BufReader, Read},
-        ops::Range,
+        ops::{ControlFlow, Range},
         os::unix::fs::FileExt,
         path::{Path, PathBuf},
         sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -27,7 +27,11 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    pub(super) fn create(folder: &Path, number: u32) -> Result<Self, StoreError> {
+    pub(super) fn create(folder: &Path, number: u32, access: Access) -> Result<Self, StoreError> {
+        if access == Access::Scratch {
+            let file = tempfile::tempfile_in(folder).map_err(StoreError::io("creating a scratch file in", folder))?;
+            return Ok(Self { number, path: folder.to_owned(), file, newest_slot: AtomicU64::new(0) });
+        }
         Self::open_with(folder, number, OpenOptions::new().write(true).create(true).truncate(true), 0)
     }
 
@@ -144,6 +148,16 @@ impl Segment {
         until: u64,
         mut visit: impl FnMut(Place, &Head, &[u8]) -> Result<(), StoreError>,
     ) -> Result<Walked, StoreError> {
+        self.walk_until_break(from, until, |place, head, data| visit(place, head, data).map(ControlFlow::Continue))
+    }
+
+    /// Works like `walk`, and also stops reading when `visit` breaks.
+    pub(super) fn walk_until_break(
+        &self,
+        from: u64,
+        until: u64,
+        mut visit: impl FnMut(Place, &Head, &[u8]) -> Result<ControlFlow<()>, StoreError>,
+    ) -> Result<Walked, StoreError> {
         let reading = |source| StoreError::io("reading", &self.path)(source);
         let mut reader = BufReader::with_capacity(WALK_BUFFER_BYTES, ReadFrom { file: &self.file, at: from });
         let (mut at, mut head_bytes, mut data) = (from, [0; HEAD_BYTES], Vec::new());
@@ -167,7 +181,9 @@ impl Segment {
             if let Err(damage) = head.check(&head_bytes, data) {
                 return cut_off(damage);
             }
-            visit(Place::new(self.number, at, head.data_bytes), &head, data)?;
+            if visit(Place::new(self.number, at, head.data_bytes), &head, data)?.is_break() {
+                break;
+            }
             at += bytes;
         }
         Ok(Walked { end: at, damage: None })

@@ -2,12 +2,13 @@
 
 mod damage;
 mod owners;
+mod reads;
 
 use {
     super::*,
     crate::{MemoryStore, Note},
     rand::{Rng, SeedableRng, rngs::StdRng},
-    std::{fs, path::Path},
+    std::{fs, ops::ControlFlow, path::Path},
     tandem_env::LogEnd,
     tempfile::TempDir,
 };
@@ -62,22 +63,26 @@ fn content(store: &DiskStore) -> Content {
     let mut accounts = BTreeMap::new();
     store.for_each(&mut |key, account, slot| {
         assert!(accounts.insert(*key, (account.clone(), slot)).is_none(), "an account is seen once");
+        ControlFlow::Continue(())
     });
     for n in 0..60 {
         assert_eq!(store.load(&key(n)), accounts.get(&key(n)).cloned());
     }
     assert_eq!(store.check().map_err(ToString::to_string), Ok(()));
-    let mut of_one = store.keys_of(&owner(1)).unwrap();
+    let mut of_one: Vec<_> = store.keys_of(&owner(1)).unwrap().collect();
     of_one.sort_unstable();
     let owned = accounts.iter().filter(|(_, (account, _))| *account.owner() == owner(1)).map(|(key, _)| *key);
     assert_eq!(of_one, owned.collect::<Vec<_>>());
-    assert_eq!(store.keys_of(&owner(2)), None);
+    assert!(store.keys_of(&owner(2)).is_none());
     Content { accounts, notes: ["slot", "sometimes"].map(|name| store.note(name).unwrap()) }
 }
 
 fn expected(model: &MemoryStore, notes: &[Note]) -> Content {
     let mut accounts = BTreeMap::new();
-    model.for_each(&mut |key, account, slot| drop(accounts.insert(*key, (account.clone(), slot))));
+    model.for_each(&mut |key, account, slot| {
+        accounts.insert(*key, (account.clone(), slot));
+        ControlFlow::Continue(())
+    });
     let note = |name: &str| notes.iter().find(|(key, _)| key == name).and_then(|(_, note)| note.clone());
     Content { accounts, notes: ["slot", "sometimes"].map(note) }
 }

@@ -83,14 +83,14 @@ impl Frozen {
     /// Breaks when `visit` does.
     fn walk(&self, segment: &Segment, until: u64, visit: &mut Visit<'_>) -> Result<ControlFlow<()>, StoreError> {
         let (mut newest, mut flow) = (0, ControlFlow::Continue(()));
-        let walked = segment.walk(0, until, |place, head, data| {
+        let walked = segment.walk_until_break(0, until, |place, head, data| {
             newest = newest.max(head.slot);
             let is_account = matches!(head.kind, Kind::Account | Kind::Program);
             let is_there = || self.index.holds(self.index.hashed(&head.key), place) || self.replaced.contains(place);
-            if is_account && flow.is_continue() && is_there() {
+            if is_account && is_there() {
                 flow = visit(&head.key, &head.into_account(data.to_vec()), head.slot);
             }
-            Ok(())
+            Ok(flow)
         })?;
         if let Some(damage) = walked.damage {
             let error = segment.damaged(walked.end, damage);
@@ -99,7 +99,7 @@ impl Frozen {
                 None => error,
             });
         }
-        if segment.number < self.replaced.end.0 {
+        if flow.is_continue() && segment.number < self.replaced.end.0 {
             segment.is_closed_at(newest);
         }
         Ok(flow)

@@ -146,7 +146,7 @@ impl Bank {
     }
 
     fn rooted_accounts_of(&self, owner: &Pubkey) -> Vec<(Pubkey, AccountSharedData)> {
-        self.forks.accounts.owned_by(owner, &self.ancestors, |_, _| true)
+        self.forks.accounts.collect(Some(owner), &self.ancestors, |_, _| true)
     }
 }
 

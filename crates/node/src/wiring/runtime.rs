@@ -3,13 +3,20 @@
 use {
     crate::priority::{NICENESS, step_back},
     std::{num::NonZero, thread::available_parallelism},
+    tandem_accounts::bypass_read_cache_on_this_thread,
     tandem_env::exit::Failure,
+    tandem_rpc::SCANS_RUNNING_MAX,
     tokio::runtime::{Builder, Runtime},
 };
 
 /// For QUIC, the admin socket, the pair's files.
 pub fn start() -> Result<Runtime, Failure> {
-    build(Builder::new_multi_thread().thread_name("tandem-async").worker_threads(2))
+    build(
+        Builder::new_multi_thread()
+            .thread_name("tandem-async")
+            .worker_threads(2)
+            .max_blocking_threads(BLOCKING_THREADS_MAX),
+    )
 }
 
 /// For JSON-RPC alone. However many ask, blocks are replayed and votes sent first: with the same priority for all, a block took several times as long while
@@ -18,19 +25,18 @@ pub fn start_for_clients() -> Result<Runtime, Failure> {
     let cores = available_parallelism().map_or(1, NonZero::get);
     let builder = &mut Builder::new_multi_thread();
     builder.thread_name("tandem-rpc").worker_threads(cores.saturating_sub(1).max(1));
-    build(builder.on_thread_start(|| step_back(NICENESS, "JSON-RPC")))
+    builder.max_blocking_threads(BLOCKING_THREADS_MAX + SCANS_RUNNING_MAX);
+    build(builder.on_thread_start(|| {
+        step_back(NICENESS, "JSON-RPC");
+        bypass_read_cache_on_this_thread();
+    }))
 }
 
-/// Beside the threads for what never blocks there are some for what does.
 fn build(builder: &mut Builder) -> Result<Runtime, Failure> {
-    builder
-        // Calls that scan accounts run on these: no more of them than leave the stages their cores.
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::failed(format!("starting the async runtime: {error}")))
+    builder.enable_all().build().map_err(|error| Failure::failed(format!("starting the async runtime: {error}")))
 }
 
+/// Limits the threads for blocking work other than scans, so that the stages keep their cores.
 const BLOCKING_THREADS_MAX: usize = 8;
 
 #[cfg(test)]

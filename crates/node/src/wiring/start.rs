@@ -22,6 +22,11 @@ pub struct Start {
     pub shred_version: u16,
 }
 
+/// Opens the accounts of the last run, or creates an empty store.
+pub fn open_accounts(config: &Config) -> Result<Kept, Failure> {
+    Kept::open(&config.accounts, Some(config.account_index.programs()), config.read_cache_bytes)
+}
+
 /// From the last run's root, from an archive that is newer, or from the genesis; one that this version cannot follow is refused. `fetch_again` is called
 /// when an archive cannot be loaded; whether there may be a better one now.
 pub fn load_root(
@@ -91,8 +96,7 @@ fn newer_bank(
     fetch_again: impl FnOnce() -> bool,
 ) -> Result<(First, Option<Vouched>), Failure> {
     let (mut kept, mut fetch_again) = (Some(kept), Some(fetch_again));
-    let mut open =
-        || kept.take().map_or_else(|| Kept::open(&config.accounts, Some(config.account_index.programs())), Ok);
+    let mut open = || kept.take().map_or_else(|| open_accounts(config), Ok);
     let mut waiting = newer_archives(config, local)?;
     let mut first_failure = None;
     while let Some(source) = waiting.pop_front() {

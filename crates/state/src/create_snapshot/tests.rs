@@ -31,7 +31,7 @@ impl Chain {
         let mut plan = DevelopmentGenesis::new(1_700_000_000, Pubkey::new_from_array([34; 32]), 1 << 40, vec![spec]);
         plan.ticks_per_slot = TICKS;
         let genesis = plan.build().unwrap();
-        let root = first_bank(None, &genesis, 0).unwrap().bank;
+        let root = first_bank(None, &genesis, 0, None).unwrap().bank;
         Self { genesis, root }
     }
 
@@ -78,6 +78,7 @@ fn stopped() -> (Chain, TempDir, Order) {
         is_restart: false,
         incremental: false,
         folder: to,
+        scratch: None,
     };
     (chain, home, order)
 }
@@ -98,7 +99,7 @@ fn an_archive_for_a_restart_of_the_cluster() {
     let restart = make(&Order { slot: Some(3), is_restart: true, ..order.clone() });
     assert_eq!((restart.bank.slot(), restart.blocks), (3, 2));
     assert_ne!(restart.bank.hash(), usual.bank.hash());
-    let first = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX).unwrap().bank;
+    let first = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX, None).unwrap().bank;
     assert_eq!((first.hash(), first.hard_forks()), (restart.bank.hash(), vec![(3, 1)]));
     assert_eq!(Bank::child(&first, 4).hard_forks(), [(3, 1)]);
     assert!(usual.bank.hard_forks().is_empty() && first.block_id() == usual.bank.block_id());
@@ -117,7 +118,7 @@ fn an_archive_at_any_slot_and_an_increment_on_it() {
     assert_eq!((increment.bank.slot(), increment.from, increment.blocks, increment.base), (3, 1, 1, Some(1)));
     assert_eq!(increment.bank.hash(), last.bank.hash());
     // Now both are what this node starts from.
-    let both = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX).unwrap();
+    let both = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX, None).unwrap();
     assert_eq!((both.bank.hash(), both.full), (last.bank.hash(), Some(1)));
 }
 
@@ -148,16 +149,53 @@ fn the_last_root_needs_no_blocks() {
     drop(made);
     let again = Order { incremental: true, ..order.clone() };
     assert!(refused(&again).contains("nothing comes after it"));
-    let kept = Kept::open(&order.accounts, None).unwrap().resume(genesis).unwrap();
+    let kept = Kept::open(&order.accounts, None, 1 << 20).unwrap().resume(genesis).unwrap();
     drop(grow(&kept, 9));
     drop(kept);
     let made = make(&again);
     assert_eq!((made.from, made.blocks, made.base), (9, 0, Some(7)));
-    let both = first_bank(Some(&order.folder), genesis, Slot::MAX).unwrap();
+    let both = first_bank(Some(&order.folder), genesis, Slot::MAX, None).unwrap();
     assert_eq!(both.bank.hash(), made.bank.hash());
     drop(made);
     // Other slots are made as before.
     assert_eq!(make(&Order { slot: Some(3), ..order }).blocks, 2);
+}
+
+/// The accounts are at root 1, and there is no archive. The ledger's blocks alone would need two replays.
+#[test]
+fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone() {
+    let (chain, home, order) = stopped();
+    let restart = Order { slot: Some(3), is_restart: true, ..order.clone() };
+    let expected = make(&Order { folder: home.path().join("from-genesis"), ..restart.clone() });
+    let accounts = Kept::open(&order.accounts, Some(Default::default()), 1 << 20).unwrap().begin_again().unwrap();
+    let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
+    let (ledger, reader) = Ledger::open(&order.ledger, Options::default()).unwrap();
+    drop((replay(&root, 1, false, &reader).unwrap(), root, ledger, reader));
+    let files = || {
+        let paths = fs::read_dir(&order.accounts).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (fs::read(&path).unwrap(), path)).collect::<std::collections::BTreeSet<_>>()
+    };
+    let before = files();
+    let made = make(&Order { folder: home.path().join("from-accounts"), ..restart.clone() });
+    assert_eq!((made.from, made.blocks, made.bank.hash()), (1, 1, expected.bank.hash()));
+    let loaded = first_bank(made.archive.path.parent(), &chain.genesis, Slot::MAX, None).unwrap().bank;
+    assert_eq!((loaded.hash(), loaded.hard_forks()), (expected.bank.hash(), vec![(3, 1)]));
+    drop(made);
+    assert!(files() == before);
+    let at_root = make(&Order { slot: Some(1), folder: home.path().join("at-root"), ..restart });
+    assert_eq!((at_root.from, at_root.bank.hard_forks()), (0, vec![(1, 1)]));
+}
+
+#[test]
+fn archives_made_on_a_scratch_disk_hold_the_same_state() {
+    let (chain, home, order) = stopped();
+    let expected = make(&Order { folder: home.path().join("elsewhere"), ..order.clone() }).bank.hash();
+    let on_disk = Order { scratch: Some(home.path().to_owned()), ..order };
+    make(&Order { slot: Some(1), ..on_disk.clone() });
+    assert_eq!(make(&Order { incremental: true, ..on_disk.clone() }).base, Some(1));
+    let loaded = first_bank(Some(&on_disk.folder), &chain.genesis, Slot::MAX, Some(home.path())).unwrap().bank;
+    assert_eq!(loaded.hash(), expected);
+    assert!(loaded.forks().accounts().rooted().read_cache_stats().bytes_max > 0, "the accounts are on disk");
 }
 
 #[test]

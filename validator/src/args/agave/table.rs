@@ -23,7 +23,7 @@ pub const GROUPS: &[Group] = &[
         flags: "account-shrink-path=+ accounts-db-access-storages-method= accounts-db-account-storage-file-format= \
              accounts-db-ancient-append-vecs= \
              accounts-db-ancient-storage-ideal-size= accounts-db-cache-limit-mb= accounts-db-hash-calculation-pubkey-bins= \
-             accounts-db-max-ancient-storages= accounts-db-read-cache-limit= accounts-db-read-cache-limit-mb= \
+             accounts-db-max-ancient-storages= \
              accounts-db-scan-filter-for-shrinking= accounts-db-snapshots-use-experimental-accumulator-hash \
              accounts-db-test-hash-calculation accounts-db-verify-experimental-accumulator-hash accounts-db-verify-index \
              accounts-db-verify-refcounts accounts-db-write-cache-limit= accounts-hash-cache-path= accounts-index-bins= \

@@ -1,7 +1,7 @@
 //! The checks before anything is downloaded: that the cluster answers, its feature gates, disk and memory.
 
 use {
-    super::resources::{self, Needs, format_size},
+    super::resources::{self, Needs},
     crate::{
         args::{PublicCluster, ShadowArgs},
         commands::{
@@ -16,6 +16,7 @@ use {
     },
     tandem_admin::rpc_client::RpcClient,
     tandem_env::exit::{Failure, Status},
+    tandem_env::machine::{available_memory, format_size},
     tandem_node::config::{Config, Survey},
 };
 
@@ -63,7 +64,7 @@ impl Preflight {
         let needs = Needs::for_snapshot(snapshot_bytes.unwrap_or(0));
         for (subject, available, needed) in [
             ("disk", resources::available_disk(&self.folder), needs.disk_bytes),
-            ("memory", resources::available_memory(), needs.memory_bytes),
+            ("memory", available_memory(), needs.memory_bytes),
         ] {
             let finding = resources::check(subject, available, needed, snapshot_bytes.is_some());
             let verdict = if self.ignore_resources { finding.verdict.min(Verdict::Warn) } else { finding.verdict };

@@ -4,7 +4,6 @@ use {
     super::{
         bug_report::DifferenceSummary,
         folder::{Folder, REPORT_JSON, REPORT_TEXT},
-        resources::{format_size, resident_memory},
         verdict::{Outcome, Verdict},
     },
     crate::{
@@ -14,6 +13,7 @@ use {
     serde::Serialize,
     std::{collections::BTreeMap, fs, num::NonZeroU64, process::ExitCode, time::Duration},
     tandem_env::exit::Failure,
+    tandem_env::machine::{format_size, resident_memory},
     tandem_node::shadow::Stats,
 };
 

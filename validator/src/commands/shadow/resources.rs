@@ -1,8 +1,9 @@
-//! Disk and memory: what the machine has, what a cluster needs, and what this process uses.
+//! Disk and memory: what a cluster needs, and whether the machine has it.
 
 use {
     crate::commands::finding::Finding,
     std::{fs, path::Path},
+    tandem_env::machine::{disk_space, format_size},
 };
 
 /// An estimate of what following a cluster takes.
@@ -48,31 +49,7 @@ pub fn check(subject: &str, available: Option<u64>, needed: u64, is_estimated: b
 
 /// Returns the free space of the folder's disk plus what earlier runs occupy in the folder, which is used again.
 pub fn available_disk(folder: &Path) -> Option<u64> {
-    let disk = rustix::fs::statvfs(folder).ok()?;
-    Some(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(size_of_folder(folder)))
-}
-
-/// Returns the memory that is available without swapping, within the limits of this process's cgroups (v2).
-pub fn available_memory() -> Option<u64> {
-    let machine = kilobyte_field(&fs::read_to_string("/proc/meminfo").ok()?, "MemAvailable:")?;
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = Path::new(groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default());
-    let limits = group.ancestors().filter_map(|group| {
-        fs::read_to_string(Path::new("/sys/fs/cgroup").join(group).join("memory.max")).ok()?.trim().parse().ok()
-    });
-    Some(limits.fold(machine, u64::min))
-}
-
-/// Returns the resident memory of this process, now and at its peak.
-pub fn resident_memory() -> (Option<u64>, Option<u64>) {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    (kilobyte_field(&status, "VmRSS:"), kilobyte_field(&status, "VmHWM:"))
-}
-
-/// Formats a size for people.
-pub fn format_size(bytes: u64) -> String {
-    let (unit, name) = if bytes < 1 << 30 { (1 << 20, "MiB") } else { (1 << 30, "GiB") };
-    format!("{:.1} {name}", bytes as f64 / f64::from(unit))
+    Some(disk_space(folder).ok()?.free_bytes.saturating_add(size_of_folder(folder)))
 }
 
 fn size_of_folder(folder: &Path) -> u64 {
@@ -81,11 +58,6 @@ fn size_of_folder(folder: &Path) -> u64 {
         metadata => metadata.map_or(0, |metadata| metadata.len()),
     };
     fs::read_dir(folder).into_iter().flatten().flatten().map(size).sum()
-}
-
-fn kilobyte_field(text: &str, name: &str) -> Option<u64> {
-    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
-    value.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1_024)
 }
 
 /// The allowance for a node of an empty cluster, for disk and for memory.
@@ -108,12 +80,5 @@ mod tests {
     fn a_check_without_numbers_is_never_ok() {
         assert_eq!(check("disk", None, 1, true).verdict, Verdict::Warn);
         assert_eq!(check("disk", Some(u64::MAX), 1, false).verdict, Verdict::Warn);
-    }
-
-    #[test]
-    fn the_memory_of_this_process_and_machine_is_read() {
-        assert_eq!(kilobyte_field("VmHWM:\t 9 kB\nVmRSS:\t    2 kB\n", "VmRSS:"), Some(2_048));
-        let (now, peak) = resident_memory();
-        assert!(now > Some(0) && peak > Some(0) && available_memory() > Some(0));
     }
 }

@@ -73,7 +73,7 @@ fn lookups(store: &DiskStore) -> Result<impl PartialEq + use<>, String> {
     let accounts: Vec<_> = (0..60).map(|n| store.load(&key(n))).collect();
     store.check().map_err(ToString::to_string)?;
     let note = |name| store.note(name).map_err(|error| error.to_string());
-    let mut owned = store.keys_of(&owner(1)).unwrap();
+    let mut owned: Vec<_> = store.keys_of(&owner(1)).unwrap().collect();
     owned.sort_unstable();
     Ok((accounts, owned, note("slot")?, note("sometimes")?))
 }

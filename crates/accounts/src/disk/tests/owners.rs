@@ -17,7 +17,7 @@ fn the_accounts_of_an_owner_are_found_after_a_start_with_another_index() {
         let store = DiskStore::open(folder.path(), &options, &mut |_| {}).unwrap();
         store.write_image().unwrap();
         [0, 1, 2].map(|n| {
-            let mut keys = store.keys_of(&owner(n))?;
+            let mut keys: Vec<_> = store.keys_of(&owner(n))?.collect();
             keys.sort_unstable();
             let of_owner = accounts.iter().filter(|(_, of)| *of == owner(n)).map(|(key, _)| *key);
             assert_eq!(keys, of_owner.collect::<Vec<_>>());

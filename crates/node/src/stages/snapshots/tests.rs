@@ -89,8 +89,8 @@ fn what_is_written_can_be_started_from_and_is_told_to_the_cluster() {
         assert_eq!(case.told(), Some((2, vec![slot])));
     }
     assert_eq!(case.count(), 3, "one of the increments is too many");
-    let first =
-        first_bank(Some(&case.folder()), &case.world.genesis, Slot::MAX).unwrap_or_else(|failure| panic!("{failure}"));
+    let first = first_bank(Some(&case.folder()), &case.world.genesis, Slot::MAX, None)
+        .unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!((first.bank.hash(), first.full), (case.root.hash(), Some(2)));
     case.write(&mut stage, Due::Full);
     assert_eq!((case.told(), case.count()), (Some((6, vec![])), 1));

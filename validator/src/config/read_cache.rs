@@ -1,0 +1,67 @@
+//! The size of the accounts read cache.
+
+use {crate::args::RunArgs, bytesize::ByteSize, tandem_accounts::default_read_cache_bytes, tandem_env::machine};
+
+/// Returns the size in bytes, and a warning if a flag had to be ignored. Earlier versions accepted these flags with any
+/// value, so a bad value does not stop the start.
+pub fn read(args: &RunArgs) -> (u64, Option<String>) {
+    let memory = machine::total_memory();
+    let default = default_read_cache_bytes(memory.unwrap_or(0));
+    let in_bytes = |text: &str| text.parse::<ByteSize>().ok().map(|size| size.0);
+    let in_mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20);
+    let (flag, text, bytes) =
+        match (args.accounts_db_read_cache_limit.last(), args.accounts_db_read_cache_limit_mb.last()) {
+            (Some(text), _) => ("--accounts-db-read-cache-limit", text, high_watermark(text, in_bytes)),
+            (None, Some(text)) => ("--accounts-db-read-cache-limit-mb", text, high_watermark(text, in_mebibytes)),
+            (None, None) => return (default, None),
+        };
+    let fault = match bytes {
+        None => "it is not a size or a pair of sizes",
+        Some(bytes) if memory.is_some_and(|memory| bytes > memory) => "the machine has less memory",
+        Some(bytes) => return (bytes, None),
+    };
+    (
+        default,
+        Some(format!(
+            "{flag} {text} is ignored, because {fault}; the read cache has {}",
+            machine::format_size(default)
+        )),
+    )
+}
+
+/// Agave takes a low and a high watermark. The cache here evicts as it goes, so the higher one is its limit.
+fn high_watermark(text: &str, parse: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+    let (low, high) = text.split_once(',').unwrap_or((text, text));
+    Some(parse(low.trim())?.max(parse(high.trim())?))
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::args::Cli, clap::Parser};
+
+    fn read_line(flags: &str) -> (u64, Option<String>) {
+        read(&Cli::try_parse_from(["validator"].into_iter().chain(flags.split_whitespace())).unwrap().run)
+    }
+
+    #[test]
+    fn sizes_are_read_as_agave_writes_them() {
+        for (flags, bytes) in [
+            ("--accounts-db-read-cache-limit 400MB,410MiB", 410 << 20),
+            ("--accounts-db-read-cache-limit 0.5GB", 500_000_000),
+            ("--accounts-db-read-cache-limit 1000,2000", 2_000),
+            ("--accounts-db-read-cache-limit-mb 300", 300 << 20),
+            ("--accounts-db-read-cache-limit-mb 1 --accounts-db-read-cache-limit-mb 300,310", 310 << 20),
+        ] {
+            assert_eq!(read_line(flags), (bytes, None), "{flags}");
+        }
+    }
+
+    #[test]
+    fn a_bad_size_is_named_and_the_default_is_used() {
+        let (default, _) = read_line("");
+        for value in ["much", "-1", "1,2,3", "1GB,", "900TB"] {
+            let (bytes, warning) = read_line(&format!("--accounts-db-read-cache-limit {value}"));
+            assert!(bytes == default && warning.is_some_and(|text| text.contains(value)), "{value}");
+        }
+    }
+}
