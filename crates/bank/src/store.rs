@@ -17,7 +17,8 @@ impl Bank {
     }
 
     /// Writes accounts and tells the stakes cache. The caller keeps the bank open (see `frozen`).
-    pub(crate) fn store(&self, accounts: &[(Pubkey, AccountSharedData)]) {
+    /// It leaves the capitalization alone, so the lamports of the accounts must add up as before.
+    pub fn store(&self, accounts: &[(Pubkey, AccountSharedData)]) {
         {
             let rules = self.cache_rules();
             let mut stakes = self.stakes.write().expect("invariant: no panic while the stakes cache is held");

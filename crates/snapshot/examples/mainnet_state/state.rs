@@ -1,0 +1,237 @@
+//! Generates a state in mainnet's shape without ever holding it in memory or on disk.
+//!
+//! The accounts are written by blocks after the genesis, so the bank computes the lattice hash and the bank hash. The
+//! store forgets them when their block is rooted, and generates them again from the same seed for the archive.
+
+use {
+    rand::{Rng, SeedableRng, rngs::StdRng},
+    solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
+    solana_hard_forks::HardForks,
+    solana_stake_interface::state::StakeStateV2,
+    std::{
+        collections::HashSet,
+        error::Error,
+        ops::ControlFlow,
+        path::Path,
+        sync::{Arc, Mutex},
+    },
+    tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Version, Visit},
+    tandem_bank::{Bank, RootView},
+    tandem_genesis::Genesis,
+    tandem_snapshot::{Compression, Snapshot, Written, write},
+    tandem_types::{BlockId, Hash, Pubkey, Slot},
+};
+
+pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+/// What is added to the accounts of the genesis.
+#[derive(Clone, Copy)]
+pub struct Shape {
+    /// These have mainnet's mix of sizes.
+    pub accounts: u64,
+    /// Each delegates 1 SOL to a validator of the genesis.
+    pub delegations: u64,
+    /// These have 1 to 10 MiB each, like the programs that mainnet's blocks keep naming.
+    pub large_accounts: u8,
+}
+
+/// Returns the address of a large account.
+pub fn large_account(index: u8) -> Pubkey {
+    Pubkey::new_from_array(std::array::from_fn(|at| if at == 0 { index } else { 0x4c }))
+}
+
+/// Writes a full archive into `folder`, and returns its bank. The archive has a hard fork at its slot.
+pub fn write_archive(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<(Arc<Bank>, Written)> {
+    // All blocks lie in the first epoch, because nobody votes in them.
+    let blocks_max = genesis.config.epoch_schedule.get_slots_in_epoch(0) / 2;
+    let blocks = shape.accounts.div_ceil(ACCOUNTS_PER_BLOCK).clamp(2, blocks_max);
+    let mut hard_forks = HardForks::default();
+    hard_forks.register(blocks);
+    let store = Arc::new(ForgetfulStore::default());
+    let mut bank = Bank::from_genesis_with(&genesis.config, genesis.hash, hard_forks, Accounts::over(store.clone()))?;
+    let slot_zero = genesis.slot_zero();
+    slot_zero.entries.iter().for_each(|entry| bank.register_tick(&entry.hash));
+    bank.set_block_id(slot_zero.block_id);
+    bank.freeze();
+
+    let (faucet, _) = genesis.config.accounts.iter().max_by_key(|(_, account)| account.lamports).ok_or("no faucet")?;
+    let plan = Plan {
+        shape,
+        blocks,
+        lamports_per_byte: bank.minimum_balance(1) - bank.minimum_balance(0),
+        lamports_min: bank.minimum_balance(0),
+    };
+    for slot in 1..=blocks {
+        bank = Bank::child(&bank, slot);
+        let mut accounts: Vec<_> = plan.accounts_of(slot).collect();
+        *store.forgotten.lock().expect(NO_PANIC) = accounts.iter().map(|(key, _)| *key).collect();
+        if slot == 1 {
+            accounts.extend(delegations(&bank, shape.delegations)?);
+        }
+        let mut payer = bank.account(faucet).ok_or("no faucet")?;
+        let left = payer.lamports().checked_sub(accounts.iter().map(|(_, account)| account.lamports()).sum());
+        payer.set_lamports(left.ok_or("the faucet has too little for so many accounts")?);
+        accounts.push((*faucet, payer));
+        bank.store(&accounts);
+        finish(&bank);
+        bank.forks().set_root(&bank)?;
+    }
+
+    let root = RootView::of(&bank);
+    let root = RootView { accounts: Box::new(AllAccounts { kept: root.accounts, plan }), ..root };
+    let snapshot = Snapshot { root, base: None, compression: Compression::Zstd };
+    Ok((bank, write(folder, snapshot, &mut |_| ControlFlow::Continue(()))?))
+}
+
+/// No node replays these blocks, so any hashes do for their ticks.
+fn finish(bank: &Bank) {
+    let mut rng = StdRng::seed_from_u64(!bank.slot());
+    while !bank.is_complete() {
+        bank.register_tick(&Hash::new_from_array(rng.random()));
+    }
+    bank.set_block_id(BlockId(bank.last_blockhash()));
+    bank.freeze();
+}
+
+/// Returns stake accounts that are like those of the genesis, but for their amount.
+fn delegations(bank: &Bank, count: u64) -> Result<Vec<(Pubkey, AccountSharedData)>> {
+    let mut templates = Vec::new();
+    for (_, stake_account) in bank.stakes().delegations() {
+        let mut account = stake_account.account().clone();
+        let StakeStateV2::Stake(meta, mut stake, flags) = bincode::deserialize(account.data())? else { continue };
+        stake.delegation.stake = SOL;
+        account.set_lamports(SOL + bank.minimum_balance(account.data().len()));
+        bincode::serialize_into(account.data_as_mut_slice(), &StakeStateV2::Stake(meta, stake, flags))?;
+        templates.push(account);
+    }
+    let mut rng = StdRng::seed_from_u64(0);
+    let accounts = (0..count).zip(templates.iter().cycle());
+    Ok(accounts.map(|(_, account)| (Pubkey::new_from_array(rng.random()), account.clone())).collect())
+}
+
+/// Says which accounts each block writes.
+#[derive(Clone, Copy)]
+struct Plan {
+    shape: Shape,
+    blocks: u64,
+    lamports_min: u64,
+    lamports_per_byte: u64,
+}
+
+impl Plan {
+    fn accounts_of(self, slot: Slot) -> impl Iterator<Item = (Pubkey, AccountSharedData)> {
+        let before = |slot: Slot| self.shape.accounts * slot / self.blocks;
+        let usual = (before(slot - 1)..before(slot)).map(|_| None);
+        let large = (0..self.shape.large_accounts).filter(move |index| u64::from(*index) % self.blocks == slot - 1);
+        let mut rng = StdRng::seed_from_u64(slot);
+        usual.chain(large.map(Some)).map(move |large| {
+            let (key, data_bytes) = match large {
+                Some(index) => (large_account(index), (usize::from(index) % 10 + 1) << 20),
+                None => (Pubkey::new_from_array(rng.random()), draw_size(&mut rng)),
+            };
+            let lamports = self.lamports_min + self.lamports_per_byte * data_bytes as u64;
+            let owner = Pubkey::new_from_array([rng.random_range(100..116); 32]);
+            let mut account = AccountSharedData::new(lamports, data_bytes, &owner);
+            // The rest stays zero, so that the archive compresses to mainnet's 113 bytes an account.
+            let random_bytes = data_bytes.min(64).max(data_bytes / 12);
+            rng.fill(&mut account.data_as_mut_slice()[..random_bytes]);
+            (key, account)
+        })
+    }
+}
+
+fn draw_size(rng: &mut StdRng) -> usize {
+    let mut drawn = rng.random_range(0..SIZES.iter().map(|(share, _)| share).sum::<u32>());
+    for (share, data_bytes) in SIZES {
+        if drawn < share {
+            return data_bytes;
+        }
+        drawn -= share;
+    }
+    unreachable!("the draw is below the sum of the shares")
+}
+
+/// The accounts that the store has kept, and the generated ones.
+struct AllAccounts {
+    kept: Box<dyn FrozenAccounts>,
+    plan: Plan,
+}
+
+impl FrozenAccounts for AllAccounts {
+    fn for_each_after(&self, after: Option<Slot>, visit: &mut Visit<'_>) -> std::result::Result<(), StoreError> {
+        for slot in after.unwrap_or(0) + 1..=self.plan.blocks {
+            if self.plan.accounts_of(slot).try_for_each(|(key, account)| visit(&key, &account, slot)).is_break() {
+                return Ok(());
+            }
+        }
+        self.kept.for_each_after(after, visit)
+    }
+
+    fn len(&self) -> usize {
+        self.kept.len() + self.plan.shape.accounts as usize + usize::from(self.plan.shape.large_accounts)
+    }
+}
+
+/// Keeps in memory what is committed, except the accounts in `forgotten`.
+#[derive(Default)]
+struct ForgetfulStore {
+    kept: MemoryStore,
+    forgotten: Mutex<HashSet<Pubkey>>,
+}
+
+impl RootedStore for ForgetfulStore {
+    fn commit(&self, batch: &Batch<'_>) -> std::result::Result<(), StoreError> {
+        let forgotten = self.forgotten.lock().expect(NO_PANIC);
+        let kept: Vec<Version> = batch.accounts.iter().filter(|one| !forgotten.contains(&one.key)).cloned().collect();
+        self.kept.commit(&Batch { accounts: &kept, ..*batch })
+    }
+
+    fn is_durable(&self) -> bool {
+        false
+    }
+
+    fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
+        self.kept.load(pubkey)
+    }
+
+    fn note(&self, name: &str) -> std::result::Result<Option<Vec<u8>>, StoreError> {
+        self.kept.note(name)
+    }
+
+    fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
+        self.kept.keys_of(owner)
+    }
+
+    fn for_each(&self, visit: &mut Visit<'_>) {
+        self.kept.for_each(visit);
+    }
+
+    fn frozen(&self) -> Box<dyn FrozenAccounts> {
+        self.kept.frozen()
+    }
+
+    fn len(&self) -> usize {
+        self.kept.len()
+    }
+
+    fn check(&self) -> std::result::Result<(), &StoreError> {
+        self.kept.check()
+    }
+}
+
+/// Gives accounts per million, and their bytes of data. The shares of the size classes are those of mainnet-beta in
+/// January 2026, as Firedancer has published them. The sizes within the classes give mainnet's mean of 350 bytes.
+const SIZES: [(u32, usize); 9] = [
+    (80_000, 0),
+    (80_000, 82),
+    (776_000, 165),
+    (56_000, 679),
+    (6_000, 3 << 10),
+    (3_000, 16 << 10),
+    (300, 64 << 10),
+    (200, 400 << 10),
+    (3, 3 << 20),
+];
+const ACCOUNTS_PER_BLOCK: u64 = 250_000;
+const SOL: u64 = 1_000_000_000;
+const NO_PANIC: &str = "invariant: no panic while the keys are held";
