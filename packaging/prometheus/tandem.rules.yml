@@ -173,3 +173,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no finalized block in its latest leader windows"
           remedy: "the log names the cause of each lost window; hand over if the other machine is fit"
+      - alert: TandemDiskNearlyFull
+        expr: tandem_disk_free_bytes / tandem_disk_size_bytes < 0.1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has less than 10 % of its space for {{ $labels.disk }} left"
+          remedy: "validator doctor names the path; make room there, or compact and defragment etcd"
+      - alert: TandemDiskFillsUp
+        expr: tandem_disk_full_in_seconds < 7 * 86400
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will run out of space for {{ $labels.disk }} in {{ $value | humanizeDuration }}"
+          remedy: "validator doctor gives the date; set --limit-ledger-size, or turn on etcd's compaction"

@@ -191,3 +191,18 @@ tests:
           - { labels: '{alertname="TandemVotesNotLanding", instance="a", kind="votes_not_landing"}', value: 1 }
           - { labels: '{alertname="TandemLeaderWindowsLost", instance="a", kind="leader_slots_lost"}', value: 1 }
       - { expr: ALERTS, eval_time: 18m, exp_samples: [] }
+  - name: a disk that is nearly full, and one that fills up
+    interval: 1m
+    input_series:
+      - { series: 'tandem_disk_size_bytes{instance="a", disk="accounts"}', values: '1000x40' }
+      - { series: 'tandem_disk_free_bytes{instance="a", disk="accounts"}', values: '99x40' }
+      - { series: 'tandem_disk_full_in_seconds{instance="a", disk="accounts"}', values: '700000x40' }
+      - { series: 'tandem_disk_size_bytes{instance="a", disk="etcd"}', values: '1000x40' }
+      - { series: 'tandem_disk_free_bytes{instance="a", disk="etcd"}', values: '900x40' }
+      - { series: 'tandem_disk_full_in_seconds{instance="a", disk="etcd"}', values: '350000x40' }
+    promql_expr_test:
+      - expr: count by (alertname, disk) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="TandemDiskNearlyFull", disk="accounts"}', value: 1 }
+          - { labels: '{alertname="TandemDiskFillsUp", disk="etcd"}', value: 1 }

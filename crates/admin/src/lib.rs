@@ -9,6 +9,7 @@
 
 pub mod client;
 pub mod desk;
+pub mod disks;
 pub mod etcd_leader;
 mod failover;
 mod framing;

@@ -2,7 +2,7 @@
 //! health and `monitor`.
 
 use {
-    crate::problem::Problem,
+    crate::{disks::DiskUsage, problem::Problem},
     serde::{Deserialize, Serialize},
     serde_json::{Value, json},
     std::collections::BTreeMap,
@@ -61,6 +61,9 @@ pub struct NodeStatus {
     /// Lists what this node has found wrong with itself.
     #[serde(default)]
     pub problems: Vec<Problem>,
+    /// Lists the disks that this node writes to, and etcd's quota.
+    #[serde(default)]
+    pub disks: Vec<DiskUsage>,
 }
 
 impl NodeStatus {
@@ -92,6 +95,7 @@ impl NodeStatus {
             counters: Default::default(),
             failover: Default::default(),
             problems: Vec::new(),
+            disks: Vec::new(),
         }
     }
 

@@ -141,6 +141,7 @@ fn status() -> NodeStatus {
         counters: BTreeMap::new(),
         failover: Default::default(),
         problems: Vec::new(),
+        disks: Vec::new(),
     }
 }
 

@@ -21,6 +21,7 @@ mod model;
 mod options;
 mod pair;
 mod pem;
+mod quota;
 mod tls;
 mod watch;
 mod write;
@@ -35,4 +36,5 @@ pub use {
     options::{EtcdOptions, OpenError},
     pair::PairTls,
     pem::FileError,
+    quota::QuotaUsage,
 };

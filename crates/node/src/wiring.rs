@@ -3,6 +3,7 @@
 mod chain;
 mod contacts;
 mod dashboard;
+mod disks;
 mod failover;
 mod files;
 mod last_store;
@@ -160,6 +161,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     views.history.root(&[(root.slot(), root.clock().unix_timestamp)]);
 
     influx::start(config.influx.clone(), genesis.config.cluster_type, &views, &runtime)?;
+    disks::watch(&config, &kv, &views)?;
     // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.
     let clients = runtime::start_for_clients()?;
     let rpc = rpc::start(&config, files.rpc, &clients, &views, &writers, &kv)?;

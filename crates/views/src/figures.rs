@@ -4,6 +4,7 @@
 use {
     crate::{fates::Fates, leader_slots::LeaderSlots, problems::Problems, strip::Strip},
     arc_swap::ArcSwap,
+    tandem_admin::disks::DiskUsage,
     tandem_telemetry::{Histogram, Tally},
     tandem_types::{Epoch, Pubkey},
 };
@@ -37,6 +38,8 @@ pub struct Figures {
     pub production: ArcSwap<Production>,
     /// Holds the lasting conditions that an operator should fix.
     pub problems: Problems,
+    /// Holds the latest measurement of the disks.
+    pub disks: ArcSwap<Vec<DiskUsage>>,
 }
 
 impl Default for Figures {
@@ -108,6 +111,7 @@ impl Default for Figures {
             strip: Strip::default(),
             production: Default::default(),
             problems: Problems::default(),
+            disks: Default::default(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The figures an operator watches, as `GET /metrics` shows them.
 
 mod solana;
+mod storage;
 
 use {
     crate::{figures::Figures, views::Views},
@@ -52,6 +53,8 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
         page.counter(name, "Counted since this process started", *value);
     }
     problems(&mut page, &status.problems);
+    storage::disks(&mut page, &views.figures.disks.load());
+    storage::read_cache(&mut page, &root);
     show_links(&mut page, links);
     slots(&mut page, &views.figures);
     if views.chain.load().finalized.is_alpenglow() {

@@ -2,6 +2,7 @@
 //! finding, never a reason to stop looking. Changes nothing.
 
 mod chain;
+mod disks;
 mod etcd;
 mod features;
 mod files;
@@ -74,6 +75,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     } else {
         machine::look(&patient, node.is_some(), &mut findings);
     }
+    disks::look(&patient, node.as_ref().map_or(&[], |node| &node.status.disks), &mut findings);
     let keys = files::look(&patient, &mut findings);
     etcd::look(&patient, &mut findings);
     let identity = chain::pair_identity(&patient, node.as_ref(), &keys, &mut findings);

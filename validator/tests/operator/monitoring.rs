@@ -18,7 +18,7 @@ fn each_panel_of_the_dashboard_shows_something_of_a_running_node() {
     bench.make_genesis("ledger", "--tower-bft");
     // The next port after JSON-RPC's is WebSocket's.
     let (rpc, port) = (bench.port(40), bench.port(42));
-    let mut node = bench.start(&format!("+ --rpc-port {rpc}"));
+    let mut node = bench.start(&format!("+ --rpc-port {rpc} --accounts-db-read-cache-limit 290MiB,300MiB"));
     node.wait_until("it has a root", || bench.status().is_some_and(|status| status.root > 2));
 
     fs::write(bench.path("rules.yml"), bench.text("monitoring alerts")).unwrap();
@@ -52,6 +52,10 @@ fn each_panel_of_the_dashboard_shows_something_of_a_running_node() {
         "tandem_vote_latency_slots_sum / tandem_vote_latency_slots_count >= 1",
         "solana_validator_leader_slots_total{status='valid'} > 2",
         "solana_validator_active_stake > 0 and solana_validator_delinquent == 0",
+        "tandem_disk_free_bytes{disk='accounts'} > 0",
+        "tandem_disk_size_bytes{disk='etcd'} > tandem_disk_free_bytes{disk='etcd'}",
+        "tandem_accounts_read_cache_limit_bytes == 300 * 1024 * 1024",
+        "tandem_accounts_read_cache_hits_total > 0",
         "solana_node_is_healthy == 1",
         "solana_node_slot_height > 0",
         "ALERTS{alertname='TandemNoStandby'}",

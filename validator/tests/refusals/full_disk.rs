@@ -51,6 +51,8 @@ fn accounts_wait_in_memory_while_their_disk_is_full() {
     node.wait_until("it says what is the matter", || counter(&bench, "roots_not_written") > Some(0));
     let log = node.log();
     assert!(log.contains("cannot be written") && log.contains("free space on that disk"), "{log}");
+    let doctor = String::from_utf8(bench.run("doctor --ledger @ledger").stdout).unwrap();
+    assert!(doctor.contains(&format!("FAIL  disk of {}", bench.path("disk/accounts").display())), "{doctor}");
     let (voted, waiting) = (last_vote(&bench), root());
     node.wait_until("it votes on", || last_vote(&bench) > voted);
     disk.make_room();

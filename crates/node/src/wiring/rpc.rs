@@ -139,6 +139,9 @@ mod tests {
     fn alerts_and_dashboard_name_figures_of_the_page() {
         let (world, _readers, _ledger) = world();
         let endpoint = EndpointFigures { endpoint: "http://a:1", answers: &Histogram::of_times(), failures: 0 };
+        let space = tandem_env::machine::Space { size_bytes: 2, free_bytes: 1 };
+        let disk = tandem_admin::disks::Trend::default().record(Default::default(), "ledger", String::new(), space);
+        world.shared.views.figures.disks.store(vec![disk].into());
         let page = metrics::page(&world.shared.views, &world.writers.links(), &[endpoint]);
         let families = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
         let series = page.lines().filter_map(|line| line.split(['{', ' ']).next());

@@ -1,14 +1,10 @@
-//! The machine: open files, disk space, socket buffers, ports.
+//! The machine: open files, socket buffers, ports.
 
 use {
     super::{Finding, Patient},
-    rustix::{
-        fs::statvfs,
-        process::{Resource, getrlimit},
-    },
+    rustix::process::{Resource, getrlimit},
     std::{
         net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
-        path::Path,
         time::Duration,
     },
     tandem_env::exit::Failure,
@@ -21,7 +17,6 @@ use {
 
 pub fn look(patient: &Patient<'_>, runs: bool, findings: &mut Vec<Finding>) {
     findings.push(open_files());
-    findings.push(disk(&patient.ledger));
     findings.push(socket_buffers());
     if runs {
         findings.push(port_check(Report::read(&patient.ledger)));
@@ -59,27 +54,6 @@ fn open_files() -> Finding {
         );
     }
     Finding::ok("open files", format!("at most {soft}"))
-}
-
-fn disk(ledger: &Path) -> Finding {
-    let subject = format!("disk of {}", ledger.display());
-    // The folder may not be there yet: then the one it will be made in.
-    let folder = ledger.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/"));
-    let found = match statvfs(folder) {
-        Ok(found) => found,
-        Err(error) => return Finding::warn(subject, "unknown", error, format!("df {}", folder.display())),
-    };
-    let (free, all) = (found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize);
-    let percent = (free * 100).checked_div(all).unwrap_or(0);
-    let fact = format!("{} GiB free, {percent} %", free >> 30);
-    let remedy = format!("make room on the disk of {} (df -h {0})", folder.display());
-    match free {
-        free if free < DISK_FAIL => {
-            Finding::fail(subject, fact, "a validator that cannot write its ledger stops", remedy)
-        }
-        _ if percent < DISK_WARN_PERCENT => Finding::warn(subject, fact, "it is nearly full", remedy),
-        _ => Finding::ok(subject, fact),
-    }
 }
 
 /// Measures what the kernel grants to a new socket, which also works while the validator is down.
@@ -149,8 +123,6 @@ fn port_state(flag: &str, address: SocketAddr, runs: bool, udp_too: bool) -> Fin
 
 /// Enough for a few thousand connections and the ledger's files.
 const OPEN_FILES_MIN: u64 = 8_192;
-const DISK_FAIL: u64 = 1 << 30;
-const DISK_WARN_PERCENT: u64 = 10;
 /// The validator checks its ports every minute, and a round with silent probers can take a few minutes.
 const PORT_CHECK_AGE_MAX: Duration = Duration::from_secs(600);
 

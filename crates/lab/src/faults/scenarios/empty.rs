@@ -109,8 +109,9 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
 
 /// Returns the newest slot that either machine has signed an Alpenglow vote for.
 ///
-/// The store can be one vote ahead: after a crash it may hold a vote whose confirmation never reached the owner. If that
-/// slot were given to `--last-vote`, the identity would never vote in it, and a cluster that needs its stake would halt.
+/// The store can be one vote ahead: after a crash it may hold a vote whose confirmation never reached the owner. If
+/// that slot were given to `--last-vote`, the identity would never vote in it, and a cluster that needs its stake would
+/// halt.
 fn last_signed_vote(lab: &Lab) -> Result<Option<u64>, Failure> {
     let mut newest = None;
     for machine in [PRIMARY, SECONDARY] {

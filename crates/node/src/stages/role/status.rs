@@ -52,6 +52,7 @@ impl RoleStage {
             counters: views.counters.all(),
             failover: self.failover_status(now),
             problems: views.figures.problems.all(),
+            disks: views.figures.disks.load().to_vec(),
         }));
     }
 

@@ -1,0 +1,88 @@
+//! The disks that a node writes to, and etcd's quota: how full each is, and when it will be full.
+
+mod leftovers;
+mod trend;
+
+pub use {
+    leftovers::{LEFTOVER_REMEDY, Leftover},
+    trend::{FORECAST_AFTER, Trend},
+};
+
+use {
+    serde::{Deserialize, Serialize},
+    std::path::{Path, PathBuf},
+};
+
+/// The name under which etcd's quota is listed among the disks.
+pub const ETCD: &str = "etcd";
+
+/// One place that the node writes to, as its status and its metrics show it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DiskUsage {
+    /// What is kept there, such as `ledger`, `accounts` or `etcd`.
+    pub name: String,
+    /// The path, or the endpoint of the etcd member with the least room.
+    pub location: String,
+    pub size_bytes: u64,
+    pub free_bytes: u64,
+    /// For how long the growth has been measured.
+    pub watched_seconds: u64,
+    /// Is `None` if the usage does not grow, or has not been watched for long enough.
+    pub full_in_seconds: Option<u64>,
+}
+
+impl DiskUsage {
+    /// Returns the free share, rounded down.
+    pub fn free_percent(&self) -> u64 {
+        self.free_bytes.saturating_mul(100).checked_div(self.size_bytes).unwrap_or(0)
+    }
+
+    /// Returns what an operator should be warned of. The alert rules use the same limits.
+    pub fn warning(&self) -> Option<&'static str> {
+        if self.free_percent() < 10 {
+            return Some("it is nearly full");
+        }
+        self.full_in_seconds.filter(|seconds| *seconds < 7 * 86_400).map(|_| "it will be full within a week")
+    }
+
+    /// Returns what makes room in this place.
+    pub fn remedy(&self) -> String {
+        let make_room = format!("make room on the disk of {} (df -h {0})", self.location);
+        match self.name.as_str() {
+            ETCD => {
+                "give etcd --auto-compaction-mode revision --auto-compaction-retention 1000, and run etcdctl defrag"
+                    .to_owned()
+            }
+            "ledger" => format!("{make_room}; without --limit-ledger-size the ledger grows for ever"),
+            _ => make_room,
+        }
+    }
+}
+
+/// The folders and files that a node writes to.
+#[derive(Clone, Debug)]
+pub struct Folders {
+    pub ledger: PathBuf,
+    pub accounts: PathBuf,
+    pub snapshots: PathBuf,
+    /// Is `None` if the vote history is in etcd.
+    pub vote_history: Option<PathBuf>,
+    pub log: Option<PathBuf>,
+    pub release_log: Option<PathBuf>,
+}
+
+impl Folders {
+    /// Lists each with its name. A log that goes to a device or a pipe is left out, because it fills no disk.
+    pub fn named(&self) -> Vec<(&'static str, &Path)> {
+        let all = [
+            ("ledger", Some(&self.ledger)),
+            ("accounts", Some(&self.accounts)),
+            ("snapshots", Some(&self.snapshots)),
+            ("vote_history", self.vote_history.as_ref()),
+            ("log", self.log.as_ref()),
+            ("release_log", self.release_log.as_ref()),
+        ];
+        let given = all.into_iter().filter_map(|(name, path)| Some((name, path?.as_path())));
+        given.filter(|(_, path)| !path.exists() || path.is_dir() || path.is_file()).collect()
+    }
+}

@@ -1,0 +1,80 @@
+//! Measures the node's disks and etcd's quota once a minute, for the status, the metrics and the log.
+
+use {
+    super::store::Store,
+    crate::config::{Config, TowerStorage},
+    std::{
+        collections::BTreeMap,
+        path,
+        sync::{Arc, Weak},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::disks::{DiskUsage, ETCD, Folders, LEFTOVER_REMEDY, Leftover, Trend},
+    tandem_env::{
+        exit::Failure,
+        machine::{Space, disk_space, format_size},
+    },
+    tandem_etcd::EtcdKv,
+    tandem_views::Views,
+};
+
+/// Starts the thread, which ends after the node's views are dropped.
+pub fn watch(config: &Config, store: &Store, views: &Arc<Views>) -> Result<(), Failure> {
+    let folders = Folders {
+        ledger: config.ledger.clone(),
+        accounts: config.accounts.clone(),
+        snapshots: config.archives.clone(),
+        vote_history: match &config.tower_storage {
+            TowerStorage::File { dir } => Some(dir.clone()),
+            TowerStorage::Etcd { .. } => None,
+        },
+        log: config.log.clone(),
+        release_log: config.release_log.clone(),
+    };
+    let etcd = match store {
+        Store::Etcd { kv, .. } => Some(kv.clone()),
+        Store::File(_) => None,
+    };
+    let views = Arc::downgrade(views);
+    let spawned = thread::Builder::new().name("disks".into()).spawn(move || run(&folders, etcd.as_ref(), &views));
+    spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread that measures the disks: {error}")))
+}
+
+fn run(folders: &Folders, etcd: Option<&EtcdKv>, views: &Weak<Views>) {
+    for Leftover { path, bytes } in folders.agave_leftovers() {
+        let (path, size) = (path.display(), format_size(bytes));
+        tracing::info!("{path} is agave's, and takes {size}; {LEFTOVER_REMEDY}");
+    }
+    let started = Instant::now();
+    let mut trends: BTreeMap<&str, Trend> = BTreeMap::new();
+    loop {
+        let record =
+            |(name, location, space)| trends.entry(name).or_default().record(started.elapsed(), name, location, space);
+        let disks: Vec<DiskUsage> = measure(folders, etcd).into_iter().map(record).collect();
+        let Some(views) = views.upgrade() else { return };
+        let before = views.figures.disks.swap(Arc::new(disks.clone()));
+        drop(views);
+        for disk in &disks {
+            let is_known = before.iter().any(|old| old.name == disk.name && old.warning() == disk.warning());
+            if let Some(warning) = disk.warning().filter(|_| !is_known) {
+                let (name, free) = (&disk.name, format_size(disk.free_bytes));
+                tracing::warn!("{name} ({}) has {free} left: {warning}; {}", disk.location, disk.remedy());
+            }
+        }
+        thread::sleep(MEASURE_EVERY);
+    }
+}
+
+fn measure(folders: &Folders, etcd: Option<&EtcdKv>) -> Vec<(&'static str, String, Space)> {
+    let disks = folders.named().into_iter().filter_map(|(name, folder)| {
+        Some((name, path::absolute(folder).ok()?.display().to_string(), disk_space(folder).ok()?))
+    });
+    let quota = etcd.and_then(EtcdKv::quota_usage).map(|usage| {
+        let free_bytes = usage.quota_bytes.saturating_sub(usage.used_bytes);
+        (ETCD, usage.endpoint, Space { size_bytes: usage.quota_bytes, free_bytes })
+    });
+    disks.chain(quota).collect()
+}
+
+const MEASURE_EVERY: Duration = Duration::from_secs(60);

@@ -1,0 +1,128 @@
+//! Checks every disk that the validator writes to and etcd's quota, and names the folders that agave has left behind.
+
+use {
+    super::{Finding, Patient},
+    crate::{commands::failover::date, config::tower_storage},
+    std::{
+        os::unix::fs::MetadataExt,
+        path::{Path, PathBuf},
+    },
+    tandem_admin::disks::{DiskUsage, ETCD, FORECAST_AFTER, Folders, LEFTOVER_REMEDY, Leftover},
+    tandem_env::{
+        machine::{Space, disk_space, format_size, nearest_existing},
+        unix_nanos,
+    },
+    tandem_node::config::TowerStorage,
+    tandem_types::UnixMillis,
+};
+
+/// `reported` is what the running validator has measured. Only it knows how fast the disks fill.
+pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Finding>) {
+    let folders = folders(patient, reported);
+    let now_seconds = unix_nanos() / 1_000_000_000;
+    let named = folders.named();
+    let device = |path: &Path| nearest_existing(path).metadata().map(|found| found.dev()).ok();
+    for (index, (name, path)) in named.iter().enumerate() {
+        if named[..index].iter().any(|(_, earlier)| device(earlier) == device(path)) {
+            continue;
+        }
+        let subject = format!("disk of {}", path.display());
+        let Space { size_bytes, free_bytes } = match disk_space(path) {
+            Ok(space) => space,
+            Err(error) => {
+                findings.push(Finding::warn(subject, "unknown", error, format!("df {}", path.display())));
+                continue;
+            }
+        };
+        let watched = reported.iter().find(|usage| usage.name == *name);
+        let usage = DiskUsage {
+            name: (*name).to_owned(),
+            location: path.display().to_string(),
+            size_bytes,
+            free_bytes,
+            watched_seconds: watched.map_or(0, |usage| usage.watched_seconds),
+            full_in_seconds: watched.and_then(|usage| usage.full_in_seconds),
+        };
+        let sharing = named.iter().filter(|(_, other)| device(other) == device(path)).map(|(name, _)| *name);
+        let holds = sharing.collect::<Vec<_>>().join(", ");
+        let fact = format!("{} GiB free, {}; holds {holds}", free_bytes >> 30, outlook(&usage, now_seconds));
+        findings.push(if free_bytes < FREE_BYTES_MIN {
+            Finding::fail(subject, fact, "a validator that cannot write to its disks stops", usage.remedy())
+        } else {
+            judge(subject, fact, &usage)
+        });
+    }
+    if let Some(quota) = reported.iter().find(|usage| usage.name == ETCD) {
+        let (free, size) = (format_size(quota.free_bytes), format_size(quota.size_bytes));
+        let fact = format!("{free} of {size} free at {}, {}", quota.location, outlook(quota, now_seconds));
+        findings.push(judge("etcd quota".to_owned(), fact, quota));
+    }
+    for Leftover { path, bytes } in folders.agave_leftovers() {
+        let subject = format!("agave's folder {}", path.display());
+        findings.push(Finding::warn(subject, format_size(bytes), "this validator never uses it", LEFTOVER_REMEDY));
+    }
+}
+
+/// The running validator's paths win over the flags, in which a path may be relative to another folder.
+fn folders(patient: &Patient<'_>, reported: &[DiskUsage]) -> Folders {
+    let (ledger, run) = (&patient.ledger, &patient.run);
+    let used =
+        |name: &str| reported.iter().find(|usage| usage.name == name).map(|usage| PathBuf::from(&usage.location));
+    let file_store = match tower_storage(ledger, &run.store) {
+        Ok(TowerStorage::File { dir }) => Some(dir),
+        Ok(TowerStorage::Etcd { .. }) | Err(_) => None,
+    };
+    Folders {
+        ledger: ledger.clone(),
+        accounts: used("accounts").or_else(|| run.accounts.first().cloned()).unwrap_or_else(|| ledger.join("accounts")),
+        snapshots: used("snapshots").or_else(|| run.snapshots.clone()).unwrap_or_else(|| ledger.clone()),
+        vote_history: used("vote_history").or(file_store),
+        log: used("log").or_else(|| run.log.clone().filter(|path| path != Path::new("-"))),
+        release_log: used("release_log").or_else(|| run.release_log.clone()),
+    }
+}
+
+fn judge(subject: String, fact: String, usage: &DiskUsage) -> Finding {
+    match usage.warning() {
+        Some(warning) => Finding::warn(subject, fact, warning, usage.remedy()),
+        None => Finding::ok(subject, fact),
+    }
+}
+
+/// Describes the free share, and when it will be used up.
+fn outlook(usage: &DiskUsage, now_seconds: u64) -> String {
+    let forecast = match usage.full_in_seconds {
+        Some(seconds) => {
+            let at = date(UnixMillis(now_seconds.saturating_add(seconds).saturating_mul(1_000)));
+            format!("full on {} at the present rate", at.split(' ').next().unwrap_or_default())
+        }
+        None if usage.watched_seconds >= FORECAST_AFTER.as_secs() => "not growing".to_owned(),
+        None => "growth unknown until the validator has run for an hour".to_owned(),
+    };
+    format!("{} %, {forecast}", usage.free_percent())
+}
+
+const FREE_BYTES_MIN: u64 = 1 << 30;
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::commands::finding::Verdict};
+
+    #[test]
+    fn a_quota_that_fills_is_named_with_its_date() {
+        let usage = |watched_seconds, full_in_seconds| DiskUsage {
+            name: ETCD.to_owned(),
+            location: "https://a:2379".to_owned(),
+            size_bytes: 200,
+            free_bytes: 100,
+            watched_seconds,
+            full_in_seconds,
+        };
+        let filling = usage(3_600, Some(4 * 86_400));
+        assert_eq!(outlook(&filling, 1_709_251_200), "50 %, full on 2024-03-05 at the present rate");
+        let finding = judge(String::new(), String::new(), &filling);
+        assert!(finding.verdict == Verdict::Warn && finding.remedy.is_some_and(|text| text.contains("compaction")));
+        assert_eq!(outlook(&usage(3_600, None), 0), "50 %, not growing");
+        assert!(outlook(&usage(60, None), 0).contains("growth unknown"));
+    }
+}
