@@ -132,7 +132,7 @@ pub struct Caught {
 #[cfg(feature = "mutants")]
 const KNOWN_SEEDS: &[(&str, u64)] = &[
     ("protocol: an answer that did not come is a no", 1_375),
-    ("role: late votes of owners before us are a twin's", 1_363),
+    ("role: late votes of owners before us are a twin's", 3_450),
     ("role: newer votes do not move the hold", 522),
     ("role: votes heard of while the claim was out are ignored", 5_895),
 ];
