@@ -74,14 +74,37 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
             .map_err(|error| Failure::failed(format!("clearing up {}: {error}", order.folder.display())))?;
     }
     let genesis = Genesis::load(&order.ledger).map_err(|error| failed(&error))?;
-    let kept = last_root(order, &genesis)?;
-    let slot = order.slot.unwrap_or_else(|| kept.as_ref().map_or(ledger.root(), |first| first.bank.slot()));
+    let from_accounts = last_root(order, &genesis).and_then(|kept| {
+        kept.map(|first| make_from(order, order.slot.unwrap_or(first.bank.slot()), first, &ledger, progress))
+            .transpose()
+    });
+    match from_accounts {
+        Ok(Some(made)) => return Ok(made),
+        Ok(None) => {}
+        // After an outage the accounts may be damaged, or rooted on a fork that the cluster has abandoned.
+        Err(failure) if order.slot.is_some() => {
+            tracing::warn!("beginning with the archives, because the accounts cannot be used: {}", failure.what);
+        }
+        Err(failure) => return Err(failure),
+    }
     // With no slot asked for, archives that were fetched and never replayed on are all there is.
     let newest = order.slot.unwrap_or(Slot::MAX);
     // The fork is in the block's own hash, so it is executed once more.
     let newest = if order.is_restart { newest.saturating_sub(1) } else { newest };
-    let First { bank: first, full, deletions } =
-        kept.map_or_else(|| first_bank(Some(&order.snapshots), &genesis, newest, order.scratch.as_deref()), Ok)?;
+    let first = first_bank(Some(&order.snapshots), &genesis, newest, order.scratch.as_deref())?;
+    make_from(order, order.slot.unwrap_or(ledger.root()), first, &ledger, progress)
+}
+
+/// Replays the ledger from `first` up to `slot`, and writes the archive.
+fn make_from(
+    order: &Order,
+    slot: Slot,
+    first: First,
+    ledger: &LedgerReader,
+    progress: &mut dyn FnMut(Step),
+) -> Result<Made, Failure> {
+    let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
+    let First { bank: first, full, deletions } = first;
     let base = match (order.incremental, full) {
         (false, _) => None,
         (true, Some(full)) => {
@@ -93,13 +116,13 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
                 .remedy("make a full one first: leave --incremental out"));
         }
     };
-    let line = line_to(&ledger, first.slot(), slot.max(first.slot()))?;
+    let line = line_to(ledger, first.slot(), slot.max(first.slot()))?;
     let blocks = line.len() as u64;
     let (from, until) = (first.slot(), slot);
     let mut bank = first;
     for slot in line {
         let at_fork = order.is_restart && slot == until;
-        bank = replay(&bank, slot, at_fork, &ledger)?;
+        bank = replay(&bank, slot, at_fork, ledger)?;
         progress(Step::Replayed { slot, until });
     }
     if base == Some(bank.slot()) {
@@ -119,16 +142,7 @@ fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure>
     if !order.accounts.is_dir() {
         return Ok(None);
     }
-    let kept = match Kept::open_read_only(&order.accounts) {
-        Ok(Some(kept)) => kept,
-        Ok(None) => return Ok(None),
-        // A restart of the cluster must not depend on accounts that the outage may have damaged.
-        Err(failure) if order.is_restart => {
-            tracing::warn!("beginning with the archives, because the accounts cannot be used: {}", failure.what);
-            return Ok(None);
-        }
-        Err(failure) => return Err(failure),
-    };
+    let Some(kept) = Kept::open_read_only(&order.accounts)? else { return Ok(None) };
     let Some(slot) = kept.root().map(|(slot, _)| slot) else { return Ok(None) };
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     let highest = match order.snapshots.is_dir() {

@@ -186,6 +186,21 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
     assert_eq!((at_root.from, at_root.bank.hard_forks()), (0, vec![(1, 1)]));
 }
 
+/// The node has rooted slot 2, and the cluster restarts on slot 3, whose parent is slot 1.
+#[test]
+fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
+    let (chain, _home, order) = stopped();
+    let accounts = Kept::open(&order.accounts, Some(Default::default()), 1 << 20).unwrap().begin_again().unwrap();
+    let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
+    let abandoned = Bank::child(&root, 2);
+    chain.entries(&root, 2).iter().for_each(|entry| abandoned.register_tick(&entry.hash));
+    abandoned.freeze();
+    abandoned.forks().set_root(&abandoned).unwrap();
+    drop((root, abandoned));
+    let made = make(&Order { slot: Some(3), is_restart: true, ..order });
+    assert_eq!((made.from, made.blocks, made.bank.hard_forks()), (0, 2, vec![(3, 1)]));
+}
+
 #[test]
 fn archives_made_on_a_scratch_disk_hold_the_same_state() {
     let (chain, home, order) = stopped();
