@@ -127,7 +127,7 @@ pub struct JournalDamage {
     pub records: u64,
 }
 
-/// What a journal file holds.
+/// Holds the result of reading the blockstore's journal file.
 pub struct Contents {
     pub facts: Facts,
     pub damage: Option<JournalDamage>,

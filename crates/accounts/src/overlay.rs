@@ -28,7 +28,7 @@ struct Changes {
 type Accounts = HashMap<Pubkey, (AccountSharedData, Slot)>;
 
 impl<S: RootedStore> OverlayStore<S> {
-    /// Nobody else may commit to `base`.
+    /// Creates an empty overlay on `base`, which must not change while the overlay exists.
     pub fn new(base: S) -> Self {
         let changes = Changes { accounts: HashMap::new(), notes: HashMap::new(), len: base.len() };
         Self { base, changes: RwLock::new(changes) }

@@ -116,8 +116,8 @@ impl Accounts {
 
     /// Visits once each account that a block on `ancestors` sees, or only those of `owner`, until it is cancelled.
     ///
-    /// It reads the whole store unless the owner is indexed. `is_cancelled` is asked for every account that is read,
-    /// also for those of other owners.
+    /// The scan reads all rooted accounts unless the owner is indexed. It calls `is_cancelled` after every account that
+    /// it reads, whichever program owns that account.
     pub fn scan(
         &self,
         owner: Option<&Pubkey>,

@@ -19,15 +19,15 @@ pub const ETCD: &str = "etcd";
 /// One place that the node writes to, as its status and its metrics show it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DiskUsage {
-    /// What is kept there, such as `ledger`, `accounts` or `etcd`.
+    /// Names the data on this disk, such as `ledger`, `accounts` or `etcd`.
     pub name: String,
     /// The path, or the endpoint of the etcd member with the least room.
     pub location: String,
     pub size_bytes: u64,
     pub free_bytes: u64,
-    /// For how long the growth has been measured.
+    /// Counts the seconds over which the node has measured this disk's growth.
     pub watched_seconds: u64,
-    /// Is `None` if the usage does not grow, or has not been watched for long enough.
+    /// Forecasts the time until the disk is full. There is none in the first hour, or if the usage does not grow.
     pub full_in_seconds: Option<u64>,
 }
 
@@ -65,7 +65,7 @@ pub struct Folders {
     pub ledger: PathBuf,
     pub accounts: PathBuf,
     pub snapshots: PathBuf,
-    /// Is `None` if the vote history is in etcd.
+    /// The folder of the vote history, or `None` if the vote history is in etcd.
     pub vote_history: Option<PathBuf>,
     pub log: Option<PathBuf>,
     pub release_log: Option<PathBuf>,

@@ -17,7 +17,7 @@ impl Bank {
     }
 
     /// Writes accounts and tells the stakes cache. The caller keeps the bank open (see `frozen`).
-    /// It leaves the capitalization alone, so the lamports of the accounts must add up as before.
+    /// The bank's capitalization is not updated, so a caller that creates or burns lamports must adjust it.
     pub fn store(&self, accounts: &[(Pubkey, AccountSharedData)]) {
         {
             let rules = self.cache_rules();

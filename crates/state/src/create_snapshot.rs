@@ -235,7 +235,7 @@ fn archive(
     .map_err(|error| failed(&error))
 }
 
-/// What the blocks after the last root write stays in memory, so a more distant slot is made from the archives.
+/// Limits the slots replayed on top of the last root, because the accounts that they write stay in memory.
 const REPLAYED_IN_MEMORY_MAX: u64 = 1_024;
 const ACCOUNTS_PER_STEP: u64 = 1 << 16;
 

@@ -1,4 +1,4 @@
-//! Where a tool keeps the accounts that it loads from a snapshot.
+//! Chooses memory or a scratch disk for the accounts that a ledger tool loads from a snapshot.
 
 use {
     crate::kept::store_options,
@@ -43,7 +43,7 @@ fn on_disk(folder: &Path) -> Result<Accounts, Failure> {
     Ok(Accounts::over(Arc::new(store)))
 }
 
-/// Such an archive takes about half a gigabyte of memory.
+/// An archive of this size unpacks to about half a gigabyte of memory.
 const IN_MEMORY_ARCHIVE_BYTES_MAX: u64 = 64 << 20;
 /// Mainnet's archive of 109 GB unpacks to about 550 GB.
 const UNPACKED_RATIO: u64 = 6;

@@ -20,7 +20,7 @@ use {
     tandem_env::{CommitFile, FolderLock, LogId, random_seed},
 };
 
-/// Where a store's files are, and how they are used.
+/// Holds the folder of an accounts store, its lock, and whether the store may write.
 struct Location {
     folder: PathBuf,
     lock: Option<FolderLock>,

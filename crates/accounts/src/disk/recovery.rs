@@ -13,7 +13,7 @@ use {
     tandem_env::LogEnd,
 };
 
-/// What a replay of the log has found behind the last complete batch.
+/// Describes the bytes of the accounts log that follow its last complete batch.
 pub(super) struct Remainder {
     /// The last segment that continues the log.
     tail: Arc<Segment>,

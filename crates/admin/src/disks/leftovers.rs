@@ -10,7 +10,7 @@ use {
     },
 };
 
-/// Says when a leftover may go.
+/// Tells the operator when one of agave's folders may be removed.
 pub const LEFTOVER_REMEDY: &str = "remove it once you no longer need to go back to agave on this machine";
 
 /// A folder of agave that takes up space.

@@ -11,7 +11,7 @@ use {
 
 /// There is no forecast before a disk has been watched for this long.
 pub const FORECAST_AFTER: Duration = Duration::from_secs(3_600);
-/// Each half holds a whole interval between two full snapshots.
+/// Samples are kept for this long, so that each half of them spans an interval between two full snapshots.
 const WINDOW: Duration = Duration::from_secs(2 * 86_400);
 /// A disk that lasts longer than ten years counts as not growing.
 const FORECAST_SECONDS_MAX: u64 = 3_650 * 86_400;

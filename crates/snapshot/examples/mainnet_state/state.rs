@@ -24,14 +24,14 @@ use {
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// What is added to the accounts of the genesis.
+/// Sets how many accounts of each kind the generator adds to those of the genesis.
 #[derive(Clone, Copy)]
 pub struct Shape {
-    /// These have mainnet's mix of sizes.
+    /// Counts the ordinary accounts, which have mainnet's mix of sizes.
     pub accounts: u64,
-    /// Each delegates 1 SOL to a validator of the genesis.
+    /// Counts the stake accounts, each of which delegates 1 SOL to a validator of the genesis.
     pub delegations: u64,
-    /// These have 1 to 10 MiB each, like the programs that mainnet's blocks keep naming.
+    /// Counts the accounts of 1 to 10 MiB, like the programs that mainnet's blocks keep naming.
     pub large_accounts: u8,
 }
 

@@ -1,4 +1,4 @@
-//! What reads cost: the read cache, scans that end early, and the scratch store of the tools.
+//! Tests the accounts read cache, scans that end early, and the scratch store of the ledger tools.
 
 use {
     crate::{Batch, DiskStore, RootedStore, StoreOptions, Version, bypass_read_cache_on_this_thread},
