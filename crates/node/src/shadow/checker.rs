@@ -4,7 +4,7 @@ use {
     super::{
         certificates::{Certificates, footer},
         compare::{ClusterBlock, Comparator, Evidence, LocalBlock},
-        probe::{BankDetails, Observation, Probe, StartedNode, stored_block_id},
+        probe::{BankDetails, Observation, Probe, StartedNode, stored_block_id, stored_components},
         votes::Votes,
     },
     crate::{
@@ -137,19 +137,24 @@ impl Checker {
         let session = self.session.as_mut().expect("invariant: only a session finds a difference");
         // The node may be fetching the block again right now, and it must not wait for room in the link meanwhile.
         let deadline = Instant::now() + BLOCK_WAIT;
-        let components = loop {
+        let details = session.details.remove(&cluster.slot);
+        let mut components = details.as_ref().map(|details| details.dead_components.clone()).unwrap_or_default();
+        loop {
             self.observations.try_iter().take(OBSERVATIONS_MAX).for_each(drop);
-            let is_late = Instant::now() >= deadline;
-            match session.read_block(&cluster, is_late) {
-                None if !is_late => thread::sleep(Duration::from_millis(5)),
-                components => break components.unwrap_or_default(),
+            let (stored, is_whole) = session.read_block(&cluster);
+            if is_whole || stored.len() > components.len() {
+                components = stored;
             }
-        };
+            if is_whole || Instant::now() >= deadline {
+                break;
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
         let gates = session.views.chain.load().processed.foreign_gates();
         Difference {
             cluster,
             local: session.comparator.local(cluster.slot).cloned(),
-            details: session.details.remove(&cluster.slot),
+            details,
             components,
             unsupported_gates: gates.iter().map(ToString::to_string).collect(),
         }
@@ -301,20 +306,12 @@ impl Session {
         }
     }
 
-    /// Returns the cluster's version of the block. With `accept_partial`, the beginning of a dead block will do.
-    fn read_block(&self, cluster: &ClusterBlock, accept_partial: bool) -> Option<Vec<BlockComponent>> {
+    /// Returns what the blockstore holds of the cluster's version of the block, and whether that is all of it.
+    fn read_block(&self, cluster: &ClusterBlock) -> (Vec<BlockComponent>, bool) {
         let ledger = &self.views.ledger;
         let stored = stored_block_id(ledger, cluster.slot, self.stats.is_alpenglow);
-        let components = ledger.components(cluster.slot, 0);
         let is_other_version = cluster.block_id.zip(stored).is_some_and(|(wanted, stored)| wanted != stored);
-        if is_other_version || !(accept_partial || components.last()?.last_in_slot) {
-            return None;
-        }
-        let described = components.into_iter().map(|component| {
-            let signatures = tandem_state::signatures_of(&component.entries().unwrap_or_default());
-            BlockComponent { shreds: component.shreds, bytes: component.bytes, signatures }
-        });
-        Some(described.collect())
+        if is_other_version { (Vec::new(), false) } else { stored_components(ledger, cluster.slot) }
     }
 }
 

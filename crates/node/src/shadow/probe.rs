@@ -1,7 +1,7 @@
 //! The hooks through which a running node reports to the shadow checker.
 
 use {
-    super::compare::LocalBlock,
+    super::{checker::BlockComponent, compare::LocalBlock},
     crate::{
         stage::ExitLatch,
         topology::{RepairInput, ReplayInput, Writers},
@@ -65,6 +65,8 @@ pub struct BankDetails {
     pub lt_hash_checksum: Option<Hash>,
     /// Every account that the block wrote. The data is shared with the accounts database, not copied.
     pub accounts: Vec<(Pubkey, AccountSharedData)>,
+    /// The components of a dead block. They are copied here, because the node removes a dead block to fetch it again.
+    pub(super) dead_components: Vec<BlockComponent>,
 }
 
 /// Reports the time until it is dropped as replay time of one slot.
@@ -92,7 +94,7 @@ impl Probe {
     /// Reports a block that replay has frozen.
     pub(crate) fn frozen(&self, bank: &Bank) {
         // A hard fork changes the bank hash after the leader has written its footer, so the two differ by design.
-        self.send(|| replayed(bank, bank.block_id().filter(|_| !bank.is_at_fork()), None));
+        self.send(|| replayed(bank, bank.block_id().filter(|_| !bank.is_at_fork()), None, Vec::new()));
     }
 
     /// Reports a block that replay has marked dead.
@@ -102,7 +104,7 @@ impl Probe {
             // These errors say that we hold another version of the block or its parent, not that the block is invalid.
             let is_verdict = !matches!(dead, Dead::Gone | Dead::OtherParent { .. } | Dead::Header { .. });
             let block_id = stored_block_id(ledger, bank.slot(), bank.is_alpenglow()).filter(|_| is_verdict);
-            replayed(bank, block_id, Some(dead.to_string()))
+            replayed(bank, block_id, Some(dead.to_string()), stored_components(ledger, bank.slot()).0)
         });
     }
 
@@ -139,7 +141,23 @@ pub(super) fn stored_block_id(ledger: &LedgerReader, slot: Slot, is_alpenglow: b
     if is_alpenglow { block_tree(ledger, slot).map(|tree| tree.id()) } else { ledger.block_id(slot) }
 }
 
-fn replayed(bank: &Bank, block_id: Option<BlockId>, dead_reason: Option<String>) -> Observation {
+/// Returns the components that the blockstore holds for `slot`, and whether they are the whole block.
+pub(super) fn stored_components(ledger: &LedgerReader, slot: Slot) -> (Vec<BlockComponent>, bool) {
+    let components = ledger.components(slot, 0);
+    let is_whole = components.last().is_some_and(|last| last.last_in_slot);
+    let described = components.into_iter().map(|component| {
+        let signatures = tandem_state::signatures_of(&component.entries().unwrap_or_default());
+        BlockComponent { shreds: component.shreds, bytes: component.bytes, signatures }
+    });
+    (described.collect(), is_whole)
+}
+
+fn replayed(
+    bank: &Bank,
+    block_id: Option<BlockId>,
+    dead_reason: Option<String>,
+    dead_components: Vec<BlockComponent>,
+) -> Observation {
     let slot = bank.slot();
     let parent = BlockKey::new(bank.parent_slot(), bank.parent_hash());
     let block = LocalBlock { slot, parent, block_id, bank_hash: bank.key().map(|key| key.hash), dead_reason };
@@ -152,6 +170,7 @@ fn replayed(bank: &Bank, block_id: Option<BlockId>, dead_reason: Option<String>)
         capitalization: bank.capitalization(),
         lt_hash_checksum: bank.lt_hash_checksum(),
         accounts: bank.written_accounts().into_iter().filter_map(written).collect(),
+        dead_components,
     };
     Observation::Replayed(Box::new((block, details)))
 }
