@@ -4,7 +4,7 @@
 
 mod index;
 mod network;
-mod read_cache;
+pub(crate) mod read_cache;
 mod snapshots;
 mod store;
 
@@ -73,6 +73,7 @@ fn read_with_keys(
         ledger_shreds_max: args.limit_ledger_size,
         transaction_history: args.enable_rpc_transaction_history,
         accounts: args.accounts.first().cloned().unwrap_or_else(|| ledger.join("accounts")),
+        other_accounts: args.accounts.iter().skip(1).cloned().collect(),
         account_index: index::read(&args.index)?,
         fetch: fetch(&args.fetch)?,
         vote_account,
@@ -224,9 +225,6 @@ fn warnings(args: &RunArgs, vote_account: Option<Pubkey>) -> Vec<String> {
     }
     for (group, flags) in args.agave.given() {
         warnings.push(format!("{} without effect: {}", flags.join(" "), group.why));
-    }
-    if let [first, _, ..] = &args.accounts[..] {
-        warnings.push(format!("--accounts: only the first folder is used, {}", first.display()));
     }
     if args.bind_address.len() > 1 {
         warnings.push(format!("--bind-address: only the first is used, {}", args.bind_address[0]));

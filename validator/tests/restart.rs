@@ -1,6 +1,9 @@
 //! A single node with the file store, killed with SIGKILL at random moments, again and again: it goes on voting, releases nothing
 //! that contradicts what it released before, and loses no finalized transfer.
 
+#[path = "restart/download.rs"]
+mod download;
+
 use {
     serde_json::{Value, json},
     std::{

@@ -1,20 +1,19 @@
-//! Rooted accounts on disk: a log of records, and in memory only where the newest of each account lies.
+//! Keeps the rooted accounts on disk, as an append-only log of records and an index of where each account lies.
 //!
 //! ```text
-//!   commit(slot 7) --> 00000003.log  [K owner lamports ... data][J ...][commit 7]    one write a root; nothing of it counts without the end
-//!                            ^
-//!   index: K -> segment 3, byte 4096, 165 bytes of data                              16 bytes an account, data never
-//!
-//!   sweep:  a segment that is half garbage is copied to the end of the log, then it goes
-//!   image:  the index itself, written now and then: a start reads it, and the log since
+//!   00000003.log   [K owner lamports ... data][J ...][commit 7]      a batch counts only with its commit record
+//!   00000017.idx   hash of K -> segment 3, byte 4096                 one mapped file for each shard of the index
+//!   index          the index checkpoint: the shards' files, their changes, and a position in the log
+//!   committed      how far the log was written, so that damage is never taken for a crash
 //! ```
-//! Kill the process at any write, or cut the power: what was committed before the last sync is there afterwards, in whole batches.
-//! The file `committed` records how far the log was written, so that damage is never taken for a crash.
-//!
-//! Why not a database: docs/decisions/accounts-store.md.
+//! After a kill or a power cut, everything that was committed before the last sync is there, in whole batches.
+//! docs/decisions/accounts-store.md explains the design.
 
+mod bulk_load;
+mod checkpoint;
+mod compaction;
 mod error;
-mod image;
+mod folders;
 mod index;
 mod open;
 mod progress;
@@ -22,39 +21,42 @@ mod read_cache;
 mod record;
 mod recovery;
 mod segment;
-mod sweep;
 #[cfg(test)]
 mod tests;
 mod walk;
+mod warm_up;
+mod write;
 
 pub use {
     error::{Damage, StoreError},
+    folders::index_bytes,
     progress::Progress,
     read_cache::{READ_CACHE_BYTES_MIN, ReadCacheStats, bypass_read_cache_on_this_thread, default_read_cache_bytes},
 };
 
 use {
-    crate::{Batch, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, owners::Owners, rooted::Version},
+    crate::{Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, owners::Owners},
+    bulk_load::Increment,
+    folders::Folders,
     index::Index,
     read_cache::{Cached, ReadCache},
-    record::{Head, Kind, Place},
+    record::{Head, Place},
     segment::Segment,
-    solana_account::{AccountSharedData, ReadableAccount},
+    solana_account::AccountSharedData,
     std::{
         collections::BTreeMap,
         path::PathBuf,
         sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak},
+        thread,
     },
-    tandem_env::{CommitFile, FolderLock},
+    tandem_env::CommitFile,
     tandem_types::{Pubkey, Slot},
     walk::Replaced,
+    write::Written,
 };
 
 pub struct DiskStore {
-    folder: PathBuf,
-    /// A scratch store has no lock, because no other process can find its files.
-    _lock: Option<FolderLock>,
-    access: Access,
+    folders: Folders,
     /// This is set once the folder's index checkpoint belongs to this store, and never in a read-only store.
     commit_file: OnceLock<CommitFile>,
     uncommitted_bytes: u64,
@@ -63,8 +65,13 @@ pub struct DiskStore {
     owners: Owners,
     cache: ReadCache,
     segment_bytes_min: u64,
+    merge_changes_min: usize,
+    load_threads: usize,
+    increment: Option<Increment>,
     writer: Mutex<Writer>,
-    /// The first thing that went wrong while reading: what was computed since may be wrong too.
+    /// Merges and checkpoints take this lock, because a checkpoint removes the index files that it does not name.
+    maintenance: Mutex<()>,
+    /// Holds the first error of a read. Whatever was computed after it may be wrong.
     broken: OnceLock<StoreError>,
 }
 
@@ -76,33 +83,51 @@ enum Access {
     Scratch,
 }
 
-/// How a store behaves.
+/// Sets the sizes and the folders of a store.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
     /// The size of the read cache.
     pub cache_bytes_max: u64,
-    /// Whose accounts are found without a walk through all of them; `None`: the same as the last time, which costs nothing, and nobody's in a new store.
+    /// The owners whose accounts are indexed. `None` keeps those of the last run, and indexes none in a new store.
     pub owners: Option<OwnerFilter>,
-    /// How large a file of the log is while there are few accounts.
+    /// The size of a segment of the log while there are few accounts.
     pub segment_bytes_min: u64,
+    /// A shard of the index keeps at least this many changes in memory before they are merged into its file.
+    pub merge_changes_min: usize,
+    /// The number of threads that write the accounts of a snapshot.
+    pub load_threads: usize,
+    /// The log's segments are spread over the store's own folder and these.
+    pub other_folders: Vec<PathBuf>,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { cache_bytes_max: READ_CACHE_BYTES_MIN, owners: None, segment_bytes_min: 16 << 20 }
+        Self {
+            cache_bytes_max: READ_CACHE_BYTES_MIN,
+            owners: None,
+            segment_bytes_min: 16 << 20,
+            merge_changes_min: 512,
+            // One thread decompresses, and it cannot feed more than this many.
+            load_threads: thread::available_parallelism().map_or(1, usize::from).min(32),
+            other_folders: Vec::new(),
+        }
     }
 }
 
-/// There is one at a time, so that the log and the index change in the same order.
+/// One thread writes at a time, so that the log and the index change in the same order.
 struct Writer {
     tail: Arc<Segment>,
-    /// Where the next batch goes.
+    /// The next batch is written at this offset of `tail`.
     end: u64,
     usage: BTreeMap<u32, Usage>,
-    /// Swept and empty, but an image on disk may name them still.
+    /// These segments are compacted, but the checkpoint on disk may still name them.
     retired: Vec<u32>,
-    /// Bytes written since the last image began.
-    since_image: u64,
+    /// A start would replay this many bytes of the log.
+    since_checkpoint: u64,
+    /// The size of the last checkpoint.
+    checkpoint_bytes: u64,
+    /// The size of the index files that were written since the last checkpoint.
+    merged_bytes: u64,
     /// Segments before this one are durable.
     synced_before: u32,
     walks: Vec<Weak<Replaced>>,
@@ -110,141 +135,30 @@ struct Writer {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
-    /// Of records that the index names.
+    /// Counts the bytes of the records that the index names.
     live: u64,
     total: u64,
 }
 
-/// A record that was written and is not in the index yet.
-struct Written<'a> {
-    head: Head,
-    place: Place,
-    /// To be kept in memory as well.
-    account: Option<&'a AccountSharedData>,
-}
-
 impl DiskStore {
-    fn write(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        let mut buffer = Vec::new();
-        let mut records = Vec::with_capacity(batch.accounts.len() + batch.notes.len());
-        // More than that do not come of a block, but of a snapshot: they would only push each other out.
-        let is_kept = batch.accounts.len() <= KEPT_ACCOUNTS_MAX;
-        for Version { key, account, slot } in batch.accounts {
-            let head = Head::account(*key, account, *slot);
-            let data = if head.kind == Kind::Deletion { &[] } else { account.data() };
-            records.push((buffer.len() as u64, head.write(data, &mut buffer), is_kept.then_some(account)));
-        }
-        for (key, note) in batch.notes {
-            let data = note.as_deref().unwrap_or_default();
-            if data.len() > record::DATA_BYTES_MAX as usize {
-                return Err(StoreError::TooLarge { bytes: data.len() });
-            }
-            let head = Head::note(note_key(key), batch.slot, note.is_some());
-            records.push((buffer.len() as u64, head.write(data, &mut buffer), None));
-        }
-        Head::commit(batch.slot, records.len()).write(&[], &mut buffer);
-
-        let mut writer = self.writer();
-        let (segment, begin) = self.append(&mut writer, &buffer, batch.slot)?;
-        for (at, head, account) in records {
-            let place = Place::new(segment, begin + at, head.data_bytes);
-            self.take_up(&mut writer, Written { head, place, account })?;
-        }
-        Ok(())
-    }
-
-    /// Adds a batch, nothing of which is later than `slot`, to the end of the log. A failure leaves the log as it was.
-    fn append(&self, writer: &mut Writer, buffer: &[u8], slot: Slot) -> Result<(u32, u64), StoreError> {
-        self.ensure_writable()?;
-        let bytes = buffer.len() as u64;
-        if writer.end > 0 && writer.end + bytes > self.segment_bytes(&writer.usage) {
-            let next = Arc::new(Segment::create(&self.folder, writer.tail.number + 1, self.access)?);
-            let mut first = Vec::new();
-            Head::begin(writer.end).write(&[], &mut first);
-            next.write(&first, 0)?;
-            self.segments.write().expect(NO_PANIC).insert(next.number, next.clone());
-            (writer.tail, writer.end) = (next, first.len() as u64);
-        }
-        let (segment, begin) = (writer.tail.number, writer.end);
-        writer.tail.reaches(slot);
-        if let Err(error) = writer.tail.write(buffer, begin) {
-            // What lies behind the end is cut off at the next start anyway.
-            let _whatever_remains = writer.tail.cut(begin);
-            return Err(error);
-        }
-        writer.end += bytes;
-        writer.since_image += bytes;
-        writer.usage.entry(segment).or_default().total = writer.end;
-        if let Some(Err(error)) = self.commit_file.get().map(|file| file.set_written(writer.log_end())) {
-            // The batch is in the log, and an older position in the commit file is still true.
-            tracing::warn!("{error}");
-        }
-        Ok((segment, begin))
-    }
-
     fn ensure_writable(&self) -> Result<(), StoreError> {
-        match self.access {
+        match self.folders.access {
             Access::ReadWrite | Access::Scratch => Ok(()),
-            Access::ReadOnly => Err(StoreError::ReadOnly { folder: self.folder.clone() }),
+            Access::ReadOnly => Err(StoreError::ReadOnly { folder: self.folders.main().to_owned() }),
         }
-    }
-
-    /// Makes the index name a record instead of the one before it.
-    fn take_up(&self, writer: &mut Writer, written: Written<'_>) -> Result<(), StoreError> {
-        let Written { head, place, account } = written;
-        let old = self.newest(&head)?;
-        let new = matches!(head.kind, Kind::Account | Kind::Program | Kind::Note).then_some(place);
-        if let Some((old, _)) = old {
-            writer.forget(old);
-        }
-        if let Some(new) = new {
-            writer.usage.entry(new.segment).or_default().live += new.record_bytes();
-        }
-        self.index.replace(self.index.hashed(&head.key), old.map(|(old, _)| old), new, || {
-            match account.filter(|account| account.lamports() > 0) {
-                Some(account) => {
-                    self.cache.insert(head.key, Cached { account: account.clone(), slot: head.slot, place });
-                }
-                None if !head.is_note() => {
-                    self.cache.remove(&head.key);
-                }
-                None => {}
-            }
-        });
-        if !head.is_note() {
-            self.owners.moved(&head.key, old.map(|(_, owner)| owner), new.map(|_| head.owner));
-        }
-        Ok(())
-    }
-
-    /// The record that `head` replaces: its place and its owner.
-    fn newest(&self, head: &Head) -> Result<Option<(Place, Pubkey)>, StoreError> {
-        if !head.is_note()
-            && let Some(cached) = self.cache.peek(&head.key)
-        {
-            return Ok(Some((cached.place, *cached.account.owner())));
-        }
-        for place in self.index.candidates(self.index.hashed(&head.key)).iter() {
-            let segment = self.segment(place).ok_or_else(|| self.missing(place))?;
-            let is_same = |found: &Head| found.key == head.key && found.is_note() == head.is_note();
-            // The header alone has no checksum. If it differs from the new one, the whole record is read and verified.
-            let found = match segment.head(place)? {
-                found if is_same(&found) && found.owner == head.owner => Some(found),
-                _ => segment.read(place, is_same)?.map(|(found, _)| found),
-            };
-            if let Some(found) = found {
-                return Ok(Some((place, found.owner)));
-            }
-        }
-        Ok(None)
     }
 
     fn find(&self, key: &Pubkey, is_note: bool) -> Result<Option<(Place, Head, Vec<u8>)>, StoreError> {
         let hashed = self.index.hashed(key);
-        'look: loop {
-            for place in self.index.candidates(hashed).iter() {
-                // Swept away since: the record is somewhere else now.
-                let Some(segment) = self.segment(place) else { continue 'look };
+        'lookup: loop {
+            for place in self.index.candidates(hashed)?.iter() {
+                let Some(segment) = self.segment(place) else {
+                    if self.index.holds(hashed, place)? {
+                        return Err(self.folders.missing_segment(place.segment));
+                    }
+                    // Compaction has moved the record since the lookup.
+                    continue 'lookup;
+                };
                 let found = segment
                     .read(place, |head| head.key == *key && head.is_note() == is_note)
                     .map_err(|error| if is_note { error } else { error.of_account(*key) })?;
@@ -256,7 +170,27 @@ impl DiskStore {
         }
     }
 
-    /// Small while there is little, so that garbage does not outweigh the accounts; large later, so that there are not too many files.
+    /// Reads an account from disk, and puts it into the read cache if `should_cache` says so.
+    fn read_account(
+        &self,
+        key: &Pubkey,
+        should_cache: impl FnOnce(&AccountSharedData) -> bool,
+    ) -> Option<(AccountSharedData, Slot)> {
+        let read = || {
+            let Some((place, head, data)) = self.find(key, false)? else { return Ok(None) };
+            let (account, slot) = (head.into_account(data), head.slot);
+            if should_cache(&account) {
+                // If the account was written in the meantime, the cache has the newer version already.
+                self.index.if_holds(self.index.hashed(key), place, || {
+                    self.cache.insert(*key, Cached { account: account.clone(), slot, place });
+                })?;
+            }
+            Ok(Some((account, slot)))
+        };
+        read().map_err(|error| self.set_broken(error)).ok()?
+    }
+
+    /// Returns the size of a new segment. It is small in a small store, so that garbage does not outweigh the accounts.
     fn segment_bytes(&self, usage: &BTreeMap<u32, Usage>) -> u64 {
         let live: u64 = usage.values().map(|usage| usage.live).sum();
         (live / SEGMENTS_ABOUT).clamp(self.segment_bytes_min, SEGMENT_BYTES_MAX)
@@ -266,14 +200,10 @@ impl DiskStore {
         self.segments.read().expect(NO_PANIC).get(&place.segment).cloned()
     }
 
-    /// Whoever reads is deep inside a transaction or a request. No block may be believed any more: see `check`.
-    fn is_broken(&self, error: StoreError) {
+    /// Keeps an error for `check`, because a read from inside a transaction cannot return one.
+    fn set_broken(&self, error: StoreError) {
         tracing::error!("accounts cannot be read: {error}");
         let _the_first_counts = self.broken.set(error);
-    }
-
-    fn missing(&self, place: Place) -> StoreError {
-        StoreError::damaged(&Segment::path(&self.folder, place.segment), place.at_bytes(), Damage::Missing)
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
@@ -283,30 +213,21 @@ impl DiskStore {
 
 impl RootedStore for DiskStore {
     fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
-        if let Some(Cached { account, slot, .. }) = self.cache.get(pubkey) {
-            return Some((account, slot));
-        }
-        match self.find(pubkey, false) {
-            Ok(found) => {
-                let (place, head, data) = found?;
-                let (account, slot) = (head.into_account(data), head.slot);
-                if self.cache.record_miss(&account) {
-                    // If the account was written in the meantime, the cache has the newer version already.
-                    self.index.if_holds(self.index.hashed(pubkey), place, || {
-                        self.cache.insert(*pubkey, Cached { account: account.clone(), slot, place });
-                    });
-                }
-                Some((account, slot))
-            }
-            Err(error) => {
-                self.is_broken(error);
-                None
-            }
-        }
+        let cached = self.cache.get(pubkey).map(|cached| (cached.account, cached.slot));
+        cached.or_else(|| self.read_account(pubkey, |account| self.cache.record_miss(account)))
+    }
+
+    fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
+        let cached = self.cache.peek(pubkey).map(|cached| (cached.account, cached.slot));
+        cached.or_else(|| self.read_account(pubkey, |_| false))
     }
 
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
         self.write(batch)
+    }
+
+    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
+        self.load_chunks(chunks)
     }
 
     fn note(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
@@ -319,7 +240,7 @@ impl RootedStore for DiskStore {
 
     fn for_each(&self, visit: &mut Visit<'_>) {
         if let Err(error) = self.freeze().for_each_after(None, visit) {
-            self.is_broken(error);
+            self.set_broken(error);
         }
     }
 
@@ -336,32 +257,33 @@ impl RootedStore for DiskStore {
     }
 
     fn is_durable(&self) -> bool {
-        self.access != Access::Scratch
+        self.folders.access != Access::Scratch
     }
 
     fn read_cache_stats(&self) -> ReadCacheStats {
         self.cache.stats()
     }
 
-    fn sync(&self) -> Result<(), StoreError> {
-        if self.is_durable() { self.sync_log().map(drop) } else { Ok(()) }
+    fn warm_up(&self, is_cancelled: &dyn Fn() -> bool) -> Result<(), StoreError> {
+        self.load_cached_keys(is_cancelled)
+    }
+
+    fn close(&self) -> Result<(), StoreError> {
+        if !self.is_durable() {
+            return Ok(());
+        }
+        self.sync_log()?;
+        self.save_cached_keys()?;
+        let is_worth_it = self.writer().since_checkpoint > self.segment_bytes_min;
+        if is_worth_it { self.write_checkpoint() } else { self.sync_log().map(drop) }
     }
 
     fn tend(&self) -> Result<(), StoreError> {
-        if self.is_durable() { self.sync_and_sweep() } else { Ok(()) }
+        if self.is_durable() { self.sync_and_compact() } else { Ok(()) }
     }
 }
 
-impl Writer {
-    fn forget(&mut self, old: Place) {
-        if let Some(usage) = self.usage.get_mut(&old.segment) {
-            usage.live = usage.live.saturating_sub(old.record_bytes());
-        }
-        self.walks.retain(|walk| walk.upgrade().map(|walk| walk.keep(old)).is_some());
-    }
-}
-
-/// Notes have names; theirs are short.
+/// Turns a note's name, which has at most 32 bytes, into a key.
 fn note_key(name: &str) -> Pubkey {
     let mut key = [0; 32];
     key[..name.len()].copy_from_slice(name.as_bytes());
@@ -369,6 +291,5 @@ fn note_key(name: &str) -> Pubkey {
 }
 
 const NO_PANIC: &str = "invariant: no panic while this is held";
-const KEPT_ACCOUNTS_MAX: usize = 1 << 15;
 const SEGMENTS_ABOUT: u64 = 64;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

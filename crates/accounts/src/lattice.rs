@@ -87,6 +87,11 @@ impl fmt::Debug for LtHash {
 /// What one account adds to the sum; an account without lamports does not exist and adds nothing.
 /// Its rent epoch is not hashed (accounts_db.rs: `hash_account_helper`).
 pub fn account_element(pubkey: &Pubkey, account: &AccountSharedData) -> LtHash {
+    element_of(pubkey, account)
+}
+
+/// Works like `account_element` for any form of an account.
+pub(crate) fn element_of(pubkey: &Pubkey, account: &impl ReadableAccount) -> LtHash {
     if account.lamports() == 0 {
         return LtHash::identity();
     }

@@ -6,6 +6,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod account_ref;
 mod ancestors;
 mod disk;
 mod lattice;
@@ -15,16 +16,19 @@ mod owners;
 mod rooted;
 mod store;
 mod totals;
+mod write_cache;
 
+pub use account_ref::AccountRef;
 pub use ancestors::Ancestors;
 pub use disk::{
     Damage, DiskStore, Progress, READ_CACHE_BYTES_MIN, ReadCacheStats, StoreError, StoreOptions,
-    bypass_read_cache_on_this_thread, default_read_cache_bytes,
+    bypass_read_cache_on_this_thread, default_read_cache_bytes, index_bytes,
 };
 pub use lattice::{Change, Delta, LtHash, RunningSum, account_element};
-pub use load::{Filled, Loader};
+pub use load::{AccountChunk, Chunks, Filled};
 pub use overlay::OverlayStore;
 pub use owners::OwnerFilter;
-pub use rooted::{Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit};
+pub use rooted::{Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitRef};
 pub use store::Accounts;
 pub use totals::Totals;
+pub use write_cache::WriteCache;

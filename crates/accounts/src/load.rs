@@ -1,14 +1,39 @@
 //! Fills an empty store from versions that come in any order, as the files of a snapshot do: the newest of each account counts.
 
 use {
-    crate::{Batch, Change, RootedStore, StoreError, Totals, Version},
+    crate::{AccountRef, Batch, Change, RootedStore, StoreError, Totals, Version},
     solana_account::{AccountSharedData, ReadableAccount},
     std::collections::HashMap,
     tandem_types::{Pubkey, Slot},
 };
 
-pub struct Loader<'a> {
-    store: &'a dyn RootedStore,
+/// Holds some of the accounts that one slot of a snapshot wrote.
+pub trait AccountChunk: Send {
+    /// Returns the slot that wrote the accounts.
+    fn slot(&self) -> Slot;
+    /// Visits the accounts in their order. An account without lamports is a deletion.
+    fn for_each(&self, visit: &mut dyn FnMut(&Pubkey, &AccountRef<'_>));
+}
+
+/// Yields the chunks of a snapshot in their order.
+pub type Chunks<'a> = dyn Iterator<Item = Box<dyn AccountChunk>> + Send + 'a;
+
+/// Fills a store that has no faster way of its own.
+pub(crate) fn fill_by_commits<S: RootedStore + ?Sized>(
+    store: &S,
+    chunks: &mut Chunks<'_>,
+) -> Result<Filled, StoreError> {
+    let mut loader = Loader::new(store);
+    for chunk in chunks {
+        let mut accounts = Vec::new();
+        chunk.for_each(&mut |key, account| accounts.push((*key, account.to_shared())));
+        accounts.into_iter().try_for_each(|(key, account)| loader.add(key, account, chunk.slot()))?;
+    }
+    loader.finish()
+}
+
+struct Loader<'a, S: ?Sized> {
+    store: &'a S,
     /// What the next batch brings, what the store has of each, and where each account is in it.
     versions: Vec<Version>,
     before: Vec<Option<AccountSharedData>>,
@@ -27,15 +52,15 @@ pub struct Filled {
     pub totals: Totals,
 }
 
-impl<'a> Loader<'a> {
+impl<'a, S: RootedStore + ?Sized> Loader<'a, S> {
     /// `store` is empty.
-    pub fn new(store: &'a dyn RootedStore) -> Self {
+    fn new(store: &'a S) -> Self {
         let (versions, before, places) = (Vec::new(), Vec::new(), HashMap::new());
         Self { store, versions, before, places, bytes: 0, deleted: HashMap::new(), totals: Totals::none() }
     }
 
     /// Of two versions of one slot the later counts.
-    pub fn add(&mut self, key: Pubkey, account: AccountSharedData, slot: Slot) -> Result<(), StoreError> {
+    fn add(&mut self, key: Pubkey, account: AccountSharedData, slot: Slot) -> Result<(), StoreError> {
         let place = self.places.get(&key).copied();
         let stored = if place.is_none() { self.store.load(&key) } else { None };
         let known = place.map(|place| self.versions[place].slot).or(stored.as_ref().map(|(_, slot)| *slot));
@@ -60,7 +85,7 @@ impl<'a> Loader<'a> {
     }
 
     /// The last ones too are in the store when it returns.
-    pub fn finish(mut self) -> Result<Filled, StoreError> {
+    fn finish(mut self) -> Result<Filled, StoreError> {
         self.flush()?;
         self.store.check().map_err(|error| StoreError::Unreadable(error.to_string()))?;
         let (there, wanted) = (self.store.len() as u64, self.totals.accounts);

@@ -1,10 +1,11 @@
-//! A store that keeps its commits in memory, on top of a store that must not change.
+//! A store that keeps its commits in memory, on top of another store.
 
 use {
-    crate::{Batch, FrozenAccounts, RootedStore, StoreError, Version, Visit, rooted::Keys},
+    crate::{AccountRef, Batch, FrozenAccounts, Note, RootedStore, StoreError, Version, Visit, VisitRef, rooted::Keys},
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         collections::HashMap,
+        mem,
         ops::ControlFlow,
         sync::{RwLock, RwLockReadGuard},
     },
@@ -25,13 +26,39 @@ struct Changes {
     len: usize,
 }
 
-type Accounts = HashMap<Pubkey, (AccountSharedData, Slot)>;
+type Accounts = HashMap<Pubkey, (AccountSharedData, Slot), ahash::RandomState>;
 
 impl<S: RootedStore> OverlayStore<S> {
     /// Creates an empty overlay on `base`, which must not change while the overlay exists.
     pub fn new(base: S) -> Self {
-        let changes = Changes { accounts: HashMap::new(), notes: HashMap::new(), len: base.len() };
+        let changes = Changes { accounts: HashMap::default(), notes: HashMap::new(), len: base.len() };
         Self { base, changes: RwLock::new(changes) }
+    }
+
+    pub(crate) fn base(&self) -> &S {
+        &self.base
+    }
+
+    /// Commits all changes to the base as one batch, whose newest slot is `slot`. Nobody else may commit meanwhile.
+    pub(crate) fn flush(&self, slot: Slot) -> Result<(), StoreError> {
+        let (accounts, notes): (Vec<Version>, Vec<Note>) = {
+            let changes = self.changes();
+            let version = |(key, (account, slot)): (&Pubkey, &(AccountSharedData, Slot))| Version {
+                key: *key,
+                account: account.clone(),
+                slot: *slot,
+            };
+            (changes.accounts.iter().map(version).collect(), changes.notes.clone().into_iter().collect())
+        };
+        self.base.commit(&Batch { slot, accounts: &accounts, notes: &notes })?;
+        self.reset();
+        Ok(())
+    }
+
+    /// Drops all changes, and counts the accounts of the base again.
+    pub(crate) fn reset(&self) {
+        let empty = Changes { accounts: HashMap::default(), notes: HashMap::new(), len: self.base.len() };
+        let _freed_without_the_lock = mem::replace(&mut *self.changes.write().expect(NO_PANIC), empty);
     }
 
     fn changes(&self) -> RwLockReadGuard<'_, Changes> {
@@ -45,11 +72,19 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
         changed.or_else(|| self.base.load(pubkey)).filter(|(account, _)| account.lamports() > 0)
     }
 
+    fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
+        let changed = self.changes().accounts.get(pubkey).cloned();
+        changed.or_else(|| self.base.load_uncached(pubkey)).filter(|(account, _)| account.lamports() > 0)
+    }
+
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
+        // The base is read before the lock is taken, so that no reader waits for the disk.
+        let exists = |version: &Version| self.load_uncached(&version.key).is_some();
+        let existed: Vec<bool> = batch.accounts.iter().map(exists).collect();
         let mut changes = self.changes.write().expect(NO_PANIC);
-        for Version { key, account, slot } in batch.accounts {
-            let before = changes.accounts.insert(*key, (account.clone(), *slot)).or_else(|| self.base.load(key));
-            let existed = before.is_some_and(|(before, _)| before.lamports() > 0);
+        for (Version { key, account, slot }, existed) in batch.accounts.iter().zip(existed) {
+            let before = changes.accounts.insert(*key, (account.clone(), *slot));
+            let existed = before.map_or(existed, |(before, _)| before.lamports() > 0);
             changes.len = changes.len + usize::from(account.lamports() > 0) - usize::from(existed);
         }
         changes.notes.extend(batch.notes.iter().cloned());
@@ -107,6 +142,21 @@ impl FrozenAccounts for Frozen {
             return Ok(());
         }
         self.base.for_each_after(slot, &mut unless_changed(&self.changed, visit))
+    }
+
+    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut VisitRef<'_>]) -> Result<(), StoreError> {
+        let changed = &self.changed;
+        if visit_changed(changed, slot, &mut |key, account, _| visitors[0](key, &AccountRef::of(account))).is_break() {
+            return Ok(());
+        }
+        let mut filters: Vec<Box<VisitRef<'_>>> = Vec::new();
+        for visit in visitors {
+            filters.push(Box::new(move |key, account| match changed.contains_key(key) {
+                true => ControlFlow::Continue(()),
+                false => visit(key, account),
+            }));
+        }
+        self.base.par_for_each_after(slot, &mut filters.iter_mut().map(Box::as_mut).collect::<Vec<_>>())
     }
 
     fn len(&self) -> usize {

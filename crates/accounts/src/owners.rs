@@ -2,6 +2,7 @@
 
 use {
     crate::Keys,
+    ahash::RandomState,
     dashmap::DashMap,
     std::collections::{BTreeSet, HashSet},
     tandem_types::Pubkey,
@@ -51,13 +52,13 @@ impl Default for OwnerFilter {
 pub(crate) struct Owners {
     /// An owner's keys are spread over buckets, because the token program alone has hundreds of millions. A reader
     /// copies one bucket at a time, and a bucket that grows moves only its own keys.
-    by_owner: DashMap<(Pubkey, u8), HashSet<Pubkey>>,
+    by_owner: DashMap<(Pubkey, u8), HashSet<Pubkey, RandomState>, RandomState>,
     known: OwnerFilter,
 }
 
 impl Owners {
     pub(crate) fn of(known: OwnerFilter) -> Self {
-        Self { by_owner: DashMap::new(), known }
+        Self { by_owner: DashMap::default(), known }
     }
 
     /// `None` if nobody kept them.
@@ -75,8 +76,7 @@ impl Owners {
         if from == to {
             return;
         }
-        // People grind keys for their first and last characters, so the bucket is taken from the middle.
-        let bucket = key.as_array()[16];
+        let bucket = bucket_of(key);
         if let Some(from) = from.filter(|owner| self.known.contains(owner)) {
             let from = (from, bucket);
             let is_last = self.by_owner.get_mut(&from).is_some_and(|mut keys| {
@@ -92,6 +92,13 @@ impl Owners {
         }
     }
 
+    /// Adds many accounts of one owner. It is fastest for keys in the order that `copy` gives.
+    pub(crate) fn extend(&self, owner: Pubkey, keys: &[Pubkey]) {
+        for same_bucket in keys.chunk_by(|first, second| bucket_of(first) == bucket_of(second)) {
+            self.by_owner.entry((owner, bucket_of(&same_bucket[0]))).or_default().extend(same_bucket);
+        }
+    }
+
     /// One owner after the other; what is written meanwhile may be in or not.
     pub(crate) fn copy(&self) -> Vec<(Pubkey, Vec<Pubkey>)> {
         let owners: HashSet<Pubkey> = self.by_owner.iter().map(|entry| entry.key().0).collect();
@@ -101,6 +108,11 @@ impl Owners {
     pub(crate) fn known(&self) -> &OwnerFilter {
         &self.known
     }
+}
+
+/// People grind keys for their first and last characters, so the bucket is taken from the middle.
+fn bucket_of(key: &Pubkey) -> u8 {
+    key.as_array()[16]
 }
 
 impl Default for Owners {

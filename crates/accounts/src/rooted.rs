@@ -1,7 +1,7 @@
 //! The rooted state: what no fork can take back.
 
 use {
-    crate::{ReadCacheStats, StoreError, owners::Owners},
+    crate::{AccountRef, Chunks, Filled, ReadCacheStats, StoreError, load::fill_by_commits, owners::Owners},
     dashmap::DashMap,
     solana_account::{AccountSharedData, ReadableAccount},
     std::ops::ControlFlow,
@@ -22,6 +22,7 @@ pub trait RootedStore: Send + Sync {
     fn for_each(&self, visit: &mut Visit<'_>);
     /// The same, to be walked through later and on any thread. What it takes grows with what is committed until it is dropped.
     fn frozen(&self) -> Box<dyn FrozenAccounts>;
+    /// Counts the accounts. A store on disk also counts the notes that it has written.
     fn len(&self) -> usize;
     /// An error if something could not be read since the store was opened, which then seemed not to be there: nothing computed since may be believed.
     fn check(&self) -> Result<(), &StoreError>;
@@ -33,8 +34,24 @@ pub trait RootedStore: Send + Sync {
         ReadCacheStats::default()
     }
 
-    /// Makes every commit so far survive a power cut.
-    fn sync(&self) -> Result<(), StoreError> {
+    /// Works like `load`, but leaves the read cache as it is. It suits accounts that are read once.
+    fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
+        self.load(pubkey)
+    }
+
+    /// Fills an empty store with the accounts of a snapshot. The version of the highest slot counts, and within a slot
+    /// the last one. After an error the store must be dropped.
+    fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
+        fill_by_commits(self, chunks)
+    }
+
+    /// Reads what the last run had in its read cache, and verifies the index, unless that is cancelled.
+    fn warm_up(&self, _is_cancelled: &dyn Fn() -> bool) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Makes every commit so far survive a power cut, and saves what makes the next start fast.
+    fn close(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
@@ -54,6 +71,12 @@ pub trait FrozenAccounts: Send {
     fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError>;
     fn len(&self) -> usize;
 
+    /// Works like `for_each_after`, but shares the accounts among the visitors, and may run each on its own thread.
+    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut VisitRef<'_>]) -> Result<(), StoreError> {
+        let visit = visitors.first_mut().expect("invariant: there is at least one visitor");
+        self.for_each_after(slot, &mut |key, account, _| visit(key, &AccountRef::of(account)))
+    }
+
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -61,6 +84,9 @@ pub trait FrozenAccounts: Send {
 
 /// Takes an account and the slot that wrote it. Once it breaks, it wants no more.
 pub type Visit<'a> = dyn FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFlow<()> + 'a;
+
+/// Takes an account without a copy of its data. Once it breaks, it wants no more.
+pub type VisitRef<'a> = dyn FnMut(&Pubkey, &AccountRef<'_>) -> ControlFlow<()> + Send + 'a;
 
 /// The keys of one owner's accounts. They are copied out of the index a part at a time, while it goes on changing.
 pub type Keys<'a> = Box<dyn Iterator<Item = Pubkey> + 'a>;

@@ -1,7 +1,7 @@
 //! What all accounts add up to.
 
 use {
-    crate::{Change, Delta, LtHash},
+    crate::{AccountRef, Change, Delta, LtHash, lattice::element_of},
     solana_account::{AccountSharedData, ReadableAccount},
     std::{collections::HashMap, sync::mpsc, thread},
     tandem_types::{Pubkey, Slot},
@@ -17,6 +17,24 @@ pub struct Totals {
 impl Totals {
     pub(crate) fn none() -> Self {
         Self { lattice: LtHash::identity(), lamports: 0, accounts: 0 }
+    }
+
+    /// Adds an account with lamports. All sums wrap, so that a version that is subtracted again leaves no trace.
+    pub(crate) fn add(&mut self, key: &Pubkey, account: &AccountRef<'_>) {
+        self.lattice.mix_in(&element_of(key, account));
+        (self.lamports, self.accounts) = (self.lamports.wrapping_add(account.lamports), self.accounts.wrapping_add(1));
+    }
+
+    /// Undoes `add`, which may also have been called on other totals that these are added to later.
+    pub(crate) fn subtract(&mut self, key: &Pubkey, account: &AccountRef<'_>) {
+        self.lattice.mix_out(&element_of(key, account));
+        (self.lamports, self.accounts) = (self.lamports.wrapping_sub(account.lamports), self.accounts.wrapping_sub(1));
+    }
+
+    pub(crate) fn add_totals(&mut self, other: &Self) {
+        self.lattice.mix_in(&other.lattice);
+        self.lamports = self.lamports.wrapping_add(other.lamports);
+        self.accounts = self.accounts.wrapping_add(other.accounts);
     }
 
     /// Each account once.

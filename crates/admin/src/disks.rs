@@ -64,6 +64,8 @@ impl DiskUsage {
 pub struct Folders {
     pub ledger: PathBuf,
     pub accounts: PathBuf,
+    /// The second and later folders of --accounts.
+    pub other_accounts: Vec<PathBuf>,
     pub snapshots: PathBuf,
     /// The folder of the vote history, or `None` if the vote history is in etcd.
     pub vote_history: Option<PathBuf>,
@@ -73,7 +75,7 @@ pub struct Folders {
 
 impl Folders {
     /// Lists each with its name. A log that goes to a device or a pipe is left out, because it fills no disk.
-    pub fn named(&self) -> Vec<(&'static str, &Path)> {
+    pub fn named(&self) -> Vec<(String, &Path)> {
         let all = [
             ("ledger", Some(&self.ledger)),
             ("accounts", Some(&self.accounts)),
@@ -82,7 +84,8 @@ impl Folders {
             ("log", self.log.as_ref()),
             ("release_log", self.release_log.as_ref()),
         ];
-        let given = all.into_iter().filter_map(|(name, path)| Some((name, path?.as_path())));
-        given.filter(|(_, path)| !path.exists() || path.is_dir() || path.is_file()).collect()
+        let given = all.into_iter().filter_map(|(name, path)| Some((name.to_owned(), path?.as_path())));
+        let others = self.other_accounts.iter().zip(2..).map(|(path, nth)| (format!("accounts_{nth}"), path.as_path()));
+        given.chain(others).filter(|(_, path)| !path.exists() || path.is_dir() || path.is_file()).collect()
     }
 }

@@ -21,6 +21,7 @@ pub mod rpc_client;
 mod running;
 mod secret;
 mod server;
+pub mod startup;
 pub mod status;
 #[cfg(test)]
 mod tests;

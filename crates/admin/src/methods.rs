@@ -81,6 +81,7 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
         let since = context.started.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(json!({ "secs_since_epoch": since.as_secs(), "nanos_since_epoch": since.subsec_nanos() }))
     })?;
+    module.register_method(crate::startup::METHOD, |_, _, _| -> Reply<()> { Ok(()) })?;
     module.register_method("startProgress", |_, context, _| -> Reply<Value> {
         Ok(context.status.load().start_progress())
     })?;

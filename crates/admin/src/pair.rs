@@ -114,6 +114,12 @@ impl PairView {
         Self { status, desk, slots, last: Mutex::new(None) }
     }
 
+    /// Returns whether this machine owns the identity while another one stands by and has caught up.
+    pub fn has_ready_standby(&self) -> bool {
+        let is_ready = |machine: &MachineLine| !machine.is_here && machine.caught_up && machine.role == "STANDBY";
+        self.status.load().term.is_some() && self.look().machines.iter().any(is_ready)
+    }
+
     /// Asks the store, and may wait for it; however many look, it is asked twice a second.
     pub fn look(&self) -> Arc<PairReport> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);

@@ -6,9 +6,10 @@ use {
         methods::{AdminContext, methods},
         places::{Place, Places},
         secret::Buffer,
+        startup::{self, Startup},
         usable_socket_path,
     },
-    jsonrpsee::RpcModule,
+    jsonrpsee::Methods,
     std::{
         fs,
         os::unix::fs::PermissionsExt,
@@ -20,6 +21,8 @@ use {
     tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::{UnixListener, UnixStream},
+        runtime::Handle,
+        task::JoinHandle,
         time::{Instant, timeout, timeout_at},
     },
     tracing::{debug, warn},
@@ -29,12 +32,21 @@ use {
 /// From a request's first byte to its last, and for taking a reply: who needs longer has stopped.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+const STARTUP_CONNECTIONS_MAX: usize = 8;
+
 /// No method subscribes, but the library wants room for it.
 const SUBSCRIPTION_MESSAGES: usize = 1;
 
 /// The socket file disappears when this is dropped.
 pub struct AdminServer {
     path: PathBuf,
+    accepting: JoinHandle<()>,
+}
+
+struct Service {
+    methods: Methods,
+    /// This is set while the validator is starting.
+    startup: Option<Startup>,
 }
 
 impl AdminServer {
@@ -45,8 +57,18 @@ impl AdminServer {
         ledger: &Path,
         context: AdminContext,
         connections_max: usize,
-        runtime: &tokio::runtime::Handle,
+        runtime: &Handle,
     ) -> Result<Self, Failure> {
+        Self::listen(ledger, Service { methods: methods(context).into(), startup: None }, connections_max, runtime)
+    }
+
+    /// Works like `start` for a validator that is still starting. It reports its progress, and refuses everything else.
+    pub fn start_for_startup(ledger: &Path, startup: Startup, runtime: &Handle) -> Result<Self, Failure> {
+        let service = Service { methods: startup::methods(startup.clone()).into(), startup: Some(startup) };
+        Self::listen(ledger, service, STARTUP_CONNECTIONS_MAX, runtime)
+    }
+
+    fn listen(ledger: &Path, service: Service, connections_max: usize, runtime: &Handle) -> Result<Self, Failure> {
         let path = usable_socket_path(ledger)?;
         let failure = |what: &str, error: std::io::Error| {
             Failure::failed(format!("{what} {}: {error}", path.display()))
@@ -59,8 +81,8 @@ impl AdminServer {
         let listener = UnixListener::bind(&path).map_err(|error| failure("listening on the admin socket", error))?;
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600))
             .map_err(|error| failure("restricting the admin socket", error))?;
-        runtime.spawn(accept(listener, Places::new(connections_max), Arc::new(methods(context))));
-        Ok(Self { path })
+        let accepting = runtime.spawn(accept(listener, Places::new(connections_max), Arc::new(service)));
+        Ok(Self { path, accepting })
     }
 }
 
@@ -68,10 +90,11 @@ impl Drop for AdminServer {
     fn drop(&mut self) {
         // Nothing to do about a failure: the next start removes what is left.
         let _ = fs::remove_file(&self.path);
+        self.accepting.abort();
     }
 }
 
-async fn accept(listener: UnixListener, places: Arc<Places>, methods: Arc<RpcModule<AdminContext>>) {
+async fn accept(listener: UnixListener, places: Arc<Places>, service: Arc<Service>) {
     // SAFETY: geteuid has no preconditions and cannot fail.
     let owner = unsafe { libc::geteuid() };
     loop {
@@ -92,10 +115,10 @@ async fn accept(listener: UnixListener, places: Arc<Places>, methods: Arc<RpcMod
             warn!("admin socket: every connection it has room for is being answered, another is refused");
             continue;
         };
-        let methods = methods.clone();
+        let service = service.clone();
         tokio::spawn(async move {
             tokio::select! {
-                served = serve(stream, &place, methods) => {
+                served = serve(stream, &place, service) => {
                     if let Err(error) = served {
                         debug!("admin connection: {error}");
                     }
@@ -106,7 +129,7 @@ async fn accept(listener: UnixListener, places: Arc<Places>, methods: Arc<RpcMod
     }
 }
 
-async fn serve(mut stream: UnixStream, place: &Place, methods: Arc<RpcModule<AdminContext>>) -> std::io::Result<()> {
+async fn serve(mut stream: UnixStream, place: &Place, service: Arc<Service>) -> std::io::Result<()> {
     // Requests bring keys.
     let mut buffer = Buffer::default();
     let mut chunk = Zeroizing::new([0u8; 4096]);
@@ -130,11 +153,12 @@ async fn serve(mut stream: UnixStream, place: &Place, methods: Arc<RpcModule<Adm
                 }
                 Frame::Message(request) => {
                     place.note(true);
-                    let reply = match methods.raw_json_request(&request, SUBSCRIPTION_MESSAGES).await {
+                    let reply = match service.methods.raw_json_request(&request, SUBSCRIPTION_MESSAGES).await {
                         Ok((reply, _)) => reply.get().to_owned(),
                         Err(_) => r#"{"jsonrpc":"2.0","error":{"code":-32600,"message":"Invalid request"},"id":null}"#
                             .to_owned(),
                     };
+                    let reply = service.startup.iter().fold(reply, |reply, startup| startup::explain(startup, reply));
                     timeout(PATIENCE, stream.write_all(format!("{reply}\n").as_bytes())).await??;
                     place.note(false);
                 }

@@ -29,6 +29,16 @@ impl Deletions {
         Ok(store.note(DELETIONS)?.and_then(|bytes| bincode::deserialize(&bytes).ok()))
     }
 
+    /// Returns the names of the notes about deletions that a store with this root has.
+    pub(crate) fn note_names(store: &dyn RootedStore, root: Slot) -> Result<Vec<String>, StoreError> {
+        let Some(known) = Self::read(store)? else { return Ok(Vec::new()) };
+        let mut names = vec![DELETIONS.to_owned()];
+        for name in (known.swept + 1..=root).map(name) {
+            names.extend(store.note(&name)?.map(|_| name));
+        }
+        Ok(names)
+    }
+
     fn note(self) -> Note {
         (DELETIONS.to_owned(), Some(encode(&self)))
     }

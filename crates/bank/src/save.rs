@@ -161,8 +161,22 @@ impl SavedBank {
 
     /// What all accounts of that root add up to: the checksum of their lattice hash, and the lamports.
     pub fn totals(&self) -> Result<(Hash, u64), RestoreError> {
+        self.lattice_and_lamports().map(|(lattice, lamports)| (lattice.checksum(), lamports))
+    }
+
+    /// Returns the sum of the lattice hash of that root's accounts, and their lamports.
+    pub fn lattice_and_lamports(&self) -> Result<(LtHash, u64), RestoreError> {
         let lt_hash = self.lt_hash.as_slice().try_into().map_err(|_| RestoreError::Saved(BANK.to_owned()))?;
-        Ok((LtHash::from_bytes(lt_hash).checksum(), self.capitalization))
+        Ok((LtHash::from_bytes(lt_hash), self.capitalization))
+    }
+
+    /// Removes all notes of this root from `store`, so that the bank of a later snapshot can be saved there.
+    pub fn remove_from(&self, store: &dyn RootedStore) -> Result<(), StoreError> {
+        let names = [BANK, STATUSES_BEFORE].map(str::to_owned).into_iter();
+        let names = names.chain(self.epochs.iter().copied().map(epoch_note));
+        let names = names.chain(self.roots.iter().copied().map(statuses_note));
+        let notes: Vec<Note> = names.chain(Deletions::note_names(store, self.slot)?).map(|name| (name, None)).collect();
+        store.commit(&Batch { slot: self.slot, accounts: &[], notes: &notes })
     }
 
     /// By the clock of the chain.

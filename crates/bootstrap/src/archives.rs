@@ -59,7 +59,8 @@ impl Fetcher<'_> {
             // An offer without an incremental archive asks for the full one alone.
             let newer =
                 newer.map(|newer| Offer { incremental: asked.offer.incremental.and(newer.incremental), ..newer });
-            if let Some(offer) = newer.filter(|newer| newer.slot() > asked.offer.slot()) {
+            let fits = |newer: &Offer| asked.offer.incremental.is_none() || newer.full == asked.offer.full;
+            if let Some(offer) = newer.filter(|newer| newer.slot() > asked.offer.slot() && fits(newer)) {
                 queue.push_front(Asked { offer, has_given: false, failures: 0 });
                 continue;
             }
@@ -85,7 +86,8 @@ impl Fetcher<'_> {
         speed_min: u64,
         in_pieces: &mut Vec<PathBuf>,
     ) -> Result<(), DownloadError> {
-        for names in names(offer) {
+        // An offer with an incremental archive comes here once its full archive is loaded, or is not needed.
+        for names in names(offer).into_iter().skip(usize::from(offer.incremental.is_some())) {
             if names.iter().any(|name| tandem_snapshot::locate(&folder.join(name)).exists()) {
                 continue;
             }
@@ -113,7 +115,8 @@ impl Fetcher<'_> {
         in_pieces: &mut Vec<PathBuf>,
     ) -> Result<(), DownloadError> {
         let target = folder.join(&name);
-        let download = Download { from: &offer.from, name: &name, speed_min, may_go_on: true };
+        let download =
+            Download { from: &offer.from, name: &name, speed_min, may_go_on: true, observer: self.here.observer };
         let whole = self.runtime.block_on(get(&download, &target))?;
         place(&whole.path, &target).map_err(|source| DownloadError::Write { name, source })?;
         in_pieces.extend(whole.in_pieces.then_some(target));

@@ -1,7 +1,7 @@
 //! One file over HTTP, into a file here. A server that stalls or is too slow is left: there are others, and they go on where it stopped.
 
 use {
-    crate::part::Part,
+    crate::{Observer, part::Part},
     http_body_util::{BodyExt, Empty},
     hyper::{
         Request, Response, StatusCode,
@@ -61,6 +61,7 @@ pub struct Download<'a> {
     pub speed_min: u64,
     /// With what has come before, from whomever.
     pub may_go_on: bool,
+    pub observer: &'a dyn Observer,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +102,7 @@ pub struct Whole {
 
 /// Fetches what is to be `target`, or what is missing of it.
 pub async fn get(download: &Download<'_>, target: &Path) -> Result<Whole, DownloadError> {
-    let Download { from, name, speed_min, may_go_on } = *download;
+    let Download { from, name, may_go_on, .. } = *download;
     let write = |source| DownloadError::Write { name: name.to_owned(), source };
     let begun = Part::find(target).filter(|_| may_go_on);
     if let Some(Part { path, bytes, of }) = &begun
@@ -127,20 +128,21 @@ pub async fn get(download: &Download<'_>, target: &Path) -> Result<Whole, Downlo
         None => return Err(DownloadError::Refused { name: name.to_owned(), status: response.status() }),
     };
     tracing::info!(%from, here = part.bytes, of = part.of, "fetching {name}");
-    receive(name, speed_min, &mut response, (&part, &file)).await?;
+    receive(download, target, &mut response, (&part, &file)).await?;
     file.sync_all().map_err(write)?;
     Ok(Whole { path: part.path, in_pieces: goes_on })
 }
 
 async fn receive(
-    name: &str,
-    speed_min: u64,
+    &Download { name, speed_min, observer, .. }: &Download<'_>,
+    target: &Path,
     response: &mut Response<Incoming>,
     (part, mut file): (&Part, &File),
 ) -> Result<(), DownloadError> {
     let mut bytes = 0u64;
     let (mut measured_at, mut measured_bytes) = (Instant::now(), 0u64);
     loop {
+        observer.downloading((&part.path, target), part.bytes + bytes, part.of);
         let broken = |reason: &dyn fmt::Display| DownloadError::Broken {
             name: name.to_owned(),
             bytes,
@@ -248,6 +250,13 @@ mod tests {
         (address, asked)
     }
 
+    struct Unobserved;
+
+    impl Observer for Unobserved {
+        fn downloading(&self, _: (&Path, &Path), _: u64, _: Option<u64>) {}
+        fn full_archive_ended(&self) {}
+    }
+
     /// The content, and whether it came in pieces.
     type Fetched = Result<(Vec<u8>, bool), DownloadError>;
 
@@ -255,7 +264,8 @@ mod tests {
     fn fetch(to: &Path, answers: &[&str]) -> (Fetched, Vec<String>) {
         let (address, asked) = server(answers.iter().map(|answer| answer.as_bytes().to_vec()).collect());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let download = Download { from: &Server::node(address), name: "snapshot", speed_min: 0, may_go_on: true };
+        let from = &Server::node(address);
+        let download = Download { from, name: "snapshot", speed_min: 0, may_go_on: true, observer: &Unobserved };
         let done = runtime.block_on(get(&download, to));
         let done = done.map(|Whole { path, in_pieces }| (std::fs::read(path).unwrap(), in_pieces));
         (done, asked.join().unwrap())

@@ -10,9 +10,20 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::exit::Failure,
+    tandem_types::Slot,
 };
 
 impl Fetcher<'_> {
+    /// Downloads only an incremental archive that can be applied to the state at `root`, if one is about as new as the
+    /// newest offer. Returns `None` if none came, and otherwise the archives that came in several pieces.
+    pub(crate) fn increment_on(&self, root: Slot, folder: &Path, offers: &[Offer]) -> Option<Vec<PathBuf>> {
+        let oldest = offers.iter().map(Offer::slot).max()?.saturating_sub(self.rules.local_age_max).max(root + 1);
+        let fitting: Vec<Offer> =
+            offers.iter().filter(|offer| offer.full.0 <= root && offer.slot() >= oldest).cloned().collect();
+        let mut in_pieces = Vec::new();
+        self.download_one(folder, &fitting, &mut in_pieces).ok().map(|_| in_pieces)
+    }
+
     /// Downloads a snapshot into `folder`. `ask_again` returns what the cluster offers at the time of the call. Returns
     /// the archives that came in several pieces.
     pub(crate) fn snapshot(
@@ -29,7 +40,9 @@ impl Fetcher<'_> {
         for round in 0..FULL_ARCHIVES_MAX {
             let asked_at = Instant::now();
             let full_only: Vec<_> = offers.iter().map(|offer| Offer { incremental: None, ..offer.clone() }).collect();
-            let full = match self.download_one(folder, &full_only, &mut in_pieces) {
+            let downloaded = self.download_one(folder, &full_only, &mut in_pieces);
+            self.here.observer.full_archive_ended();
+            let full = match downloaded {
                 Ok(offer) => offer.full,
                 Err(failure) if has_older || round > 0 => {
                     tracing::warn!("{}: going on from the older snapshot that is here", failure.what);

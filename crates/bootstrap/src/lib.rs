@@ -89,6 +89,28 @@ pub struct Here<'a> {
     pub kept: Option<(Slot, Duration)>,
     /// What the operator expects of the genesis.
     pub genesis_hash: Option<Hash>,
+    pub wanted: Wanted,
+    pub observer: &'a dyn Observer,
+}
+
+/// Says which archives a node can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wanted {
+    /// An incremental archive alone will do, if its base is not later than the node's root.
+    Anything,
+    /// The node has just loaded a snapshot, and wants an incremental archive on top of it or nothing.
+    Increment,
+    /// The node cannot apply an incremental archive to its accounts.
+    Full,
+}
+
+/// Follows the downloads. Its methods are called on the thread that called `fetch`.
+pub trait Observer {
+    /// Reports that a partial file has `bytes` of `total`. The paths are its own, and the one that it gets when whole.
+    fn downloading(&self, paths: (&Path, &Path), bytes: u64, total: Option<u64>);
+    /// Reports that the download of a full archive has succeeded or failed. The incremental archive is chosen only
+    /// after this returns.
+    fn full_archive_ended(&self);
 }
 
 /// Without entrypoints, and where nothing is lacking, nothing is done. Returns the archives that came in several pieces: if such a one cannot be
@@ -104,7 +126,7 @@ pub fn fetch(here: &Here<'_>, rules: &Fetch, network: &Network, runtime: &Runtim
     let folder = folder.filter(|_| local.is_some() || !has_first);
     // A restart does not wait to hear what others offer: what it has is of a moment ago.
     let age_max = SLOT * u32::try_from(rules.local_age_max).unwrap_or(u32::MAX);
-    let folder = folder.filter(|_| kept.is_none_or(|(_, age)| age > age_max));
+    let folder = folder.filter(|_| here.wanted == Wanted::Increment || kept.is_none_or(|(_, age)| age > age_max));
     let nobody = network.entrypoints.is_empty() && network.pair.is_empty();
     if nobody || (!lacks_genesis && folder.is_none()) {
         return Ok(Vec::new());
@@ -121,7 +143,8 @@ pub fn fetch(here: &Here<'_>, rules: &Fetch, network: &Network, runtime: &Runtim
         fetcher.genesis(&seen)?;
     }
     let Some(folder) = folder else { return Ok(Vec::new()) };
-    let newest_here = local.max(ledger.highest_slot().filter(|_| has_first)).max(kept.map(|(slot, _)| slot));
+    let root = kept.map(|(slot, _)| slot);
+    let newest_here = local.max(ledger.highest_slot().filter(|_| has_first)).max(root);
     let offers = fetcher.offers(&network.pair, listener, newest_here.is_some())?;
     // Gossip was not read during the download, so a new listener collects what the nodes offer now.
     let ask_again = || {
@@ -135,7 +158,14 @@ pub fn fetch(here: &Here<'_>, rules: &Fetch, network: &Network, runtime: &Runtim
             Ok(Vec::new())
         }
         (Some(newest), Some(here)) if is_near(here, newest, rules.local_age_max) => Ok(Vec::new()),
-        (Some(_), _) => fetcher.snapshot(folder, offers, local.is_some(), ask_again),
+        (Some(_), _) => {
+            let on_top = root.filter(|_| here.wanted != Wanted::Full);
+            match on_top.and_then(|root| fetcher.increment_on(root, folder, &offers)) {
+                Some(in_pieces) => Ok(in_pieces),
+                None if here.wanted == Wanted::Increment => Ok(Vec::new()),
+                None => fetcher.snapshot(folder, offers, local.is_some(), ask_again),
+            }
+        }
     }
 }
 
@@ -243,7 +273,8 @@ impl Fetcher<'_> {
             }
         };
         // Its name does not say which genesis it is: what another has begun with may be another's.
-        let download = Download { from: peer, name: ARCHIVE_FILE, speed_min: 0, may_go_on: false };
+        let observer = self.here.observer;
+        let download = Download { from: peer, name: ARCHIVE_FILE, speed_min: 0, may_go_on: false, observer };
         let target = self.here.folder.join(ARCHIVE_FILE);
         let fetched = self.runtime.block_on(get(&download, &target)).map_err(|error| error.to_string());
         let placed = fetched.and_then(|whole| {

@@ -35,6 +35,8 @@ pub struct Config {
     pub always_from_archives: bool,
     /// Folder of the rooted accounts.
     pub accounts: PathBuf,
+    /// The accounts' log is spread over these folders too.
+    pub other_accounts: Vec<PathBuf>,
     /// The size of the accounts read cache.
     pub read_cache_bytes: u64,
     /// What JSON-RPC finds accounts by.
@@ -82,6 +84,8 @@ pub struct WriteSnapshots {
     pub compression: Compression,
     /// Of their writer, on top of what it has anyway.
     pub niceness: i8,
+    /// The owner of a pair leaves most snapshots to a standby that has caught up.
+    pub on_standby: bool,
 }
 
 /// Every secret that was given. Shown as public keys only.

@@ -1,5 +1,6 @@
 //! All wiring: what is started, in which order, what ends the node, and in which order it stops.
 
+mod announce;
 mod chain;
 mod contacts;
 mod dashboard;
@@ -40,10 +41,12 @@ use {
     sockets::Ports,
     stages::Parts,
     std::{
-        sync::{Arc, atomic::AtomicU64},
+        sync::{Arc, OnceLock, atomic::AtomicU64},
         time::{Duration, SystemTime},
     },
-    tandem_admin::{self, AdminContext, AdminServer, desk::Whose, pair::PairView, status::NodeStatus},
+    tandem_admin::{
+        self, AdminContext, AdminServer, desk::Whose, pair::PairView, startup::Startup, status::NodeStatus,
+    },
     tandem_chain::{ChainView, History},
     tandem_env::{
         MonotonicClock, Pulse,
@@ -84,14 +87,22 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let instance = random_instance_id();
     // The ledger is locked: whoever recorded itself there before has ended.
     let dead_runs = runs::record(&config.ledger, instance)?;
-    let kept = start::open_accounts(&config)?;
+    let startup = Startup::default();
+    startup.begin("opening the accounts");
+    let announcer = announce::Announcer::start(&config.ledger, &startup, runtime.handle())?;
+    let clients = runtime::start_for_clients()?;
+    let page = Arc::new(dashboard::Content { startup: startup.clone(), pair: OnceLock::new() });
+    dashboard::serve(&config, page.clone(), &clients)?;
+    let accounts = start::StartAccounts::open(&config, &startup)?;
     let kv = store::open(&config, &runtime)?;
-    let last_root = kept.root();
-    let fetch = || chain::fetch_missing(&config, &reader, last_root, &kv, &runtime);
-    let in_pieces = fetch()?;
-    let genesis = chain::load_genesis(&config, &reader)?;
-    let again = || chain::fetch_again(&in_pieces, fetch);
-    let start::Start { root, archives, shred_version } = start::load_root(&config, &genesis, kept, &mut ledger, again)?;
+    let fetch = |wanted, root| {
+        startup.begin("looking for a snapshot");
+        chain::fetch_missing(&config, &reader, (wanted, root, &accounts), &kv, &runtime)
+    };
+    let (genesis, first) = start::first_bank(&config, &accounts, &fetch, || chain::load_genesis(&config, &reader))?;
+    drop(accounts);
+    startup.begin("starting the services");
+    let start::Start { root, archives, shred_version } = start::begin_at(&config, &genesis, first, &mut ledger)?;
     let restarted = restart::begins_after(&config, &root)?;
     let fork = restart::fork_of(&root, restarted, shred_version);
     restart::abandon_others(&mut ledger, &reader, root.slot(), shred_version)?;
@@ -163,13 +174,12 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     influx::start(config.influx.clone(), genesis.config.cluster_type, &views, &runtime)?;
     disks::watch(&config, &kv, &views)?;
     // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.
-    let clients = runtime::start_for_clients()?;
     let rpc = rpc::start(&config, files.rpc, &clients, &views, &writers, &kv)?;
     pair::serve(&config, &kv, &shared, (&writers, instance), &runtime)?;
     let strip = views.clone();
     let strip = Box::new(move || strip.figures.strip.newest());
     let pair_view = Arc::new(PairView::new(views.status.clone(), desk.clone(), strip));
-    dashboard::serve(&config, pair_view.clone(), &clients)?;
+    page.pair.get_or_init(|| pair_view.clone());
 
     // From here on the identity may be claimed, and whoever ends the node must have it released.
     signals::forward(writers.role.waits());
@@ -199,6 +209,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         whose,
         tls: tls.clone(),
         history,
+        pair: pair_view.clone(),
     };
     let stages = parts.start(&runtime, ledger, &reader, (root, archives), &ports)?;
     files::tell(&files);
@@ -208,6 +219,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let quic = ports.serve_quic(runtime.handle(), &tls, &views, &writers)?;
     let ballots = ports.serve_votor(runtime.handle(), &tls, &views, &writers)?;
     let echo = ports.serve_echo(runtime.handle(), (files.echo / 2).max(1), shred_version)?;
+    startup.finish();
+    drop(announcer);
     let admin = AdminServer::start(
         &config.ledger,
         AdminContext {

@@ -5,47 +5,55 @@
 //! ```
 //! The write version and the hash are remains of older versions and mean nothing.
 
-use {
-    solana_account::{AccountSharedData, ReadableAccount},
-    std::{
-        io::{self, Read},
-        sync::Arc,
-    },
-    tandem_types::Pubkey,
-};
+use {solana_account::ReadableAccount, std::io, tandem_accounts::AccountRef, tandem_types::Pubkey};
 
-/// Reads records to the end of `file` and hands over each. An account without lamports is a deletion.
-pub(crate) fn read(
-    mut file: impl Read,
-    mut visit: impl FnMut(Pubkey, AccountSharedData) -> io::Result<()>,
-) -> io::Result<()> {
-    let mut head = [0; HEAD_BYTES];
-    while read_head(&mut file, &mut head)? {
-        let record = Head::parse(&head)?;
-        // The file may be longer than what was written to it; the rest is zero.
-        if record.lamports == 0 && record.key == Pubkey::default() {
-            io::copy(&mut file, &mut io::sink())?;
-            return Ok(());
+/// Describes the whole records at the start of a buffer.
+pub(crate) struct Scanned {
+    pub(crate) bytes: usize,
+    pub(crate) accounts: u64,
+    /// A buffer of this size holds the next record, or at least its header. `None` if the file has no more records.
+    pub(crate) next_record_bytes: Option<usize>,
+}
+
+/// Validates the records in `bytes`, and finds where the last whole one ends. `is_at_end` says that the file ends here.
+pub(crate) fn scan(bytes: &[u8], is_at_end: bool) -> io::Result<Scanned> {
+    let (mut at, mut accounts) = (0, 0);
+    let next_record_bytes = loop {
+        let rest = &bytes[at..];
+        let Some(head) = rest.first_chunk() else {
+            // A file may end with zeros that are shorter than a record.
+            break (!is_at_end || rest.iter().any(|byte| *byte != 0)).then_some(HEAD_BYTES);
+        };
+        let head = Head::parse(head)?;
+        // A file may be longer than what was written to it, and the rest is zero.
+        if head.lamports == 0 && head.key == Pubkey::default() {
+            break None;
         }
-        let mut data = vec![0; record.data_bytes];
-        file.read_exact(&mut data)?;
-        let account = AccountSharedData::create_from_existing_shared_data(
-            record.lamports,
-            Arc::new(data),
-            record.owner,
-            record.executable,
-            record.rent_epoch,
-        );
-        visit(record.key, account)?;
-        let pad = record.data_bytes.next_multiple_of(ALIGNMENT) - record.data_bytes;
-        // The last record's padding may be left out.
-        io::copy(&mut (&mut file).take(pad as u64), &mut io::sink())?;
+        // The padding of a file's last record may be missing.
+        if rest.len() < if is_at_end { HEAD_BYTES + head.data_bytes } else { head.record_bytes() } {
+            break Some(head.record_bytes());
+        }
+        at += head.record_bytes().min(rest.len());
+        accounts += 1;
+    };
+    match next_record_bytes {
+        Some(_) if is_at_end => Err(io::ErrorKind::UnexpectedEof.into()),
+        next_record_bytes => Ok(Scanned { bytes: at, accounts, next_record_bytes }),
     }
-    Ok(())
+}
+
+/// Visits the records that `scan` has found whole. An account without lamports is a deletion.
+pub(crate) fn for_each(mut records: &[u8], visit: &mut dyn FnMut(&Pubkey, &AccountRef<'_>)) {
+    while let Some((head, rest)) = records.split_first_chunk() {
+        let head = Head::parse(head).expect("invariant: the records were scanned");
+        let Head { key, lamports, rent_epoch, owner, executable, data_bytes } = head;
+        visit(&key, &AccountRef { owner, lamports, rent_epoch, executable, data: &rest[..data_bytes] });
+        records = records.get(head.record_bytes()..).unwrap_or_default();
+    }
 }
 
 /// Adds a record, padded.
-pub(crate) fn append(file: &mut Vec<u8>, key: &Pubkey, account: &AccountSharedData) {
+pub(crate) fn append(file: &mut Vec<u8>, key: &Pubkey, account: &impl ReadableAccount) {
     let data = account.data();
     let begin = file.len();
     file.extend_from_slice(&[0; 8]);
@@ -70,6 +78,10 @@ struct Head {
 }
 
 impl Head {
+    fn record_bytes(&self) -> usize {
+        HEAD_BYTES + self.data_bytes.next_multiple_of(ALIGNMENT)
+    }
+
     fn parse(head: &[u8; HEAD_BYTES]) -> io::Result<Self> {
         let number = |at: usize| u64::from_le_bytes(*head[at..].first_chunk().expect("invariant: within the head"));
         let key = |at: usize| Pubkey::new_from_array(*head[at..].first_chunk().expect("invariant: within the head"));
@@ -90,21 +102,6 @@ impl Head {
     }
 }
 
-/// `false` at the end of the file. What is left of a file may be shorter than a record if it is zero.
-fn read_head(file: &mut impl Read, head: &mut [u8; HEAD_BYTES]) -> io::Result<bool> {
-    let mut filled = 0;
-    while filled < HEAD_BYTES {
-        match file.read(&mut head[filled..]) {
-            Ok(0) if head[..filled].iter().all(|byte| *byte == 0) => return Ok(false),
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(count) => filled += count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(true)
-}
-
 fn invalid(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
@@ -116,7 +113,12 @@ const DATA_BYTES_MAX: usize = 10 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use {super::*, solana_account::AccountSharedData, std::sync::Arc};
+
+    fn read(bytes: &[u8], mut visit: impl FnMut(Pubkey, AccountSharedData)) -> io::Result<()> {
+        for_each(&bytes[..scan(bytes, true)?.bytes], &mut |key, account| visit(*key, account.to_shared()));
+        Ok(())
+    }
 
     fn record(key: u8, lamports: u64, data: &[u8]) -> Vec<u8> {
         let mut bytes = vec![0; HEAD_BYTES];
@@ -134,7 +136,6 @@ mod tests {
         let mut all = Vec::new();
         read(bytes, |key, account| {
             all.push((key.to_bytes()[0], account.lamports(), account.data().to_vec()));
-            Ok(())
         })?;
         Ok(all)
     }
@@ -158,7 +159,6 @@ mod tests {
         let mut all = Vec::new();
         read(&bytes[..], |key, account| {
             all.push((key, account));
-            Ok(())
         })
         .unwrap();
         assert_eq!(all, [([1; 32].into(), account), ([2; 32].into(), AccountSharedData::default())]);

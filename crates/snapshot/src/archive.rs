@@ -4,7 +4,6 @@ use {
     crate::{ArchiveName, Compression, Member, SnapshotError},
     lz4_flex::frame::FrameDecoder,
     std::{
-        fs::File,
         io::{self, BufRead, BufReader, Read},
         path::{Path, PathBuf},
         sync::{
@@ -29,13 +28,14 @@ pub(crate) enum Content {
 /// Hands over each member with its bytes, in the archive's order. `bytes_read` follows how much of the file is behind us.
 pub(crate) fn for_each_member(
     path: &Path,
+    file: Box<dyn Read>,
     bytes_read: Arc<AtomicU64>,
     mut visit: impl FnMut(Content, u64, &mut dyn BufRead) -> Result<(), (Member, io::Error)>,
 ) -> Result<(), SnapshotError> {
     let name = ArchiveName::of(path)?;
     let damaged = |member, source| SnapshotError::Damaged { path: path.to_owned(), member, source };
     let list = |source| damaged(Member::Archive, source);
-    let mut archive = Archive::new(open(path, name.compression, bytes_read)?);
+    let mut archive = Archive::new(decompress(path, name.compression, Counted { file, bytes_read })?);
     let mut total_bytes = 0u64;
     for (index, entry) in archive.entries().map_err(list)?.enumerate() {
         let entry = entry.map_err(list)?;
@@ -58,9 +58,8 @@ pub(crate) fn for_each_member(
     Ok(())
 }
 
-fn open(path: &Path, compression: Compression, bytes_read: Arc<AtomicU64>) -> Result<Box<dyn Read>, SnapshotError> {
+fn decompress(path: &Path, compression: Compression, file: Counted) -> Result<Box<dyn Read>, SnapshotError> {
     let failed = |source| SnapshotError::Read { path: PathBuf::from(path), source };
-    let file = Counted { file: File::open(path).map_err(failed)?, bytes_read };
     Ok(match compression {
         Compression::Zstd => {
             let mut decoder = zstd::Decoder::new(file).map_err(failed)?;
@@ -103,7 +102,7 @@ fn number(text: &str) -> Option<u64> {
 }
 
 struct Counted {
-    file: File,
+    file: Box<dyn Read>,
     bytes_read: Arc<AtomicU64>,
 }
 

@@ -8,12 +8,12 @@
 
 mod account_file;
 mod archive;
+mod chunks;
 mod encode;
 mod error;
 mod load;
 mod manifest;
 mod name;
-mod parcels;
 mod retention;
 mod status_cache;
 mod write;
@@ -22,7 +22,9 @@ mod write_manifest;
 mod write_members;
 
 pub use error::{Member, SnapshotError};
-pub use load::{Loaded, Progress, Source, load, load_part, load_to_read};
-pub use name::{ArchiveName, Compression, Kind, find_highest, find_newest, find_newest_upto, find_states, locate};
+pub use load::{Loaded, Progress, Source, load, load_increment, load_part, load_stream, load_to_read};
+pub use name::{
+    ArchiveName, Compression, Kind, find_highest, find_increment, find_newest, find_newest_upto, find_states, locate,
+};
 pub use retention::Retention;
 pub use write::{Base, Snapshot, WriteError, Written, remove_leftovers, write};

@@ -2,17 +2,18 @@
 
 use {
     crate::{
-        ArchiveName, Kind, Member, SnapshotError, account_file,
+        ArchiveName, Kind, Member, SnapshotError,
         archive::{Content, for_each_member},
-        manifest::{BankFields, BlockhashQueueFields, Manifest, Storage},
-        parcels::{self, Parcels},
+        chunks::{self, ChunkSender},
+        manifest::{BankFields, BlockhashQueueFields, Manifest},
         status_cache,
     },
     solana_genesis_config::GenesisConfig,
     std::{
         collections::BTreeMap,
-        fs, io,
-        io::{BufRead, Read},
+        fs::File,
+        io::{self, BufRead, Read},
+        iter,
         path::{Path, PathBuf},
         sync::{
             Arc,
@@ -73,7 +74,7 @@ pub fn load(
     accounts: Accounts,
     progress: impl FnMut(Progress),
 ) -> Result<Loaded, SnapshotError> {
-    let contents = Contents::read(source, &accounts, progress)?;
+    let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
     contents.restored(|restored, totals| Bank::restore(genesis, genesis_hash, restored, accounts, totals))
 }
 
@@ -85,7 +86,7 @@ pub fn load_to_read(
     accounts: Accounts,
     progress: impl FnMut(Progress),
 ) -> Result<Loaded, SnapshotError> {
-    let contents = Contents::read(source, &accounts, progress)?;
+    let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
     contents.restored(|restored, totals| Bank::restore_to_read(genesis, genesis_hash, restored, accounts, totals))
 }
 
@@ -97,8 +98,58 @@ pub fn load_part(
     accounts: Accounts,
     progress: impl FnMut(Progress),
 ) -> Result<Loaded, SnapshotError> {
-    let contents = Contents::read(source, &accounts, progress)?;
+    let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
     contents.restored(|restored, _| Bank::restore_part(genesis, genesis_hash, restored, accounts))
+}
+
+/// Loads a full archive of `bytes` from `content`, which may block while the archive is still being downloaded. `path`
+/// gives the archive's name.
+pub fn load_stream(
+    (path, content, bytes): (&Path, Box<dyn Read>, u64),
+    genesis: &GenesisConfig,
+    genesis_hash: Hash,
+    accounts: Accounts,
+) -> Result<Loaded, SnapshotError> {
+    let name = ArchiveName::of(path)?;
+    check_pair(path, (name, None))?;
+    let contents = Contents::read(vec![Input { path, name, content, bytes }], &accounts, |_| {})?;
+    contents.restored(|restored, totals| Bank::restore(genesis, genesis_hash, restored, accounts, totals))
+}
+
+/// Applies an incremental archive alone, and makes every check that `load` makes. The store of `accounts` must have
+/// been prepared with `DiskStore::begin_increment`.
+pub fn load_increment(
+    path: &Path,
+    genesis: &GenesisConfig,
+    genesis_hash: Hash,
+    accounts: Accounts,
+    progress: impl FnMut(Progress),
+) -> Result<Loaded, SnapshotError> {
+    let contents = Contents::read(vec![Input::open(path)?], &accounts, progress)?;
+    contents.restored(|restored, totals| Bank::restore(genesis, genesis_hash, restored, accounts, totals))
+}
+
+/// Holds an archive that is about to be read.
+struct Input<'a> {
+    path: &'a Path,
+    name: ArchiveName,
+    content: Box<dyn Read>,
+    bytes: u64,
+}
+
+impl<'a> Input<'a> {
+    fn open(path: &'a Path) -> Result<Self, SnapshotError> {
+        let name = ArchiveName::of(path)?;
+        let opened = File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)));
+        let (bytes, file) = opened.map_err(|source| SnapshotError::Read { path: path.to_owned(), source })?;
+        Ok(Self { path, name, content: Box::new(file), bytes })
+    }
+
+    fn of_source(source: &'a Source) -> Result<Vec<Self>, SnapshotError> {
+        let names = (ArchiveName::of(&source.full)?, source.incremental.as_deref().map(ArchiveName::of).transpose()?);
+        check_pair(&source.full, names)?;
+        iter::once(&source.full).chain(&source.incremental).map(|path| Self::open(path)).collect()
+    }
 }
 
 /// Archives that were read to their end; their accounts are where they belong.
@@ -110,27 +161,27 @@ struct Contents {
 }
 
 impl Contents {
-    fn read(source: &Source, accounts: &Accounts, mut progress: impl FnMut(Progress)) -> Result<Self, SnapshotError> {
-        let full_name = ArchiveName::of(&source.full)?;
-        let names = match &source.incremental {
-            None => (full_name, None),
-            Some(path) => (full_name, Some(ArchiveName::of(path)?)),
-        };
-        check_pair(&source.full, names)?;
-
-        let meter = Meter::new(source, &mut progress)?;
-        let bytes = meter.bytes_total;
-        let (read, stored) = parcels::fill_from(accounts.rooted(), |out| {
-            Reading { out, seen: 0, meter }.archives(source, full_name, names.1)
+    /// Reads the archives in their order. The last one describes the bank.
+    fn read(
+        inputs: Vec<Input<'_>>,
+        accounts: &Accounts,
+        mut progress: impl FnMut(Progress),
+    ) -> Result<Self, SnapshotError> {
+        let last = inputs.last().expect(ONE_AT_LEAST).name;
+        let bytes = inputs.iter().map(|input| input.bytes).sum();
+        let (read, stored) = chunks::fill_from(accounts.rooted(), |out| {
+            let bytes_read = Arc::default();
+            let mut reading = Reading { out, accounts: 0, bytes_read, bytes_total: bytes, progress: &mut progress };
+            inputs.into_iter().try_fold(None, |_, input| reading.archive(input).map(Some))
         });
-        // Where that is why the reading ended, it says more.
+        // If the store's error is why the reading ended, it says more.
         let Filled { deleted, totals } = stored?;
-        let deletions = deleted.into_iter().filter(|(_, slot)| *slot > full_name.slot).collect();
-        let archive = read?;
-        let named = names.1.unwrap_or(full_name).hash;
+        let full_slot = last.base().unwrap_or(last.slot);
+        let deletions = deleted.into_iter().filter(|(_, slot)| *slot > full_slot).collect();
+        let archive = read?.expect(ONE_AT_LEAST);
         let computed = archive.manifest.lt_hash.checksum();
-        if computed != named {
-            return Err(SnapshotError::NameHash { computed, named });
+        if computed != last.hash {
+            return Err(SnapshotError::NameHash { computed, named: last.hash });
         }
         Ok(Self { archive, totals, deletions, bytes })
     }
@@ -158,11 +209,13 @@ fn check_pair(full_path: &Path, names: (ArchiveName, Option<ArchiveName>)) -> Re
     }
 }
 
-struct Reading<'a, 'm> {
-    out: &'a mut Parcels,
-    /// Versions of accounts.
-    seen: u64,
-    meter: Meter<'m>,
+struct Reading<'a> {
+    out: &'a ChunkSender,
+    /// Counts the versions of accounts so far.
+    accounts: u64,
+    bytes_read: Arc<AtomicU64>,
+    bytes_total: u64,
+    progress: &'a mut dyn FnMut(Progress),
 }
 
 /// What an archive says besides its accounts.
@@ -171,29 +224,15 @@ struct ArchiveState {
     statuses: SnapshotStatuses,
 }
 
-impl Reading<'_, '_> {
-    fn archives(
-        &mut self,
-        source: &Source,
-        full: ArchiveName,
-        incremental: Option<ArchiveName>,
-    ) -> Result<ArchiveState, SnapshotError> {
-        let mut archive = self.archive(&source.full, full, None)?;
-        if let (Some(path), Some(name)) = (&source.incremental, incremental) {
-            archive = self.archive(path, name, Some(full.slot))?;
-        }
-        Ok(archive)
-    }
-
-    /// `base`: the slot of the full snapshot under an incremental one, whose accounts are all later.
-    fn archive(&mut self, path: &Path, name: ArchiveName, base: Option<Slot>) -> Result<ArchiveState, SnapshotError> {
+impl Reading<'_> {
+    fn archive(&mut self, Input { path, name, content, .. }: Input<'_>) -> Result<ArchiveState, SnapshotError> {
+        let base = name.base();
         let refused = |reason: String| SnapshotError::Refused { path: path.to_owned(), reason };
         let mut version_seen = false;
         let mut manifest = None;
         let mut statuses = None;
         let mut files = BTreeMap::new();
-        let bytes_read = self.meter.bytes_read.clone();
-        for_each_member(path, bytes_read, |content, bytes, file| {
+        for_each_member(path, content, self.bytes_read.clone(), |content, bytes, file| {
             match content {
                 Content::Folder => {}
                 Content::Version => {
@@ -229,10 +268,11 @@ impl Reading<'_, '_> {
                     if storage.bytes > bytes {
                         return Err((member, io::ErrorKind::UnexpectedEof.into()));
                     }
-                    self.accounts(storage, slot, file).map_err(|error| (member, error))?;
+                    let (out, file) = (self.out, file.take(storage.bytes));
+                    out.send_file(slot, file, |accounts| self.report(accounts)).map_err(|error| (member, error))?;
                 }
             }
-            self.meter.report(self.seen);
+            self.report(0);
             Ok(())
         })?;
         if !version_seen {
@@ -251,12 +291,10 @@ impl Reading<'_, '_> {
         }
     }
 
-    fn accounts(&mut self, storage: Storage, slot: Slot, file: &mut dyn BufRead) -> io::Result<()> {
-        account_file::read(file.take(storage.bytes), |key, account| {
-            self.seen += 1;
-            self.meter.report_now_and_then(self.seen);
-            self.out.put(key, account, slot)
-        })
+    fn report(&mut self, more_accounts: u64) {
+        self.accounts += more_accounts;
+        let bytes = self.bytes_read.load(Relaxed);
+        (self.progress)(Progress { bytes, bytes_total: self.bytes_total, accounts: self.accounts });
     }
 }
 
@@ -328,38 +366,6 @@ fn blockhashes(queue: BlockhashQueueFields) -> BlockhashQueue {
     )
 }
 
-struct Meter<'a> {
-    bytes_read: Arc<AtomicU64>,
-    bytes_total: u64,
-    calls: u32,
-    progress: &'a mut dyn FnMut(Progress),
-}
-
-impl<'a> Meter<'a> {
-    fn new(source: &Source, progress: &'a mut dyn FnMut(Progress)) -> Result<Self, SnapshotError> {
-        let size = |path: &PathBuf| {
-            fs::metadata(path)
-                .map(|file| file.len())
-                .map_err(|source| SnapshotError::Read { path: path.clone(), source })
-        };
-        let bytes_total = size(&source.full)? + source.incremental.as_ref().map_or(Ok(0), size)?;
-        Ok(Self { bytes_read: Arc::default(), bytes_total, calls: 0, progress })
-    }
-
-    fn report(&mut self, accounts: u64) {
-        let bytes = self.bytes_read.load(Relaxed);
-        (self.progress)(Progress { bytes, bytes_total: self.bytes_total, accounts });
-    }
-
-    /// For every account: too often to look at more than a counter.
-    fn report_now_and_then(&mut self, accounts: u64) {
-        self.calls = self.calls.wrapping_add(1);
-        if self.calls.is_multiple_of(ACCOUNTS_PER_REPORT) {
-            self.report(accounts);
-        }
-    }
-}
-
 fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
@@ -367,7 +373,7 @@ fn invalid(what: &str) -> io::Error {
 /// snapshot_version.rs.
 const VERSION: &str = "1.2.0";
 const VERSION_BYTES_MAX: u64 = 8;
-const ACCOUNTS_PER_REPORT: u32 = 1 << 16;
+const ONE_AT_LEAST: &str = "invariant: at least one archive is read";
 
 #[cfg(test)]
 mod tests {

@@ -35,6 +35,14 @@ pub enum Compression {
 }
 
 impl ArchiveName {
+    /// Returns the slot of the full snapshot under an incremental one.
+    pub fn base(&self) -> Option<Slot> {
+        match self.kind {
+            Kind::Full => None,
+            Kind::Incremental { base } => Some(base),
+        }
+    }
+
     pub fn of(path: &Path) -> Result<Self, SnapshotError> {
         path.file_name()
             .and_then(|name| name.to_str())
@@ -115,6 +123,12 @@ pub fn find_states(folder: &Path) -> Result<Vec<(PathBuf, Option<PathBuf>)>, Sna
     }
     states.sort_by(|one, other| other.cmp(one));
     Ok(states.into_iter().map(|(_, full, increment)| (full.clone(), increment.cloned())).collect())
+}
+
+/// Returns the newest incremental archive that can be applied to a state at `root`, with or without its full archive.
+pub fn find_increment(folder: &Path, root: Slot) -> Result<Option<(ArchiveName, PathBuf)>, SnapshotError> {
+    let fits = |name: &ArchiveName| name.base().is_some_and(|base| base <= root) && name.slot > root;
+    Ok(archives(folder)?.into_iter().filter(|(name, _)| fits(name)).max_by_key(|(name, _)| (name.slot, name.base())))
 }
 
 /// The full snapshot of the latest slot, and its latest increment: what a node offers to others (agave-snapshots-4.4.0/src/paths.rs:

@@ -12,8 +12,8 @@ use {
         ops::ControlFlow,
         path::{Path, PathBuf},
     },
-    tandem_accounts::{FrozenAccounts, StoreError},
-    tandem_bank::{Bank, RootView},
+    tandem_accounts::StoreError,
+    tandem_bank::{Bank, RootView, SnapshotStatuses},
     tandem_env::disk_remedy,
     tandem_types::{Hash, Pubkey, Slot},
 };
@@ -52,8 +52,8 @@ pub enum WriteError {
     Stopped,
 }
 
-/// Writes the archive into `folder`; it has its name only when it is whole and durable. `progress` hears how many accounts are written, at each
-/// account, and may stop it.
+/// Writes the archive into `folder`, where it gets its name once it is whole and durable. `progress` hears how many
+/// accounts are written, ten times a second and at the end, and may stop the work.
 pub fn write(
     folder: &Path,
     snapshot: Snapshot,
@@ -81,7 +81,7 @@ pub fn write(
     written
 }
 
-enum Failure {
+pub(crate) enum Failure {
     Write(io::Error),
     Accounts(StoreError),
     Stopped,
@@ -128,76 +128,46 @@ fn write_content(
     snapshot: Snapshot,
     progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
 ) -> Result<u64, Failure> {
+    let Snapshot { root: RootView { bank, statuses, accounts }, base, compression } = snapshot;
+    let overflow_path = path.with_extension("accounts");
+    let overflow = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&overflow_path)?;
+    fs::remove_file(&overflow_path)?;
+    let write_account_files = |out: &mut (dyn Write + Send)| -> Result<u64, Failure> {
+        let lowest = base.as_ref().map_or(0, |base| base.slot + 1);
+        let files = AccountFiles::new(out, compression, lowest..=bank.slot(), overflow);
+        files.write_deletions(base.as_ref().map_or(&[], |base| &base.deletions))?;
+        files.write_accounts(accounts, base.as_ref().map(|base| base.slot), progress)?;
+        Ok(files.finish()?)
+    };
     let file = BufWriter::with_capacity(BUFFER_BYTES, File::create(path)?);
-    let (file, accounts) = match snapshot.compression {
+    let (count, file) = match compression {
         Compression::Zstd => {
             let mut encoder = zstd::Encoder::new(file, ZSTD_LEVEL)?;
             encoder.include_checksum(true)?;
-            let (encoder, accounts) = write_members(encoder, path, snapshot, progress)?;
-            (encoder.finish()?, accounts)
+            write_bank(&mut encoder, &bank, statuses.into_snapshot())?;
+            let mut file = encoder.finish()?;
+            (write_account_files(&mut file)?, file)
         }
         Compression::Lz4 => {
-            let (encoder, accounts) = write_members(FrameEncoder::new(file), path, snapshot, progress)?;
-            (encoder.finish().map_err(io::Error::other)?, accounts)
+            let mut encoder = FrameEncoder::new(file);
+            write_bank(&mut encoder, &bank, statuses.into_snapshot())?;
+            (write_account_files(&mut encoder)?, encoder.finish().map_err(io::Error::other)?)
         }
     };
     file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
-    Ok(accounts)
+    Ok(count)
 }
 
-fn write_members<W: Write>(
-    out: W,
-    path: &Path,
-    snapshot: Snapshot,
-    progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
-) -> Result<(W, u64), Failure> {
-    let Snapshot { root: RootView { bank, statuses, accounts }, base, .. } = snapshot;
-    let mut members = Members::new(BufWriter::with_capacity(BUFFER_BYTES, out));
+/// Writes the members that come before the account files.
+fn write_bank(out: impl Write, bank: &Bank, statuses: SnapshotStatuses) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let mut members = Members::new(&mut out);
     members.written("version", |out| out.write_all(VERSION))?;
     members.folder("snapshots/")?;
     members.folder(&format!("snapshots/{}/", bank.slot()))?;
-    members.written(&format!("snapshots/{0}/{0}", bank.slot()), |mut out| write_manifest::write(&mut out, &bank))?;
-    let statuses = statuses.into_snapshot();
+    members.written(&format!("snapshots/{0}/{0}", bank.slot()), |mut out| write_manifest::write(&mut out, bank))?;
     members.written("snapshots/status_cache", |mut out| status_cache::write(&mut out, &statuses))?;
-    drop(statuses);
-    let count = write_accounts(&mut members, path, (&bank, base), accounts.as_ref(), progress)?;
-    Ok((members.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?, count))
-}
-
-fn write_accounts(
-    members: &mut Members<impl Write>,
-    path: &Path,
-    (bank, base): (&Bank, Option<Base>),
-    accounts: &dyn FrozenAccounts,
-    progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
-) -> Result<u64, Failure> {
-    let make_overflow = || {
-        let path = path.with_extension("accounts");
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
-        fs::remove_file(&path)?;
-        Ok(file)
-    };
-    let lowest = base.as_ref().map_or(0, |base| base.slot + 1);
-    let mut files = AccountFiles::new(members, lowest..=bank.slot(), FILE_BYTES, &make_overflow);
-    let mut count = 0;
-    if let Some(base) = &base {
-        files.deletions(&base.deletions)?;
-        count += base.deletions.len() as u64;
-    }
-    let mut ended = Ok(());
-    accounts
-        .for_each_after(base.map(|base| base.slot), &mut |key, account, _| {
-            count += 1;
-            ended = match files.add(key, account) {
-                Ok(()) if progress(count).is_break() => Err(Failure::Stopped),
-                added => added.map_err(Failure::Write),
-            };
-            if ended.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })
-        .map_err(Failure::Accounts)?;
-    ended?;
-    files.finish()?;
-    Ok(count)
+    out.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
 }
 
 /// agave-snapshots paths.rs: TMP_SNAPSHOT_ARCHIVE_PREFIX.
@@ -205,7 +175,5 @@ const LEFTOVER_PREFIX: &str = "tmp-snapshot-archive-";
 /// snapshot_version.rs.
 const VERSION: &[u8] = b"1.2.0";
 /// As agave: higher levels cost far more time than they save space.
-const ZSTD_LEVEL: i32 = 1;
+pub(crate) const ZSTD_LEVEL: i32 = 1;
 const BUFFER_BYTES: usize = 1 << 17;
-/// How much of the accounts is held in memory.
-const FILE_BYTES: usize = 32 << 20;

@@ -1,93 +1,202 @@
-//! Accounts as they come, into files of bounded size.
+//! Writes the account files of an archive on all cores.
 //!
-//! Agave wants one file a slot, and takes the newest slot's record of an account (snapshot_storage_rebuilder.rs). Which slot wrote an
-//! account does not matter beyond that, and agave moves old ones together itself; so files get slots from the snapshot's own downwards,
-//! none of a base's or below, and nothing has to be sorted.
+//! Agave wants one file for a slot, and takes an account's record from the highest slot. Beyond that it does not matter
+//! which slot wrote an account. So the files get slots from the snapshot's own downwards, and nothing is sorted. With
+//! zstd, each file is a frame of its own, which its thread compresses before it takes the lock on the archive.
 
 use {
-    crate::{account_file, write_members::Members},
-    solana_account::AccountSharedData,
-    std::{
-        fs::File,
-        io::{self, Read, Seek, Write},
-        ops::RangeInclusive,
+    crate::{
+        Compression, account_file,
+        write::{Failure, ZSTD_LEVEL},
+        write_members::{BLOCK_BYTES, file_header, padding},
     },
+    solana_account::{AccountSharedData, ReadableAccount},
+    std::{
+        borrow::Cow,
+        fs::File,
+        io::{self, Seek, Write},
+        ops::{ControlFlow, RangeInclusive},
+        sync::{
+            Mutex, MutexGuard,
+            atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+            mpsc::{self, RecvTimeoutError},
+        },
+        thread,
+        time::Duration,
+    },
+    tandem_accounts::{AccountRef, FrozenAccounts, VisitRef},
     tandem_types::{Pubkey, Slot},
 };
 
-pub(crate) struct AccountFiles<'a, W> {
-    members: &'a mut Members<W>,
-    /// Still free.
-    slots: RangeInclusive<Slot>,
-    files: u64,
-    records: Vec<u8>,
-    file_bytes: usize,
-    /// A file without a name, for what comes when only one slot is free.
-    overflow: Option<File>,
-    make_overflow: &'a dyn Fn() -> io::Result<File>,
+pub(crate) struct AccountFiles<'a> {
+    compression: Compression,
+    archive: Mutex<Archive<'a>>,
+    /// The slots that no file has yet. The last one is kept for the overflow.
+    free_slots: Mutex<RangeInclusive<Slot>>,
+    /// Files are numbered by their distance from this slot.
+    snapshot_slot: Slot,
+    accounts: AtomicU64,
+    is_stopped: AtomicBool,
 }
 
-impl<'a, W: Write> AccountFiles<'a, W> {
+struct Archive<'a> {
+    out: &'a mut (dyn Write + Send),
+    /// Collects the packed records that come when only one slot is free. They become the last file.
+    overflow: File,
+    overflow_bytes: u64,
+}
+
+/// Collects one thread's records behind room for their file's header.
+struct Records {
+    bytes: Vec<u8>,
+    accounts: u64,
+}
+
+impl<'a> AccountFiles<'a> {
+    /// `out` takes zstd frames, or the plain bytes of an lz4 archive. `overflow` is an empty file without a name.
     pub(crate) fn new(
-        members: &'a mut Members<W>,
+        out: &'a mut (dyn Write + Send),
+        compression: Compression,
         slots: RangeInclusive<Slot>,
-        file_bytes: usize,
-        make_overflow: &'a dyn Fn() -> io::Result<File>,
+        overflow: File,
     ) -> Self {
         assert!(!slots.is_empty(), "a snapshot is later than its base");
-        Self { members, slots, files: 0, records: Vec::new(), file_bytes, overflow: None, make_overflow }
+        Self {
+            compression,
+            archive: Mutex::new(Archive { out, overflow, overflow_bytes: 0 }),
+            snapshot_slot: *slots.end(),
+            free_slots: Mutex::new(slots),
+            accounts: AtomicU64::new(0),
+            is_stopped: AtomicBool::new(false),
+        }
     }
 
-    /// Before all accounts: tombstones lie in the lowest slot, so that a living account always wins.
-    pub(crate) fn deletions(&mut self, keys: &[Pubkey]) -> io::Result<()> {
-        let nothing = AccountSharedData::default();
-        keys.iter().for_each(|key| account_file::append(&mut self.records, key, &nothing));
-        let lowest = *self.slots.start();
-        if self.records.is_empty() || lowest == *self.slots.end() {
-            return Ok(());
-        }
-        self.slots = lowest + 1..=*self.slots.end();
-        self.file(lowest)
+    /// Writes tombstones into the lowest slot, so that a live account always wins. This must come first.
+    pub(crate) fn write_deletions(&self, keys: &[Pubkey]) -> io::Result<()> {
+        let mut records = Records::new();
+        keys.iter().for_each(|key| records.add(key, &AccountSharedData::default()));
+        self.write_file(&mut records, RangeInclusive::next)
     }
 
-    pub(crate) fn add(&mut self, key: &Pubkey, account: &AccountSharedData) -> io::Result<()> {
-        account_file::append(&mut self.records, key, account);
-        if self.records.len() < self.file_bytes {
-            return Ok(());
-        }
-        let (lowest, highest) = (*self.slots.start(), *self.slots.end());
-        if lowest < highest {
-            self.slots = lowest..=highest - 1;
-            return self.file(highest);
-        }
-        if self.overflow.is_none() {
-            self.overflow = Some((self.make_overflow)()?);
-        }
-        if let Some(overflow) = &mut self.overflow {
-            overflow.write_all(&self.records)?;
-        }
-        self.records.clear();
-        Ok(())
+    /// Writes the accounts that changed after `base`. `progress` is called on this thread, and may stop the work.
+    pub(crate) fn write_accounts(
+        &self,
+        accounts: Box<dyn FrozenAccounts>,
+        base: Option<Slot>,
+        progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
+    ) -> Result<(), Failure> {
+        let written = thread::scope(|scope| {
+            let (running, ended) = mpsc::channel::<()>();
+            let writing = scope.spawn(move || {
+                let _until_the_end = running;
+                self.write_on_all_cores(accounts.as_ref(), base)
+            });
+            loop {
+                let has_ended = ended.recv_timeout(PROGRESS_EVERY) != Err(RecvTimeoutError::Timeout);
+                self.is_stopped.fetch_or(progress(self.accounts.load(Relaxed)).is_break(), Relaxed);
+                if has_ended {
+                    break writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                }
+            }
+        });
+        written.and_then(|()| if self.is_stopped.load(Relaxed) { Err(Failure::Stopped) } else { Ok(()) })
     }
 
-    pub(crate) fn finish(mut self) -> io::Result<()> {
-        let slot = *self.slots.end();
-        match self.overflow.take() {
-            None if self.records.is_empty() => Ok(()),
-            None => self.file(slot),
-            Some(mut overflow) => {
-                let size = overflow.stream_position()? + self.records.len() as u64;
-                overflow.rewind()?;
-                self.members.copied(&format!("accounts/{slot}.{}", self.files), size, overflow.chain(&*self.records))
+    /// Writes the overflow and the end of the tar stream. Returns the number of accounts, deletions included.
+    pub(crate) fn finish(self) -> io::Result<u64> {
+        let mut archive = lock(&self.archive);
+        let Archive { out, overflow, overflow_bytes } = &mut *archive;
+        if *overflow_bytes > 0 {
+            let name = self.file_name(*lock(&self.free_slots).end());
+            out.write_all(&self.pack(&file_header(&name, *overflow_bytes)?)?)?;
+            overflow.rewind()?;
+            io::copy(overflow, out)?;
+        }
+        out.write_all(&self.pack(&[padding(*overflow_bytes), &[0; 2 * BLOCK_BYTES]].concat())?)?;
+        Ok(self.accounts.load(Relaxed))
+    }
+
+    fn write_on_all_cores(&self, accounts: &dyn FrozenAccounts, base: Option<Slot>) -> Result<(), Failure> {
+        let threads = thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+        let mut states: Vec<(Records, io::Result<()>)> = (0..threads).map(|_| (Records::new(), Ok(()))).collect();
+        let mut visitors: Vec<Box<VisitRef<'_>>> = Vec::new();
+        for (records, result) in &mut states {
+            visitors.push(Box::new(move |key: &Pubkey, account: &AccountRef<'_>| {
+                records.add(key, account);
+                if records.bytes.len() >= FILE_BYTES {
+                    *result = self.write_file(records, RangeInclusive::next_back);
+                    self.is_stopped.fetch_or(result.is_err(), Relaxed);
+                }
+                if self.is_stopped.load(Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            }));
+        }
+        let walked = accounts.par_for_each_after(base, &mut visitors.iter_mut().map(Box::as_mut).collect::<Vec<_>>());
+        drop(visitors);
+        walked.map_err(Failure::Accounts)?;
+        for (mut records, result) in states {
+            result?;
+            if !self.is_stopped.load(Relaxed) {
+                self.write_file(&mut records, RangeInclusive::next_back)?;
             }
         }
-    }
-
-    fn file(&mut self, slot: Slot) -> io::Result<()> {
-        let name = format!("accounts/{slot}.{}", self.files);
-        self.members.copied(&name, self.records.len() as u64, &*self.records)?;
-        self.files += 1;
-        self.records.clear();
         Ok(())
     }
+
+    /// Writes the records as the file of the slot that `take` picks, or to the overflow, and empties them.
+    fn write_file(&self, records: &mut Records, take: fn(&mut RangeInclusive<Slot>) -> Option<Slot>) -> io::Result<()> {
+        let size = (records.bytes.len() - BLOCK_BYTES) as u64;
+        if size == 0 {
+            return Ok(());
+        }
+        let slot =
+            Some(lock(&self.free_slots)).filter(|free| free.start() < free.end()).and_then(|mut free| take(&mut free));
+        if let Some(slot) = slot {
+            records.bytes[..BLOCK_BYTES].copy_from_slice(&file_header(&self.file_name(slot), size)?);
+            records.bytes.extend_from_slice(padding(size));
+            let packed = self.pack(&records.bytes)?;
+            lock(&self.archive).out.write_all(&packed)?;
+        } else {
+            let packed = self.pack(&records.bytes[BLOCK_BYTES..])?;
+            let mut archive = lock(&self.archive);
+            archive.overflow.write_all(&packed)?;
+            archive.overflow_bytes += size;
+        }
+        self.accounts.fetch_add(std::mem::take(&mut records.accounts), Relaxed);
+        records.bytes.truncate(BLOCK_BYTES);
+        Ok(())
+    }
+
+    /// Compresses bytes into a zstd frame. An lz4 archive is one frame, because agave reads only the first.
+    fn pack<'b>(&self, bytes: &'b [u8]) -> io::Result<Cow<'b, [u8]>> {
+        if self.compression == Compression::Lz4 {
+            return Ok(bytes.into());
+        }
+        let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
+        compressor.include_checksum(true)?;
+        compressor.compress(bytes).map(Cow::Owned)
+    }
+
+    fn file_name(&self, slot: Slot) -> String {
+        format!("accounts/{slot}.{}", self.snapshot_slot - slot)
+    }
 }
+
+impl Records {
+    fn new() -> Self {
+        Self { bytes: vec![0; BLOCK_BYTES], accounts: 0 }
+    }
+
+    fn add(&mut self, key: &Pubkey, account: &impl ReadableAccount) {
+        account_file::append(&mut self.bytes, key, account);
+        self.accounts += 1;
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("invariant: no panic while an archive is written")
+}
+
+/// Each thread holds one file of this size in memory.
+const FILE_BYTES: usize = 32 << 20;
+const THREADS_MAX: usize = 16;
+const PROGRESS_EVERY: Duration = Duration::from_millis(100);

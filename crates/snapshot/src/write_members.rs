@@ -1,7 +1,7 @@
 //! An archive's members, written one after the other to a stream that nobody can go back in: the size of each is known first.
 
 use {
-    std::io::{self, Read, Write},
+    std::io::{self, Write},
     tar::{EntryType, Header},
 };
 
@@ -27,41 +27,35 @@ impl<W: Write> Members<W> {
         let mut counted = Counted { out: &mut self.out, bytes: 0 };
         write(&mut counted)?;
         assert_eq!(counted.bytes, size, "{name} has changed while it was written");
-        self.pad(size)
-    }
-
-    /// `size` bytes of `content`.
-    pub(crate) fn copied(&mut self, name: &str, size: u64, content: impl Read) -> io::Result<()> {
-        self.head(name, EntryType::Regular, 0o644, size)?;
-        if io::copy(&mut content.take(size), &mut self.out)? != size {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        self.pad(size)
-    }
-
-    /// Two empty blocks are the end.
-    pub(crate) fn finish(mut self) -> io::Result<W> {
-        self.out.write_all(&[0; 2 * BLOCK_BYTES])?;
-        Ok(self.out)
+        self.out.write_all(padding(size))
     }
 
     fn head(&mut self, name: &str, kind: EntryType, mode: u32, size: u64) -> io::Result<()> {
-        let mut header = Header::new_gnu();
-        header.set_path(name)?;
-        header.set_entry_type(kind);
-        header.set_mode(mode);
-        header.set_size(size);
-        header.set_uid(0);
-        header.set_gid(0);
-        header.set_mtime(0);
-        header.set_cksum();
-        self.out.write_all(header.as_bytes())
+        self.out.write_all(&header(name, kind, mode, size)?)
     }
+}
 
-    fn pad(&mut self, size: u64) -> io::Result<()> {
-        let over = (size % BLOCK_BYTES as u64) as usize;
-        if over == 0 { Ok(()) } else { self.out.write_all(&[0; BLOCK_BYTES][over..]) }
-    }
+/// Returns the block that stands before a file of `size` bytes.
+pub(crate) fn file_header(name: &str, size: u64) -> io::Result<[u8; BLOCK_BYTES]> {
+    header(name, EntryType::Regular, 0o644, size)
+}
+
+/// Returns the zeros that follow a file of `size` bytes.
+pub(crate) fn padding(size: u64) -> &'static [u8] {
+    &[0; BLOCK_BYTES][..(size.next_multiple_of(BLOCK_BYTES as u64) - size) as usize]
+}
+
+fn header(name: &str, kind: EntryType, mode: u32, size: u64) -> io::Result<[u8; BLOCK_BYTES]> {
+    let mut header = Header::new_gnu();
+    header.set_path(name)?;
+    header.set_entry_type(kind);
+    header.set_mode(mode);
+    header.set_size(size);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header.set_cksum();
+    Ok(*header.as_bytes())
 }
 
 struct Counted<W> {
@@ -81,4 +75,4 @@ impl<W: Write> Write for Counted<W> {
     }
 }
 
-const BLOCK_BYTES: usize = 512;
+pub(crate) const BLOCK_BYTES: usize = 512;

@@ -222,7 +222,7 @@ fn the_root_moves_on_while_it_is_written() {
 fn whoever_asks_for_a_snapshot_may_think_again() {
     let folder = tempfile::tempdir().unwrap();
     let snapshot = Snapshot { root: RootView::of(&Chain::new().tip), base: None, compression: Compression::Zstd };
-    let stop = &mut |accounts| if accounts == 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+    let stop = &mut |accounts| if accounts >= 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
     assert!(matches!(write(folder.path(), snapshot, stop), Err(WriteError::Stopped)));
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }

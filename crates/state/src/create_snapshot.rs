@@ -226,8 +226,9 @@ fn archive(
     let root = RootView::of(bank);
     let of = root.accounts.len() as u64;
     let snapshot = Snapshot { root, base, compression: Compression::Zstd };
+    let mut reported = 0;
     write(folder, snapshot, &mut |accounts| {
-        if accounts.is_multiple_of(ACCOUNTS_PER_STEP) || accounts == of {
+        if std::mem::replace(&mut reported, accounts) < accounts {
             progress(Step::Written { accounts, of });
         }
         ControlFlow::Continue(())
@@ -237,7 +238,6 @@ fn archive(
 
 /// Limits the slots replayed on top of the last root, because the accounts that they write stay in memory.
 const REPLAYED_IN_MEMORY_MAX: u64 = 1_024;
-const ACCOUNTS_PER_STEP: u64 = 1 << 16;
 
 #[cfg(test)]
 mod tests;

@@ -4,15 +4,18 @@ use {
     crate::scratch::{scratch_accounts, scratch_failure},
     solana_hard_forks::HardForks,
     std::{
+        io::Read,
         path::Path,
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_accounts::Accounts,
+    tandem_accounts::{Accounts, Progress},
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
-    tandem_snapshot::{ArchiveName, SnapshotError, Source, find_newest_upto, load},
+    tandem_snapshot::{
+        ArchiveName, Loaded, SnapshotError, Source, find_newest_upto, load, load_increment, load_stream,
+    },
     tandem_types::{Pubkey, Slot},
 };
 
@@ -49,23 +52,56 @@ pub fn first_bank(
     let source = newest.map(|(full, incremental)| Source { full, incremental });
     let accounts = scratch_accounts(source.as_ref(), scratch)?;
     match source {
-        Some(source) => snapshot_bank(&source, genesis, accounts)
+        Some(source) => snapshot_bank(&source, genesis, accounts, &|_| {})
             .map_err(|error| scratch_failure(&error).unwrap_or_else(|| refused(&error))),
         None => Ok(First::alone(genesis_bank(genesis, accounts)?)),
     }
 }
 
-/// Every check is made on the way; an archive that fails one is named.
-pub fn snapshot_bank(source: &Source, genesis: &Genesis, accounts: Accounts) -> Result<First, SnapshotError> {
-    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    tracing::info!(
-        full = name(&source.full),
-        incremental = source.incremental.as_deref().map(name),
-        "loading a snapshot"
-    );
+/// Loads archives with every check, and saves their bank beside the accounts. `report` hears how far that is.
+pub fn snapshot_bank(
+    source: &Source,
+    genesis: &Genesis,
+    accounts: Accounts,
+    report: &dyn Fn(Progress),
+) -> Result<First, SnapshotError> {
+    let incremental = source.incremental.as_deref().map(file_name);
+    tracing::info!(full = file_name(&source.full), incremental, "loading a snapshot");
+    let full = ArchiveName::of(&source.full)?.slot;
+    load_and_save(full, report, |progress| load(source, &genesis.config, genesis.hash, accounts, progress))
+}
+
+/// Works like `snapshot_bank` for a full archive of `bytes` that is read from `content` while it is downloaded.
+pub fn streamed_bank(
+    (path, content, bytes): (&Path, Box<dyn Read>, u64),
+    genesis: &Genesis,
+    accounts: Accounts,
+) -> Result<First, SnapshotError> {
+    tracing::info!(full = file_name(path), "loading a snapshot while it is downloaded");
+    let full = ArchiveName::of(path)?.slot;
+    load_and_save(full, &|_| {}, |_| load_stream((path, content, bytes), &genesis.config, genesis.hash, accounts))
+}
+
+/// Works like `snapshot_bank` for an incremental archive on `base` alone, inside `Kept::apply_increment`.
+pub fn increment_bank(
+    (path, base): (&Path, Slot),
+    genesis: &Genesis,
+    accounts: Accounts,
+    report: &dyn Fn(Progress),
+) -> Result<First, SnapshotError> {
+    tracing::info!(incremental = file_name(path), "applying an incremental snapshot to the accounts that are here");
+    load_and_save(base, report, |progress| load_increment(path, &genesis.config, genesis.hash, accounts, progress))
+}
+
+fn load_and_save(
+    full: Slot,
+    report: &dyn Fn(Progress),
+    load: impl FnOnce(&mut (dyn FnMut(tandem_snapshot::Progress) + '_)) -> Result<Loaded, SnapshotError>,
+) -> Result<First, SnapshotError> {
     let started = Instant::now();
     let mut said = started;
-    let loaded = load(source, &genesis.config, genesis.hash, accounts, |progress| {
+    let loaded = load(&mut |progress| {
+        report(Progress { doing: "loading a snapshot", done: progress.bytes, of: progress.bytes_total, unit: "bytes" });
         if said.elapsed() >= PROGRESS_EVERY {
             said = Instant::now();
             tracing::info!("snapshot: {}", progress.told(started.elapsed()));
@@ -74,8 +110,11 @@ pub fn snapshot_bank(source: &Source, genesis: &Genesis, accounts: Accounts) -> 
     let (slot, accounts, seconds) = (loaded.bank.slot(), loaded.accounts, started.elapsed().as_secs_f64());
     tracing::info!(slot, hash = %loaded.bank.hash(), accounts, seconds, "the snapshot is loaded, and every check passed");
     loaded.bank.forks().save(&loaded.bank)?;
-    let full = ArchiveName::of(&source.full).ok().map(|name| name.slot);
-    Ok(First { bank: loaded.bank, full, deletions: loaded.deletions })
+    Ok(First { bank: loaded.bank, full: Some(full), deletions: loaded.deletions })
+}
+
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// The reason with the remedy.

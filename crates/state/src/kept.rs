@@ -8,6 +8,7 @@ use {
     },
     tandem_accounts::{
         Accounts, DiskStore, OverlayStore, OwnerFilter, Progress, READ_CACHE_BYTES_MIN, StoreError, StoreOptions,
+        WriteCache,
     },
     tandem_bank::{Bank, SavedBank},
     tandem_env::{
@@ -28,12 +29,22 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// `owners`: whose accounts are found without a walk through all; `None`: the same as the last time. What cannot be read ends the start: see the
-    /// remedy.
-    pub fn open(folder: &Path, owners: Option<OwnerFilter>, read_cache_bytes: u64) -> Result<Self, Failure> {
-        let options = store_options(owners, read_cache_bytes);
-        let opened =
-            Self::open_with(folder, options, |options, progress| DiskStore::open(folder, options, progress).map(Some));
+    /// Opens the accounts for a validator. `owners` are those whose accounts are indexed; `None` keeps those of the last
+    /// run. The log is spread over `folder` and `other_folders`. Accounts that cannot be read end the start.
+    pub fn open(
+        (folder, other_folders): (&Path, &[PathBuf]),
+        owners: Option<OwnerFilter>,
+        read_cache_bytes: u64,
+        report: &dyn Fn(Progress),
+    ) -> Result<Self, Failure> {
+        let options = StoreOptions { other_folders: other_folders.to_vec(), ..store_options(owners, read_cache_bytes) };
+        let opened = Self::open_with(folder, options, |options, log| {
+            let progress = &mut |progress| {
+                report(progress);
+                log(progress);
+            };
+            DiskStore::open(folder, options, progress).map(Some)
+        });
         Ok(opened?.expect("invariant: a store that is opened for writing is created if it is missing"))
     }
 
@@ -88,7 +99,7 @@ impl Kept {
         let root = self.root.expect("invariant: asked for where `root` says there is one");
         let accounts = match self.is_read_only {
             true => Accounts::over(Arc::new(OverlayStore::new(self.store))),
-            false => Accounts::over(Arc::new(self.store)),
+            false => Accounts::over(Arc::new(WriteCache::new(self.store))),
         };
         Bank::resume(&genesis.config, genesis.hash, root, accounts).map_err(|error| {
             Failure::caused(Status::Refused, &error)
@@ -103,12 +114,34 @@ impl Kept {
 
     /// Takes what `load` made of empty accounts in place of what is here. If it fails, or the process ends before, all is as it was.
     pub fn replace<T>(self, load: impl FnOnce(Accounts) -> Result<T, Failure>) -> Result<T, Failure> {
-        let failed = |error| Failure::caused(Status::Failed, &error);
-        let store = Arc::new(self.store.begin_beside(&self.options).map_err(failed)?);
-        let loaded = load(Accounts::over(store.clone()))?;
-        store.take_place().map_err(failed)?;
-        Ok(loaded)
+        commit_load(self.store.begin_beside(&self.options).map_err(|error| failed(&error))?, load)
     }
+
+    /// Works like `replace`, but `load` applies an incremental snapshot to the accounts that are here. Its base slot
+    /// must not be later than their root.
+    pub fn apply_increment<T>(
+        self,
+        base: Slot,
+        load: impl FnOnce(Accounts) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let root = self.root.filter(|root| base <= root.slot()).expect("invariant: the caller has compared the slots");
+        let (lattice, lamports) = root.lattice_and_lamports().map_err(|error| failed(&error))?;
+        let store = self.store.begin_increment(base, lattice, lamports).map_err(|error| failed(&error))?;
+        root.remove_from(&store).map_err(|error| failed(&error))?;
+        commit_load(store, load)
+    }
+}
+
+/// Lets `load` fill the store, and makes the result durable only if it succeeds.
+fn commit_load<T>(store: DiskStore, load: impl FnOnce(Accounts) -> Result<T, Failure>) -> Result<T, Failure> {
+    let store = Arc::new(WriteCache::new(store));
+    let loaded = load(Accounts::over(store.clone()))?;
+    store.flushed().and_then(DiskStore::take_place).map_err(|error| failed(&error))?;
+    Ok(loaded)
+}
+
+fn failed(error: &dyn std::error::Error) -> Failure {
+    Failure::caused(Status::Failed, error)
 }
 
 /// Stakes are asked for at each start, features at each epoch.

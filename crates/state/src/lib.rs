@@ -23,7 +23,7 @@ pub use {
     block::{Building, Dead, Finished, replay_block, signatures_of},
     check_accounts::{Checked, check_accounts},
     create_snapshot::{Made, Order, Step, create_snapshot},
-    first::{First, first_bank, genesis_bank, refused, snapshot_bank},
+    first::{First, first_bank, genesis_bank, increment_bank, refused, snapshot_bank, streamed_bank},
     kept::Kept,
     making::{EndError, Executed, Making, SignSet, UpdateError},
     marked::block_tree,

@@ -188,7 +188,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "DIR")]
     pub snapshots: Option<PathBuf>,
 
-    /// Folder of the rooted accounts [default: accounts, in the ledger folder]. Of several the first is used
+    /// Folder of the rooted accounts [default: accounts, in the ledger folder]. Several share the accounts evenly,
+    /// and the first also holds their index
     #[arg(long, value_name = "DIR", value_delimiter = ',')]
     pub accounts: Vec<PathBuf>,
 

@@ -39,6 +39,10 @@ pub struct SnapshotArgs {
     #[arg(long, value_enum, value_name = "ARCHIVE_TYPE", default_value = "zstd", alias = "snapshot-compression")]
     pub snapshot_archive_format: ArchiveFormat,
 
+    /// In a pair, leave snapshots to the standby: while one has caught up, the owner writes only every fourth full one
+    #[arg(long)]
+    pub snapshots_on_standby: bool,
+
     /// Added to the niceness of the thread that writes them, which is 10 here
     #[arg(long, value_name = "ADJUSTMENT", default_value_t = 0, allow_negative_numbers = true)]
     pub snapshot_packager_niceness_adjustment: i8,

@@ -7,6 +7,7 @@ mod etcd;
 mod features;
 mod files;
 mod machine;
+mod memory;
 mod promises;
 mod running;
 mod starting;
@@ -76,6 +77,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
         machine::look(&patient, node.is_some(), &mut findings);
     }
     disks::look(&patient, node.as_ref().map_or(&[], |node| &node.status.disks), &mut findings);
+    findings.extend(memory::look(&patient));
     let keys = files::look(&patient, &mut findings);
     etcd::look(&patient, &mut findings);
     let identity = chain::pair_identity(&patient, node.as_ref(), &keys, &mut findings);

@@ -14,7 +14,7 @@ use {
     arc_swap::ArcSwapOption,
     serde::Serialize,
     std::{path::Path, sync::Arc},
-    tandem_admin::{client::AdminClient, desk::Desk},
+    tandem_admin::{client::AdminClient, desk::Desk, startup::StartupReport},
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_genesis::Genesis,
@@ -42,7 +42,10 @@ enum Source {
 /// The running validator if there is one.
 fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
     let no_node = match AdminClient::connect(ledger) {
-        Ok(client) => return Ok(Source::Node(client)),
+        Ok(client) => match StartupReport::ask(ledger) {
+            None => return Ok(Source::Node(client)),
+            Some(report) => Failure::failed(format!("the validator is still starting: {report}")),
+        },
         Err(failure) => failure,
     };
     let Some(identity) = target.identity.as_deref().filter(|_| !target.etcd_endpoint.is_empty()) else {

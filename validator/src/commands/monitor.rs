@@ -17,12 +17,16 @@ use {
     },
     tandem_admin::{
         client::AdminClient,
+        startup::StartupReport,
         status::{NodeStatus, VoteFates},
     },
     tandem_env::{exit::Failure, out},
 };
 
 pub fn monitor(ledger: &Path, args: &MonitorArgs) -> Result<(), Failure> {
+    if !args.once {
+        follow_startup(ledger, args.format.json());
+    }
     let is_watched = io::stdout().is_terminal() && io::stdin().is_terminal();
     let is_screen = is_watched && !args.once && !args.lines && !args.format.json();
     // A validator of before the screen, as in the middle of an upgrade, is watched as it was.
@@ -39,6 +43,17 @@ pub fn monitor(ledger: &Path, args: &MonitorArgs) -> Result<(), Failure> {
         }
         if args.once || out::is_closed() {
             return Ok(());
+        }
+        thread::sleep(Duration::from_secs(1));
+    }
+}
+
+/// Prints a line a second while the validator starts. Beside JSON, these lines go to standard error.
+fn follow_startup(ledger: &Path, is_json: bool) {
+    while let Some(report) = StartupReport::ask(ledger).filter(|_| !out::is_closed()) {
+        match is_json {
+            true => eprintln!("STARTING | {report}"),
+            false => println!("STARTING | {report}"),
         }
         thread::sleep(Duration::from_secs(1));
     }

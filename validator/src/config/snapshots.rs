@@ -32,5 +32,6 @@ pub fn read(args: &SnapshotArgs) -> Result<Option<WriteSnapshots>, Failure> {
             ArchiveFormat::Lz4 => Compression::Lz4,
         },
         niceness: args.snapshot_packager_niceness_adjustment,
+        on_standby: args.snapshots_on_standby,
     }))
 }

@@ -2,10 +2,6 @@
 
 use {
     super::*,
-    std::{
-        io::{self, Read, Write},
-        net::TcpStream,
-    },
     tandem_lab::harness::status,
     tandem_types::{Hash, Keypair, Signer},
 };
@@ -133,61 +129,6 @@ fn from_a_running_node_that_is_all_there_is() {
         second.log()
     );
     assert!(second.log().contains("the snapshot is loaded"), "{}", second.log());
-    first.still_runs();
-}
-
-/// Forwards connections to `to`, and spreads the answer to a request for a full archive over `full_takes`.
-fn slow_line(listener: TcpListener, to: SocketAddr, full_bytes: u64, full_takes: Duration) {
-    let forward = move |mut client: TcpStream| -> io::Result<()> {
-        let (mut server, mut buffer) = (TcpStream::connect(to)?, [0; 4_096]);
-        let count = client.peek(&mut buffer)?;
-        let is_full = buffer[..count].starts_with(b"GET /snapshot-");
-        let (mut requests, mut to_server) = (client.try_clone()?, server.try_clone()?);
-        thread::spawn(move || io::copy(&mut requests, &mut to_server));
-        while let count @ 1.. = server.read(&mut buffer)? {
-            if is_full {
-                thread::sleep(full_takes.mul_f64(count as f64 / full_bytes as f64));
-            }
-            client.write_all(&buffer[..count])?;
-        }
-        Ok(())
-    };
-    thread::spawn(move || {
-        listener.incoming().flatten().for_each(|client| drop(thread::spawn(move || forward(client))))
-    });
-}
-
-#[test]
-fn a_download_that_takes_twice_as_long_as_an_increment_is_kept_ends_in_a_node_that_follows() {
-    let bench = bench();
-    let archives = |folder: &str, prefix: &str| -> Vec<fs::DirEntry> {
-        let files = fs::read_dir(bench.path(folder)).into_iter().flatten().flatten();
-        files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix)).collect()
-    };
-    let mut first = bench.start("--full-snapshot-interval-slots 8 --snapshot-interval-slots 4");
-    first.wait_until("it has a full snapshot", || !archives("ledger", "snapshot-").is_empty());
-    first.kill();
-    // From here on it writes no full snapshot, and keeps an incremental one for 16 slots of 400 ms.
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let ports = format!("--gossip-port {} --rpc-port {}", bench.port(31), bench.port(40));
-    let announced = format!("--public-rpc-address {}", listener.local_addr().unwrap());
-    let often = "--full-snapshot-interval-slots 100000 --snapshot-interval-slots 4";
-    let mut first = bench.start(&format!("{ports} {announced} {often} --maximum-incremental-snapshots-to-retain 4"));
-    first.wait_until("it has an incremental snapshot", || !archives("ledger", "incremental-").is_empty());
-    let full_bytes = archives("ledger", "snapshot-")[0].metadata().unwrap().len();
-    slow_line(listener, ([127, 0, 0, 1], bench.port(40)).into(), full_bytes, Duration::from_secs(13));
-
-    tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("other.json")).unwrap();
-    let known = tandem_identity::read_keypair_file(&bench.path("i.json")).unwrap().pubkey();
-    let range = format!("--dynamic-port-range {}-{}", bench.port(50), bench.port(80));
-    let entrypoint = format!("--entrypoint 127.0.0.1:{} --known-validator {known} --only-known-rpc", bench.port(31));
-    let line = format!("-l @second -i @other.json --no-voting {range} {entrypoint}");
-    let mut second = bench.spawn("second.log", bench.command(&line));
-    second.wait_until("it has the full snapshot", || !archives("second", "snapshot-").is_empty());
-    let confirmed = || status(&bench.path("second")).map_or(0, |status| status.confirmed);
-    second.wait_until("it follows the cluster", || confirmed() > bench.status().map_or(u64::MAX, |status| status.root));
-    assert_eq!(archives("second", "incremental-snapshot-").len(), 1, "{}", second.log());
-    assert!(second.log().contains("asking for the newest incremental snapshot"), "{}", second.log());
     first.still_runs();
 }
 

@@ -186,7 +186,7 @@ fn a_busy_tower_store() {
 fn a_busy_ledger_folder() {
     let bench = bench();
     let mut node = bench.start("");
-    node.wait_until("it runs", || bench.path("ledger/admin.rpc").exists());
+    node.wait_until("it runs", || bench.status().is_some());
     let ledger = refuses(&bench, "", FAILED, &[&name(&bench.path("ledger")), "another running validator", "--ledger"]);
     bench.make_genesis("second", "--tower-bft");
     let accounts = refuses(&bench, "-l @second --accounts @ledger/accounts", FAILED, &["in use by another process"]);

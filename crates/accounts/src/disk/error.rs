@@ -20,6 +20,11 @@ pub enum StoreError {
         path.display(), account.map_or_else(String::new, |account| format!(", in account {account}"))
     )]
     Damaged { path: PathBuf, at: u64, account: Option<Pubkey>, damage: Damage },
+    #[error(
+        "{} and {} are the same segment of the accounts; give only the --accounts folders of the last run",
+        first.display(), second.display()
+    )]
+    Twice { first: PathBuf, second: PathBuf },
     #[error("an account could not be read: {0}")]
     Unreadable(String),
     #[error("a note of {bytes} bytes is larger than a record can be")]
@@ -64,6 +69,7 @@ impl StoreError {
             Self::Io { source, .. } | Self::Disk(DiskError::Io { source, .. }) => is_disk_full(source),
             Self::Disk(DiskError::Locked { .. })
             | Self::Damaged { .. }
+            | Self::Twice { .. }
             | Self::Unreadable(_)
             | Self::ReadOnly { .. }
             | Self::TooLarge { .. } => false,

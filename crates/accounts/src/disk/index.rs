@@ -1,39 +1,61 @@
-//! Where the newest record of every key lies: 16 bytes an account, and the free places of the hash tables (24 to 40 bytes together).
+//! The accounts index, which says where in the log the newest record of each key lies.
 //!
-//! A key is not kept whole, only 42 bits of its hash. Whoever looks for a key gets the places that it may have, nearly always one, and compares
-//! the key that lies there.
+//! It has 1,024 shards. Each is a mapped file that never changes, and two tables in memory with the entries that were
+//! added or removed since. A merge writes a new file for one shard. The index keeps 42 bits of a key's hash and not the
+//! key, so a lookup returns candidates, nearly always one, and the caller compares the key in the record.
+
+mod shard_file;
+
+pub(super) use shard_file::{ShardFile, ShardId};
 
 use {
-    super::{Usage, record::Place},
+    super::{NO_PANIC, StoreError, record::Place},
+    ahash::RandomState,
     hashbrown::HashTable,
     siphasher::sip::SipHasher13,
     std::{
-        collections::BTreeMap,
+        collections::HashSet,
         hash::Hasher,
-        sync::{RwLock, RwLockReadGuard, RwLockWriteGuard},
+        sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard},
     },
     tandem_types::Pubkey,
 };
 
 pub(super) struct Index {
-    shards: Box<[RwLock<HashTable<Entry>>]>,
-    /// Secret, so that nobody can make accounts that share their places.
+    shards: Box<[RwLock<Shard>]>,
+    /// The seed is secret, so that nobody can make accounts whose hashes collide.
     seed: Seed,
 }
 
 pub(super) type Seed = [u64; 2];
 
-#[derive(Clone, Copy)]
-pub(super) struct Entry {
-    tag: u32,
-    place: Place,
+#[derive(Default)]
+struct Shard {
+    file: Option<Arc<ShardFile>>,
+    added: HashTable<Entry>,
+    /// These places are in the file, but their records were replaced or deleted.
+    removed: HashSet<Place, RandomState>,
 }
 
-/// A key as the index knows it.
+/// Holds a copy of a shard at one moment.
+#[derive(Default)]
+pub(super) struct ShardState {
+    pub(super) file: Option<Arc<ShardFile>>,
+    pub(super) added: Vec<Entry>,
+    pub(super) removed: Vec<Place>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Entry {
+    pub(super) tag: u32,
+    pub(super) place: Place,
+}
+
+/// Holds the 42 bits of a key's hash that the index uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hashed {
-    shard: usize,
-    tag: u32,
+    pub(super) shard: usize,
+    pub(super) tag: u32,
 }
 
 impl Index {
@@ -49,82 +71,149 @@ impl Index {
         let mut hasher = SipHasher13::new_with_keys(self.seed[0], self.seed[1]);
         hasher.write(key.as_ref());
         let hash = hasher.finish();
-        Hashed { shard: (hash >> TAG_BITS) as usize % SHARDS, tag: hash as u32 }
+        Hashed { shard: (hash >> u32::BITS) as usize % SHARDS, tag: hash as u32 }
     }
 
-    /// Where the key may lie.
-    pub(super) fn candidates(&self, key: Hashed) -> Candidates {
+    /// Returns the places where the key's record may lie.
+    pub(super) fn candidates(&self, key: Hashed) -> Result<Candidates, StoreError> {
         let shard = self.read(key.shard);
-        let mut places = shard.iter_hash(spread(key.tag)).filter(|entry| entry.tag == key.tag).map(|entry| entry.place);
-        Candidates { first: places.next(), others: places.collect() }
+        let mut found = Candidates::default();
+        let added = shard.added.iter_hash(spread(key.tag)).filter(|entry| entry.tag == key.tag);
+        added.for_each(|entry| found.push(entry.place));
+        if let Some(file) = &shard.file {
+            file.find(key.tag)?.filter(|place| !shard.removed.contains(place)).for_each(|place| found.push(place));
+        }
+        Ok(found)
     }
 
-    pub(super) fn holds(&self, key: Hashed, place: Place) -> bool {
-        self.read(key.shard).find(spread(key.tag), |entry| entry.tag == key.tag && entry.place == place).is_some()
+    /// Returns whether the record at `place` is the newest one of its key.
+    pub(super) fn holds(&self, key: Hashed, place: Place) -> Result<bool, StoreError> {
+        self.read(key.shard).holds(Entry { tag: key.tag, place })
     }
 
-    /// Puts `new` in the place of `old`; `then` runs before anybody else can see the one or the other.
+    /// Runs `then` if the record at `place` is the newest one of its key, and keeps that so until `then` returns.
+    pub(super) fn if_holds(&self, key: Hashed, place: Place, then: impl FnOnce()) -> Result<(), StoreError> {
+        let shard = self.read(key.shard);
+        if shard.holds(Entry { tag: key.tag, place })? {
+            then();
+        }
+        Ok(())
+    }
+
+    /// Replaces `old`, which the index must hold, by `new`. `then` runs before another thread can see the change.
     pub(super) fn replace(&self, key: Hashed, old: Option<Place>, new: Option<Place>, then: impl FnOnce()) {
         let mut shard = self.write(key.shard);
-        let found = old
-            .and_then(|old| shard.find_entry(spread(key.tag), |entry| entry.tag == key.tag && entry.place == old).ok());
-        match (found, new) {
-            (Some(mut found), Some(new)) => found.get_mut().place = new,
-            (Some(found), None) => {
-                found.remove();
-            }
-            (None, Some(place)) => {
-                shard.insert_unique(spread(key.tag), Entry { tag: key.tag, place }, |entry| spread(entry.tag));
-            }
-            (None, None) => {}
+        if let Some(place) = old {
+            shard.remove(Entry { tag: key.tag, place });
+        }
+        if let Some(place) = new {
+            shard.add(Entry { tag: key.tag, place });
         }
         then();
     }
 
-    /// Runs `then` unless the key has another place by now.
-    pub(super) fn if_holds(&self, key: Hashed, place: Place, then: impl FnOnce()) {
-        let shard = self.read(key.shard);
-        if shard.find(spread(key.tag), |entry| entry.tag == key.tag && entry.place == place).is_some() {
-            then();
-        }
+    /// Removes and adds many entries of one shard. The shard must hold those that are removed.
+    pub(super) fn replace_many(&self, shard: usize, old: &[Entry], new: &[Entry]) {
+        let mut shard = self.write(shard);
+        old.iter().for_each(|entry| shard.remove(*entry));
+        shard.added.reserve(new.len(), |entry| spread(entry.tag));
+        new.iter().for_each(|entry| shard.add(*entry));
     }
 
     pub(super) fn len(&self) -> usize {
-        (0..SHARDS).map(|shard| self.read(shard).len()).sum()
+        (0..SHARDS).map(|shard| self.shard_len(shard)).sum()
     }
 
-    /// Adds up what is needed of each segment.
-    pub(super) fn add_usage(&self, usage: &mut BTreeMap<u32, Usage>) {
-        for shard in 0..SHARDS {
-            for entry in self.read(shard).iter() {
-                usage.entry(entry.place.segment).or_default().live += entry.place.record_bytes();
-            }
-        }
+    pub(super) fn shard_len(&self, shard: usize) -> usize {
+        let shard = self.read(shard);
+        shard.file.as_ref().map_or(0, |file| file.len()) + shard.added.len() - shard.removed.len()
     }
 
-    /// One shard after the other; what is written meanwhile may be in or not.
-    pub(super) fn copy_shard(&self, shard: usize) -> Vec<Entry> {
-        self.read(shard).iter().copied().collect()
+    /// Returns how many entries of a shard were added or removed since its file was written.
+    pub(super) fn changes(&self, shard: usize) -> usize {
+        let shard = self.read(shard);
+        shard.added.len() + shard.removed.len()
     }
 
-    pub(super) fn fill_shard(&mut self, shard: usize, entries: &[Entry]) {
-        let table = self.shards[shard].get_mut().expect("invariant: no panic while a shard is held");
-        table.reserve(entries.len(), |entry| spread(entry.tag));
-        for entry in entries {
-            table.insert_unique(spread(entry.tag), *entry, |entry| spread(entry.tag));
-        }
+    pub(super) fn file(&self, shard: usize) -> Option<Arc<ShardFile>> {
+        self.read(shard).file.clone()
     }
 
-    fn read(&self, shard: usize) -> RwLockReadGuard<'_, HashTable<Entry>> {
-        self.shards[shard].read().expect("invariant: no panic while a shard is held")
+    pub(super) fn copy_shard(&self, shard: usize) -> ShardState {
+        let shard = self.read(shard);
+        let (added, removed) = (shard.added.iter().copied().collect(), shard.removed.iter().copied().collect());
+        ShardState { file: shard.file.clone(), added, removed }
     }
 
-    fn write(&self, shard: usize) -> RwLockWriteGuard<'_, HashTable<Entry>> {
-        self.shards[shard].write().expect("invariant: no panic while a shard is held")
+    pub(super) fn set_shard(&self, shard: usize, ShardState { file, added, removed }: ShardState) {
+        *self.write(shard) = Shard { file, added: HashTable::new(), removed: removed.into_iter().collect() };
+        self.replace_many(shard, &[], &added);
+    }
+
+    /// Moves a shard's changes into a new file, which `write` makes from the sorted entries. Reads and commits go on
+    /// meanwhile, but only one merge of a shard may run at a time. After an error the shard is unchanged.
+    pub(super) fn merge(
+        &self,
+        number: usize,
+        write: impl FnOnce(&[Entry]) -> Result<ShardFile, StoreError>,
+    ) -> Result<(), StoreError> {
+        let ShardState { file, mut added, removed } = self.copy_shard(number);
+        added.sort_unstable();
+        let removed: HashSet<Place, RandomState> = removed.into_iter().collect();
+        let mut entries = file.map_or(Ok(Vec::new()), |file| file.entries())?;
+        entries.retain(|entry| !removed.contains(&entry.place));
+        entries.extend(&added);
+        // The stable sort merges two sorted runs in one pass.
+        entries.sort();
+        let file = Arc::new(write(&entries)?);
+
+        // A place is never used twice, so the changes since the copy are the difference between the tables.
+        let mut shard = self.write(number);
+        shard.file = Some(file);
+        shard.removed.retain(|place| !removed.contains(place));
+        added.iter().for_each(|entry| shard.remove(*entry));
+        shard.added.shrink_to_fit(|entry| spread(entry.tag));
+        shard.removed.shrink_to_fit();
+        Ok(())
+    }
+
+    fn read(&self, shard: usize) -> RwLockReadGuard<'_, Shard> {
+        self.shards[shard].read().expect(NO_PANIC)
+    }
+
+    fn write(&self, shard: usize) -> RwLockWriteGuard<'_, Shard> {
+        self.shards[shard].write().expect(NO_PANIC)
     }
 }
 
-/// Nearly always one, which then needs no memory of its own.
+impl Shard {
+    fn holds(&self, entry: Entry) -> Result<bool, StoreError> {
+        if self.added.find(spread(entry.tag), |other| *other == entry).is_some() {
+            return Ok(true);
+        }
+        match self.file.as_ref().filter(|_| !self.removed.contains(&entry.place)) {
+            Some(file) => Ok(file.find(entry.tag)?.any(|place| place == entry.place)),
+            None => Ok(false),
+        }
+    }
+
+    fn add(&mut self, entry: Entry) {
+        self.added.insert_unique(spread(entry.tag), entry, |entry| spread(entry.tag));
+    }
+
+    /// Drops the entry from the added ones if it is among them, and otherwise hides it in the file.
+    fn remove(&mut self, entry: Entry) {
+        if let Ok(found) = self.added.find_entry(spread(entry.tag), |other| *other == entry) {
+            found.remove();
+        } else {
+            let is_new = self.removed.insert(entry.place);
+            assert!(is_new && self.file.is_some(), "only an entry that the index holds is removed");
+        }
+    }
+}
+
+/// Lists the places that a key may have. The first one needs no allocation.
+#[derive(Default)]
 pub(super) struct Candidates {
     first: Option<Place>,
     others: Vec<Place>,
@@ -134,25 +223,19 @@ impl Candidates {
     pub(super) fn iter(&self) -> impl Iterator<Item = Place> + '_ {
         self.first.into_iter().chain(self.others.iter().copied())
     }
-}
 
-impl Entry {
-    pub(super) fn from_raw(raw: [u32; 4]) -> Self {
-        let [tag, place @ ..] = raw;
-        Self { tag, place: Place::from_raw(place) }
-    }
-
-    pub(super) fn to_raw(self) -> [u32; 4] {
-        let [segment, at, data_bytes] = self.place.to_raw();
-        [self.tag, segment, at, data_bytes]
+    fn push(&mut self, place: Place) {
+        match self.first {
+            None => self.first = Some(place),
+            Some(_) => self.others.push(place),
+        }
     }
 }
 
-/// Hash tables look at the highest and the lowest bits.
+/// Spreads a tag over 64 bits, because hash tables use the highest and the lowest ones.
 fn spread(tag: u32) -> u64 {
     u64::from(tag).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-/// Readers and the writer rarely meet, and a table that grows holds up few.
+/// With this many shards, readers rarely meet the writer, and a merge at mainnet's size writes 10 MB.
 pub(super) const SHARDS: usize = 1_024;
-const TAG_BITS: u32 = 32;

@@ -3,50 +3,45 @@
 use {
     super::{
         Access, Damage, DiskStore, NO_PANIC, Progress, StoreError, StoreOptions, Usage, Writer,
-        image::{self, Image},
-        index::{Index, Seed},
+        checkpoint::{self, Checkpoint, SegmentState},
+        folders::Folders,
+        index::{Index, SHARDS, Seed},
         read_cache::ReadCache,
-        record::{HEAD_BYTES, Head},
+        record::HEAD_BYTES,
         recovery::NO_PREDECESSOR,
         segment::Segment,
     },
     crate::{FrozenAccounts, owners::Owners},
+    rayon::prelude::*,
     std::{
         collections::BTreeMap,
         ops::ControlFlow,
-        path::{Path, PathBuf},
+        path::Path,
         sync::{Arc, Mutex, OnceLock, RwLock},
     },
-    tandem_env::{CommitFile, FolderLock, LogId, random_seed},
+    tandem_env::{CommitFile, LogId, random_seed},
 };
 
-/// Holds the folder of an accounts store, its lock, and whether the store may write.
-struct Location {
-    folder: PathBuf,
-    lock: Option<FolderLock>,
-    access: Access,
-}
-
-impl Location {
-    fn locked(lock: FolderLock, access: Access) -> Self {
-        Self { folder: lock.folder().to_owned(), lock: Some(lock), access }
-    }
-}
-
 impl DiskStore {
-    /// Opens the store in `folder`, or creates one. It removes what a crash left uncommitted. If it finds damage, it
-    /// returns an error and leaves the store's files as they are.
+    /// Opens the store in `folder`, or creates one. It removes what a crash left uncommitted, and migrates an index of
+    /// the first format. If it finds damage, it returns an error and leaves the store's files as they are.
     pub fn open(folder: &Path, options: &StoreOptions, progress: &mut dyn FnMut(Progress)) -> Result<Self, StoreError> {
-        let lock = FolderLock::acquire(folder)?;
-        let Some(image) = read_checkpoint(folder, progress)? else {
-            Segment::list(folder)?.into_iter().try_for_each(|number| Segment::remove(folder, number))?;
-            let store = Self::create(Location::locked(lock, Access::ReadWrite), 0, options)?;
+        let folders = Folders::lock(folder, &options.other_folders)?;
+        let Some(checkpoint) = read_checkpoint(folder, progress)? else {
+            folders.remove_segments_unless(|_| false)?;
+            folders.write_list()?;
+            let store = Self::create(folders, 0, options)?;
             store.take_place()?;
             return Ok(store);
         };
-        let store = Self::from_image(lock, Access::ReadWrite, image, options, progress)?;
+        let is_first_format = checkpoint.is_first_format;
+        let store = Self::from_checkpoint(folders, checkpoint, options, progress)?;
         store.remove_uncommitted()?;
+        store.folders.write_list()?;
         store.create_commit_file()?;
+        if is_first_format {
+            store.migrate()?;
+        }
         Ok(store)
     }
 
@@ -56,15 +51,15 @@ impl DiskStore {
         options: &StoreOptions,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Option<Self>, StoreError> {
-        let lock = FolderLock::acquire_shared(folder)?;
-        let image = read_checkpoint(folder, progress)?;
-        image.map(|image| Self::from_image(lock, Access::ReadOnly, image, options, progress)).transpose()
+        let folders = Folders::lock_shared(folder)?;
+        let checkpoint = read_checkpoint(folder, progress)?;
+        checkpoint.map(|checkpoint| Self::from_checkpoint(folders, checkpoint, options, progress)).transpose()
     }
 
     /// Creates an empty store for a tool, on the disk of `folder`. Its files have no names, so their space is freed
     /// however the process ends.
     pub fn scratch(folder: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
-        Self::create(Location { folder: folder.to_owned(), lock: None, access: Access::Scratch }, 0, options)
+        Self::create(Folders::scratch(folder), 0, options)
     }
 
     /// Returns how many bytes lay behind the last complete batch when the store was opened.
@@ -72,77 +67,64 @@ impl DiskStore {
         self.uncommitted_bytes
     }
 
-    /// An empty store in the same folder. What was there stays on disk, and is what the next `open` finds, until `take_place`.
+    /// Returns an empty store in the same folders. Until `take_place`, the next `open` still finds the old one.
     pub fn begin_beside(self, options: &StoreOptions) -> Result<Self, StoreError> {
         self.ensure_writable()?;
         let first = self.writer().tail.number + 1;
-        let Self { folder, _lock: lock, access, .. } = self;
-        Self::create(Location { folder, lock, access }, first, options)
+        Self::create(self.folders, first, options)
     }
 
-    /// Makes this what the folder holds, durably and at one stroke; what was there before goes.
+    /// Makes this store the one that the folders hold, durably and in one step, and removes the files of the old one.
     pub fn take_place(&self) -> Result<(), StoreError> {
-        let first = self.segments.read().expect(NO_PANIC).keys().next().copied().unwrap_or_default();
-        self.ensure_writable()?;
-        self.write_image()?;
+        self.write_checkpoint()?;
         self.create_commit_file()?;
-        let before = Segment::list(&self.folder)?.into_iter().filter(|number| *number < first);
-        before.into_iter().try_for_each(|number| Segment::remove(&self.folder, number))
+        self.remove_unused_segments()
     }
 
-    /// Its first segment follows no other, so that a start without its image takes it for what a crash left.
-    fn create(location: Location, first: u32, options: &StoreOptions) -> Result<Self, StoreError> {
+    /// Creates a store whose first segment follows no other, so that a start removes it unless a checkpoint names it.
+    fn create(folders: Folders, first: u32, options: &StoreOptions) -> Result<Self, StoreError> {
         let seed = random_seed();
         let half = |at: usize| u64::from_le_bytes(*seed[at..].first_chunk().expect("invariant: a seed has 32 bytes"));
-        let tail = Arc::new(Segment::create(&location.folder, first, location.access)?);
-        let mut begin = Vec::new();
-        Head::begin(NO_PREDECESSOR).write(&[], &mut begin);
-        tail.write(&begin, 0)?;
-        let end = begin.len() as u64;
+        let tail = Arc::new(folders.create_segment(first)?.begin(NO_PREDECESSOR)?);
+        let end = HEAD_BYTES as u64;
         let segments = BTreeMap::from([(first, tail.clone())]);
         let writer = Writer { end, ..Writer::new(tail, BTreeMap::from([(first, Usage { live: 0, total: end })])) };
         let owners = Owners::of(options.owners.clone().unwrap_or_default());
-        Ok(Self::over(location, Index::new([half(0), half(8)]), owners, segments, writer, options))
+        Ok(Self::over(folders, Index::new([half(0), half(8)]), owners, segments, writer, options))
     }
 
     /// Builds the store in memory and verifies the end of its log. It writes nothing.
-    fn from_image(
-        lock: FolderLock,
-        access: Access,
-        image: Image,
+    fn from_checkpoint(
+        folders: Folders,
+        checkpoint: Checkpoint,
         options: &StoreOptions,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, StoreError> {
-        let folder = &lock.folder().to_owned();
-        let missing = |number| StoreError::damaged(&Segment::path(folder, number), 0, Damage::Missing);
-        let wanted = options.owners.clone().unwrap_or_else(|| image.owners_known.clone());
-        let owners = image.owners(&wanted);
-        let Image { index, segments: listed, from, to_at_least, .. } = image;
-        let committed = CommitFile::required_end(&folder.join(COMMIT_FILE), log_id(index.seed()))?;
+        let Checkpoint { index, owners, segments: listed, position, required_end, bytes, .. } = checkpoint;
+        let committed = CommitFile::required_end(&folders.main().join(COMMIT_FILE), log_id(index.seed()))?;
+        let usage: BTreeMap<u32, Usage> = listed.iter().map(|segment| (segment.number, segment.usage)).collect();
         let mut segments = BTreeMap::new();
-        for number in Segment::list(folder)? {
+        for (number, folder) in folders.list_segments()? {
             // An older segment that the checkpoint does not list was compacted, and only waits for its removal.
-            if number > from.segment || listed.iter().any(|(listed, _)| *listed == number) {
-                segments.insert(number, Arc::new(Segment::open(folder, number, access)?));
+            if number > position.segment || usage.contains_key(&number) {
+                segments.insert(number, Arc::new(Segment::open(folder, number, folders.access)?));
             }
         }
-        for (number, bytes) in &listed {
-            let segment: &Arc<Segment> = segments.get(number).ok_or_else(|| missing(*number))?;
+        for SegmentState { number, usage, newest_slot } in listed {
+            let segment: &Arc<Segment> = segments.get(&number).ok_or_else(|| folders.missing_segment(number))?;
             let found = segment.bytes()?;
-            if found < *bytes {
+            if found < usage.total {
                 return Err(segment.damaged(found, Damage::Short));
             }
+            segment.set_newest_slot(newest_slot);
         }
-        let tail = segments.get(&from.segment).cloned().ok_or_else(|| missing(from.segment))?;
-        let mut usage: BTreeMap<u32, Usage> =
-            listed.into_iter().map(|(number, total)| (number, Usage { live: 0, total })).collect();
-        index.add_usage(&mut usage);
-        let needs_owners = owners.is_none();
-        let owners = owners.unwrap_or_else(|| Owners::of(wanted));
-        let mut store =
-            Self::over(Location::locked(lock, access), index, owners, segments, Writer::new(tail, usage), options);
-        let remainder = store.replay_log(from, progress)?;
-        remainder.verify(to_at_least, committed)?;
+        let tail = segments.get(&position.segment).cloned().ok_or_else(|| folders.missing_segment(position.segment))?;
+        let other_owners = options.owners.clone().filter(|wanted| wanted != owners.known());
+        let needs_owners = other_owners.is_some();
+        let writer = Writer { checkpoint_bytes: bytes, ..Writer::new(tail, usage) };
+        let mut store = Self::over(folders, index, other_owners.map_or(owners, Owners::of), segments, writer, options);
+        let remainder = store.replay_log(position, progress)?;
+        remainder.verify(required_end, committed, &store.folders)?;
         store.uncommitted_bytes = remainder.bytes()?;
         for segment in &remainder.later {
             store.segments.get_mut().expect(NO_PANIC).remove(&segment.number);
@@ -153,31 +135,44 @@ impl DiskStore {
         Ok(store)
     }
 
-    /// Cuts the log behind its last complete batch, and removes the segments that are not part of it.
+    /// Moves an index of the first format from memory into files. The old checkpoint holds until the last step.
+    fn migrate(&self) -> Result<(), StoreError> {
+        tracing::info!(folder = %self.folders.main().display(), "converting the accounts index to mapped files");
+        (0..SHARDS)
+            .into_par_iter()
+            .filter(|shard| self.is_merge_due(*shard))
+            .try_for_each(|shard| self.merge(shard))?;
+        self.write_checkpoint()
+    }
+
+    /// Cuts the log behind its last complete batch, and removes the files that are not part of the store.
     fn remove_uncommitted(&self) -> Result<(), StoreError> {
         if self.uncommitted_bytes > 0 {
-            let (folder, bytes) = (self.folder.display(), self.uncommitted_bytes);
+            let (folder, bytes) = (self.folders.main().display(), self.uncommitted_bytes);
             tracing::info!(%folder, bytes, "removing accounts data that the last run did not commit");
         }
+        self.remove_unused_segments()?;
+        self.remove_unused_shard_files()?;
         let writer = self.writer();
-        let segments = self.segments.read().expect(NO_PANIC);
-        // Newest first, so that the first of the remaining files still shows where they came from after a crash.
-        let mut unused = Segment::list(&self.folder)?.into_iter().rev().filter(|number| !segments.contains_key(number));
-        unused.try_for_each(|number| Segment::remove(&self.folder, number))?;
         if writer.tail.bytes()? > writer.end { writer.tail.cut(writer.end) } else { Ok(()) }
+    }
+
+    fn remove_unused_segments(&self) -> Result<(), StoreError> {
+        let segments = self.segments.read().expect(NO_PANIC);
+        self.folders.remove_segments_unless(|number| segments.contains_key(&number))
     }
 
     fn create_commit_file(&self) -> Result<(), StoreError> {
         let end = self.sync_log()?;
         if self.commit_file.get().is_none() {
-            let file = CommitFile::create(&self.folder.join(COMMIT_FILE), log_id(self.index.seed()), end)?;
+            let file = CommitFile::create(&self.folders.main().join(COMMIT_FILE), log_id(self.index.seed()), end)?;
             self.commit_file.get_or_init(|| file);
         }
         Ok(())
     }
 
     fn over(
-        Location { folder, lock, access }: Location,
+        folders: Folders,
         index: Index,
         owners: Owners,
         segments: BTreeMap<u32, Arc<Segment>>,
@@ -185,9 +180,7 @@ impl DiskStore {
         options: &StoreOptions,
     ) -> Self {
         Self {
-            folder,
-            _lock: lock,
-            access,
+            folders,
             commit_file: OnceLock::new(),
             uncommitted_bytes: 0,
             index: Arc::new(index),
@@ -195,14 +188,19 @@ impl DiskStore {
             owners,
             cache: ReadCache::new(options.cache_bytes_max),
             segment_bytes_min: options.segment_bytes_min,
+            merge_changes_min: options.merge_changes_min,
+            load_threads: options.load_threads,
+            increment: None,
             writer: Mutex::new(writer),
+            maintenance: Mutex::new(()),
             broken: OnceLock::new(),
         }
     }
 
-    /// Other owners are asked for than before.
+    /// Rebuilds the index by owner from all accounts, because other owners are wanted than the checkpoint has.
     fn find_owners(&self, progress: &mut dyn FnMut(Progress)) -> Result<(), StoreError> {
-        tracing::info!(folder = %self.folder.display(), "looking at every account for its owner, because the index by owner was another one");
+        let folder = self.folders.main().display();
+        tracing::info!(%folder, "reading every account, because other owners are indexed than in the last run");
         let frozen = self.freeze();
         let (mut done, of) = (0, frozen.len() as u64);
         frozen.for_each_after(None, &mut |key, account, _| {
@@ -216,13 +214,13 @@ impl DiskStore {
 
 /// Returns `None` for a folder without accounts. A store writes its first checkpoint while its log is still empty, so a
 /// log with records and no checkpoint is damaged.
-fn read_checkpoint(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Option<Image>, StoreError> {
-    if let Some(image) = Image::read(folder, progress)? {
-        return Ok(Some(image));
+fn read_checkpoint(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Result<Option<Checkpoint>, StoreError> {
+    if let Some(checkpoint) = Checkpoint::read(folder, progress)? {
+        return Ok(Some(checkpoint));
     }
     for number in Segment::list(folder)? {
         if Segment::open(folder, number, Access::ReadOnly)?.bytes()? > HEAD_BYTES as u64 {
-            return Err(StoreError::damaged(&folder.join(image::NAME), 0, Damage::Missing));
+            return Err(StoreError::damaged(&folder.join(checkpoint::NAME), 0, Damage::Missing));
         }
     }
     Ok(None)
@@ -235,8 +233,17 @@ fn log_id([low, high]: Seed) -> LogId {
 
 impl Writer {
     fn new(tail: Arc<Segment>, usage: BTreeMap<u32, Usage>) -> Self {
-        let synced_before = tail.number;
-        Self { tail, end: 0, usage, retired: Vec::new(), since_image: 0, synced_before, walks: Vec::new() }
+        Self {
+            synced_before: tail.number,
+            tail,
+            end: 0,
+            usage,
+            retired: Vec::new(),
+            since_checkpoint: 0,
+            checkpoint_bytes: 0,
+            merged_bytes: 0,
+            walks: Vec::new(),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use {
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         cell::Cell,
+        cmp::Reverse,
         sync::atomic::{AtomicU64, Ordering::Relaxed},
     },
     tandem_types::{Pubkey, Slot},
@@ -99,6 +100,13 @@ impl ReadCache {
         self.accounts.remove(key);
     }
 
+    /// Returns the keys of the cached accounts, the largest account first.
+    pub fn keys_by_size(&self) -> Vec<Pubkey> {
+        let mut sizes: Vec<_> = self.accounts.iter().map(|(key, cached)| (cached.account.data().len(), key)).collect();
+        sizes.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+        sizes.into_iter().map(|(_, key)| key).collect()
+    }
+
     /// Returns the current size and the counters.
     pub fn stats(&self) -> ReadCacheStats {
         ReadCacheStats {
@@ -142,7 +150,7 @@ mod tests {
             let cache = ReadCache::new(default_read_cache_bytes(memory_gib << 30));
             let keys: Vec<Pubkey> = (0..180).map(|n| Pubkey::new_from_array([n; 32])).collect();
             for (key, account) in keys.iter().zip(sizes.iter().cycle()) {
-                cache.insert(*key, Cached { account: account.clone(), slot: 1, place: Place::new(0, 0, 0) });
+                cache.insert(*key, Cached { account: account.clone(), slot: 1, place: Place::new(0, 0) });
             }
             assert_eq!(keys.iter().filter_map(|key| cache.get(key)).count(), 180, "{memory_gib} GiB");
             assert_eq!(cache.stats().bytes_max, memory_gib << 26);

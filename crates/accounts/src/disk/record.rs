@@ -7,6 +7,7 @@
 
 use {
     super::Damage,
+    crate::AccountRef,
     solana_account::{AccountSharedData, ReadableAccount},
     std::sync::Arc,
     tandem_types::{Pubkey, Slot},
@@ -39,13 +40,12 @@ pub(super) struct Head {
     checksum: u32,
 }
 
-/// Where a record lies, and how long it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// Says where in the log a record begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Place {
     pub(super) segment: u32,
-    /// In units of 8 bytes.
-    at: u32,
-    data_bytes: u32,
+    /// The offset counts in units of 8 bytes.
+    offset: u32,
 }
 
 pub(super) const HEAD_BYTES: usize = 96;
@@ -55,31 +55,22 @@ const DATA_BYTES_BITS: u32 = 28;
 pub(super) const DATA_BYTES_MAX: u32 = (1 << DATA_BYTES_BITS) - 1;
 
 impl Place {
-    pub(super) fn new(segment: u32, at_bytes: u64, data_bytes: u32) -> Self {
-        let at = u32::try_from(at_bytes / ALIGNMENT)
+    pub(super) fn new(segment: u32, at_bytes: u64) -> Self {
+        let offset = u32::try_from(at_bytes / ALIGNMENT)
             .expect("invariant: a segment and the batch that goes beyond its end have less than 32 GiB");
-        Self { segment, at, data_bytes }
+        Self { segment, offset }
     }
 
-    pub(super) fn from_raw([segment, at, data_bytes]: [u32; 3]) -> Self {
-        Self { segment, at, data_bytes }
+    pub(super) fn from_raw([segment, offset]: [u32; 2]) -> Self {
+        Self { segment, offset }
     }
 
-    pub(super) fn to_raw(self) -> [u32; 3] {
-        [self.segment, self.at, self.data_bytes]
+    pub(super) fn to_raw(self) -> [u32; 2] {
+        [self.segment, self.offset]
     }
 
     pub(super) fn at_bytes(self) -> u64 {
-        u64::from(self.at) * ALIGNMENT
-    }
-
-    pub(super) fn record_bytes(self) -> u64 {
-        record_bytes(self.data_bytes)
-    }
-
-    /// Without the pad.
-    pub(super) fn read_bytes(self) -> usize {
-        HEAD_BYTES + self.data_bytes as usize
+        u64::from(self.offset) * ALIGNMENT
     }
 }
 
@@ -88,7 +79,7 @@ pub(super) fn record_bytes(data_bytes: u32) -> u64 {
 }
 
 impl Head {
-    pub(super) fn account(key: Pubkey, account: &AccountSharedData, slot: Slot) -> Self {
+    pub(super) fn account(key: Pubkey, account: &impl ReadableAccount, slot: Slot) -> Self {
         let kind = match (account.lamports(), account.executable()) {
             (0, _) => return Self { key, slot, ..Self::bare(Kind::Deletion) },
             (_, true) => Kind::Program,
@@ -125,6 +116,19 @@ impl Head {
     fn bare(kind: Kind) -> Self {
         let (key, owner) = (Pubkey::default(), Pubkey::default());
         Self { key, owner, lamports: 0, rent_epoch: 0, slot: 0, kind, data_bytes: 0, checksum: 0 }
+    }
+
+    pub(super) fn record_bytes(&self) -> u64 {
+        record_bytes(self.data_bytes)
+    }
+
+    pub(super) fn is_account(&self) -> bool {
+        matches!(self.kind, Kind::Account | Kind::Program)
+    }
+
+    pub(super) fn account_ref<'a>(&self, data: &'a [u8]) -> AccountRef<'a> {
+        let Self { owner, lamports, rent_epoch, .. } = *self;
+        AccountRef { owner, lamports, rent_epoch, executable: self.kind == Kind::Program, data }
     }
 
     pub(super) fn is_note(&self) -> bool {

@@ -6,6 +6,7 @@
 use {
     super::{
         Damage, DiskStore, NO_PANIC, Progress, StoreError, Writer, Written,
+        folders::Folders,
         record::{HEAD_BYTES, Head, Kind, Place},
         segment::{Segment, Walked},
     },
@@ -41,6 +42,9 @@ impl DiskStore {
                 break;
             }
             let begin = if is_first { from.at } else { 0 };
+            if !is_first {
+                segment.set_newest_slot(0);
+            }
             let end;
             (end, walked) = self.replay_segment(&mut writer, segment, begin..segment.bytes()?, &mut |at| {
                 let done = bytes_before + at - begin;
@@ -49,7 +53,7 @@ impl DiskStore {
             bytes_before += end - begin;
             replayed += 1;
             writer.usage.entry(segment.number).or_default().total = end;
-            writer.since_image += end - begin;
+            writer.since_checkpoint += end - begin;
             (writer.tail, writer.end) = (segment.clone(), end);
         }
         Ok(Remainder { tail: writer.tail.clone(), end: writer.end, walked, later: segments.split_off(replayed) })
@@ -74,9 +78,10 @@ impl DiskStore {
                 return Err(segment.damaged(place.at_bytes(), Damage::Uncommitted));
             }
             for (head, place) in batch.drain(..) {
-                self.take_up(writer, Written { head, place, account: None })?;
+                self.apply(writer, Written { head, place, account: None })?;
             }
-            committed = place.at_bytes() + place.record_bytes();
+            committed = place.at_bytes() + head.record_bytes();
+            segment.reaches(head.slot);
             reached(committed);
             Ok(())
         })?;
@@ -87,7 +92,12 @@ impl DiskStore {
 impl Remainder {
     /// Returns the damage if committed data is missing. The index checkpoint needs the log up to `checkpointed`, and
     /// `committed` is the position in the commit file, if the store has a valid one.
-    pub(super) fn verify(&self, checkpointed: LogEnd, committed: Option<LogEnd>) -> Result<(), StoreError> {
+    pub(super) fn verify(
+        &self,
+        checkpointed: LogEnd,
+        committed: Option<LogEnd>,
+        folders: &Folders,
+    ) -> Result<(), StoreError> {
         let required = committed.map_or(checkpointed, |committed| committed.max(checkpointed));
         let reached = LogEnd { segment: self.tail.number, at: self.end };
         if reached >= required && (committed.is_some() || self.is_interrupted_write()?) {
@@ -105,7 +115,7 @@ impl Remainder {
             None if reached < required && required.segment == reached.segment => {
                 self.tail.damaged(self.end, Damage::Short)
             }
-            None => StoreError::damaged(&self.tail.sibling_path(next), 0, Damage::Missing),
+            None => folders.missing_segment(next),
         })
     }
 
@@ -129,7 +139,7 @@ impl Remainder {
         if bytes - at < HEAD_BYTES as u64 {
             return Ok(true);
         }
-        let is_commit = self.tail.head(Place::new(self.tail.number, at, 0)).is_ok_and(|head| head.kind == Kind::Commit);
+        let is_commit = self.tail.head(Place::new(self.tail.number, at)).is_ok_and(|head| head.kind == Kind::Commit);
         // Some file systems extend a file before they write its data. A commit record is never all zeros.
         let ends_in_zeros = self.tail.bytes_of(bytes - HEAD_BYTES as u64..bytes)?.iter().all(|byte| *byte == 0);
         let is_unfinished = ends_in_zeros || (damage == Damage::Short && !is_commit);

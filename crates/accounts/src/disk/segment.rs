@@ -3,12 +3,14 @@
 use {
     super::{
         Access, Damage, StoreError,
+        folders::numbered_files,
         record::{HEAD_BYTES, Head, Place, record_bytes},
     },
+    rustix::fs::{Advice, fadvise},
     std::{
-        cell::RefCell,
         fs::{self, File, OpenOptions},
         io::{self, BufReader, Read},
+        num::NonZeroU64,
         ops::{ControlFlow, Range},
         os::unix::fs::FileExt,
         path::{Path, PathBuf},
@@ -22,7 +24,7 @@ pub(super) struct Segment {
     pub(super) number: u32,
     path: PathBuf,
     file: File,
-    /// No record in it is of a later slot. Not known of a file that an earlier process wrote, until a walk has gone through it.
+    /// No record in the file is of a later slot. The value is `Slot::MAX` while that slot is unknown.
     newest_slot: AtomicU64,
 }
 
@@ -43,9 +45,11 @@ impl Segment {
         folder.join(format!("{number:08}.{EXTENSION}"))
     }
 
-    /// Returns the path of another segment of the same store.
-    pub(super) fn sibling_path(&self, number: u32) -> PathBuf {
-        Self::path(self.path.parent().unwrap_or(Path::new("")), number)
+    /// Writes the first record of a new segment, which holds the length of the segment before it.
+    pub(super) fn begin(self, predecessor_bytes: u64) -> Result<Self, StoreError> {
+        let mut first = Vec::new();
+        Head::begin(predecessor_bytes).write(&[], &mut first);
+        self.write(&first, 0).map(|()| self)
     }
 
     fn open_with(folder: &Path, number: u32, options: &mut OpenOptions, newest: Slot) -> Result<Self, StoreError> {
@@ -56,16 +60,11 @@ impl Segment {
 
     /// The numbers of the segments in a folder, ascending.
     pub(super) fn list(folder: &Path) -> Result<Vec<u32>, StoreError> {
-        let reading = |source| StoreError::io("reading", folder)(source);
-        let mut numbers = Vec::new();
-        for entry in fs::read_dir(folder).map_err(reading)? {
-            let path = entry.map_err(reading)?.path();
-            if path.extension().is_some_and(|extension| extension == EXTENSION) {
-                numbers.extend(path.file_stem().and_then(|stem| stem.to_str()?.parse::<u32>().ok()));
-            }
-        }
-        numbers.sort_unstable();
-        Ok(numbers)
+        numbered_files(folder, EXTENSION)
+    }
+
+    pub(super) fn remove_file(&self) -> Result<(), StoreError> {
+        fs::remove_file(&self.path).map_err(StoreError::io("removing", &self.path))
     }
 
     pub(super) fn remove(folder: &Path, number: u32) -> Result<(), StoreError> {
@@ -91,6 +90,10 @@ impl Segment {
         self.file.set_len(bytes).map_err(StoreError::io("shortening", &self.path))
     }
 
+    pub(super) fn start_writeback(&self, range: Range<u64>) {
+        start_writeback(&self.file, range);
+    }
+
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.file.sync_data().map_err(StoreError::io("making durable", &self.path))
     }
@@ -104,8 +107,8 @@ impl Segment {
         self.newest_slot.fetch_max(slot, Relaxed);
     }
 
-    /// Somebody has read all of it, and nothing is added any more.
-    pub(super) fn is_closed_at(&self, newest: Slot) {
+    /// Records the newest slot that a checkpoint or a complete read has found.
+    pub(super) fn set_newest_slot(&self, newest: Slot) {
         self.newest_slot.store(newest, Relaxed);
     }
 
@@ -116,28 +119,47 @@ impl Segment {
         Head::parse(&bytes).map_err(|damage| self.damaged(place.at_bytes(), damage))
     }
 
-    /// A record that is whole, if `wanted` says so of its head.
+    /// Reads and verifies a record. Returns `None` if `wanted` rejects its header.
     pub(super) fn read(
         &self,
         place: Place,
         wanted: impl FnOnce(&Head) -> bool,
     ) -> Result<Option<(Head, Vec<u8>)>, StoreError> {
-        READ_BUFFER.with_borrow_mut(|buffer| {
-            buffer.resize(place.read_bytes(), 0);
-            self.file.read_exact_at(buffer, place.at_bytes()).map_err(StoreError::io("reading", &self.path))?;
-            let (head_bytes, data) = buffer.split_first_chunk().expect("invariant: a place has room for a head");
-            let head = Head::parse(head_bytes).map_err(|damage| self.damaged(place.at_bytes(), damage))?;
-            // The checksum comes first: a damaged key would otherwise look like another account's record.
-            head.check(head_bytes, data).map_err(|damage| self.damaged(place.at_bytes(), damage))?;
-            if !wanted(&head) {
-                return Ok(None);
+        let damaged = |damage| self.damaged(place.at_bytes(), damage);
+        // The index does not know a record's length, so the first read takes enough for most accounts.
+        let mut buffer = [0; FIRST_READ_BYTES];
+        let filled = self.read_up_to(&mut buffer, place.at_bytes())?;
+        let (head_bytes, rest) = buffer[..filled].split_first_chunk().ok_or_else(|| damaged(Damage::Short))?;
+        let head = Head::parse(head_bytes).map_err(damaged)?;
+        let data = match rest.get(..head.data_bytes as usize) {
+            Some(data) => data.to_vec(),
+            None => {
+                let mut data = vec![0; head.data_bytes as usize];
+                let (known, unknown) = data.split_at_mut(rest.len());
+                known.copy_from_slice(rest);
+                if self.read_up_to(unknown, place.at_bytes() + filled as u64)? < unknown.len() {
+                    return Err(damaged(Damage::Short));
+                }
+                data
             }
-            let data = data.to_vec();
-            if buffer.capacity() > READ_BUFFER_BYTES_KEPT {
-                *buffer = Vec::new();
+        };
+        // The checksum comes first: a damaged key would otherwise look like another account's record.
+        head.check(head_bytes, &data).map_err(damaged)?;
+        Ok(wanted(&head).then_some((head, data)))
+    }
+
+    /// Fills `buffer` as far as the file reaches, and returns how far that is.
+    fn read_up_to(&self, buffer: &mut [u8], at: u64) -> Result<usize, StoreError> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.file.read_at(&mut buffer[filled..], at + filled as u64) {
+                Ok(0) => break,
+                Ok(count) => filled += count,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(StoreError::io("reading", &self.path)(error)),
             }
-            Ok(Some((head, data)))
-        })
+        }
+        Ok(filled)
     }
 
     /// Gives each record from `from` on to `visit`, up to `until` or the first that is not whole; returns where that was.
@@ -181,7 +203,7 @@ impl Segment {
             if let Err(damage) = head.check(&head_bytes, data) {
                 return cut_off(damage);
             }
-            if visit(Place::new(self.number, at, head.data_bytes), &head, data)?.is_break() {
+            if visit(Place::new(self.number, at), &head, data)?.is_break() {
                 break;
             }
             at += bytes;
@@ -216,11 +238,12 @@ impl Read for ReadFrom<'_> {
     }
 }
 
-thread_local! {
-    /// The length of a record is known before it is read, its parts are not: they are taken apart here.
-    static READ_BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+/// Asks the kernel to start writing these bytes to the disk, so that a later sync has little left to wait for. The
+/// pages stay in the page cache, because this advice drops only clean ones.
+pub(super) fn start_writeback(file: &File, range: Range<u64>) {
+    let _only_a_hint = fadvise(file, range.start, NonZeroU64::new(range.end - range.start), Advice::DontNeed);
 }
 
 const EXTENSION: &str = "log";
 const WALK_BUFFER_BYTES: usize = 1 << 20;
-const READ_BUFFER_BYTES_KEPT: usize = 1 << 20;
+const FIRST_READ_BYTES: usize = 512;

@@ -1,21 +1,34 @@
-//! The store against a model: any order of writes, restarts, sweeps, and a process that ends in the middle of any write.
+//! The store against a model: any order of writes, restarts, compactions, and a process that ends in the middle of any write.
 
+mod bulk_load;
+mod crashes;
 mod damage;
+mod folders;
+mod full_size;
 mod owners;
 mod reads;
+mod write_cache;
 
 use {
     super::*,
-    crate::{MemoryStore, Note},
+    crate::{MemoryStore, Note, Version},
     rand::{Rng, SeedableRng, rngs::StdRng},
+    solana_account::ReadableAccount,
     std::{fs, ops::ControlFlow, path::Path},
     tandem_env::LogEnd,
     tempfile::TempDir,
 };
 
 fn options() -> StoreOptions {
-    // So small that every test has many segments, images and evictions.
-    StoreOptions { cache_bytes_max: 4 << 10, owners: Some(only_one()), segment_bytes_min: 8 << 10 }
+    // The sizes are so small that every test has many segments, merges, checkpoints and evictions.
+    StoreOptions {
+        cache_bytes_max: 4 << 10,
+        owners: Some(only_one()),
+        segment_bytes_min: 8 << 10,
+        merge_changes_min: 0,
+        load_threads: 32,
+        other_folders: Vec::new(),
+    }
 }
 
 fn only_one() -> OwnerFilter {
@@ -88,7 +101,7 @@ fn expected(model: &MemoryStore, notes: &[Note]) -> Content {
 }
 
 #[test]
-fn a_store_is_what_was_committed_through_restarts_and_sweeps() {
+fn a_store_is_what_was_committed_through_restarts_and_compactions() {
     for seed in 0..6 {
         let mut rng = StdRng::seed_from_u64(seed);
         let folder = TempDir::new().unwrap();
@@ -102,7 +115,7 @@ fn a_store_is_what_was_committed_through_restarts_and_sweeps() {
             last = notes;
             match rng.random_range(0..20) {
                 0 => store.tend().unwrap(),
-                1 => store.write_image().unwrap(),
+                1 => store.write_checkpoint().unwrap(),
                 2 => {
                     drop(store);
                     store = open(folder.path());
@@ -112,7 +125,7 @@ fn a_store_is_what_was_committed_through_restarts_and_sweeps() {
             }
         }
         store.tend().unwrap();
-        store.write_image().unwrap();
+        store.write_checkpoint().unwrap();
         assert_eq!(content(&store), expected(&model, &last));
         let usage = store.writer().usage.clone();
         drop(store);
@@ -139,7 +152,7 @@ fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
             model.commit(&batch).unwrap();
             if rng.random_ratio(1, 20) {
                 store.tend().unwrap();
-                store.write_image().unwrap();
+                store.write_checkpoint().unwrap();
                 synced = store.writer().log_end();
             }
             history.push((store.writer().log_end(), expected(&model, &notes)));
@@ -156,7 +169,7 @@ fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
             }
             CommitFile::simulate_reboot(&copy.path().join(open::COMMIT_FILE)).unwrap();
             let Ok(segment) = Segment::open(copy.path(), cut.segment, Access::ReadWrite) else {
-                assert!(cut < synced, "only what an image no longer needs is swept away");
+                assert!(cut < synced, "only a segment that no checkpoint needs is removed");
                 continue;
             };
             let is_shorter = segment.bytes().unwrap() > cut.at;
@@ -220,7 +233,7 @@ fn a_walk_sees_one_moment_while_the_root_moves_on() {
                 let (accounts, notes) = random_batch(&mut rng, slot);
                 store.commit(&Batch { slot, accounts: &accounts, notes: &notes }).unwrap();
                 store.tend().unwrap();
-                store.write_image().unwrap();
+                store.write_checkpoint().unwrap();
                 ControlFlow::Continue(())
             });
             visited.unwrap();
@@ -254,7 +267,7 @@ fn a_walk_that_waits_remembers_each_account_once() {
     assert_eq!(seen, 7, "it was told to stop");
 }
 
-/// As in a node: roots are written on one thread, and another one sweeps and writes images.
+/// As in a node: roots are written on one thread, and another one compacts and writes checkpoints.
 #[test]
 fn what_is_tended_meanwhile_is_the_same_after_a_restart() {
     for seed in 0..2 {
@@ -267,7 +280,7 @@ fn what_is_tended_meanwhile_is_the_same_after_a_restart() {
             scope.spawn(|| {
                 while !is_done.load(std::sync::atomic::Ordering::Relaxed) {
                     store.tend().unwrap();
-                    store.write_image().unwrap();
+                    store.write_checkpoint().unwrap();
                 }
             });
             for slot in 1..800 {
@@ -357,7 +370,7 @@ fn a_folder_of_something_else_is_refused_and_an_unfinished_one_begun_again() {
     assert!(error.contains("no index of this version"), "{error}");
 
     fs::remove_file(folder.path().join("index")).unwrap();
-    fs::write(folder.path().join("00000003.log"), b"cut off before its first image").unwrap();
+    fs::write(folder.path().join("00000003.log"), b"cut off before its first checkpoint").unwrap();
     let store = open(folder.path());
     assert!(store.is_empty());
     let locked = DiskStore::open(folder.path(), &options(), &mut |_| {}).err().unwrap().to_string();

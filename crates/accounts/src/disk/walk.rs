@@ -1,19 +1,22 @@
-//! All accounts as they are at one moment, while the root moves on: the log is read from its beginning, and a record counts if the index named it at
-//! that moment. What is replaced meanwhile is remembered until the walk has passed it: nothing waits for the walk, no key set is copied, and the
-//! memory it takes is 12 bytes for each record that was replaced in front of it.
+//! Reads all accounts as they were at one moment, while later roots are committed.
+//!
+//! The log is read segment by segment, and a record counts if the index named it at that moment. The place of a record
+//! that is replaced meanwhile is remembered until the walk has passed it. Nothing waits for a walk.
 
 use {
     super::{
         DiskStore, NO_PANIC, StoreError,
         index::Index,
-        record::{Kind, Place},
+        record::{Head, Place},
         segment::Segment,
     },
-    crate::rooted::{FrozenAccounts, Visit},
+    crate::rooted::{FrozenAccounts, Visit, VisitRef},
     std::{
         collections::{BTreeMap, HashSet},
         ops::ControlFlow,
+        panic::resume_unwind,
         sync::{Arc, Mutex, MutexGuard},
+        thread,
     },
     tandem_types::{Pubkey, Slot},
 };
@@ -35,16 +38,16 @@ pub(super) struct Replaced {
 
 #[derive(Default)]
 struct Ahead {
-    /// The walk has passed the segments before this one.
-    from: u32,
+    /// The walk has finished these segments.
+    passed: HashSet<u32>,
     places: BTreeMap<u32, HashSet<Place>>,
 }
 
 impl Replaced {
-    /// Before the index changes: whoever finds the place gone from there finds it here.
+    /// Remembers a place before the index drops it, so that a walk always finds it in one of the two.
     pub(super) fn keep(&self, place: Place) {
         let mut ahead = self.ahead();
-        if place.segment >= ahead.from && (place.segment, place.at_bytes()) < self.end {
+        if !ahead.passed.contains(&place.segment) && (place.segment, place.at_bytes()) < self.end {
             ahead.places.entry(place.segment).or_default().insert(place);
         }
     }
@@ -55,7 +58,7 @@ impl Replaced {
 
     fn passed(&self, segment: u32) {
         let mut ahead = self.ahead();
-        ahead.from = segment + 1;
+        ahead.passed.insert(segment);
         ahead.places.remove(&segment);
     }
 
@@ -80,15 +83,23 @@ impl DiskStore {
 }
 
 impl Frozen {
-    /// Breaks when `visit` does.
-    fn walk(&self, segment: &Segment, until: u64, visit: &mut Visit<'_>) -> Result<ControlFlow<()>, StoreError> {
+    /// Visits the accounts of one segment that were written after the slot `after`. Breaks when `visit` does.
+    fn walk(
+        &self,
+        (segment, until): &(Arc<Segment>, u64),
+        after: Option<Slot>,
+        mut visit: impl FnMut(&Head, &[u8]) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, StoreError> {
+        if Some(segment.newest_slot()) <= after {
+            self.replaced.passed(segment.number);
+            return Ok(ControlFlow::Continue(()));
+        }
         let (mut newest, mut flow) = (0, ControlFlow::Continue(()));
-        let walked = segment.walk_until_break(0, until, |place, head, data| {
+        let walked = segment.walk_until_break(0, *until, |place, head, data| {
             newest = newest.max(head.slot);
-            let is_account = matches!(head.kind, Kind::Account | Kind::Program);
-            let is_there = || self.index.holds(self.index.hashed(&head.key), place) || self.replaced.contains(place);
-            if is_account && is_there() {
-                flow = visit(&head.key, &head.into_account(data.to_vec()), head.slot);
+            let is_wanted = head.is_account() && Some(head.slot) > after;
+            if is_wanted && (self.index.holds(self.index.hashed(&head.key), place)? || self.replaced.contains(place)) {
+                flow = visit(head, data);
             }
             Ok(flow)
         })?;
@@ -99,17 +110,20 @@ impl Frozen {
                 None => error,
             });
         }
-        if flow.is_continue() && segment.number < self.replaced.end.0 {
-            segment.is_closed_at(newest);
+        if flow.is_continue() {
+            self.replaced.passed(segment.number);
+            if segment.number < self.replaced.end.0 {
+                segment.set_newest_slot(newest);
+            }
         }
         Ok(flow)
     }
 
     /// Whose record is damaged, if that can still be read and the index agrees.
     fn account_at(&self, segment: &Segment, at: u64) -> Option<Pubkey> {
-        let head = segment.head(Place::new(segment.number, at, 0)).ok()?;
-        let place = Place::new(segment.number, at, head.data_bytes);
-        self.index.holds(self.index.hashed(&head.key), place).then_some(head.key)
+        let place = Place::new(segment.number, at);
+        let head = segment.head(place).ok()?;
+        self.index.holds(self.index.hashed(&head.key), place).ok()?.then_some(head.key)
     }
 }
 
@@ -122,18 +136,32 @@ impl Frozen {
 
 impl FrozenAccounts for Frozen {
     fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
-        for (segment, until) in &self.segments {
-            let is_wanted = slot.is_none_or(|slot| segment.newest_slot() > slot);
-            let mut newer = |key: &_, account: &_, written| match slot {
-                Some(slot) if written <= slot => ControlFlow::Continue(()),
-                Some(_) | None => visit(key, account, written),
-            };
-            if is_wanted && self.walk(segment, *until, &mut newer)?.is_break() {
+        for segment in &self.segments {
+            let visit = |head: &Head, data: &[u8]| visit(&head.key, &head.into_account(data.to_vec()), head.slot);
+            if self.walk(segment, slot, visit)?.is_break() {
                 break;
             }
-            self.replaced.passed(segment.number);
         }
         Ok(())
+    }
+
+    fn par_for_each_after(&self, slot: Option<Slot>, visitors: &mut [&mut VisitRef<'_>]) -> Result<(), StoreError> {
+        let queue = Mutex::new(self.segments.iter());
+        let next = || queue.lock().expect(NO_PANIC).next();
+        let work = |visit: &mut VisitRef<'_>| {
+            while let Some(segment) = next() {
+                let flow = self.walk(segment, slot, |head, data| visit(&head.key, &head.account_ref(data)));
+                if !matches!(flow, Ok(ControlFlow::Continue(()))) {
+                    *queue.lock().expect(NO_PANIC) = [].iter();
+                    return flow.map(drop);
+                }
+            }
+            Ok(())
+        };
+        thread::scope(|scope| {
+            let threads: Vec<_> = visitors.iter_mut().map(|visit| scope.spawn(|| work(visit))).collect();
+            threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })
     }
 
     fn len(&self) -> usize {

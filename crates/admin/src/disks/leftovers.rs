@@ -25,10 +25,11 @@ impl Folders {
     pub fn agave_leftovers(&self) -> Vec<Leftover> {
         let in_ledger = ["rocksdb", "rocksdb_fifo", "banking_trace", "accounts_hash_cache", "accounts_index"];
         let bank_snapshots = ["snapshots", "snapshot"].map(|name| self.snapshots.join(name));
+        let accounts = [&self.accounts].into_iter().chain(&self.other_accounts);
         let candidates = in_ledger
             .map(|name| self.ledger.join(name))
             .into_iter()
-            .chain(["run", "snapshot"].map(|name| self.accounts.join(name)))
+            .chain(accounts.flat_map(|folder| ["run", "snapshot"].map(|name| folder.join(name))))
             .chain(bank_snapshots.into_iter().filter(|folder| has_slot_folder(folder)));
         let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let used: Vec<PathBuf> = self.named().into_iter().map(|(_, path)| real(path)).collect();
@@ -80,6 +81,7 @@ mod tests {
         let folders = Folders {
             ledger: home.path().into(),
             accounts: path("accounts"),
+            other_accounts: Vec::new(),
             snapshots: home.path().into(),
             vote_history: None,
             log: Some(path("banking_trace/validator.log")),

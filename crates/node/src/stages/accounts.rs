@@ -1,7 +1,7 @@
 //! Keeps the store of rooted accounts small and durable, beside everything else.
 
 use {
-    crate::stage::{Progress, Stage},
+    crate::stage::{ExitLatch, Progress, Stage},
     std::{sync::Arc, time::Duration},
     tandem_bank::Forks,
     tandem_env::exit::{Failure, Status},
@@ -10,18 +10,24 @@ use {
 
 pub struct AccountsStage {
     forks: Arc<Forks>,
+    exit: ExitLatch,
+    is_warm: bool,
     next: Tick,
 }
 
 impl AccountsStage {
-    /// Begins with a look at once.
-    pub fn new(forks: Arc<Forks>) -> Self {
-        Self { forks, next: Tick::default() }
+    /// Creates the stage. Its first step warms the read cache and verifies the index, while replay already runs.
+    pub fn new(forks: Arc<Forks>, exit: ExitLatch) -> Self {
+        Self { forks, exit, is_warm: false, next: Tick::default() }
     }
 }
 
 impl Stage for AccountsStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+        if !std::mem::replace(&mut self.is_warm, true) {
+            let warmed = self.forks.accounts().rooted().warm_up(&|| self.exit.stopping());
+            warmed.map_err(|error| Failure::caused(Status::Failed, &error))?;
+        }
         if now < self.next {
             return Ok(Progress::Idle(Some(self.next)));
         }
@@ -38,7 +44,7 @@ impl Stage for AccountsStage {
     }
 
     fn stop(&mut self) {
-        if let Err(error) = self.forks.accounts().rooted().sync() {
+        if let Err(error) = self.forks.accounts().rooted().close() {
             tracing::warn!("the newest roots may not survive a power cut: {error}");
         }
     }

@@ -40,6 +40,8 @@ pub struct SnapshotStage {
     vouched: Option<Vouched>,
     told: Option<(Pubkey, Vouched)>,
     is_ready: bool,
+    /// Says whether this machine is the owner, and a standby could write the snapshots.
+    pub has_ready_standby: Box<dyn Fn() -> bool + Send>,
 }
 
 /// The archives that this node has made or started from, and so can vouch for: the newest full one, and the newest on top of it. What else lies in
@@ -84,7 +86,8 @@ impl SnapshotStage {
         began_with: Option<Vouched>,
     ) -> Self {
         let (vouched, told, is_ready) = (began_with, None, false);
-        Self { shared, out, inbox, exit, forks, folder, how, vouched, told, is_ready }
+        let has_ready_standby = Box::new(|| false);
+        Self { shared, out, inbox, exit, forks, folder, how, vouched, told, is_ready, has_ready_standby }
     }
 
     /// On the thread of the stage.
@@ -118,6 +121,10 @@ impl SnapshotStage {
 
     fn take(&mut self, SnapshotOrder { root, due }: SnapshotOrder) -> Result<(), Failure> {
         let slot = root.bank.slot();
+        if self.is_left_to_standby(slot, due) {
+            self.shared.views.counters.add("snapshots_left_to_standby", 1);
+            return Ok(());
+        }
         let base = match due {
             Due::Full => None,
             Due::Incremental => match self.base(slot)? {
@@ -142,6 +149,14 @@ impl SnapshotStage {
             }
             Err(error @ WriteError::Accounts(_)) => Err(Failure::caused(Status::Failed, &error)),
         }
+    }
+
+    /// The owner still writes a full snapshot now and then, so that it has a base for incremental ones at once when
+    /// its standby is gone.
+    fn is_left_to_standby(&self, slot: u64, due: Due) -> bool {
+        let age_max = self.how.intervals.full.get().saturating_mul(OWNER_WRITES_EVERY);
+        let needs_full = self.vouched.is_none_or(|vouched| slot.saturating_sub(vouched.full.slot) >= age_max);
+        self.how.on_standby && !(due == Due::Full && needs_full) && (self.has_ready_standby)()
     }
 
     /// What an increment up to `slot` stands on.
@@ -212,5 +227,7 @@ impl Stage for SnapshotStage {
     }
 }
 
+/// With --snapshots-on-standby, the owner writes one of so many full snapshots.
+const OWNER_WRITES_EVERY: u64 = 4;
 const NOTE: &str = "archives";
 const TELL_EVERY: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use {
     crate::config::Config,
     std::{path::PathBuf, time::Duration},
     tandem_bank::Bank,
-    tandem_bootstrap::{Here, Network, Server, Survey, fetch, survey},
+    tandem_bootstrap::{Fetch, Here, Network, Observer, Server, Survey, Wanted, fetch, survey},
     tandem_chain::{DiskError, DiskWriter},
     tandem_env::{
         disk_remedy,
@@ -50,7 +50,7 @@ pub fn open_history(config: &Config, root: &Bank) -> Result<Option<DiskWriter>, 
 pub fn fetch_missing(
     config: &Config,
     ledger: &LedgerReader,
-    kept: Option<(Slot, Duration)>,
+    (wanted, kept, observer): (Wanted, Option<(Slot, Duration)>, &dyn Observer),
     store: &Store,
     runtime: &Runtime,
 ) -> Result<Vec<PathBuf>, Failure> {
@@ -60,10 +60,18 @@ pub fn fetch_missing(
         snapshots: config.snapshots.as_deref(),
         kept,
         genesis_hash: config.expected_genesis_hash,
+        wanted,
+        observer,
     };
     let here_now = Genesis::load(&config.ledger).ok().map(|genesis| genesis.hash);
     let pair = pair::others(config, store, config.expected_genesis_hash.or(here_now));
-    fetch(&here, &config.fetch, &bootstrap_network(config, pair), runtime)
+    let local_age_max = if wanted == Wanted::Increment { catch_up_slots(config) } else { config.fetch.local_age_max };
+    fetch(&here, &Fetch { local_age_max, ..config.fetch.clone() }, &bootstrap_network(config, pair), runtime)
+}
+
+/// Returns how far a node may be behind after a load before another increment is faster than repair and replay.
+pub fn catch_up_slots(config: &Config) -> u64 {
+    config.fetch.local_age_max.min(200)
 }
 
 /// Asks gossip what the cluster's nodes offer, for `patience` at most. Writes nothing to disk.
@@ -84,18 +92,6 @@ fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
         allow_private_addresses: config.network.allow_private_addresses,
         shred_version: config.expected_shred_version,
     }
-}
-
-/// Of an archive that came in several pieces and cannot be loaded: they may be pieces of different ones, because not every node writes the same bytes
-/// for the same state. So it is fetched anew. False: there is no better one.
-pub fn fetch_again(in_pieces: &[PathBuf], fetch: impl FnOnce() -> Result<Vec<PathBuf>, Failure>) -> bool {
-    if in_pieces.is_empty() {
-        return false;
-    }
-    tracing::warn!("the snapshot came in several pieces and cannot be loaded: it is fetched once more");
-    let removed = in_pieces.iter().try_for_each(std::fs::remove_file);
-    let fetched = removed.map_err(Failure::failed).and_then(|()| fetch());
-    fetched.inspect_err(|failure| tracing::warn!("there is no other: {failure}")).is_ok()
 }
 
 pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, Failure> {

@@ -14,27 +14,33 @@ use {
         convert::Infallible,
         net::IpAddr,
         pin::Pin,
-        sync::Arc,
+        sync::{Arc, OnceLock},
         task::{Context, Poll},
         time::Duration,
     },
-    tandem_admin::pair::PairView,
+    tandem_admin::{pair::PairView, startup::Startup},
     tandem_env::exit::Failure,
     tokio::{net::TcpListener, runtime::Runtime, sync::Semaphore, task::spawn_blocking, time::timeout},
 };
 
-pub fn serve(config: &Config, pair: Arc<PairView>, runtime: &Runtime) -> Result<(), Failure> {
+/// Holds what the page shows: the progress of the start, and the pair once the node runs.
+pub struct Content {
+    pub startup: Startup,
+    pub pair: OnceLock<Arc<PairView>>,
+}
+
+pub fn serve(config: &Config, content: Arc<Content>, runtime: &Runtime) -> Result<(), Failure> {
     let Some(address) = config.network.dashboard else { return Ok(()) };
     let listener = runtime.block_on(TcpListener::bind(address)).map_err(|error| {
         Failure::failed(format!("listening on {address} for the dashboard: {error}"))
             .remedy("choose another --dashboard-port")
     })?;
     tracing::info!("the pair in a browser: http://{address}/");
-    runtime.spawn(accept(listener, pair, address.ip()));
+    runtime.spawn(accept(listener, content, address.ip()));
     Ok(())
 }
 
-async fn accept(listener: TcpListener, pair: Arc<PairView>, bound: IpAddr) {
+async fn accept(listener: TcpListener, content: Arc<Content>, bound: IpAddr) {
     let places = Arc::new(Semaphore::new(VIEWERS_MAX));
     loop {
         let Ok(place) = places.clone().acquire_owned().await else { return };
@@ -42,10 +48,10 @@ async fn accept(listener: TcpListener, pair: Arc<PairView>, bound: IpAddr) {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let pair = pair.clone();
+        let content = content.clone();
         let service = service_fn(move |request: Request<_>| {
-            let pair = pair.clone();
-            async move { Ok::<_, Infallible>(answer(&request, pair, bound).await) }
+            let content = content.clone();
+            async move { Ok::<_, Infallible>(answer(&request, &content, bound).await) }
         });
         tokio::spawn(async move {
             let mut server = http1::Builder::new();
@@ -57,16 +63,17 @@ async fn accept(listener: TcpListener, pair: Arc<PairView>, bound: IpAddr) {
     }
 }
 
-async fn answer<B>(request: &Request<B>, pair: Arc<PairView>, bound: IpAddr) -> Response<Text> {
+async fn answer<B>(request: &Request<B>, content: &Content, bound: IpAddr) -> Response<Text> {
     if ![Method::GET, Method::HEAD].contains(request.method()) {
         return text(StatusCode::METHOD_NOT_ALLOWED, "text/plain", "this page shows, and takes no orders\n");
     }
     if !is_asked_here(request.headers(), bound) {
         return text(StatusCode::MISDIRECTED_REQUEST, "text/plain", "ask by address, or as localhost\n");
     }
-    match request.uri().path() {
-        "/" => text(StatusCode::OK, "text/html; charset=utf-8", PAGE),
-        "/pair.json" => match spawn_blocking(move || pair.look().to_json()).await {
+    match (request.uri().path(), content.pair.get().cloned()) {
+        ("/", _) => text(StatusCode::OK, "text/html; charset=utf-8", PAGE),
+        ("/pair.json", None) => text(StatusCode::SERVICE_UNAVAILABLE, "application/json", content.startup.to_json()),
+        ("/pair.json", Some(pair)) => match spawn_blocking(move || pair.look().to_json()).await {
             Ok(report) => text(StatusCode::OK, "application/json", report),
             Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "no report\n"),
         },

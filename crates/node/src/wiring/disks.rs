@@ -24,6 +24,7 @@ pub fn watch(config: &Config, store: &Store, views: &Arc<Views>) -> Result<(), F
     let folders = Folders {
         ledger: config.ledger.clone(),
         accounts: config.accounts.clone(),
+        other_accounts: config.other_accounts.clone(),
         snapshots: config.archives.clone(),
         vote_history: match &config.tower_storage {
             TowerStorage::File { dir } => Some(dir.clone()),
@@ -47,10 +48,11 @@ fn run(folders: &Folders, etcd: Option<&EtcdKv>, views: &Weak<Views>) {
         tracing::info!("{path} is agave's, and takes {size}; {LEFTOVER_REMEDY}");
     }
     let started = Instant::now();
-    let mut trends: BTreeMap<&str, Trend> = BTreeMap::new();
+    let mut trends: BTreeMap<String, Trend> = BTreeMap::new();
     loop {
-        let record =
-            |(name, location, space)| trends.entry(name).or_default().record(started.elapsed(), name, location, space);
+        let record = |(name, location, space): (String, _, _)| {
+            trends.entry(name.clone()).or_default().record(started.elapsed(), &name, location, space)
+        };
         let disks: Vec<DiskUsage> = measure(folders, etcd).into_iter().map(record).collect();
         let Some(views) = views.upgrade() else { return };
         let before = views.figures.disks.swap(Arc::new(disks.clone()));
@@ -66,13 +68,13 @@ fn run(folders: &Folders, etcd: Option<&EtcdKv>, views: &Weak<Views>) {
     }
 }
 
-fn measure(folders: &Folders, etcd: Option<&EtcdKv>) -> Vec<(&'static str, String, Space)> {
+fn measure(folders: &Folders, etcd: Option<&EtcdKv>) -> Vec<(String, String, Space)> {
     let disks = folders.named().into_iter().filter_map(|(name, folder)| {
         Some((name, path::absolute(folder).ok()?.display().to_string(), disk_space(folder).ok()?))
     });
     let quota = etcd.and_then(EtcdKv::quota_usage).map(|usage| {
         let free_bytes = usage.quota_bytes.saturating_sub(usage.used_bytes);
-        (ETCD, usage.endpoint, Space { size_bytes: usage.quota_bytes, free_bytes })
+        (ETCD.to_owned(), usage.endpoint, Space { size_bytes: usage.quota_bytes, free_bytes })
     });
     disks.chain(quota).collect()
 }

@@ -70,6 +70,7 @@ pub(super) struct Parts<'a> {
     pub(super) whose: Whose,
     pub(super) tls: TpuIdentity,
     pub(super) history: Option<DiskWriter>,
+    pub(super) pair: Arc<tandem_admin::pair::PairView>,
 }
 
 impl Parts<'_> {
@@ -84,6 +85,7 @@ impl Parts<'_> {
     ) -> Result<Vec<StageThread>, Failure> {
         let Parts {
             config,
+            pair,
             shared,
             vault,
             writers,
@@ -185,14 +187,15 @@ impl Parts<'_> {
             .map_err(|error| no_threads("producer", &error))?;
         spawn("producer", Box::new(producer), &bells.producer)?;
         spawn("roots", Box::new(RootStage { orders: readers.roots, out: RootsOut::of(writers) }), &bells.roots)?;
-        spawn("accounts", Box::new(AccountsStage::new(root.forks().clone())), &bells.accounts)?;
+        spawn("accounts", Box::new(AccountsStage::new(root.forks().clone(), exit.clone())), &bells.accounts)?;
         if let Some(writer) = history {
             spawn("history", Box::new(HistoryStage::new(shared.clone(), writer)), &bells.history)?;
         }
         if let Some(how) = config.write_snapshots {
             let (links, place) = ((SnapshotsOut::of(writers), readers.snapshots), (config.archives.clone(), how));
             let forks = root.forks().clone();
-            let stage = SnapshotStage::new(shared.clone(), links, exit.clone(), forks, place, archives);
+            let mut stage = SnapshotStage::new(shared.clone(), links, exit.clone(), forks, place, archives);
+            stage.has_ready_standby = Box::new(move || pair.has_ready_standby());
             spawn("snapshots", Box::new(stage), &bells.snapshots)?;
         }
         let due = config.write_snapshots.map(|how| how.intervals);

@@ -1,16 +1,29 @@
 //! The bank that this node starts from: the last run's root, the newest snapshot's, or slot 0 of the genesis. What it says of the cluster (hard forks, and with them
 //! the shred version) counts, not the genesis.
 
+mod accounts;
+mod preload;
+
+pub use accounts::StartAccounts;
+
 use {
+    super::chain::catch_up_slots,
     crate::{config::Config, stages::snapshots::Vouched},
-    std::{collections::VecDeque, iter, path::PathBuf, sync::Arc},
+    std::{
+        collections::VecDeque,
+        fs, iter,
+        path::PathBuf,
+        sync::Arc,
+        time::{Duration, Instant},
+    },
     tandem_bank::{Bank, RestoreError},
+    tandem_bootstrap::Wanted,
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
     tandem_ledger::Ledger,
     tandem_shred::shred_version,
-    tandem_snapshot::{ArchiveName, SnapshotError, Source, find_states},
-    tandem_state::{First, Kept, genesis_bank, refused, snapshot_bank},
+    tandem_snapshot::{ArchiveName, SnapshotError, Source, find_highest, find_increment, find_states},
+    tandem_state::{First, genesis_bank, increment_bank, refused, snapshot_bank},
     tandem_types::Slot,
 };
 
@@ -22,32 +35,134 @@ pub struct Start {
     pub shred_version: u16,
 }
 
-/// Opens the accounts of the last run, or creates an empty store.
-pub fn open_accounts(config: &Config) -> Result<Kept, Failure> {
-    Kept::open(&config.accounts, Some(config.account_index.programs()), config.read_cache_bytes)
+/// Downloads what a node with this root lacks, and returns the archives that came in several pieces.
+pub type Fetch<'a> = dyn Fn(Wanted, Option<(Slot, Duration)>) -> Result<Vec<PathBuf>, Failure> + 'a;
+
+/// Holds a first bank, and the archives that it came from.
+pub type Loaded = (First, Option<Vouched>);
+
+/// Fetches what is missing, and loads the newest state that the node can have. After a long load it asks the cluster
+/// for a newer incremental snapshot, because repair and replay would take much longer for those slots.
+pub fn first_bank(
+    config: &Config,
+    accounts: &StartAccounts<'_>,
+    fetch: &Fetch<'_>,
+    load_genesis: impl FnOnce() -> Result<Genesis, Failure>,
+) -> Result<(Genesis, Loaded), Failure> {
+    let wanted = if config.always_from_archives { Wanted::Full } else { Wanted::Anything };
+    let in_pieces = fetch(wanted, accounts.root()?)?;
+    let genesis = load_genesis()?;
+    let (mut started, root_before) = (Instant::now(), accounts.root()?.map(|(slot, _)| slot));
+    let mut loaded = newest_bank(config, &genesis, accounts, fetch, in_pieces)?;
+    let long_load = SLOT_MIN * u32::try_from(catch_up_slots(config)).unwrap_or(u32::MAX).max(10);
+    for _ in 0..INCREMENTS_AFTER_LOAD_MAX {
+        let root = loaded.0.bank.slot();
+        if started.elapsed() < long_load || root_before == Some(root) || config.restarted_at.is_some() {
+            break;
+        }
+        if let Err(failure) = fetch(Wanted::Increment, Some((root, started.elapsed()))) {
+            tracing::warn!("no newer incremental snapshot: {}", failure.what);
+        }
+        let Some(increment) = increment_on(config, root)? else { break };
+        started = Instant::now();
+        let (First { bank, full, deletions }, archives) = loaded;
+        // Dropping the bank closes the accounts, which then hold its state.
+        drop(bank);
+        loaded = match apply_increment(config, &genesis, accounts, increment)? {
+            Some(newer) => newer,
+            None => {
+                let bank = accounts.take()?.resume(&genesis)?;
+                return Ok((genesis, (First { bank, full, deletions }, archives)));
+            }
+        };
+    }
+    Ok((genesis, loaded))
 }
 
-/// From the last run's root, from an archive that is newer, or from the genesis; one that this version cannot follow is refused. `fetch_again` is called
-/// when an archive cannot be loaded; whether there may be a better one now.
-pub fn load_root(
+/// Loads an incremental archive on top of the last root, archives that are newer than that root, the root itself, or
+/// the genesis: the first of these that works.
+fn newest_bank(
     config: &Config,
     genesis: &Genesis,
-    kept: Kept,
-    ledger: &mut Ledger,
-    fetch_again: impl FnOnce() -> bool,
-) -> Result<Start, Failure> {
-    let local = kept.root().filter(|_| !config.always_from_archives).map(|(slot, _)| slot);
-    // The last run may have ended with the very block on which the cluster is restarted, and that has another hash by now.
+    accounts: &StartAccounts<'_>,
+    fetch: &Fetch<'_>,
+    mut in_pieces: Vec<PathBuf>,
+) -> Result<Loaded, Failure> {
+    let local = || Ok::<_, Failure>(accounts.root()?.filter(|_| !config.always_from_archives).map(|(slot, _)| slot));
+    if let Some(root) = local()?
+        && let Some(increment) = increment_on(config, root)?
+        && newer_archives(config, Some(increment.0.slot))?.is_empty()
+    {
+        if let Some(loaded) = apply_increment(config, genesis, accounts, increment)? {
+            return Ok(loaded);
+        }
+        // The incremental archive may have been fetched without its full one.
+        let fetched = fetch(Wanted::Full, accounts.root()?);
+        in_pieces.extend(fetched.inspect_err(|failure| tracing::warn!("{}", failure.what)).unwrap_or_default());
+    }
+    // The last run may have ended with the block on which the cluster is restarted, which has another hash by now.
     let is_restart = |slot: Slot| config.restarted_at.is_some_and(|(restart, _)| restart == slot);
-    let newer_than = local.map(|slot| if is_restart(slot) { slot.saturating_sub(1) } else { slot });
-    let (first, archives) = if !newer_archives(config, newer_than)?.is_empty() {
-        newer_bank(config, newer_than, genesis, kept, fetch_again)?
-    } else if kept.root().is_some() {
-        (First::alone(kept.resume(genesis)?), None)
+    let newer_than = local()?.map(|slot| if is_restart(slot) { slot.saturating_sub(1) } else { slot });
+    if !newer_archives(config, newer_than)?.is_empty() {
+        let again = || fetch_again(&in_pieces, || fetch(Wanted::Full, accounts.root()?));
+        newer_bank(config, newer_than, genesis, accounts, again)
+    } else if accounts.root()?.is_some() {
+        resume(genesis, accounts)
     } else {
-        (First::alone(genesis_bank(genesis, kept.begin_again()?)?), None)
-    };
-    let First { bank: root, full, deletions } = first;
+        Ok((First::alone(genesis_bank(genesis, accounts.take()?.begin_again()?)?), None))
+    }
+}
+
+fn resume(genesis: &Genesis, accounts: &StartAccounts<'_>) -> Result<Loaded, Failure> {
+    let kept = accounts.take()?;
+    accounts.report_stakes();
+    let bank = kept.resume(genesis)?;
+    let full = accounts.verified_full.get().filter(|full| full.slot == bank.slot());
+    Ok((First::alone(bank), full.map(|full| Vouched { full, incremental: None })))
+}
+
+fn increment_on(config: &Config, root: Slot) -> Result<Option<(ArchiveName, PathBuf)>, Failure> {
+    let Some(folder) = config.snapshots.as_ref().filter(|folder| folder.exists()) else { return Ok(None) };
+    find_increment(folder, root).map_err(|error| Failure::caused(Status::Failed, &error))
+}
+
+/// Returns `None` if the increment does not lead to its bank hash. The accounts are unchanged then.
+fn apply_increment(
+    config: &Config,
+    genesis: &Genesis,
+    accounts: &StartAccounts<'_>,
+    (name, path): (ArchiveName, PathBuf),
+) -> Result<Option<Loaded>, Failure> {
+    let base = name.base().expect("invariant: `find_increment` returns incremental archives");
+    let applied = accounts.take()?.apply_increment(base, |on_top| {
+        let loaded = increment_bank((&path, base), genesis, on_top, &|progress| accounts.report(progress));
+        loaded.map_err(|error| Failure::caused(Status::Failed, &error))
+    });
+    let warn = |failure: &Failure| tracing::warn!("{name} cannot be applied to the accounts here: {}", failure.what);
+    let Ok(mut first) = applied.inspect_err(warn) else { return Ok(None) };
+    // An archive's slots do not say when its accounts were written. So this node's own increments may build on the
+    // same base, but on no full snapshot that lies between the base and this slot.
+    let own_full = find_highest(&config.archives).ok().flatten().map(|(full, _)| full.slot);
+    first.full = first.full.filter(|_| own_full == Some(base));
+    let full = accounts.verified_full.get().filter(|full| full.slot == base);
+    Ok(Some((first, full.map(|full| Vouched { full, incremental: Some(name) }))))
+}
+
+/// Fetches archives anew that came in several pieces and cannot be loaded, because not every node writes the same
+/// bytes for the same state. Returns whether there may be a better archive now.
+fn fetch_again(in_pieces: &[PathBuf], fetch: impl FnOnce() -> Result<Vec<PathBuf>, Failure>) -> bool {
+    if in_pieces.is_empty() {
+        return false;
+    }
+    tracing::warn!("the snapshot came in several pieces and cannot be loaded: it is fetched once more");
+    let removed = in_pieces.iter().try_for_each(fs::remove_file);
+    let fetched = removed.map_err(Failure::failed).and_then(|()| fetch());
+    fetched.inspect_err(|failure| tracing::warn!("there is no other: {failure}")).is_ok()
+}
+
+/// Prepares the first bank and the ledger for replay. A bank with another shred version than expected is refused.
+pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut Ledger) -> Result<Start, Failure> {
+    let (First { bank: root, full, deletions }, archives) = loaded;
     let noted = match config.write_snapshots {
         Some(_) => root.forks().remember_deletions(full.unwrap_or(root.slot()), &deletions),
         None => root.forks().ignore_deletions(),
@@ -92,24 +207,26 @@ fn newer_bank(
     config: &Config,
     local: Option<Slot>,
     genesis: &Genesis,
-    kept: Kept,
+    accounts: &StartAccounts<'_>,
     fetch_again: impl FnOnce() -> bool,
-) -> Result<(First, Option<Vouched>), Failure> {
-    let (mut kept, mut fetch_again) = (Some(kept), Some(fetch_again));
-    let mut open = || kept.take().map_or_else(|| open_accounts(config), Ok);
+) -> Result<Loaded, Failure> {
+    let mut fetch_again = Some(fetch_again);
     let mut waiting = newer_archives(config, local)?;
     let mut first_failure = None;
     while let Some(source) = waiting.pop_front() {
         let mut fault = None;
-        let loaded = open()?.replace(|accounts| {
-            snapshot_bank(&source, genesis, accounts).map_err(|error| {
+        let loaded = accounts.take()?.replace(|empty| {
+            snapshot_bank(&source, genesis, empty, &|progress| accounts.report(progress)).map_err(|error| {
                 let failure = refused(&error);
                 fault = Some(error);
                 failure
             })
         });
         let failure = match loaded {
-            Ok(first) => return Ok((first, vouched(&source))),
+            Ok(first) => {
+                accounts.verified_full.set(ArchiveName::of(&source.full).ok());
+                return Ok((first, vouched(&source)));
+            }
             Err(failure) => failure,
         };
         if let Some(SnapshotError::Restore(RestoreError::BeyondUs(_))) = fault {
@@ -137,5 +254,9 @@ fn newer_bank(
     let failure = first_failure.unwrap_or_else(|| Failure::failed("the snapshot archives were taken away"));
     let Some(root) = local else { return Err(failure) };
     tracing::error!(root, "going on from the last run's root, because the newer snapshot cannot be used: {failure}");
-    Ok((First::alone(open()?.resume(genesis)?), None))
+    resume(genesis, accounts)
 }
+
+/// No cluster has shorter slots.
+const SLOT_MIN: Duration = Duration::from_millis(200);
+const INCREMENTS_AFTER_LOAD_MAX: usize = 2;

@@ -1,21 +1,26 @@
-//! Writes a snapshot archive whose accounts have mainnet's mix of sizes, for `ci/bench/snapshot`.
+//! Writes snapshot archives whose accounts have mainnet's mix of sizes, for `ci/bench/snapshot`.
 //!
-//! Usage: `mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS LARGE_ACCOUNTS`. LEDGER has the genesis. The last line of
-//! the output has the flags with which the genesis' validators go on from the archive.
+//! Usage: `mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS VOTERS LARGE_ACCOUNTS`. LEDGER has the genesis. Each
+//! archive is followed by a line with the flags with which the genesis' validator goes on from it.
 
 mod state;
 
-use {state::Shape, std::path::Path, tandem_genesis::Genesis};
+use {state::Shape, std::path::Path, tandem_genesis::Genesis, tandem_shred::shred_version};
 
 fn main() -> state::Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [ledger, folder, accounts, delegations, large] = args.as_slice() else {
-        return Err("usage: mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS LARGE_ACCOUNTS".into());
+    let [ledger, folder, accounts, delegations, voters, large] = args.as_slice() else {
+        return Err("usage: mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS VOTERS LARGE_ACCOUNTS".into());
     };
-    let shape =
-        Shape { accounts: accounts.parse()?, delegations: delegations.parse()?, large_accounts: large.parse()? };
-    let (bank, written) = state::write_archive(&Genesis::load(Path::new(ledger))?, shape, Path::new(folder))?;
-    println!("{} ({} accounts, {} MB)", written.path.display(), written.accounts, written.bytes / 1_000_000);
-    println!("--wait-for-supermajority {} --expected-bank-hash {}", bank.slot(), bank.hash());
+    let (accounts, delegations, voters) = (accounts.parse()?, delegations.parse()?, voters.parse()?);
+    let shape = Shape { accounts, delegations, voters, large_accounts: large.parse()? };
+    for (bank, written) in state::write_archives(&Genesis::load(Path::new(ledger))?, shape, Path::new(folder))? {
+        println!("{} ({} accounts, {} MB)", written.path.display(), written.accounts, written.bytes / 1_000_000);
+        let (slot, version) = (bank.slot(), shred_version(&bank.genesis_hash(), &bank.hard_forks()));
+        println!(
+            "--wait-for-supermajority {slot} --expected-bank-hash {} --expected-shred-version {version}",
+            bank.hash()
+        );
+    }
     Ok(())
 }

@@ -18,7 +18,7 @@ use {
     tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Version, Visit},
     tandem_bank::{Bank, RootView},
     tandem_genesis::Genesis,
-    tandem_snapshot::{Compression, Snapshot, Written, write},
+    tandem_snapshot::{Base, Compression, Snapshot, Written, write},
     tandem_types::{BlockId, Hash, Pubkey, Slot},
 };
 
@@ -29,8 +29,10 @@ pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 pub struct Shape {
     /// Counts the ordinary accounts, which have mainnet's mix of sizes.
     pub accounts: u64,
-    /// Counts the stake accounts, each of which delegates 1 SOL to a validator of the genesis.
+    /// Counts the stake accounts, each of which delegates 1 SOL.
     pub delegations: u64,
+    /// Counts the vote accounts that never vote. Half of the delegations go to them.
+    pub voters: u64,
     /// Counts the accounts of 1 to 10 MiB, like the programs that mainnet's blocks keep naming.
     pub large_accounts: u8,
 }
@@ -40,13 +42,15 @@ pub fn large_account(index: u8) -> Pubkey {
     Pubkey::new_from_array(std::array::from_fn(|at| if at == 0 { index } else { 0x4c }))
 }
 
-/// Writes a full archive into `folder`, and returns its bank. The archive has a hard fork at its slot.
-pub fn write_archive(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<(Arc<Bank>, Written)> {
+/// Writes a full archive into `folder`, and an incremental one that is `INCREMENT_SLOTS` later if the genesis' first
+/// epoch is long enough. Returns each with its bank. Both have a hard fork at their slot.
+pub fn write_archives(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<Vec<(Arc<Bank>, Written)>> {
     // All blocks lie in the first epoch, because nobody votes in them.
-    let blocks_max = genesis.config.epoch_schedule.get_slots_in_epoch(0) / 2;
-    let blocks = shape.accounts.div_ceil(ACCOUNTS_PER_BLOCK).clamp(2, blocks_max);
+    let epoch_slots = genesis.config.epoch_schedule.get_slots_in_epoch(0);
+    let blocks = shape.accounts.div_ceil(ACCOUNTS_PER_BLOCK).clamp(2, epoch_slots / 2);
+    let later = Some(blocks + INCREMENT_SLOTS).filter(|slot| *slot < epoch_slots);
     let mut hard_forks = HardForks::default();
-    hard_forks.register(blocks);
+    [blocks].into_iter().chain(later).for_each(|slot| hard_forks.register(slot));
     let store = Arc::new(ForgetfulStore::default());
     let mut bank = Bank::from_genesis_with(&genesis.config, genesis.hash, hard_forks, Accounts::over(store.clone()))?;
     let slot_zero = genesis.slot_zero();
@@ -61,12 +65,15 @@ pub fn write_archive(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<(
         lamports_per_byte: bank.minimum_balance(1) - bank.minimum_balance(0),
         lamports_min: bank.minimum_balance(0),
     };
+    let mut changing = Vec::new();
     for slot in 1..=blocks {
         bank = Bank::child(&bank, slot);
         let mut accounts: Vec<_> = plan.accounts_of(slot).collect();
-        *store.forgotten.lock().expect(NO_PANIC) = accounts.iter().map(|(key, _)| *key).collect();
+        changing.extend(accounts.iter().step_by(CHANGES_ONE_IN).map(|(key, _)| *key));
+        let forgotten = accounts.iter().enumerate().filter(|(index, _)| index % CHANGES_ONE_IN > 0);
+        *store.forgotten.lock().expect(NO_PANIC) = forgotten.map(|(_, (key, _))| *key).collect();
         if slot == 1 {
-            accounts.extend(delegations(&bank, shape.delegations)?);
+            accounts.extend(voters_and_delegations(&bank, shape)?);
         }
         let mut payer = bank.account(faucet).ok_or("no faucet")?;
         let left = payer.lamports().checked_sub(accounts.iter().map(|(_, account)| account.lamports()).sum());
@@ -78,9 +85,29 @@ pub fn write_archive(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<(
     }
 
     let root = RootView::of(&bank);
-    let root = RootView { accounts: Box::new(AllAccounts { kept: root.accounts, plan }), ..root };
-    let snapshot = Snapshot { root, base: None, compression: Compression::Zstd };
-    Ok((bank, write(folder, snapshot, &mut |_| ControlFlow::Continue(()))?))
+    let root =
+        RootView { accounts: Box::new(AllAccounts { kept: root.accounts, plan, changing: changing.len() }), ..root };
+    let write = |root, base| {
+        write(folder, Snapshot { root, base, compression: Compression::Zstd }, &mut |_| ControlFlow::Continue(()))
+    };
+    let mut archives = vec![(bank.clone(), write(root, None)?)];
+    let Some(slot) = later else { return Ok(archives) };
+
+    // The increment also names the genesis' wallets and vote accounts, because a validator changes its own.
+    let bank = Bank::child(&bank, slot);
+    let is_own = |owner: &Pubkey| *owner == Pubkey::default() || *owner == solana_vote_interface::program::id();
+    let own = genesis.config.accounts.iter().filter(|(_, account)| is_own(&account.owner));
+    bank.store(&own.filter_map(|(key, _)| Some((*key, bank.account(key)?))).collect::<Vec<_>>());
+    for keys in changing.chunks(ACCOUNTS_PER_BLOCK as usize) {
+        let mut accounts: Vec<_> = keys.iter().filter_map(|key| Some((*key, bank.account(key)?))).collect();
+        accounts.iter_mut().for_each(|(_, account)| account.set_owner(Pubkey::new_from_array([116; 32])));
+        bank.store(&accounts);
+    }
+    finish(&bank);
+    bank.forks().set_root(&bank)?;
+    let written = write(RootView::of(&bank), Some(Base { slot: blocks, deletions: Vec::new() }))?;
+    archives.push((bank, written));
+    Ok(archives)
 }
 
 /// No node replays these blocks, so any hashes do for their ticks.
@@ -93,20 +120,27 @@ fn finish(bank: &Bank) {
     bank.freeze();
 }
 
-/// Returns stake accounts that are like those of the genesis, but for their amount.
-fn delegations(bank: &Bank, count: u64) -> Result<Vec<(Pubkey, AccountSharedData)>> {
-    let mut templates = Vec::new();
-    for (_, stake_account) in bank.stakes().delegations() {
-        let mut account = stake_account.account().clone();
-        let StakeStateV2::Stake(meta, mut stake, flags) = bincode::deserialize(account.data())? else { continue };
-        stake.delegation.stake = SOL;
-        account.set_lamports(SOL + bank.minimum_balance(account.data().len()));
-        bincode::serialize_into(account.data_as_mut_slice(), &StakeStateV2::Stake(meta, stake, flags))?;
-        templates.push(account);
-    }
+/// Returns vote and stake accounts that are like the first ones of the genesis.
+fn voters_and_delegations(bank: &Bank, shape: Shape) -> Result<Vec<(Pubkey, AccountSharedData)>> {
+    let first = bank.stakes().delegations().next().and_then(|(key, _)| bank.account(key));
+    let mut template = first.ok_or("the genesis has no stake")?;
+    let StakeStateV2::Stake(meta, mut stake, flags) = bincode::deserialize(template.data())? else {
+        return Err("the genesis' stake delegates nothing".into());
+    };
+    template.set_lamports(SOL + bank.minimum_balance(template.data().len()));
+    stake.delegation.stake = SOL;
+    let validator = stake.delegation.voter_pubkey;
+    let vote_account = bank.account(&validator).ok_or("the genesis' stake has no vote account")?;
     let mut rng = StdRng::seed_from_u64(0);
-    let accounts = (0..count).zip(templates.iter().cycle());
-    Ok(accounts.map(|(_, account)| (Pubkey::new_from_array(rng.random()), account.clone())).collect())
+    let voters: Vec<Pubkey> = (0..shape.voters).map(|_| Pubkey::new_from_array(rng.random())).collect();
+    let mut accounts: Vec<_> = voters.iter().map(|key| (*key, vote_account.clone())).collect();
+    for _ in 0..shape.delegations {
+        stake.delegation.voter_pubkey = *voters.get(rng.random_range(0..=2 * voters.len())).unwrap_or(&validator);
+        let mut account = template.clone();
+        bincode::serialize_into(account.data_as_mut_slice(), &StakeStateV2::Stake(meta, stake, flags))?;
+        accounts.push((Pubkey::new_from_array(rng.random()), account));
+    }
+    Ok(accounts)
 }
 
 /// Says which accounts each block writes.
@@ -155,12 +189,15 @@ fn draw_size(rng: &mut StdRng) -> usize {
 struct AllAccounts {
     kept: Box<dyn FrozenAccounts>,
     plan: Plan,
+    /// Counts the generated accounts that are among the kept ones.
+    changing: usize,
 }
 
 impl FrozenAccounts for AllAccounts {
     fn for_each_after(&self, after: Option<Slot>, visit: &mut Visit<'_>) -> std::result::Result<(), StoreError> {
         for slot in after.unwrap_or(0) + 1..=self.plan.blocks {
-            if self.plan.accounts_of(slot).try_for_each(|(key, account)| visit(&key, &account, slot)).is_break() {
+            let mut forgotten = self.plan.accounts_of(slot).enumerate().filter(|(index, _)| index % CHANGES_ONE_IN > 0);
+            if forgotten.try_for_each(|(_, (key, account))| visit(&key, &account, slot)).is_break() {
                 return Ok(());
             }
         }
@@ -168,7 +205,8 @@ impl FrozenAccounts for AllAccounts {
     }
 
     fn len(&self) -> usize {
-        self.kept.len() + self.plan.shape.accounts as usize + usize::from(self.plan.shape.large_accounts)
+        let generated = self.plan.shape.accounts as usize + usize::from(self.plan.shape.large_accounts);
+        self.kept.len() + generated - self.changing
     }
 }
 
@@ -233,5 +271,8 @@ const SIZES: [(u32, usize); 9] = [
     (3, 3 << 20),
 ];
 const ACCOUNTS_PER_BLOCK: u64 = 250_000;
+/// The store keeps one of so many accounts, and the incremental archive changes those.
+const CHANGES_ONE_IN: usize = 50;
+const INCREMENT_SLOTS: u64 = 20_000;
 const SOL: u64 = 1_000_000_000;
 const NO_PANIC: &str = "invariant: no panic while the keys are held";

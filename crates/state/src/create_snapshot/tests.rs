@@ -149,7 +149,7 @@ fn the_last_root_needs_no_blocks() {
     drop(made);
     let again = Order { incremental: true, ..order.clone() };
     assert!(refused(&again).contains("nothing comes after it"));
-    let kept = Kept::open(&order.accounts, None, 1 << 20).unwrap().resume(genesis).unwrap();
+    let kept = Kept::open((&order.accounts, &[]), None, 1 << 20, &|_| {}).unwrap().resume(genesis).unwrap();
     drop(grow(&kept, 9));
     drop(kept);
     let made = make(&again);
@@ -167,7 +167,8 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
     let (chain, home, order) = stopped();
     let restart = Order { slot: Some(3), is_restart: true, ..order.clone() };
     let expected = make(&Order { folder: home.path().join("from-genesis"), ..restart.clone() });
-    let accounts = Kept::open(&order.accounts, Some(Default::default()), 1 << 20).unwrap().begin_again().unwrap();
+    let accounts =
+        Kept::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {}).unwrap().begin_again().unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
     let (ledger, reader) = Ledger::open(&order.ledger, Options::default()).unwrap();
     drop((replay(&root, 1, false, &reader).unwrap(), root, ledger, reader));
@@ -190,7 +191,8 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
 #[test]
 fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
     let (chain, _home, order) = stopped();
-    let accounts = Kept::open(&order.accounts, Some(Default::default()), 1 << 20).unwrap().begin_again().unwrap();
+    let accounts =
+        Kept::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {}).unwrap().begin_again().unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
     let abandoned = Bank::child(&root, 2);
     chain.entries(&root, 2).iter().for_each(|entry| abandoned.register_tick(&entry.hash));

@@ -89,7 +89,6 @@ fn the_table_has_no_flag_that_agave_never_had() {
 
 /// Where a flag of the same name does something else, or less.
 const DIFFERENT: &[(&str, &str)] = &[
-    ("accounts", "one folder"),
     ("accounts-db-read-cache-limit", "the high watermark is the limit; default: a sixteenth of the memory"),
     ("accounts-db-read-cache-limit-mb", "the same in MiB"),
     ("bind-address", "of several the first is used"),

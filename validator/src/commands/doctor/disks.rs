@@ -36,14 +36,14 @@ pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Fi
         };
         let watched = reported.iter().find(|usage| usage.name == *name);
         let usage = DiskUsage {
-            name: (*name).to_owned(),
+            name: name.clone(),
             location: path.display().to_string(),
             size_bytes,
             free_bytes,
             watched_seconds: watched.map_or(0, |usage| usage.watched_seconds),
             full_in_seconds: watched.and_then(|usage| usage.full_in_seconds),
         };
-        let sharing = named.iter().filter(|(_, other)| device(other) == device(path)).map(|(name, _)| *name);
+        let sharing = named.iter().filter(|(_, other)| device(other) == device(path)).map(|(name, _)| name.as_str());
         let holds = sharing.collect::<Vec<_>>().join(", ");
         let fact = format!("{} GiB free, {}; holds {holds}", free_bytes >> 30, outlook(&usage, now_seconds));
         findings.push(if free_bytes < FREE_BYTES_MIN {
@@ -72,9 +72,11 @@ fn folders(patient: &Patient<'_>, reported: &[DiskUsage]) -> Folders {
         Ok(TowerStorage::File { dir }) => Some(dir),
         Ok(TowerStorage::Etcd { .. }) | Err(_) => None,
     };
+    let other = |(nth, given): (u32, &PathBuf)| used(&format!("accounts_{nth}")).unwrap_or_else(|| given.clone());
     Folders {
         ledger: ledger.clone(),
         accounts: used("accounts").or_else(|| run.accounts.first().cloned()).unwrap_or_else(|| ledger.join("accounts")),
+        other_accounts: (2..).zip(run.accounts.iter().skip(1)).map(other).collect(),
         snapshots: used("snapshots").or_else(|| run.snapshots.clone()).unwrap_or_else(|| ledger.clone()),
         vote_history: used("vote_history").or(file_store),
         log: used("log").or_else(|| run.log.clone().filter(|path| path != Path::new("-"))),

@@ -1,4 +1,4 @@
-//! Recognizes a validator that is still starting. It has locked its ledger, but has no admin socket yet.
+//! Recognizes a validator that is still starting. It has locked its ledger, and its admin socket at most reports progress.
 
 use {
     super::Finding,
@@ -10,6 +10,7 @@ use {
         os::unix::{ffi::OsStrExt, net::UnixStream},
         path::Path,
     },
+    tandem_admin::startup::StartupReport,
     tandem_genesis::GENESIS_FILE,
 };
 
@@ -17,7 +18,8 @@ use {
 ///
 /// The process is found by its open lock file. Trying the lock itself could make a start fail at that moment.
 pub fn process(ledger: &Path) -> Option<u32> {
-    if UnixStream::connect(tandem_admin::usable_socket_path(ledger).ok()?).is_ok() {
+    let answers = UnixStream::connect(tandem_admin::usable_socket_path(ledger).ok()?).is_ok();
+    if answers && StartupReport::ask(ledger).is_none() {
         return None;
     }
     let lock = ledger.join("lock").canonicalize().ok()?;
@@ -37,12 +39,14 @@ fn is_a_start(pid: u32) -> bool {
     matches.is_ok_and(|matches| matches!(matches.subcommand_name(), None | Some("run")))
 }
 
-/// Reports how far the start has come, judging by the files that it has written.
+/// Reports how far the start has come. If the validator does not say, the files that it has written tell.
 pub fn finding(ledger: &Path, run: &RunArgs, pid: u32) -> Finding {
+    let by_files = || progress(ledger, run.snapshots.as_deref().unwrap_or(ledger));
+    let progress = StartupReport::ask(ledger).map_or_else(by_files, |report| report.to_string());
     Finding::warn(
         "validator",
-        format!("starting: {}", progress(ledger, run.snapshots.as_deref().unwrap_or(ledger))),
-        format!("process {pid} has locked the ledger, and opens its admin socket once its state is loaded"),
+        format!("starting: {progress}"),
+        format!("process {pid} has locked the ledger, and takes commands once its state is loaded"),
         "wait, and run this again; the validator's log has the details",
     )
 }

@@ -9,7 +9,7 @@ fn a_changed_byte_is_found_and_named() {
     let accounts: Vec<Version> =
         (0..10).map(|n| Version { key: key(n), account: AccountSharedData::new(9, 300, &owner(2)), slot: 1 }).collect();
     store.commit(&Batch { slot: 1, accounts: &accounts, notes: &[] }).unwrap();
-    store.write_image().unwrap();
+    store.write_checkpoint().unwrap();
     drop(store);
     let path = folder.path().join("00000000.log");
     let mut bytes = fs::read(&path).unwrap();
@@ -62,7 +62,9 @@ fn store_with_history(seed: u64) -> (TempDir, DiskStore) {
         }
         store.commit(&Batch { slot, accounts: &accounts, notes: &notes }).unwrap();
         if slot == 10 {
-            store.write_image().unwrap();
+            let merged = (0..index::SHARDS).filter(|shard| store.is_merge_due(*shard)).take(2);
+            merged.for_each(|shard| store.merge(shard).unwrap());
+            store.write_checkpoint().unwrap();
         }
     }
     (folder, store)
@@ -106,7 +108,7 @@ fn a_flipped_bit_or_a_truncation_in_any_file_is_reported_or_harmless() {
         // The first store was killed, the second synced before a reboot, and an earlier version wrote the third.
         let commit_file = folder.path().join(open::COMMIT_FILE);
         if seed == 1 {
-            store.sync().unwrap();
+            store.sync_log().unwrap();
             CommitFile::simulate_reboot(&commit_file).unwrap();
         } else if seed == 2 {
             fs::remove_file(commit_file).unwrap();

@@ -15,7 +15,7 @@ fn the_accounts_of_an_owner_are_found_after_a_start_with_another_index() {
     let found = |wanted: Option<OwnerFilter>| {
         let options = StoreOptions { owners: wanted, ..options() };
         let store = DiskStore::open(folder.path(), &options, &mut |_| {}).unwrap();
-        store.write_image().unwrap();
+        store.write_checkpoint().unwrap();
         [0, 1, 2].map(|n| {
             let mut keys: Vec<_> = store.keys_of(&owner(n))?.collect();
             keys.sort_unstable();

@@ -78,7 +78,7 @@ fn a_scan_that_is_ended_reads_no_further_and_hides_nothing_from_the_next_one() {
 #[test]
 fn a_scratch_store_keeps_its_accounts_on_disk_and_names_no_file() {
     let folder = TempDir::new().unwrap();
-    let options = StoreOptions { cache_bytes_max: 0, segment_bytes_min: 1 << 20, owners: None };
+    let options = StoreOptions { cache_bytes_max: 0, segment_bytes_min: 1 << 20, ..StoreOptions::default() };
     let store = DiskStore::scratch(folder.path(), &options).unwrap();
     fill(&store);
     store.tend().unwrap();

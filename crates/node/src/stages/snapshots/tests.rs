@@ -38,6 +38,7 @@ impl Case {
             retention: Retention { full_max: kept(1), incremental_max: kept(2) },
             compression: Compression::Zstd,
             niceness: 0,
+            on_standby: true,
         };
         let inbox = self.inbox.take().expect("started once");
         let links = (SnapshotsOut::of(&self.world.writers), inbox);
@@ -131,4 +132,21 @@ fn the_nodes_end_does_not_wait_for_an_archive() {
     case.exit.stop_stages();
     case.write(&mut stage, Due::Full);
     assert_eq!((case.told(), case.count()), (None, 0));
+}
+
+#[test]
+fn an_owner_with_a_ready_standby_writes_only_every_fourth_full_snapshot() {
+    let mut case = Case::new();
+    case.root.forks().remember_deletions(0, &[]).expect("memory");
+    let mut stage = case.start(None);
+    stage.how.intervals.full = NonZeroU64::MIN;
+    stage.has_ready_standby = Box::new(|| true);
+    let written = [Due::Full, Due::Incremental, Due::Full, Due::Full, Due::Full].map(|due| {
+        case.write(&mut stage, due);
+        stage.vouched.map(|vouched| (vouched.full.slot, vouched.incremental.is_some()))
+    });
+    assert_eq!(written, [1, 1, 1, 1, 5].map(|slot| Some((slot, false))));
+    stage.has_ready_standby = Box::new(|| false);
+    case.write(&mut stage, Due::Incremental);
+    assert_eq!(case.told(), Some((5, vec![6])));
 }

@@ -45,6 +45,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         write_snapshots: None,
         always_from_archives: false,
         accounts: "accounts".into(),
+        other_accounts: Vec::new(),
         read_cache_bytes: 1 << 20,
         account_index: Default::default(),
         ledger_shreds_max: None,

@@ -1,0 +1,221 @@
+//! Writes the index checkpoint, which describes the store at one position of its log. A start reads it and then replays
+//! the log from that position. Replacing this file is the one step that commits a merge, a load or a migration.
+//!
+//! ```text
+//! "TDMACCT2" | seed 2 u64 | log position: segment u32, byte u64
+//! segments: count u32, each number u32, bytes u64, live bytes u64, newest slot u64
+//! 1,024 shards: file number u64 (0 for none) | added: count u32, each tag, segment, offset u32
+//!                                            | removed: count u32, each segment, offset u32
+//! indexed owners: count u32 (for all but those that follow: u32::MAX, count u32), each 32
+//! their accounts: count u32, each owner 32, count u32, each key 32
+//! the log must reach: segment u32, byte u64 | CRC-32 of all before u32
+//! ```
+
+mod read;
+
+pub(super) use read::Checkpoint;
+
+use {
+    super::{
+        DiskStore, NO_PANIC, StoreError, Usage, Writer,
+        index::{SHARDS, ShardState},
+    },
+    crate::OwnerFilter,
+    std::{
+        collections::HashSet,
+        fs::{self, File},
+        io::{self, BufWriter, Write},
+    },
+    tandem_env::{LogEnd, sync_folder},
+    tandem_types::Slot,
+};
+
+/// Holds what a checkpoint says of one segment.
+pub(super) struct SegmentState {
+    pub(super) number: u32,
+    pub(super) usage: Usage,
+    pub(super) newest_slot: Slot,
+}
+
+impl DiskStore {
+    /// Returns whether a checkpoint would save or free several times as many bytes as it costs.
+    pub(super) fn is_checkpoint_due(&self) -> bool {
+        let writer = self.writer();
+        let freed = writer.retired.len() as u64 * self.segment_bytes(&writer.usage) + writer.merged_bytes;
+        writer.since_checkpoint + freed > 4 * writer.checkpoint_bytes.max(self.segment_bytes_min)
+    }
+
+    /// Writes a checkpoint, and removes the segments and index files that it makes unnecessary.
+    pub(super) fn write_checkpoint(&self) -> Result<(), StoreError> {
+        self.ensure_writable()?;
+        let _no_merge_meanwhile = self.maintenance.lock().expect(NO_PANIC);
+        let (position, segments, shards, retired, replayed) = {
+            let writer = self.writer();
+            let open = self.segments.read().expect(NO_PANIC);
+            let state = |(number, usage): (&u32, &Usage)| SegmentState {
+                number: *number,
+                usage: *usage,
+                newest_slot: open[number].newest_slot(),
+            };
+            let segments: Vec<SegmentState> = writer.usage.iter().map(state).collect();
+            let shards: Vec<ShardState> = (0..SHARDS).map(|shard| self.index.copy_shard(shard)).collect();
+            (writer.log_end(), segments, shards, writer.retired.clone(), writer.since_checkpoint)
+        };
+        let bytes = self.replace_checkpoint_file(position, &segments, &shards)?;
+        {
+            let mut writer = self.writer();
+            writer.retired.retain(|number| !retired.contains(number));
+            writer.since_checkpoint -= replayed;
+            (writer.checkpoint_bytes, writer.merged_bytes) = (bytes, 0);
+        }
+        for number in retired {
+            let segment = self.segments.write().expect(NO_PANIC).remove(&number);
+            segment.map_or(Ok(()), |segment| segment.remove_file())?;
+        }
+        self.remove_unused_shard_files()
+    }
+
+    /// Removes the files that the index does not use. The checkpoint on disk must not name any of them.
+    pub(super) fn remove_unused_shard_files(&self) -> Result<(), StoreError> {
+        let used: HashSet<u64> = (0..SHARDS).filter_map(|shard| Some(self.index.file(shard)?.number)).collect();
+        self.folders.remove_shard_files_unless(|number| used.contains(&number))
+    }
+
+    /// Returns the size of the new file.
+    fn replace_checkpoint_file(
+        &self,
+        position: LogEnd,
+        segments: &[SegmentState],
+        shards: &[ShardState],
+    ) -> Result<u64, StoreError> {
+        let unfinished = self.folders.main().join(NAME_UNFINISHED);
+        let writing = |source| StoreError::io("writing", &unfinished)(source);
+        let file = File::create(&unfinished).map_err(writing)?;
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, Summed { file, sum: crc32fast::Hasher::new(), bytes: 0 });
+        self.write_index(&mut out, position, segments, shards).map_err(writing)?;
+        self.write_owners(&mut out).map_err(writing)?;
+        // Everything that the checkpoint names must survive a power cut before the checkpoint does.
+        let required_end = self.sync_log()?;
+        shards.iter().filter_map(|shard| shard.file.as_ref()).try_for_each(|file| file.sync())?;
+        self.folders.sync()?;
+        write_position(&mut out, required_end).map_err(writing)?;
+        let Summed { mut file, sum, bytes } = out.into_inner().map_err(|error| writing(error.into_error()))?;
+        file.write_all(&sum.finalize().to_le_bytes()).and_then(|()| file.sync_all()).map_err(writing)?;
+        fs::rename(&unfinished, self.folders.main().join(NAME)).map_err(writing)?;
+        sync_folder(self.folders.main())?;
+        Ok(bytes)
+    }
+
+    fn write_index(
+        &self,
+        out: &mut impl Write,
+        position: LogEnd,
+        segments: &[SegmentState],
+        shards: &[ShardState],
+    ) -> io::Result<()> {
+        out.write_all(MAGIC)?;
+        self.index.seed().iter().try_for_each(|half| out.write_all(&half.to_le_bytes()))?;
+        write_position(out, position)?;
+        write_count(out, segments.len())?;
+        for SegmentState { number, usage, newest_slot } in segments {
+            out.write_all(&number.to_le_bytes())?;
+            [usage.total, usage.live, *newest_slot].iter().try_for_each(|value| out.write_all(&value.to_le_bytes()))?;
+        }
+        for ShardState { file, added, removed } in shards {
+            out.write_all(&file.as_ref().map_or(0, |file| file.number).to_le_bytes())?;
+            write_count(out, added.len())?;
+            for entry in added {
+                let [segment, offset] = entry.place.to_raw();
+                out.write_all([entry.tag, segment, offset].map(u32::to_le_bytes).as_flattened())?;
+            }
+            write_count(out, removed.len())?;
+            removed.iter().try_for_each(|place| out.write_all(place.to_raw().map(u32::to_le_bytes).as_flattened()))?;
+        }
+        Ok(())
+    }
+
+    /// Copies the index by owner while commits go on. The replay of the log corrects every key that moved meanwhile.
+    fn write_owners(&self, out: &mut impl Write) -> io::Result<()> {
+        let named = match self.owners.known() {
+            OwnerFilter::Only(owners) => owners,
+            OwnerFilter::AllBut(owners) => {
+                out.write_all(&ALL_BUT.to_le_bytes())?;
+                owners
+            }
+        };
+        write_count(out, named.len())?;
+        named.iter().try_for_each(|owner| out.write_all(owner.as_ref()))?;
+        let owners = self.owners.copy();
+        write_count(out, owners.len())?;
+        for (owner, keys) in owners {
+            out.write_all(owner.as_ref())?;
+            write_count(out, keys.len())?;
+            keys.iter().try_for_each(|key| out.write_all(key.as_ref()))?;
+        }
+        Ok(())
+    }
+
+    /// Makes the log durable up to its current end, records that in the commit file, and returns that end.
+    pub(super) fn sync_log(&self) -> Result<LogEnd, StoreError> {
+        self.ensure_writable()?;
+        let (end, since) = {
+            let writer = self.writer();
+            (writer.log_end(), writer.synced_before)
+        };
+        let segments: Vec<_> = self
+            .segments
+            .read()
+            .expect(NO_PANIC)
+            .range(since..=end.segment)
+            .map(|(_, segment)| segment.clone())
+            .collect();
+        segments.iter().try_for_each(|segment| segment.sync())?;
+        if segments.len() > 1 {
+            self.folders.sync()?;
+        }
+        self.writer().synced_before = end.segment;
+        self.commit_file.get().map_or(Ok(()), |file| file.set_synced(end))?;
+        Ok(end)
+    }
+}
+
+impl Writer {
+    pub(super) fn log_end(&self) -> LogEnd {
+        LogEnd { segment: self.tail.number, at: self.end }
+    }
+}
+
+/// Computes the checksum and the length of what is written to a file.
+struct Summed {
+    file: File,
+    sum: crc32fast::Hasher,
+    bytes: u64,
+}
+
+impl Write for Summed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = self.file.write(bytes)?;
+        self.sum.update(&bytes[..count]);
+        self.bytes += count as u64;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+fn write_count(out: &mut impl Write, count: usize) -> io::Result<()> {
+    out.write_all(&u32::try_from(count).map_err(io::Error::other)?.to_le_bytes())
+}
+
+fn write_position(out: &mut impl Write, position: LogEnd) -> io::Result<()> {
+    out.write_all(&position.segment.to_le_bytes())?;
+    out.write_all(&position.at.to_le_bytes())
+}
+
+pub(super) const NAME: &str = "index";
+const NAME_UNFINISHED: &str = "index.new";
+const MAGIC: &[u8; 8] = b"TDMACCT2";
+const ALL_BUT: u32 = u32::MAX;
+const BUFFER_BYTES: usize = 1 << 20;

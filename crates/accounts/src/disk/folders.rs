@@ -1,0 +1,178 @@
+//! The folders of an accounts store. The first holds the index, and the log's segments are spread over all of them.
+
+use {
+    super::{
+        Access, Damage, StoreError, checkpoint,
+        index::{Entry, Seed, ShardFile, ShardId},
+        segment::Segment,
+    },
+    std::{
+        collections::BTreeMap,
+        ffi::OsStr,
+        fs::{self, File},
+        io,
+        os::unix::ffi::OsStrExt,
+        path::{Path, PathBuf},
+        str::FromStr,
+        sync::atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    tandem_env::{FolderLock, sync_folder},
+};
+
+pub(super) struct Folders {
+    paths: Vec<PathBuf>,
+    /// A scratch store has no lock, because no other process can find its files.
+    _locks: Vec<FolderLock>,
+    pub(super) access: Access,
+    last_shard_file: AtomicU64,
+}
+
+impl Folders {
+    /// Locks the folders for writing. One of `others` that cannot be used is left out with a warning.
+    pub(super) fn lock(main: &Path, others: &[PathBuf]) -> Result<Self, StoreError> {
+        let mut locks = vec![FolderLock::acquire(main)?];
+        for folder in others {
+            let lock = match folder.join(checkpoint::NAME).exists() {
+                true => Err("it holds the index of a store".to_owned()),
+                false => FolderLock::acquire(folder).map_err(|error| error.to_string()),
+            };
+            match lock {
+                Ok(lock) => locks.push(lock),
+                Err(reason) => tracing::warn!("--accounts {} is not used: {reason}", folder.display()),
+            }
+        }
+        let last_shard_file = numbered_files(main, ShardFile::EXTENSION)?.pop().unwrap_or(0);
+        let paths = locks.iter().map(|lock| lock.folder().to_owned()).collect();
+        Ok(Self { paths, _locks: locks, access: Access::ReadWrite, last_shard_file: AtomicU64::new(last_shard_file) })
+    }
+
+    /// Locks `main` for reading, and finds the other folders from the list that the last writer left there.
+    pub(super) fn lock_shared(main: &Path) -> Result<Self, StoreError> {
+        let lock = FolderLock::acquire_shared(main)?;
+        let list = read_list(main)?;
+        let others = list.split(|byte| *byte == b'\n').map(|line| PathBuf::from(OsStr::from_bytes(line)));
+        let paths = [main.to_owned()].into_iter().chain(others.filter(|folder| folder.is_dir())).collect();
+        Ok(Self { paths, _locks: vec![lock], access: Access::ReadOnly, last_shard_file: AtomicU64::new(0) })
+    }
+
+    pub(super) fn scratch(folder: &Path) -> Self {
+        let paths = vec![folder.to_owned()];
+        Self { paths, _locks: Vec::new(), access: Access::Scratch, last_shard_file: AtomicU64::new(0) }
+    }
+
+    pub(super) fn main(&self) -> &Path {
+        &self.paths[0]
+    }
+
+    /// Lists the other folders in the first one, so that the ledger tools need only be told of that one.
+    pub(super) fn write_list(&self) -> Result<(), StoreError> {
+        let mut list = Vec::new();
+        for folder in &self.paths[1..] {
+            list.extend(fs::canonicalize(folder).map_err(StoreError::io("resolving", folder))?.as_os_str().as_bytes());
+            list.push(b'\n');
+        }
+        let path = self.main().join(LIST);
+        if list == read_list(self.main())? {
+            Ok(())
+        } else {
+            fs::write(&path, list).map_err(StoreError::io("writing", &path))
+        }
+    }
+
+    pub(super) fn sync(&self) -> Result<(), StoreError> {
+        Ok(self.paths.iter().try_for_each(|folder| sync_folder(folder))?)
+    }
+
+    pub(super) fn create_segment(&self, number: u32) -> Result<Segment, StoreError> {
+        Segment::create(self.folder_for(number), number, self.access)
+    }
+
+    pub(super) fn missing_segment(&self, number: u32) -> StoreError {
+        StoreError::damaged(&Segment::path(self.folder_for(number), number), 0, Damage::Missing)
+    }
+
+    /// Returns the number of each segment on disk, with the folder that holds it.
+    pub(super) fn list_segments(&self) -> Result<BTreeMap<u32, &Path>, StoreError> {
+        let mut found = BTreeMap::new();
+        for folder in &self.paths {
+            for number in Segment::list(folder)? {
+                if let Some(other) = found.insert(number, folder.as_path()) {
+                    let [first, second] = [other, folder].map(|folder| Segment::path(folder, number));
+                    return Err(StoreError::Twice { first, second });
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Removes the newest first, so that after a crash the oldest remaining file still shows where they came from.
+    pub(super) fn remove_segments_unless(&self, is_used: impl Fn(u32) -> bool) -> Result<(), StoreError> {
+        let mut unused = self.list_segments()?.into_iter().rev().filter(|(number, _)| !is_used(*number));
+        unused.try_for_each(|(number, folder)| Segment::remove(folder, number))
+    }
+
+    pub(super) fn write_shard_file(
+        &self,
+        seed: Seed,
+        shard: usize,
+        entries: &[Entry],
+    ) -> Result<ShardFile, StoreError> {
+        let number = self.last_shard_file.fetch_add(1, Relaxed) + 1;
+        let path = ShardFile::path(self.main(), number);
+        let file = match self.access {
+            Access::Scratch => tempfile::tempfile_in(self.main()),
+            Access::ReadOnly | Access::ReadWrite => File::create_new(&path),
+        };
+        let file = file.map_err(StoreError::io("creating", &path))?;
+        ShardFile::write(file, path.clone(), ShardId { seed, shard, number }, entries).inspect_err(|_| {
+            let _the_next_checkpoint_removes_it_otherwise = fs::remove_file(&path);
+        })
+    }
+
+    pub(super) fn remove_shard_files_unless(&self, is_used: impl Fn(u64) -> bool) -> Result<(), StoreError> {
+        for number in numbered_files(self.main(), ShardFile::EXTENSION)?.into_iter().filter(|number| !is_used(*number))
+        {
+            let path = ShardFile::path(self.main(), number);
+            fs::remove_file(&path).map_err(StoreError::io("removing", &path))?;
+        }
+        Ok(())
+    }
+
+    fn folder_for(&self, segment: u32) -> &Path {
+        &self.paths[segment as usize % self.paths.len()]
+    }
+}
+
+/// Returns the size of the mapped files of the index in `folder`. It needs no lock, and counts what it can read.
+pub fn index_bytes(folder: &Path) -> u64 {
+    let numbers = numbered_files(folder, ShardFile::EXTENSION).unwrap_or_default();
+    numbers
+        .into_iter()
+        .filter_map(|number| fs::metadata(ShardFile::path(folder, number)).ok())
+        .map(|file| file.len())
+        .sum()
+}
+
+/// Returns the numbers of the files that are called NUMBER.EXTENSION, in ascending order.
+pub(super) fn numbered_files<N: FromStr + Ord>(folder: &Path, extension: &str) -> Result<Vec<N>, StoreError> {
+    let reading = |source| StoreError::io("reading", folder)(source);
+    let mut numbers = Vec::new();
+    for entry in fs::read_dir(folder).map_err(reading)? {
+        let path = entry.map_err(reading)?.path();
+        if path.extension().is_some_and(|found| found == extension) {
+            numbers.extend(path.file_stem().and_then(|stem| stem.to_str()?.parse::<N>().ok()));
+        }
+    }
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+fn read_list(main: &Path) -> Result<Vec<u8>, StoreError> {
+    let path = main.join(LIST);
+    match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        read => read.map_err(StoreError::io("reading", &path)),
+    }
+}
+
+const LIST: &str = "other-folders";

@@ -1,0 +1,62 @@
+//! Tests the write cache, and the read cache's way through a restart.
+
+use {super::*, crate::WriteCache};
+
+fn open_cached(folder: &Path) -> WriteCache<DiskStore> {
+    let options = StoreOptions { owners: Some(only_one()), ..StoreOptions::default() };
+    WriteCache::new(DiskStore::open(folder, &options, &mut |_| {}).unwrap())
+}
+
+/// Commits a root that rewrites an account of 1 MiB, creates an account, and closes the one of the root before.
+fn root(store: &dyn RootedStore, slot: Slot) {
+    let version = |n: u64, lamports, bytes| Version {
+        key: key(n as u16),
+        account: AccountSharedData::new(lamports, bytes, &owner(1)),
+        slot,
+    };
+    let accounts = [version(0, slot, 1 << 20), version(slot + 1, 1, 0), version(slot, 0, 0)];
+    store.commit(&Batch { slot, accounts: &accounts, notes: &[("slot".to_owned(), Some(vec![slot as u8]))] }).unwrap();
+}
+
+#[track_caller]
+fn assert_is_at(store: &dyn RootedStore, slot: Slot) {
+    assert_eq!(store.load(&key(0)).map(|(account, written)| (account.lamports(), written)), Some((slot, slot)));
+    assert_eq!((store.note("slot").unwrap(), store.load(&key(slot as u16))), (Some(vec![slot as u8]), None));
+    let mut owned: Vec<_> = store.keys_of(&owner(1)).unwrap().collect();
+    owned.sort_unstable();
+    assert_eq!((owned, bulk_load::totals(store).lamports), (vec![key(0), key(slot as u16 + 1)], slot + 1));
+}
+
+#[test]
+fn an_account_that_every_root_changes_is_written_once_for_32_roots() {
+    let folder = TempDir::new().unwrap();
+    let store = open_cached(folder.path());
+    for slot in 1..=100 {
+        root(&store, slot);
+        assert_is_at(&store, slot);
+    }
+    drop(store);
+    assert_eq!(fs::metadata(Segment::path(folder.path(), 0)).unwrap().len() >> 20, 3);
+    let store = open_cached(folder.path());
+    assert_is_at(&store, 96);
+    root(&store, 97);
+    store.close().unwrap();
+    drop(store);
+    assert_is_at(&open_cached(folder.path()), 97);
+}
+
+#[test]
+fn a_start_reads_what_the_last_run_had_cached() {
+    let folder = TempDir::new().unwrap();
+    let store = open_cached(folder.path());
+    let account = AccountSharedData::new(1, 1 << 20, &owner(2));
+    let accounts: Vec<_> = (0..40).map(|n| Version { key: key(n), account: account.clone(), slot: 1 }).collect();
+    store.commit(&Batch { slot: 1, accounts: &accounts, notes: &[] }).unwrap();
+    store.close().unwrap();
+    drop(store);
+    let store = open_cached(folder.path());
+    assert_eq!(store.flushed().unwrap().writer().since_checkpoint, 0, "a clean stop leaves nothing to replay");
+    store.warm_up(&|| false).unwrap();
+    assert!((0..40).all(|n| store.load(&key(n)).is_some()));
+    assert_eq!((store.read_cache_stats().hits, store.read_cache_stats().misses), (40, 0));
+}

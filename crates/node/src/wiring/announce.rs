@@ -1,0 +1,59 @@
+//! Shows the progress of a long start on the admin socket and in systemd's status line, until the node runs.
+
+use {
+    crossbeam_channel::{RecvTimeoutError, Sender},
+    sd_notify::NotifyState,
+    std::{
+        path::Path,
+        thread::{self, JoinHandle},
+        time::Duration,
+    },
+    tandem_admin::{AdminServer, startup::Startup},
+    tandem_env::exit::Failure,
+    tokio::runtime::Handle,
+};
+
+/// Dropping this ends the thread and removes its admin socket.
+pub struct Announcer {
+    /// The thread ends when this sender is gone.
+    running: Option<Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Announcer {
+    /// The caller must hold the ledger's lock, because a socket file that is already there gets replaced.
+    pub fn start(ledger: &Path, startup: &Startup, runtime: &Handle) -> Result<Self, Failure> {
+        let (running, ended) = crossbeam_channel::bounded::<()>(0);
+        let (ledger, startup, runtime) = (ledger.to_owned(), startup.clone(), runtime.clone());
+        let announce = move || {
+            let goes_on = |wait| ended.recv_timeout(wait) == Err(RecvTimeoutError::Timeout);
+            if !goes_on(ANNOUNCE_AFTER) {
+                return;
+            }
+            let server = AdminServer::start_for_startup(&ledger, startup.clone(), &runtime);
+            let _until_the_end = server.inspect_err(|failure| tracing::warn!("{failure}"));
+            while let Some(report) = startup.report() {
+                let _nobody_may_listen =
+                    sd_notify::notify(false, &[NotifyState::Status(&format!("starting: {report}"))]);
+                if !goes_on(UPDATE_EVERY) {
+                    break;
+                }
+            }
+        };
+        let thread = thread::Builder::new().name("startup".to_owned()).spawn(announce);
+        let thread =
+            thread.map_err(|error| Failure::failed(format!("starting the thread that shows progress: {error}")))?;
+        Ok(Self { running: Some(running), thread: Some(thread) })
+    }
+}
+
+impl Drop for Announcer {
+    fn drop(&mut self) {
+        drop(self.running.take());
+        let _a_panic_was_reported = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+/// A start that is shorter than this shows nothing, so its admin socket appears only when every method works.
+const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
+const UPDATE_EVERY: Duration = Duration::from_secs(1);
