@@ -92,7 +92,8 @@ impl Bank {
         let Some(distribution) = self.distribution.clone() else { return };
         let block = {
             let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
-            distribution.block(self.block_height, self.epoch, &stakes, &self.epoch_features, &self.rent)
+            let load = |key: &Pubkey| self.load(key).map(|(account, _)| account);
+            distribution.block(self.block_height, self.epoch, &stakes, &self.epoch_features, &self.rent, load)
         };
         let Some(block) = block else { return };
         let is_in_turn = self.block_height < distribution.first_block_height() + distribution.partitions() as u64;

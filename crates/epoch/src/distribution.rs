@@ -5,7 +5,7 @@ use {
         features::EpochFeatures,
         points::PointValue,
         rewards::{RewardInfo, StakeReward},
-        stakes::{StakeAccount, StakesCache},
+        stakes::StakesCache,
     },
     rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
@@ -15,6 +15,7 @@ use {
     solana_rent::Rent,
     solana_reward_info::RewardType,
     solana_sdk_ids::{incinerator, system_program},
+    solana_stake_interface::state::StakeStateV2,
     std::sync::Arc,
     tandem_types::{Epoch, Hash, Pubkey},
 };
@@ -114,7 +115,7 @@ impl RewardDistribution {
     }
 
     /// The rewards of the block at `block_height` of epoch `epoch`; `None` before the distribution begins.
-    /// The accounts are taken from `stakes`, which is up to date.
+    /// Only delegations that `stakes` still has are paid. `load` returns their accounts.
     pub fn block(
         &self,
         block_height: u64,
@@ -122,15 +123,18 @@ impl RewardDistribution {
         stakes: &StakesCache,
         features: &EpochFeatures,
         rent: &Rent,
+        load: impl Fn(&Pubkey) -> Option<AccountSharedData> + Sync,
     ) -> Option<BlockRewards> {
         let index = usize::try_from(block_height.checked_sub(self.first_block_height)?).unwrap_or(usize::MAX);
         let mut block =
             BlockRewards { is_last: index.saturating_add(1) >= self.partitions.len(), ..Default::default() };
-        for reward in self.partitions.get(index).into_iter().flatten() {
-            let reward = &self.rewards[*reward];
-            let paid = stakes
-                .delegation(&reward.stake_account)
-                .and_then(|account| pay(reward, account, epoch, stakes, features, rent));
+        let partition = self.partitions.get(index).map_or(&[][..], Vec::as_slice);
+        let payments = partition.par_iter().map(|index| {
+            let reward = &self.rewards[*index];
+            let account = stakes.delegation(&reward.stake_account).and_then(|_| load(&reward.stake_account));
+            (reward, account.and_then(|account| pay(reward, account, epoch, stakes, features, rent)))
+        });
+        for (reward, paid) in payments.collect::<Vec<_>>() {
             match paid {
                 Some((info, account)) => {
                     block.minted_lamports = block.minted_lamports.saturating_add(reward.lamports);
@@ -184,13 +188,13 @@ pub fn commission_collector_valid(
 /// The account with its reward (distribution.rs: build_updated_stake_reward).
 fn pay(
     reward: &StakeReward,
-    current: &StakeAccount,
+    mut account: AccountSharedData,
     epoch: Epoch,
     stakes: &StakesCache,
     features: &EpochFeatures,
     rent: &Rent,
 ) -> Option<(RewardInfo, AccountSharedData)> {
-    let mut account = current.account().clone();
+    let StakeStateV2::Stake(meta, _, flags) = bincode::deserialize(account.data()).ok()? else { return None };
     let lamports = reward.lamports.checked_add(reward.revenue)?;
     account.checked_add_lamports(lamports).ok()?;
     let mut stake = reward.stake;
@@ -204,7 +208,7 @@ fn pay(
             }
         }
     }
-    let data = bincode::serialize(&current.with_stake(stake)).ok()?;
+    let data = bincode::serialize(&StakeStateV2::Stake(meta, stake, flags)).ok()?;
     account.data_as_mut_slice().get_mut(..data.len())?.copy_from_slice(&data);
     let effective = features.stake_math.effective(&stake.delegation, epoch, stakes.history());
     let info = RewardInfo {

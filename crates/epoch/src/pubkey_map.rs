@@ -1,22 +1,57 @@
-//! A map from keys that is cheap to clone for every bank: copy-on-write in shards, in the order of the keys.
+//! A map from keys that is cheap to clone for every bank, and that keeps a million values in little more than an array.
 
 use {
     rayon::prelude::*,
-    std::{collections::BTreeMap, sync::Arc},
+    std::{collections::BTreeMap, iter, sync::Arc},
     tandem_types::Pubkey,
 };
 
-/// Clone costs one counter. The first change of a clone copies the list of shards and the one shard that changes.
-/// Keys are split by their leading bits, so iteration over all shards is in the order of the keys, on every node alike.
+/// A clone costs one counter. Its first change copies the list of shards, and the recent changes of one shard.
+/// Keys are split by their leading bits, so every node iterates in the order of the keys.
 #[derive(Clone, Debug)]
 pub struct PubkeyMap<V> {
-    shards: Arc<Vec<Arc<BTreeMap<Pubkey, V>>>>,
+    shards: Arc<Vec<Arc<Shard<V>>>>,
     len: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Shard<V> {
+    /// The array is sorted by key and never changes, so all banks share it.
+    array: Arc<[(Pubkey, V)]>,
+    /// These values replace those of the array. `None` hides an entry of the array.
+    changes: BTreeMap<Pubkey, Option<V>>,
+}
+
+impl<V> Shard<V> {
+    fn new(sorted: Vec<(Pubkey, V)>) -> Self {
+        Self { array: sorted.into(), changes: BTreeMap::new() }
+    }
+
+    fn in_array(&self, key: &Pubkey) -> Option<&V> {
+        self.array.binary_search_by(|(other, _)| other.cmp(key)).ok().map(|index| &self.array[index].1)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&Pubkey, &V)> {
+        let (mut array, mut changes) = (self.array.iter().peekable(), self.changes.iter().peekable());
+        iter::from_fn(move || {
+            loop {
+                let comes_first = |(key, _): &&(Pubkey, V)| changes.peek().is_none_or(|(changed, _)| key < *changed);
+                if let Some((key, value)) = array.next_if(comes_first) {
+                    return Some((key, value));
+                }
+                let (key, value) = changes.next()?;
+                array.next_if(|(replaced, _)| replaced == key);
+                if let Some(value) = value {
+                    return Some((key, value));
+                }
+            }
+        })
+    }
 }
 
 impl<V> Default for PubkeyMap<V> {
     fn default() -> Self {
-        let empty = Arc::new(BTreeMap::new());
+        let empty = Arc::new(Shard::new(Vec::new()));
         Self { shards: Arc::new(vec![empty; SHARDS]), len: 0 }
     }
 }
@@ -31,14 +66,15 @@ impl<V> PubkeyMap<V> {
     }
 
     pub fn get(&self, key: &Pubkey) -> Option<&V> {
-        self.shards[shard_of(key)].get(key)
+        let shard = &self.shards[shard_of(key)];
+        shard.changes.get(key).map_or_else(|| shard.in_array(key), Option::as_ref)
     }
 
     pub fn contains_key(&self, key: &Pubkey) -> bool {
         self.get(key).is_some()
     }
 
-    /// In the order of the keys.
+    /// Iterates in the order of the keys.
     pub fn iter(&self) -> impl Iterator<Item = (&Pubkey, &V)> {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
@@ -49,46 +85,61 @@ impl<V> PubkeyMap<V> {
 }
 
 impl<V: Send + Sync> PubkeyMap<V> {
-    /// As `iter`, on all cores.
+    /// Builds a map on all cores from those of the distinct `keys` for which `value` returns one.
+    pub fn par_from_keys(mut keys: Vec<Pubkey>, value: impl Fn(&Pubkey) -> Option<V> + Sync) -> Self {
+        keys.par_sort_unstable();
+        let first_of = |shard: usize| keys.partition_point(|key| shard_of(key) < shard);
+        Self::par_from_shards(|shard| {
+            keys[first_of(shard)..first_of(shard + 1)].iter().filter_map(|key| Some((*key, value(key)?))).collect()
+        })
+    }
+
+    /// Works like `iter`, on all cores.
     pub fn par_iter(&self) -> impl ParallelIterator<Item = (&Pubkey, &V)> {
         self.shards.par_iter().flat_map_iter(|shard| shard.iter())
     }
 
-    /// Another map of the keys for which `change` gives a value, made on all cores.
+    /// Builds another map on all cores from the keys for which `change` returns a value.
     pub fn par_filter_map(&self, change: impl Fn(&V) -> Option<V> + Sync) -> Self {
-        let entry = |(key, value): (&Pubkey, &V)| Some((*key, change(value)?));
-        let shards: Vec<Arc<BTreeMap<_, _>>> =
-            self.shards.par_iter().map(|shard| Arc::new(shard.iter().filter_map(entry).collect())).collect();
-        Self { len: shards.iter().map(|shard| shard.len()).sum(), shards: Arc::new(shards) }
+        Self::par_from_shards(|shard| {
+            self.shards[shard].iter().filter_map(|(key, value)| Some((*key, change(value)?))).collect()
+        })
+    }
+
+    fn par_from_shards(sorted: impl Fn(usize) -> Vec<(Pubkey, V)> + Sync) -> Self {
+        let shards: Vec<_> = (0..SHARDS).into_par_iter().map(|shard| Arc::new(Shard::new(sorted(shard)))).collect();
+        Self { len: shards.iter().map(|shard| shard.array.len()).sum(), shards: Arc::new(shards) }
     }
 }
 
 impl<V: Clone> PubkeyMap<V> {
     pub fn insert(&mut self, key: Pubkey, value: V) -> Option<V> {
-        let old = self.shard_mut(&key).insert(key, value);
+        let shard = self.shard_mut(&key);
+        let old = shard.changes.insert(key, Some(value)).unwrap_or_else(|| shard.in_array(&key).cloned());
         self.len += usize::from(old.is_none());
         old
     }
 
     pub fn remove(&mut self, key: &Pubkey) -> Option<V> {
         // A miss must not copy a shard: votes of unknown accounts would then cost one per block.
-        if !self.contains_key(key) {
-            return None;
-        }
-        let old = self.shard_mut(key).remove(key);
-        self.len -= usize::from(old.is_some());
-        old
+        let old = self.get(key)?.clone();
+        self.shard_mut(key).changes.insert(*key, None);
+        self.len -= 1;
+        Some(old)
     }
 
     pub fn get_mut(&mut self, key: &Pubkey) -> Option<&mut V> {
-        if !self.contains_key(key) {
-            return None;
-        }
-        self.shard_mut(key).get_mut(key)
+        let value = self.get(key)?.clone();
+        self.shard_mut(key).changes.entry(*key).or_insert(Some(value)).as_mut()
     }
 
-    fn shard_mut(&mut self, key: &Pubkey) -> &mut BTreeMap<Pubkey, V> {
-        Arc::make_mut(&mut Arc::make_mut(&mut self.shards)[shard_of(key)])
+    /// Returns this map's own copy of the key's shard. A shard with many changes gets a new array first.
+    fn shard_mut(&mut self, key: &Pubkey) -> &mut Shard<V> {
+        let shard = &mut Arc::make_mut(&mut self.shards)[shard_of(key)];
+        if shard.changes.len() >= CHANGES_MAX {
+            *shard = Arc::new(Shard::new(shard.iter().map(|(key, value)| (*key, value.clone())).collect()));
+        }
+        Arc::make_mut(shard)
     }
 }
 
@@ -104,7 +155,7 @@ impl<V: Clone> FromIterator<(Pubkey, V)> for PubkeyMap<V> {
 
 impl<V: PartialEq> PartialEq for PubkeyMap<V> {
     fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.shards == other.shards
+        self.len == other.len && self.iter().eq(other.iter())
     }
 }
 
@@ -116,6 +167,8 @@ fn shard_of(key: &Pubkey) -> usize {
 /// 256 shards: a million stake accounts are 4,000 in a shard; a handful of votes in a block copy a handful of shards.
 const SHARD_BITS: u32 = 8;
 const SHARDS: usize = 1 << SHARD_BITS;
+/// A block that pays stake rewards changes about 16 entries of each shard, so an array is rebuilt every 8 such blocks.
+const CHANGES_MAX: usize = 128;
 
 #[cfg(test)]
 mod tests {
@@ -145,5 +198,27 @@ mod tests {
                 prop_assert!(ours.iter().eq(model.iter()));
             }
         }
+    }
+
+    #[test]
+    fn a_shard_with_many_changes_equals_a_plain_map_and_leaves_its_clones_alone() {
+        let key = |n: u32| {
+            Pubkey::new_from_array(std::array::from_fn(|at| if at < 28 { 0 } else { n.to_be_bytes()[at - 28] }))
+        };
+        let mut map = PubkeyMap::par_from_keys((0..300).map(key).collect(), |_| Some(0));
+        let mut model: BTreeMap<Pubkey, u32> = (0..300).map(|n| (key(n), 0)).collect();
+        let (first, first_model) = (map.clone(), model.clone());
+        for step in 0..3_000_u32 {
+            let key = key((step.wrapping_mul(2_654_435_761) >> 8) % 500);
+            match step % 3 {
+                0 => assert_eq!(map.insert(key, step), model.insert(key, step)),
+                1 => assert_eq!(map.remove(&key), model.remove(&key)),
+                _ => {
+                    assert_eq!(map.get_mut(&key).map(|value| *value += 1), model.get_mut(&key).map(|value| *value += 1))
+                }
+            }
+            assert!(map.len() == model.len() && map.iter().eq(&model), "step {step}");
+        }
+        assert!(first.iter().eq(&first_model));
     }
 }

@@ -4,7 +4,7 @@ use {
     crate::{
         distribution::commission_collector_valid,
         features::EpochFeatures,
-        points::{Balance, EarnedUnder, PointRules, PointValue},
+        points::{EarnedUnder, PointRules, PointValue},
         stakes::{StakeAccount, StakesCache},
         vote_account::VoteAccount,
         vote_accounts::VoteAccounts,
@@ -298,8 +298,7 @@ fn redeem(
     let vote = &account.delegation().voter_pubkey;
     let custom_collector = inputs.features.custom_commission_collector;
     let recorded = |bps: u16| (!custom_collector).then_some(bps);
-    let stored = account.account();
-    let balance = Balance { lamports: stored.lamports(), rent_min: inputs.rent.minimum_balance(stored.data().len()) };
+    let balance = account.balance(inputs.rent);
     let Some(vote_account) = inputs.distribution_votes.get(vote) else {
         // No vote account, no reward; but the delegation may have to shrink. The collector is a vote account that does not
         // exist: it is not valid, so nothing is written to it.

@@ -5,6 +5,7 @@ use {
         epoch_stakes::EpochStakes,
         features::{CacheRules, EpochFeatures, InertStakes, StakeMath},
         leader_schedule::SlotLeader,
+        points::Balance,
         pubkey_map::PubkeyMap,
         slot_params::SlotParams,
         vote_account::VoteAccount,
@@ -15,54 +16,41 @@ use {
     solana_rent::Rent,
     solana_sdk_ids::{stake, vote},
     solana_stake_interface::{
-        stake_flags::StakeFlags,
         stake_history::{StakeHistory, StakeHistoryEntry},
-        state::{Delegation, Meta, Stake, StakeActivationStatus, StakeStateV2},
+        state::{Delegation, Stake, StakeActivationStatus, StakeStateV2},
     },
     std::{collections::HashMap, sync::Arc},
     tandem_types::{Epoch, Pubkey},
 };
 
-/// A stake account that delegates, with its content read.
-#[derive(Clone, PartialEq, Debug)]
-pub struct StakeAccount(Arc<StakeInner>);
-
-#[derive(PartialEq, Debug)]
-struct StakeInner {
-    account: AccountSharedData,
-    meta: Meta,
+/// Holds what the stakes cache keeps of a stake account that delegates. The account's data is not kept.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct StakeAccount {
     stake: Stake,
-    flags: StakeFlags,
+    lamports: u64,
+    data_bytes: usize,
 }
 
 impl StakeAccount {
-    /// `None` if the account is not the stake program's or delegates nothing.
+    /// Returns `None` if the account does not exist, is not the stake program's, or delegates nothing.
     pub fn parse(account: &AccountSharedData) -> Option<Self> {
-        if !stake::check_id(account.owner()) {
+        if !stake::check_id(account.owner()) || account.lamports() == 0 {
             return None;
         }
-        match bincode::deserialize(account.data()).ok()? {
-            StakeStateV2::Stake(meta, stake, flags) => {
-                Some(Self(Arc::new(StakeInner { account: account.clone(), meta, stake, flags })))
-            }
-            StakeStateV2::Uninitialized | StakeStateV2::Initialized(_) | StakeStateV2::RewardsPool => None,
-        }
-    }
-
-    pub fn account(&self) -> &AccountSharedData {
-        &self.0.account
+        let stake = bincode::deserialize::<StakeStateV2>(account.data()).ok()?.stake()?;
+        Some(Self { stake, lamports: account.lamports(), data_bytes: account.data().len() })
     }
 
     pub fn stake(&self) -> &Stake {
-        &self.0.stake
+        &self.stake
     }
 
     pub fn delegation(&self) -> &Delegation {
-        &self.0.stake.delegation
+        &self.stake.delegation
     }
 
-    pub(crate) fn with_stake(&self, stake: Stake) -> StakeStateV2 {
-        StakeStateV2::Stake(self.0.meta, stake, self.0.flags)
+    pub(crate) fn balance(&self, rent: &Rent) -> Balance {
+        Balance { lamports: self.lamports, rent_min: rent.minimum_balance(self.data_bytes) }
     }
 }
 
@@ -126,6 +114,22 @@ impl StakesCache {
         cache
     }
 
+    /// Builds a cache without vote accounts on all cores; `update` adds those. `load` reads the stake account of each
+    /// of the distinct `keys`.
+    pub fn from_stake_accounts(
+        keys: Vec<Pubkey>,
+        load: impl Fn(&Pubkey) -> Option<AccountSharedData> + Sync,
+        (epoch, history): (Epoch, StakeHistory),
+        rules: &CacheRules,
+    ) -> Self {
+        let empty = Self::restored([], epoch, history, rules);
+        let delegations = PubkeyMap::par_from_keys(keys, |key| {
+            let account = StakeAccount::parse(&load(key)?).filter(|stake| empty.is_kept(stake.delegation(), rules))?;
+            Some(CachedStake { account, effective: rules.math.effective(account.delegation(), epoch, &empty.history) })
+        });
+        Self { delegated: delegated_by_vote(&delegations), delegations, ..empty }
+    }
+
     /// Takes in an account a successful transaction (or the bank itself) wrote. Accounts of other owners are ignored: an
     /// account whose owner changes stays in the cache, as in agave (stakes.rs: check_and_store).
     pub fn update(&mut self, key: &Pubkey, account: &AccountSharedData, rules: &CacheRules) {
@@ -138,8 +142,7 @@ impl StakesCache {
                 Ok(_) | Err(_) => self.vote_accounts.remove(key),
             }
         } else if stake::check_id(account.owner()) {
-            let parsed = if account.lamports() > 0 { StakeAccount::parse(account) } else { None };
-            let kept = parsed.filter(|stake| self.is_kept(stake.delegation(), rules));
+            let kept = StakeAccount::parse(account).filter(|stake| self.is_kept(stake.delegation(), rules));
             self.replace_delegation(key, kept, &rules.math);
         }
     }
@@ -203,10 +206,9 @@ impl StakesCache {
         };
         let delegations = self.delegations.par_filter_map(|CachedStake { account, .. }| {
             let effective = || math.effective(account.delegation(), next_epoch, &history);
-            stays(account.delegation()).then(|| CachedStake { account: account.clone(), effective: effective() })
+            stays(account.delegation()).then(|| CachedStake { account: *account, effective: effective() })
         });
-        let delegated = by_vote(&delegations, u64::saturating_add, |cached| cached.effective);
-        let delegated: PubkeyMap<u64> = delegated.into_iter().filter(|(_, stake)| *stake > 0).collect();
+        let delegated = delegated_by_vote(&delegations);
         let vote_accounts = self
             .vote_accounts
             .iter()
@@ -281,6 +283,12 @@ impl StakesCache {
     fn refresh_vote_stake(&mut self, vote: &Pubkey) {
         self.vote_accounts.set_stake(vote, self.delegated.get(vote).copied().unwrap_or_default());
     }
+}
+
+/// Returns the effective stake of each vote account that has some.
+fn delegated_by_vote(delegations: &PubkeyMap<CachedStake>) -> PubkeyMap<u64> {
+    let sums = by_vote(delegations, u64::saturating_add, |cached| cached.effective);
+    sums.into_iter().filter(|(_, stake)| *stake > 0).collect()
 }
 
 /// Sums over the delegations to each vote account, on all cores.

@@ -56,10 +56,15 @@ impl Bank {
 
     /// Builds the stakes cache from the vote and stake accounts.
     pub(super) fn load_stakes(&mut self, history: StakeHistory) {
-        let mut accounts = self.rooted_accounts_of(&vote::id());
-        accounts.extend(self.rooted_accounts_of(&stake::id()));
-        let pairs = accounts.iter().map(|(key, account)| (key, account));
-        self.stakes = RwLock::new(StakesCache::restored(pairs, self.epoch, history, &self.restored_cache_rules()));
+        let (rooted, rules) = (self.forks.accounts.rooted(), self.restored_cache_rules());
+        let keys = match rooted.keys_of(&stake::id()) {
+            Some(keys) => keys.collect(),
+            None => self.rooted_accounts_of(&stake::id()).into_iter().map(|(key, _)| key).collect(),
+        };
+        let load = |key: &Pubkey| rooted.load_uncached(key).map(|(account, _)| account);
+        let mut stakes = StakesCache::from_stake_accounts(keys, load, (self.epoch, history), &rules);
+        self.rooted_accounts_of(&vote::id()).iter().for_each(|(key, account)| stakes.update(key, account, &rules));
+        self.stakes = RwLock::new(stakes);
     }
 
     /// As `cache_rules`, before what is left of the rewards is known.

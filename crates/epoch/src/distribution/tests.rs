@@ -19,8 +19,12 @@ fn address(index: u64) -> Pubkey {
     Pubkey::new_from_array(bytes)
 }
 
+fn loads(lamports: u64, delegated: u64) -> impl Fn(&Pubkey) -> Option<AccountSharedData> {
+    move |_| Some(stake_account(key(1), lamports, stake(key(1), delegated, Epoch::MAX, Epoch::MAX)))
+}
+
 fn cache(count: u64, lamports: u64, delegated: u64) -> StakesCache {
-    let account = stake_account(key(1), lamports, stake(key(1), delegated, Epoch::MAX, Epoch::MAX));
+    let account = loads(lamports, delegated)(&key(1)).unwrap();
     let accounts: Vec<_> = (0..count).map(|index| (address(index), account.clone())).collect();
     let mut cache = StakesCache::from_genesis(accounts.iter().map(|(key, account)| (key, account)), &MATH);
     let plan = cache.plan_epoch(1, &features(true).cache_rules(true));
@@ -50,7 +54,7 @@ fn every_reward_is_paid_once() {
     assert_eq!((sysvar.distribution_starting_block_height, sysvar.num_partitions, sysvar.active), (78, 5, true));
     assert_eq!(distribution, RewardDistribution::resume(rewards, &sysvar));
     let rent = Rent::default();
-    let block = |height| distribution.block(height, 1, &stakes, &features(false), &rent);
+    let block = |height| distribution.block(height, 1, &stakes, &features(false), &rent, loads(10_000, 5_000));
     assert_eq!(block(77), None);
     let mut paid = std::collections::BTreeSet::new();
     for height in 78..83 {
@@ -76,7 +80,7 @@ fn without_rewards_one_block_ends_it() {
     let (distribution, sysvar) =
         RewardDistribution::begin(Arc::default(), PointValue::default(), 0, 5, 1, Hash::default());
     assert_eq!(sysvar.total_rewards, 0);
-    let block = distribution.block(6, 1, &cache(0, 0, 0), &features(true), &Rent::default()).unwrap();
+    let block = distribution.block(6, 1, &cache(0, 0, 0), &features(true), &Rent::default(), loads(1, 1)).unwrap();
     assert_eq!(block, BlockRewards { is_last: true, ..BlockRewards::default() });
 }
 
@@ -90,7 +94,7 @@ fn a_stake_account_that_is_gone_burns_its_reward() {
         1,
         Hash::default(),
     );
-    let block = distribution.block(1, 1, &cache(0, 0, 0), &features(true), &Rent::default()).unwrap();
+    let block = distribution.block(1, 1, &cache(0, 0, 0), &features(true), &Rent::default(), loads(1, 1)).unwrap();
     assert_eq!((block.accounts.len(), block.minted_lamports, block.burned_lamports), (0, 0, 10));
 }
 
@@ -111,13 +115,16 @@ fn rent_comes_before_the_delegation() {
             Hash::default(),
         );
         let stakes = cache(1, rent_min + spare, delegated);
-        let block = distribution.block(1, 9, &stakes, &features(true), &rent).unwrap();
+        let block =
+            distribution.block(1, 9, &stakes, &features(true), &rent, loads(rent_min + spare, delegated)).unwrap();
         let stake = read(&block.accounts[0].2);
         assert_eq!((stake.delegation.stake, stake.delegation.deactivation_epoch != Epoch::MAX), (expected, ends));
     }
     let (distribution, _) =
         RewardDistribution::begin(Arc::new(vec![reward(0, 5_000, 0)]), PointValue::default(), 0, 0, 1, Hash::default());
-    let block = distribution.block(1, 9, &cache(1, rent_min - 1, 5_000), &features(true), &rent).unwrap();
+    let block = distribution
+        .block(1, 9, &cache(1, rent_min - 1, 5_000), &features(true), &rent, loads(rent_min - 1, 5_000))
+        .unwrap();
     let (_, info, account) = &block.accounts[0];
     assert_eq!((read(account).delegation.stake, read(account).delegation.deactivation_epoch), (0, 8));
     assert_eq!(info.reward_type, RewardType::DeactivatedStake);
