@@ -67,7 +67,7 @@ pub struct RestoredStakes {
     pub history: StakeHistory,
     /// Stake and account by vote account.
     pub vote_stakes: HashMap<Pubkey, (u64, AccountSharedData)>,
-    pub delegations: HashMap<Pubkey, Delegation>,
+    pub delegations: Vec<(Pubkey, Delegation)>,
 }
 
 pub struct RestoredEpochStakes {

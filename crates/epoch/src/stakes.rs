@@ -17,7 +17,7 @@ use {
     solana_sdk_ids::{stake, vote},
     solana_stake_interface::{
         stake_history::{StakeHistory, StakeHistoryEntry},
-        state::{Delegation, Stake, StakeActivationStatus, StakeStateV2},
+        state::{Delegation, Stake, StakeActivationStatus},
     },
     std::{collections::HashMap, sync::Arc},
     tandem_types::{Epoch, Pubkey},
@@ -37,7 +37,7 @@ impl StakeAccount {
         if !stake::check_id(account.owner()) || account.lamports() == 0 {
             return None;
         }
-        let stake = bincode::deserialize::<StakeStateV2>(account.data()).ok()?.stake()?;
+        let stake = read_stake(account.data())?;
         Some(Self { stake, lamports: account.lamports(), data_bytes: account.data().len() })
     }
 
@@ -52,6 +52,19 @@ impl StakeAccount {
     pub(crate) fn balance(&self, rent: &Rent) -> Balance {
         Balance { lamports: self.lamports, rent_min: rent.minimum_balance(self.data_bytes) }
     }
+}
+
+/// Reads the stake of a `StakeStateV2::Stake`. A start reads a million of them, so it does without bincode.
+fn read_stake(data: &[u8]) -> Option<Stake> {
+    // The state has a tag (4 bytes), the authorities and the lockup (120), the stake (72) and the flags (1).
+    let state: &[u8; 197] = data.first_chunk()?;
+    let (voter, words) = state[124..].split_first_chunk()?;
+    let &[stake, activation_epoch, deactivation_epoch, _reserved, credits] = words.as_chunks().0 else { return None };
+    let [stake, activation_epoch, deactivation_epoch, credits_observed] =
+        [stake, activation_epoch, deactivation_epoch, credits].map(u64::from_le_bytes);
+    let voter_pubkey = Pubkey::new_from_array(*voter);
+    let delegation = Delegation { voter_pubkey, stake, activation_epoch, deactivation_epoch, _reserved };
+    state.starts_with(&2_u32.to_le_bytes()).then_some(Stake { delegation, credits_observed })
 }
 
 /// Every vote account, every delegation, and the sums over them, as of one bank. Clone it for the child bank.

@@ -333,13 +333,13 @@ fn into_restored(archive: ArchiveState) -> RestoredBank {
         inflation: bank.inflation,
         blockhashes: blockhashes(bank.blockhash_queue),
         stakes: RestoredStakes {
+            delegations: stakes.delegations(),
             history: stakes.stake_history,
             vote_stakes: stakes
                 .vote_accounts
                 .into_iter()
                 .map(|(key, (stake, account))| (key, (stake, account.into())))
                 .collect(),
-            delegations: stakes.stake_delegations.into_iter().collect(),
         },
         epoch_stakes: epoch_stakes
             .into_iter()

@@ -61,7 +61,7 @@ pub(crate) struct BankFields {
     _unused_rent_collector: UnusedRentCollector,
     pub(crate) epoch_schedule: EpochSchedule,
     pub(crate) inflation: Inflation,
-    pub(crate) stakes: StakesFields<Delegation>,
+    pub(crate) stakes: StakesFields<[u64; 8]>,
     _unused_accounts: (Vec<Pubkey>, Vec<Pubkey>, Vec<(Pubkey, u64)>),
     unused_epoch_stakes: Vec<(Epoch, ())>,
     _is_delta: bool,
@@ -97,10 +97,25 @@ struct UnusedRentCollector {
 pub(crate) struct StakesFields<T> {
     /// Stake and account by vote account.
     pub(crate) vote_accounts: Vec<(Pubkey, (u64, Account))>,
-    pub(crate) stake_delegations: Vec<(Pubkey, T)>,
+    /// There are a million of these, and serde reads words much faster than the bytes of a key.
+    stake_delegations: Vec<([u64; 4], T)>,
     _unused: u64,
     _epoch: Epoch,
     pub(crate) stake_history: StakeHistory,
+}
+
+impl StakesFields<[u64; 8]> {
+    /// Returns each stake account's key with its delegation.
+    pub(crate) fn delegations(&self) -> Vec<(Pubkey, Delegation)> {
+        let key =
+            |words: [u64; 4]| Pubkey::new_from_array(std::array::from_fn(|at| words[at / 8].to_le_bytes()[at % 8]));
+        let decode = |&(account, words): &([u64; 4], [u64; 8])| {
+            let [voter @ .., stake, activation_epoch, deactivation_epoch, reserved] = words;
+            let (voter_pubkey, _reserved) = (key(voter), reserved.to_le_bytes());
+            (key(account), Delegation { voter_pubkey, stake, activation_epoch, deactivation_epoch, _reserved })
+        };
+        self.stake_delegations.iter().map(decode).collect()
+    }
 }
 
 /// solana-runtime-4.4.0/src/epoch_stakes.rs: `DeserializableVersionedEpochStakes`, its only variant. The delegations are of

@@ -50,12 +50,18 @@ pub fn monitor(ledger: &Path, args: &MonitorArgs) -> Result<(), Failure> {
 
 /// Prints a line a second while the validator starts. Beside JSON, these lines go to standard error.
 fn follow_startup(ledger: &Path, is_json: bool) {
-    while let Some(report) = StartupReport::ask(ledger).filter(|_| !out::is_closed()) {
+    let mut report = StartupReport::ask(ledger);
+    while let Some(now) = report.filter(|_| !out::is_closed()) {
         match is_json {
-            true => eprintln!("STARTING | {report}"),
-            false => println!("STARTING | {report}"),
+            true => eprintln!("STARTING | {now}"),
+            false => println!("STARTING | {now}"),
         }
         thread::sleep(Duration::from_secs(1));
+        report = StartupReport::ask(ledger);
+        if report.is_none() {
+            // The validator replaces its socket at the end of its start.
+            thread::sleep(Duration::from_millis(200));
+        }
     }
 }
 

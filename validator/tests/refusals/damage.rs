@@ -24,13 +24,14 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     fs::read_dir(folder).unwrap().flat_map(|entry| read(entry.unwrap().path())).collect()
 }
 
-/// Flips a bit at nine places of the accounts log, in turn. A check and a start must name the file and keep it.
-fn assert_flips_are_named(bench: &Bench) {
+/// Flips a bit at nine places of the accounts log behind the index checkpoint at `checkpoint`, in turn. A check and a
+/// start must name the file and keep it. Returns the length of the log.
+fn assert_flips_are_named(bench: &Bench, checkpoint: usize) -> usize {
     let log = bench.path("ledger/accounts/00000001.log");
     let good = fs::read(&log).unwrap();
     for tenth in 1..10 {
         let mut bytes = good.clone();
-        bytes[good.len() * tenth / 10] ^= 4;
+        bytes[checkpoint + (good.len() - checkpoint) * tenth / 10] ^= 4;
         fs::write(&log, &bytes).unwrap();
         let before = files(&bench.path("ledger"));
         bench.fails(CHECK_ACCOUNTS, FAILED, &["00000001.log is damaged at byte"]);
@@ -40,7 +41,8 @@ fn assert_flips_are_named(bench: &Bench) {
             assert!(fs::read(&log).unwrap() == bytes, "the start changed the damaged file");
         }
     }
-    fs::write(&log, good).unwrap();
+    fs::write(&log, &good).unwrap();
+    good.len()
 }
 
 #[test]
@@ -56,13 +58,14 @@ fn a_released_ledger_opens_whole_and_its_damage_is_named_before_and_after_the_up
         bench.text(&format!("-l @ledger ledger {tool}"));
     }
     assert!(files(&bench.path("ledger")) == before, "a tool changed a file");
-    assert_flips_are_named(&bench);
+    let migrated_at = assert_flips_are_named(&bench, 0);
 
     let mut node = bench.start("");
     node.wait_until("it roots new blocks", || bench.status().is_some_and(|status| status.root > 35));
     node.kill();
     assert!(bench.json(CHECK_ACCOUNTS)["slot"].as_u64() > Some(29));
-    assert_flips_are_named(&bench);
+    assert!(fs::read(bench.path("ledger/accounts/index")).unwrap().starts_with(b"TDMACCT2"));
+    assert_flips_are_named(&bench, migrated_at);
 
     // The commit files also reveal a file that has lost its end.
     for (file, check) in [("accounts/00000001.log", CHECK_ACCOUNTS), ("facts", STATS), ("slots/0/5.shreds", STATS)] {

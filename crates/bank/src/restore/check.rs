@@ -3,6 +3,7 @@
 use {
     super::{RestoreError, RestoredBank, RestoredStakes, Said, differs},
     crate::{Bank, SnapshotStatuses},
+    rayon::slice::ParallelSliceMut,
     solana_account::{AccountSharedData, ReadableAccount},
     solana_genesis_config::GenesisConfig,
     solana_sdk_ids::{stake, sysvar, vote},
@@ -98,13 +99,16 @@ impl Bank {
         let mut differing = votes.iter().filter(|(key, stake, account)| !is_said(key, *stake, account.account()));
         let vote = differing.next().map(|(key, ..)| *key);
         let vote = vote.or_else(|| said.vote_stakes.keys().find(|key| votes.get(key).is_none()).copied());
-        let differs = |key: &Pubkey, delegation: &Delegation| said.delegations.get(key) != Some(delegation);
-        let stake = cache.delegations().find(|(key, account)| differs(key, account.delegation())).map(|(key, _)| *key);
-        let rules = self.restored_cache_rules();
-        let surplus = |(key, delegation): &(&Pubkey, &Delegation)| {
-            cache.delegation(key).is_none() && cache.is_kept(delegation, &rules)
-        };
-        let stake = stake.or_else(|| said.delegations.iter().find(surplus).map(|(key, _)| *key));
+        let mut listed: Vec<&(Pubkey, Delegation)> = said.delegations.iter().collect();
+        listed.par_sort_unstable_by_key(|(key, _)| key);
+        // Both lists are in the order of their keys, so one pass compares them.
+        let (rules, mut cached) = (self.restored_cache_rules(), cache.delegations().peekable());
+        let differing =
+            listed.into_iter().find_map(|(key, delegation)| match cached.next_if(|(ours, _)| *ours <= key) {
+                Some((ours, account)) => (ours != key || account.delegation() != delegation).then_some(*ours),
+                None => cache.is_kept(delegation, &rules).then_some(*key),
+            });
+        let stake = differing.or_else(|| cached.next().map(|(key, _)| *key));
         vote.map(|key| ("vote account", key)).or(stake.map(|key| ("stake account", key)))
     }
 
@@ -167,8 +171,25 @@ mod tests {
         let bank = world().start;
         let mut said = RestoredStakes::default();
         assert_eq!(bank.first_difference(&said), None);
-        said.delegations.insert(new_key(7), Delegation::default());
+        said.delegations.push((new_key(7), Delegation::default()));
         assert_eq!(bank.first_difference(&said), Some(("vote account", bank.leader.vote)));
+
+        let stakes = bank.stakes();
+        let votes = stakes.vote_accounts().iter();
+        said.vote_stakes = votes.map(|(key, stake, account)| (*key, (stake, account.account().clone()))).collect();
+        let right: Vec<_> = stakes.delegations().map(|(key, account)| (*key, *account.delegation())).collect();
+        let (key, delegation) = right[0];
+        let surplus = [0, 255].map(|byte| (Pubkey::new_from_array([byte; 32]), delegation));
+        for (delegations, differing) in [
+            (right.clone(), None),
+            (right[1..].to_vec(), Some(key)),
+            ([&right[1..], &[(key, Delegation { stake: 1, ..delegation })]].concat(), Some(key)),
+            ([&right, &surplus[..1]].concat(), Some(surplus[0].0)),
+            ([&right, &surplus[1..]].concat(), Some(surplus[1].0)),
+        ] {
+            said.delegations = delegations;
+            assert_eq!(bank.first_difference(&said), differing.map(|key| ("stake account", key)));
+        }
         said.history.add(0, Default::default());
         assert_eq!(bank.first_difference(&said), Some(("stake history", sysvar::stake_history::id())));
     }

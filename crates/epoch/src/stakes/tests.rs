@@ -216,3 +216,20 @@ proptest! {
         prop_assert_eq!(stakes.staked_nodes().values().sum::<u64>(), all);
     }
 }
+
+#[test]
+fn a_stake_is_read_as_bincode_reads_it() {
+    use solana_stake_interface::state::StakeStateV2;
+    for (tag, length) in
+        (0..5_u32).chain([258]).flat_map(|tag| [0, 4, 196, 197, 200, 4_008].map(|length| (tag, length)))
+    {
+        let data: Vec<u8> =
+            tag.to_le_bytes().into_iter().chain((4..).map(|at: usize| (at * 7) as u8)).take(length).collect();
+        let wanted = bincode::deserialize::<StakeStateV2>(&data).ok().and_then(|state| state.stake());
+        assert_eq!(
+            (read_stake(&data), wanted.is_some()),
+            (wanted, tag == 2 && length >= 197),
+            "tag {tag}, {length} bytes"
+        );
+    }
+}
