@@ -270,7 +270,8 @@ const SIZES: [(u32, usize); 9] = [
     (200, 400 << 10),
     (3, 3 << 20),
 ];
-const ACCOUNTS_PER_BLOCK: u64 = 250_000;
+/// An archive has one file of 32 MiB for each slot. What does not fit goes into one file, and agave refuses 16 GiB.
+const ACCOUNTS_PER_BLOCK: u64 = 50_000;
 /// The store keeps one of so many accounts, and the incremental archive changes those.
 const CHANGES_ONE_IN: usize = 50;
 const INCREMENT_SLOTS: u64 = 20_000;
