@@ -31,7 +31,7 @@ pub struct Shape {
     pub accounts: u64,
     /// Counts the stake accounts, each of which delegates 1 SOL.
     pub delegations: u64,
-    /// Counts the vote accounts that never vote. Half of the delegations go to them.
+    /// Counts the vote accounts that never vote. They get a tenth of the delegations, so that the rest can root.
     pub voters: u64,
     /// Counts the accounts of 1 to 10 MiB, like the programs that mainnet's blocks keep naming.
     pub large_accounts: u8,
@@ -135,7 +135,7 @@ fn voters_and_delegations(bank: &Bank, shape: Shape) -> Result<Vec<(Pubkey, Acco
     let voters: Vec<Pubkey> = (0..shape.voters).map(|_| Pubkey::new_from_array(rng.random())).collect();
     let mut accounts: Vec<_> = voters.iter().map(|key| (*key, vote_account.clone())).collect();
     for _ in 0..shape.delegations {
-        stake.delegation.voter_pubkey = *voters.get(rng.random_range(0..=2 * voters.len())).unwrap_or(&validator);
+        stake.delegation.voter_pubkey = *voters.get(rng.random_range(0..=10 * voters.len())).unwrap_or(&validator);
         let mut account = template.clone();
         bincode::serialize_into(account.data_as_mut_slice(), &StakeStateV2::Stake(meta, stake, flags))?;
         accounts.push((Pubkey::new_from_array(rng.random()), account));
