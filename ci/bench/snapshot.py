@@ -127,7 +127,9 @@ class Node:
             return
         self.newest_slot = max(self.newest_slot, tip() + 1)
         if self.client == "agave" and how == signal.SIGTERM:
-            subprocess.run([self.agave, "--ledger", self.ledger, "exit", "--force"], capture_output=True, check=False)
+            # The command waits until the process is gone, which it is only once this script has waited for it.
+            with subprocess.Popen([self.agave, "--ledger", self.ledger, "exit", "--force"], stdout=subprocess.DEVNULL):
+                self.process.wait()
         else:
             self.process.send_signal(how)
         self.process.wait()
@@ -173,6 +175,8 @@ def starts(node: Node) -> Iterator[tuple[str, Figures]]:
         node.stop(signal.SIGTERM)
         # The generated increment does not descend from the blocks that this node has voted for.
         shutil.rmtree(node.ledger / "tower-store")
+        for record in node.ledger.glob("*.json"):
+            record.unlink()
         yield "20,000 slots later", node.start([*node.add_archive(1), "--no-snapshots"])
 
 
