@@ -18,6 +18,7 @@ mod index;
 mod open;
 mod progress;
 mod read_cache;
+mod read_many;
 mod record;
 mod recovery;
 mod segment;
@@ -35,7 +36,9 @@ pub use {
 };
 
 use {
-    crate::{Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, owners::Owners},
+    crate::{
+        Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, VisitIndexed, owners::Owners,
+    },
     bulk_load::Increment,
     folders::Folders,
     index::Index,
@@ -220,6 +223,10 @@ impl RootedStore for DiskStore {
     fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
         let cached = self.cache.peek(pubkey).map(|cached| (cached.account, cached.slot));
         cached.or_else(|| self.read_account(pubkey, |_| false))
+    }
+
+    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+        self.read_in_log_order(keys, visit);
     }
 
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {

@@ -9,10 +9,12 @@ use {
 };
 
 mod running;
+mod sum;
 #[cfg(target_arch = "x86_64")]
 mod wide;
 
 pub use running::RunningSum;
+pub(crate) use sum::LatticeSum;
 
 /// 1024 wrapping 16-bit counters (solana-lattice-hash-4.4.0/src/lt_hash.rs). The empty set of accounts is all zero.
 #[derive(Clone, PartialEq, Eq)]
@@ -87,19 +89,19 @@ impl fmt::Debug for LtHash {
 /// What one account adds to the sum; an account without lamports does not exist and adds nothing.
 /// Its rent epoch is not hashed (accounts_db.rs: `hash_account_helper`).
 pub fn account_element(pubkey: &Pubkey, account: &AccountSharedData) -> LtHash {
-    element_of(pubkey, account)
-}
-
-/// Works like `account_element` for any form of an account.
-pub(crate) fn element_of(pubkey: &Pubkey, account: &impl ReadableAccount) -> LtHash {
     if account.lamports() == 0 {
         return LtHash::identity();
     }
+    LtHash::of([&account.lamports().to_le_bytes(), account.data(), &message_tail(pubkey, account)])
+}
+
+/// Returns what is hashed after an account's lamports and data.
+fn message_tail(pubkey: &Pubkey, account: &impl ReadableAccount) -> [u8; 65] {
     let mut tail = [0; 65];
     tail[0] = u8::from(account.executable());
     tail[1..33].copy_from_slice(account.owner().as_ref());
     tail[33..].copy_from_slice(pubkey.as_ref());
-    LtHash::of([&account.lamports().to_le_bytes(), account.data(), &tail])
+    tail
 }
 
 /// An account a slot wrote: as the parent saw it and as it is now.

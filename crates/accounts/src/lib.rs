@@ -28,7 +28,7 @@ pub use lattice::{Change, Delta, LtHash, RunningSum, account_element};
 pub use load::{AccountChunk, Chunks, Filled};
 pub use overlay::OverlayStore;
 pub use owners::OwnerFilter;
-pub use rooted::{Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitRef};
+pub use rooted::{Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitIndexed, VisitRef};
 pub use store::Accounts;
 pub use totals::Totals;
 pub use write_cache::WriteCache;

@@ -1,10 +1,13 @@
 //! A store that keeps its commits in memory, on top of another store.
 
 use {
-    crate::{AccountRef, Batch, FrozenAccounts, Note, RootedStore, StoreError, Version, Visit, VisitRef, rooted::Keys},
+    crate::{
+        AccountRef, Batch, FrozenAccounts, Note, RootedStore, StoreError, Version, Visit, VisitIndexed, VisitRef,
+        rooted::Keys,
+    },
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
-        collections::HashMap,
+        collections::{BTreeMap, HashMap},
         mem,
         ops::ControlFlow,
         sync::{RwLock, RwLockReadGuard},
@@ -75,6 +78,22 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
     fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
         let changed = self.changes().accounts.get(pubkey).cloned();
         changed.or_else(|| self.base.load_uncached(pubkey)).filter(|(account, _)| account.lamports() > 0)
+    }
+
+    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+        let changed: BTreeMap<usize, AccountSharedData> = {
+            let changes = self.changes();
+            let changed = |(index, key)| Some((index, changes.accounts.get(key)?.0.clone()));
+            keys.iter().enumerate().filter_map(changed).collect()
+        };
+        self.base.read_many(keys, &|index, account| {
+            if !changed.contains_key(&index) {
+                visit(index, account);
+            }
+        });
+        for (index, account) in changed.iter().filter(|(_, account)| account.lamports() > 0) {
+            visit(*index, &AccountRef::of(account));
+        }
     }
 
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {

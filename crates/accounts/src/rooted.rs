@@ -3,6 +3,7 @@
 use {
     crate::{AccountRef, Chunks, Filled, ReadCacheStats, StoreError, load::fill_by_commits, owners::Owners},
     dashmap::DashMap,
+    rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount},
     std::ops::ControlFlow,
     tandem_types::{Pubkey, Slot},
@@ -37,6 +38,15 @@ pub trait RootedStore: Send + Sync {
     /// Works like `load`, but leaves the read cache as it is. It suits accounts that are read once.
     fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
         self.load(pubkey)
+    }
+
+    /// Visits those of `keys` that exist, on all cores and in any order. The read cache stays as it is.
+    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+        keys.par_iter().enumerate().for_each(|(index, key)| {
+            if let Some((account, _)) = self.load_uncached(key) {
+                visit(index, &AccountRef::of(&account));
+            }
+        });
     }
 
     /// Fills an empty store with the accounts of a snapshot. The version of the highest slot counts, and within a slot
@@ -87,6 +97,9 @@ pub type Visit<'a> = dyn FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFlow
 
 /// Takes an account without a copy of its data. Once it breaks, it wants no more.
 pub type VisitRef<'a> = dyn FnMut(&Pubkey, &AccountRef<'_>) -> ControlFlow<()> + Send + 'a;
+
+/// Takes the position of a key in a list, and its account.
+pub type VisitIndexed<'a> = dyn Fn(usize, &AccountRef<'_>) + Sync + 'a;
 
 /// The keys of one owner's accounts. They are copied out of the index a part at a time, while it goes on changing.
 pub type Keys<'a> = Box<dyn Iterator<Item = Pubkey> + 'a>;

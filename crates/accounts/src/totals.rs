@@ -1,7 +1,7 @@
 //! What all accounts add up to.
 
 use {
-    crate::{AccountRef, Change, Delta, LtHash, lattice::element_of},
+    crate::{AccountRef, Change, Delta, LtHash, lattice::LatticeSum},
     solana_account::{AccountSharedData, ReadableAccount},
     std::{collections::HashMap, sync::mpsc, thread},
     tandem_types::{Pubkey, Slot},
@@ -14,21 +14,39 @@ pub struct Totals {
     pub accounts: u64,
 }
 
-impl Totals {
-    pub(crate) fn none() -> Self {
-        Self { lattice: LtHash::identity(), lamports: 0, accounts: 0 }
-    }
+/// Collects a change of the totals from many accounts. All sums wrap, so that a version that is subtracted again
+/// leaves no trace.
+#[derive(Default)]
+pub(crate) struct TotalsChange {
+    added: LatticeSum,
+    subtracted: LatticeSum,
+    lamports: u64,
+    accounts: u64,
+}
 
-    /// Adds an account with lamports. All sums wrap, so that a version that is subtracted again leaves no trace.
+impl TotalsChange {
+    /// Adds an account with lamports.
     pub(crate) fn add(&mut self, key: &Pubkey, account: &AccountRef<'_>) {
-        self.lattice.mix_in(&element_of(key, account));
+        self.added.add(key, account);
         (self.lamports, self.accounts) = (self.lamports.wrapping_add(account.lamports), self.accounts.wrapping_add(1));
     }
 
-    /// Undoes `add`, which may also have been called on other totals that these are added to later.
+    /// Undoes `add`, which may also have been called on another change that this one is added to later.
     pub(crate) fn subtract(&mut self, key: &Pubkey, account: &AccountRef<'_>) {
-        self.lattice.mix_out(&element_of(key, account));
+        self.subtracted.add(key, account);
         (self.lamports, self.accounts) = (self.lamports.wrapping_sub(account.lamports), self.accounts.wrapping_sub(1));
+    }
+
+    pub(crate) fn finish(self) -> Totals {
+        let mut lattice = self.added.finish();
+        lattice.mix_out(&self.subtracted.finish());
+        Totals { lattice, lamports: self.lamports, accounts: self.accounts }
+    }
+}
+
+impl Totals {
+    pub(crate) fn none() -> Self {
+        Self { lattice: LtHash::identity(), lamports: 0, accounts: 0 }
     }
 
     pub(crate) fn add_totals(&mut self, other: &Self) {

@@ -6,6 +6,7 @@
 use {
     crate::{
         Batch, Chunks, Filled, FrozenAccounts, Keys, OverlayStore, ReadCacheStats, RootedStore, StoreError, Visit,
+        VisitIndexed,
     },
     solana_account::{AccountSharedData, ReadableAccount},
     std::sync::{Mutex, MutexGuard},
@@ -90,6 +91,10 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
 
     fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
         self.overlay.load_uncached(pubkey)
+    }
+
+    fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
+        self.overlay.read_many(keys, visit);
     }
 
     fn note(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {

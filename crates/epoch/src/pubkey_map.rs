@@ -85,12 +85,12 @@ impl<V> PubkeyMap<V> {
 }
 
 impl<V: Send + Sync> PubkeyMap<V> {
-    /// Builds a map on all cores from those of the distinct `keys` for which `value` returns one.
-    pub fn par_from_keys(mut keys: Vec<Pubkey>, value: impl Fn(&Pubkey) -> Option<V> + Sync) -> Self {
-        keys.par_sort_unstable();
+    /// Builds a map on all cores from ascending `keys`. `value` takes a key's position, and may leave the key out.
+    pub fn par_from_keys(keys: &[Pubkey], value: impl Fn(usize) -> Option<V> + Sync) -> Self {
+        assert!(keys.is_sorted_by(|first, second| first < second), "the keys are distinct and ascending");
         let first_of = |shard: usize| keys.partition_point(|key| shard_of(key) < shard);
         Self::par_from_shards(|shard| {
-            keys[first_of(shard)..first_of(shard + 1)].iter().filter_map(|key| Some((*key, value(key)?))).collect()
+            (first_of(shard)..first_of(shard + 1)).filter_map(|index| Some((keys[index], value(index)?))).collect()
         })
     }
 
@@ -205,7 +205,7 @@ mod tests {
         let key = |n: u32| {
             Pubkey::new_from_array(std::array::from_fn(|at| if at < 28 { 0 } else { n.to_be_bytes()[at - 28] }))
         };
-        let mut map = PubkeyMap::par_from_keys((0..300).map(key).collect(), |_| Some(0));
+        let mut map = PubkeyMap::par_from_keys(&Vec::from_iter((0..300).map(key)), |_| Some(0));
         let mut model: BTreeMap<Pubkey, u32> = (0..300).map(|n| (key(n), 0)).collect();
         let (first, first_model) = (map.clone(), model.clone());
         for step in 0..3_000_u32 {

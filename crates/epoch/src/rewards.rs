@@ -124,17 +124,16 @@ pub fn calculate_rewards(inputs: &RewardInputs<'_>) -> RewardsCalculation {
         return RewardsCalculation::default();
     }
     let point_value = PointValue { rewards: inputs.epoch_lamports, points };
-    let redeemed = redeem_all(inputs, &delegations, &point_value);
     let mut calculation = RewardsCalculation { point_value, ..RewardsCalculation::default() };
-    let mut stake_rewards = Vec::with_capacity(redeemed.len());
-    for Redemption { reward, commission } in redeemed {
+    let mut stake_rewards = Vec::with_capacity(delegations.len());
+    redeem_all(inputs, &delegations, &point_value, |Redemption { reward, commission }| {
         calculation.stake_lamports = calculation.stake_lamports.saturating_add(reward.lamports);
         stake_rewards.push(reward);
         if let Some((collector, commission)) = commission {
             let known = calculation.commissions.entry(collector);
             known.and_modify(|sum| accumulate(sum, &commission)).or_insert(commission);
         }
-    }
+    });
     calculation.stake_rewards = Arc::new(stake_rewards);
     calculation
 }
@@ -142,8 +141,10 @@ pub fn calculate_rewards(inputs: &RewardInputs<'_>) -> RewardsCalculation {
 /// The stake rewards once more, after a start from a snapshot taken while they were being paid: the point value comes from
 /// the EpochRewards sysvar, commissions are paid already.
 pub fn recalculate_stake_rewards(inputs: &RewardInputs<'_>, point_value: PointValue) -> Arc<Vec<StakeReward>> {
-    let redeemed = redeem_all(inputs, &delegations(inputs), &point_value);
-    Arc::new(redeemed.into_iter().map(|redemption| redemption.reward).collect())
+    let delegations = delegations(inputs);
+    let mut rewards = Vec::with_capacity(delegations.len());
+    redeem_all(inputs, &delegations, &point_value, |redemption| rewards.push(redemption.reward));
+    Arc::new(rewards)
 }
 
 /// Adds the commissions to the collectors' accounts as they are now. `is_reserved` says which keys may not be written.
@@ -257,12 +258,14 @@ fn delegations<'a>(inputs: &RewardInputs<'a>) -> Vec<(&'a Pubkey, &'a StakeAccou
     all.filter(|(_, account)| !math.is_inert(account.delegation(), inputs.rewarded_epoch, inputs.history)).collect()
 }
 
-/// In the order of the delegations, whatever rayon does.
+/// Computes the rewards on all cores, and gives them to `take` in the order of the delegations. It works in batches,
+/// because the page faults of one list of all results would cost more than the arithmetic.
 fn redeem_all(
     inputs: &RewardInputs<'_>,
     delegations: &[(&Pubkey, &StakeAccount)],
     value: &PointValue,
-) -> Vec<Redemption> {
+    mut take: impl FnMut(Redemption),
+) {
     let rules = inputs.rules();
     let redeem = |(key, account): &(&Pubkey, &StakeAccount)| {
         let redeemed = redeem(inputs, &rules, key, account, value);
@@ -285,8 +288,14 @@ fn redeem_all(
             }
         }
     };
-    delegations.par_iter().filter_map(redeem).collect()
+    let mut redeemed = Vec::new();
+    for batch in delegations.chunks(DELEGATIONS_PER_BATCH) {
+        batch.par_iter().map(redeem).collect_into_vec(&mut redeemed);
+        redeemed.drain(..).flatten().for_each(&mut take);
+    }
 }
+
+const DELEGATIONS_PER_BATCH: usize = 16_384;
 
 fn redeem(
     inputs: &RewardInputs<'_>,

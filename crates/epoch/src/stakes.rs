@@ -19,7 +19,10 @@ use {
         stake_history::{StakeHistory, StakeHistoryEntry},
         state::{Delegation, Stake, StakeActivationStatus},
     },
-    std::{collections::HashMap, sync::Arc},
+    std::{
+        collections::HashMap,
+        sync::{Arc, OnceLock},
+    },
     tandem_types::{Epoch, Pubkey},
 };
 
@@ -33,7 +36,7 @@ pub struct StakeAccount {
 
 impl StakeAccount {
     /// Returns `None` if the account does not exist, is not the stake program's, or delegates nothing.
-    pub fn parse(account: &AccountSharedData) -> Option<Self> {
+    pub fn parse(account: &impl ReadableAccount) -> Option<Self> {
         if !stake::check_id(account.owner()) || account.lamports() == 0 {
             return None;
         }
@@ -127,17 +130,20 @@ impl StakesCache {
         cache
     }
 
-    /// Builds a cache without vote accounts on all cores; `update` adds those. `load` reads the stake account of each
-    /// of the distinct `keys`.
+    /// Builds a cache without vote accounts on all cores; `update` adds those. `read` gets the distinct `keys` in a
+    /// new order, and reports each stake account with the position of its key.
     pub fn from_stake_accounts(
-        keys: Vec<Pubkey>,
-        load: impl Fn(&Pubkey) -> Option<AccountSharedData> + Sync,
+        mut keys: Vec<Pubkey>,
+        read: impl FnOnce(&[Pubkey], &(dyn Fn(usize, Option<StakeAccount>) + Sync)),
         (epoch, history): (Epoch, StakeHistory),
         rules: &CacheRules,
     ) -> Self {
         let empty = Self::restored([], epoch, history, rules);
-        let delegations = PubkeyMap::par_from_keys(keys, |key| {
-            let account = StakeAccount::parse(&load(key)?).filter(|stake| empty.is_kept(stake.delegation(), rules))?;
+        keys.par_sort_unstable();
+        let found: Vec<OnceLock<Option<StakeAccount>>> = keys.par_iter().map(|_| OnceLock::new()).collect();
+        read(&keys, &|index, stake| assert!(found[index].set(stake).is_ok(), "an account is read once"));
+        let delegations = PubkeyMap::par_from_keys(&keys, |index| {
+            let account = (*found[index].get()?).filter(|stake| empty.is_kept(stake.delegation(), rules))?;
             Some(CachedStake { account, effective: rules.math.effective(account.delegation(), epoch, &empty.history) })
         });
         Self { delegated: delegated_by_vote(&delegations), delegations, ..empty }

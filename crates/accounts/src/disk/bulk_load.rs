@@ -10,9 +10,9 @@ use {
         index::{Entry, Hashed, SHARDS},
         record::{HEAD_BYTES, Head, Kind, Place},
         recovery::NO_PREDECESSOR,
-        segment::Segment,
+        segment::{FIRST_READ_BYTES, Segment},
     },
-    crate::{AccountChunk, Chunks, Filled, LtHash, RootedStore, Totals},
+    crate::{AccountChunk, Chunks, Filled, LtHash, RootedStore, Totals, totals::TotalsChange},
     rayon::prelude::*,
     std::{
         collections::{BTreeMap, HashMap},
@@ -34,7 +34,7 @@ pub(super) struct Increment {
 
 /// Holds what one worker has written.
 struct Worker {
-    totals: Totals,
+    totals: TotalsChange,
     /// The new entries of each shard. A deletion is listed twice, so that it is read like a key that occurs twice.
     entries: Vec<Vec<Entry>>,
     /// The place of each chunk's first record, and the chunk's number in the snapshot.
@@ -75,7 +75,7 @@ impl DiskStore {
             });
         let (mut order, mut shards) = (BTreeMap::new(), vec![Vec::new(); SHARDS]);
         for worker in self.write_chunks(chunks)? {
-            totals.add_totals(&worker.totals);
+            totals.add_totals(&worker.totals.finish());
             order.extend(worker.chunks);
             shards.iter_mut().zip(worker.entries).for_each(|(shard, entries)| shard.push(entries));
         }
@@ -97,9 +97,8 @@ impl DiskStore {
         let queue = Mutex::new(Some(chunks.enumerate()));
         let next = || queue.lock().expect(NO_PANIC).as_mut()?.next();
         let work = || {
-            let entries = vec![Vec::new(); SHARDS];
-            let mut worker =
-                Worker { totals: Totals::none(), entries, chunks: Vec::new(), segment: None, buffer: Vec::new() };
+            let (totals, entries) = (TotalsChange::default(), vec![Vec::new(); SHARDS]);
+            let mut worker = Worker { totals, entries, chunks: Vec::new(), segment: None, buffer: Vec::new() };
             while let Some((number, chunk)) = next() {
                 // Emptying the queue stops the other workers too.
                 self.write_chunk(&mut worker, number, &*chunk)
@@ -147,7 +146,8 @@ impl DiskStore {
         segment.write(buffer, begin)?;
         let [from, to] = [begin, end].map(|at| at - at % WRITEBACK_BYTES);
         if from < to && self.is_durable() {
-            segment.start_writeback(from..to);
+            // This also frees the older pages that have reached the disk, so that the next writes reuse them.
+            segment.start_writeback(from.saturating_sub(CACHED_BYTES)..to);
         }
         let mut writer = self.writer();
         let usage = writer.usage.entry(segment.number).or_default();
@@ -167,7 +167,15 @@ impl DiskStore {
     ) -> Result<Filled, StoreError> {
         entries.sort_unstable();
         let has_old = self.index.shard_len(shard) > 0;
-        let mut result = Filled { deleted: HashMap::new(), totals: Totals::none() };
+        if has_old {
+            // The old versions lie all over the log, and most of them are not in the page cache.
+            for Entry { tag, .. } in &entries {
+                for place in self.index.candidates(Hashed { shard, tag: *tag })?.iter() {
+                    self.prefetch(place.segment, place.at_bytes()..place.at_bytes() + FIRST_READ_BYTES as u64);
+                }
+            }
+        }
+        let (mut deleted, mut totals) = (HashMap::new(), TotalsChange::default());
         let (mut removed, mut added, mut garbage) = (Vec::new(), Vec::with_capacity(entries.len()), Vec::new());
         for same_tag in entries.chunk_by(|first, second| first.tag == second.tag) {
             let tag = same_tag[0].tag;
@@ -193,14 +201,14 @@ impl DiskStore {
                     self.cache.remove(&head.key);
                 }
                 if head.kind != Kind::Deletion {
-                    result.totals.subtract(&head.key, &head.account_ref(&data));
+                    totals.subtract(&head.key, &head.account_ref(&data));
                     self.owners.moved(&head.key, Some(head.owner), None);
                     garbage.push((place, head.record_bytes()));
                 }
             }
             for Contender { place, head, .. } in newest.into_values().filter(|winner| winner.rank.is_some()) {
                 if head.kind == Kind::Deletion {
-                    result.deleted.insert(head.key, head.slot);
+                    deleted.insert(head.key, head.slot);
                 } else {
                     self.owners.moved(&head.key, None, Some(head.owner));
                     added.push(Entry { tag, place });
@@ -216,7 +224,7 @@ impl DiskStore {
         if self.is_merge_due(shard) {
             self.merge(shard)?;
         }
-        Ok(result)
+        Ok(Filled { deleted, totals: totals.finish() })
     }
 
     /// Reads a version of an account. `order` is given for a new record. Returns `None` if the record is a note.
@@ -243,9 +251,9 @@ impl DiskStore {
             self.writer().usage.range(..first_segment).map(|(number, usage)| (*number, usage.total)).collect();
         let segments = self.segments.read().expect(NO_PANIC).clone();
         let remove_from = |(number, length): (u32, u64)| {
-            let (segment, mut totals) = (&segments[&number], Totals::none());
+            let (segment, mut totals) = (&segments[&number], TotalsChange::default());
             if segment.newest_slot() <= *base {
-                return Ok(totals);
+                return Ok(Totals::none());
             }
             let walked = segment.walk(0, length, |place, head, data| {
                 let key = self.index.hashed(&head.key);
@@ -257,7 +265,7 @@ impl DiskStore {
                 }
                 Ok(())
             })?;
-            walked.damage.map_or(Ok(totals), |damage| Err(segment.damaged(walked.end, damage)))
+            walked.damage.map_or(Ok(totals.finish()), |damage| Err(segment.damaged(walked.end, damage)))
         };
         lengths.into_par_iter().map(remove_from).try_reduce(Totals::none, |mut sum, more| {
             sum.add_totals(&more);
@@ -292,3 +300,5 @@ impl DiskStore {
 
 /// The disk is asked to write pieces of this size, however small the files of the snapshot are.
 const WRITEBACK_BYTES: u64 = 8 << 20;
+/// A load keeps about this much of a segment in the page cache. Most accounts of a snapshot are never read again.
+const CACHED_BYTES: u64 = 32 << 20;

@@ -224,6 +224,11 @@ impl Candidates {
         self.first.into_iter().chain(self.others.iter().copied())
     }
 
+    /// Returns the place if there is exactly one.
+    pub(super) fn only(&self) -> Option<Place> {
+        self.first.filter(|_| self.others.is_empty())
+    }
+
     fn push(&mut self, place: Place) {
         match self.first {
             None => self.first = Some(place),

@@ -94,6 +94,10 @@ impl Segment {
         start_writeback(&self.file, range);
     }
 
+    pub(super) fn prefetch(&self, range: Range<u64>) {
+        let _only_a_hint = fadvise(&self.file, range.start, NonZeroU64::new(range.end - range.start), Advice::WillNeed);
+    }
+
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.file.sync_data().map_err(StoreError::io("making durable", &self.path))
     }
@@ -149,7 +153,7 @@ impl Segment {
     }
 
     /// Fills `buffer` as far as the file reaches, and returns how far that is.
-    fn read_up_to(&self, buffer: &mut [u8], at: u64) -> Result<usize, StoreError> {
+    pub(super) fn read_up_to(&self, buffer: &mut [u8], at: u64) -> Result<usize, StoreError> {
         let mut filled = 0;
         while filled < buffer.len() {
             match self.file.read_at(&mut buffer[filled..], at + filled as u64) {
@@ -246,4 +250,4 @@ pub(super) fn start_writeback(file: &File, range: Range<u64>) {
 
 const EXTENSION: &str = "log";
 const WALK_BUFFER_BYTES: usize = 1 << 20;
-const FIRST_READ_BYTES: usize = 512;
+pub(super) const FIRST_READ_BYTES: usize = 512;

@@ -72,6 +72,14 @@ struct Content {
     notes: [Option<Vec<u8>>; 2],
 }
 
+fn read_many(store: &dyn RootedStore) -> BTreeMap<Pubkey, AccountSharedData> {
+    let (keys, found) = (Vec::from_iter((0..1_000).map(key).chain([note_key("slot")])), Mutex::new(BTreeMap::new()));
+    store.read_many(&keys, &|index, account| {
+        assert!(found.lock().unwrap().insert(keys[index], account.to_shared()).is_none(), "an account is read once");
+    });
+    found.into_inner().unwrap()
+}
+
 fn content(store: &DiskStore) -> Content {
     let mut accounts = BTreeMap::new();
     store.for_each(&mut |key, account, slot| {
@@ -81,6 +89,7 @@ fn content(store: &DiskStore) -> Content {
     for n in 0..60 {
         assert_eq!(store.load(&key(n)), accounts.get(&key(n)).cloned());
     }
+    assert_eq!(read_many(store), accounts.iter().map(|(key, (account, _))| (*key, account.clone())).collect());
     assert_eq!(store.check().map_err(ToString::to_string), Ok(()));
     let mut of_one: Vec<_> = store.keys_of(&owner(1)).unwrap().collect();
     of_one.sort_unstable();

@@ -3,6 +3,10 @@
 //! The blocks of a long output are the last compression over and over, with a counter that goes up (section 2.6 of the BLAKE3 paper). The `blake3` crate makes
 //! them one by one unless the processor has AVX-512; without it, nearly half of a start from a snapshot went into that. Everything else is left to the crate.
 
+mod batch;
+
+pub(crate) use batch::Batch;
+
 use {
     super::LtHash,
     blake3::{
@@ -11,8 +15,8 @@ use {
     },
     std::arch::x86_64::{
         __m256i, _mm256_add_epi32, _mm256_or_si256, _mm256_permute2x128_si256, _mm256_set1_epi32, _mm256_setr_epi32,
-        _mm256_setzero_si256, _mm256_slli_epi32, _mm256_srli_epi32, _mm256_storeu_si256, _mm256_unpackhi_epi32,
-        _mm256_unpackhi_epi64, _mm256_unpacklo_epi32, _mm256_unpacklo_epi64, _mm256_xor_si256,
+        _mm256_slli_epi32, _mm256_srli_epi32, _mm256_storeu_si256, _mm256_unpackhi_epi32, _mm256_unpackhi_epi64,
+        _mm256_unpacklo_epi32, _mm256_unpacklo_epi64, _mm256_xor_si256,
     },
 };
 
@@ -31,7 +35,7 @@ macro_rules! mix {
     ($state:ident, $block:ident, $order:expr, $words:ident, $first:literal, $turn_d:literal, $turn_b:literal) => {
         let [a, b, c, d] = $words;
         for at in 0..4 {
-            let word = same($block[usize::from($order[$first + 2 * at])]);
+            let word = $block(usize::from($order[$first + 2 * at]));
             $state[a[at]] = _mm256_add_epi32(_mm256_add_epi32($state[a[at]], $state[b[at]]), word);
         }
         for at in 0..4 {
@@ -57,19 +61,19 @@ macro_rules! turn {
 /// Returns what `LtHash::from_hasher` returns for the concatenated parts. Returns `None` if the portable code is
 /// selected, or if this backend would not be faster on this processor.
 pub(super) fn hash(parts: [&[u8]; 3]) -> Option<LtHash> {
-    if tandem_types::is_portable_crypto() {
-        return None;
-    }
-    let pays = is_x86_feature_detected!("avx2") && !is_x86_feature_detected!("avx512vl");
-    // SAFETY: the processor has what the function is compiled for.
-    pays.then(|| unsafe { hash_eight_wide(parts) })
+    // SAFETY: `is_faster` has checked that the processor has AVX2.
+    is_faster().then(|| unsafe { hash_eight_wide(parts) })
+}
+
+fn is_faster() -> bool {
+    !tandem_types::is_portable_crypto() && is_x86_feature_detected!("avx2") && !is_x86_feature_detected!("avx512vl")
 }
 
 #[target_feature(enable = "avx2")]
 fn hash_eight_wide(parts: [&[u8]; 3]) -> LtHash {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     if length > CHUNK_LEN {
-        return output(&IV.map(|word| same(word)), &joined(parts, length), BLOCK_BYTES, PARENT);
+        return output(&IV.map(|word| same(word)), &words(&root_block(parts, length)), BLOCK_BYTES, PARENT);
     }
     let mut chunk = [0; CHUNK_LEN];
     let mut free = &mut chunk[..];
@@ -84,15 +88,16 @@ fn hash_eight_wide(parts: [&[u8]; 3]) -> LtHash {
     let mut chained = IV.map(|word| same(word));
     let mut flags = CHUNK_START;
     for block in &blocks[..last] {
-        let state = compress(&chained, &words(block), _mm256_setzero_si256(), BLOCK_BYTES, flags);
+        let words = words(block);
+        let state = compress(&chained, |at| same(words[at]), same(0), same(BLOCK_BYTES as u32), flags);
         chained.copy_from_slice(&state[..8]);
         flags = 0;
     }
     output(&chained, &words(&blocks[last]), length - last * BLOCK_BYTES, flags | CHUNK_END)
 }
 
-/// The block at the root of a message of several chunks: the hashes of its two subtrees.
-fn joined(parts: [&[u8]; 3], length: usize) -> [u32; 16] {
+/// Returns the block at the root of a message of several chunks, which holds the hashes of its two subtrees.
+fn root_block(parts: [&[u8]; 3], length: usize) -> [u8; BLOCK_BYTES] {
     let middle = left_subtree_len(length as u64);
     let (mut left, mut right) = (Hasher::new(), Hasher::new());
     right.set_input_offset(middle);
@@ -104,7 +109,7 @@ fn joined(parts: [&[u8]; 3], length: usize) -> [u32; 16] {
     let mut block = [0; BLOCK_BYTES];
     block[..32].copy_from_slice(&left.finalize_non_root());
     block[32..].copy_from_slice(&right.finalize_non_root());
-    words(&block)
+    block
 }
 
 fn words(block: &[u8; BLOCK_BYTES]) -> [u32; 16] {
@@ -117,7 +122,7 @@ fn output(chained: &[__m256i; 8], block: &[u32; 16], block_bytes: usize, flags: 
     let mut hash = LtHash::identity();
     let mut counters = _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7);
     for eight_blocks in hash.0.as_chunks_mut::<{ 8 * 32 }>().0 {
-        let state = compress(chained, block, counters, block_bytes, flags | ROOT);
+        let state = compress(chained, |at| same(block[at]), counters, same(block_bytes as u32), flags | ROOT);
         for (half, lanes) in state.as_chunks::<8>().0.iter().enumerate() {
             for (row, block) in transpose(*lanes).into_iter().zip(eight_blocks.as_chunks_mut::<32>().0) {
                 store(row, &mut block.as_chunks_mut::<16>().0[half]);
@@ -128,13 +133,14 @@ fn output(chained: &[__m256i; 8], block: &[u32; 16], block_bytes: usize, flags: 
     hash
 }
 
-/// Eight compressions (section 2.2 of the paper) that differ in the low half of their counter alone; a lane is one of them.
+/// Runs one compression (section 2.2 of the paper) in each of the eight lanes. `block` returns a word of the message.
 #[target_feature(enable = "avx2")]
+#[inline]
 fn compress(
     chained: &[__m256i; 8],
-    block: &[u32; 16],
+    block: impl Fn(usize) -> __m256i,
     counters: __m256i,
-    block_bytes: usize,
+    block_bytes: __m256i,
     flags: u32,
 ) -> [__m256i; 16] {
     let mut state = [same(0); 16];
@@ -143,7 +149,7 @@ fn compress(
         *word = same(iv);
     }
     state[12] = counters;
-    state[14] = same(block_bytes as u32);
+    state[14] = block_bytes;
     state[15] = same(flags);
     // All written out by macros: in loops or calls the state would not stay in registers, which takes three times as long.
     round!(state, block, &ORDER[0]);

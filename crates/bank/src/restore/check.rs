@@ -10,7 +10,7 @@ use {
     solana_stake_interface::{stake_history::MAX_ENTRIES, state::Delegation},
     std::sync::{Arc, RwLock, atomic::Ordering::Relaxed},
     tandem_accounts::{Accounts, LtHash, Totals},
-    tandem_epoch::{CacheRules, EpochRewards, StakeHistory, StakesCache},
+    tandem_epoch::{CacheRules, EpochRewards, StakeAccount, StakeHistory, StakesCache},
     tandem_types::{Epoch, Hash, Pubkey},
 };
 
@@ -62,8 +62,10 @@ impl Bank {
             Some(keys) => keys.collect(),
             None => self.rooted_accounts_of(&stake::id()).into_iter().map(|(key, _)| key).collect(),
         };
-        let load = |key: &Pubkey| rooted.load_uncached(key).map(|(account, _)| account);
-        let mut stakes = StakesCache::from_stake_accounts(keys, load, (self.epoch, history), &rules);
+        let read = |keys: &[Pubkey], found: &(dyn Fn(usize, Option<StakeAccount>) + Sync)| {
+            rooted.read_many(keys, &|index, account| found(index, StakeAccount::parse(account)));
+        };
+        let mut stakes = StakesCache::from_stake_accounts(keys, read, (self.epoch, history), &rules);
         self.rooted_accounts_of(&vote::id()).iter().for_each(|(key, account)| stakes.update(key, account, &rules));
         self.stakes = RwLock::new(stakes);
     }

@@ -200,8 +200,11 @@ proptest! {
         }
         let rebuilt = StakesCache::restored(accounts.iter(), cache.epoch(), cache.history().clone(), &RULES);
         prop_assert_eq!(&cache, &rebuilt);
-        let (keys, load) = (accounts.keys().copied().collect(), |key: &Pubkey| accounts.get(key).cloned());
-        let mut parallel = StakesCache::from_stake_accounts(keys, load, (cache.epoch(), cache.history().clone()), &RULES);
+        let keys = accounts.keys().copied().collect();
+        let read = |keys: &[Pubkey], found: &(dyn Fn(usize, Option<StakeAccount>) + Sync)| {
+            keys.iter().enumerate().for_each(|(index, key)| found(index, StakeAccount::parse(&accounts[key])));
+        };
+        let mut parallel = StakesCache::from_stake_accounts(keys, read, (cache.epoch(), cache.history().clone()), &RULES);
         let votes = accounts.iter().filter(|(_, account)| vote::check_id(account.owner()));
         votes.for_each(|(key, account)| parallel.update(key, account, &RULES));
         prop_assert_eq!(&cache, &parallel);

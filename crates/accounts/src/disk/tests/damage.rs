@@ -17,6 +17,9 @@ fn a_changed_byte_is_found_and_named() {
     fs::write(&path, bytes).unwrap();
 
     let store = open(folder.path());
+    assert_eq!((read_many(&store).len(), store.check().is_err()), (9, true));
+    drop(store);
+    let store = open(folder.path());
     let found = (0..10).filter(|n| store.load(&key(*n)).is_some()).count();
     assert_eq!(found, 9);
     let error = store.check().unwrap_err().to_string();

@@ -24,6 +24,7 @@ fn assert_is_at(store: &dyn RootedStore, slot: Slot) {
     assert_eq!((store.note("slot").unwrap(), store.load(&key(slot as u16))), (Some(vec![slot as u8]), None));
     let mut owned: Vec<_> = store.keys_of(&owner(1)).unwrap().collect();
     owned.sort_unstable();
+    assert!(read_many(store).keys().eq(&owned));
     assert_eq!((owned, bulk_load::totals(store).lamports), (vec![key(0), key(slot as u16 + 1)], slot + 1));
 }
 
