@@ -28,7 +28,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
 ];
 
 /// Where pure work is spread over threads, or its tables are kept: the result is the same without.
-const ALLOWED: [(&str, &str); 11] = [
+const ALLOWED: [(&str, &str); 12] = [
     ("crates/ed25519/src/equations.rs", "LazyLock"),
     // The switch between SIMD and portable code changes no result either.
     ("crates/ed25519/src/portable.rs", "Atomic"),
@@ -39,6 +39,8 @@ const ALLOWED: [(&str, &str); 11] = [
     ("crates/epoch/src/ranks.rs", "rayon"),
     ("crates/epoch/src/rewards.rs", "rayon"),
     ("crates/epoch/src/stakes.rs", "rayon"),
+    // The threads put their results into these cells, which live for one call.
+    ("crates/epoch/src/stakes.rs", "OnceLock"),
     ("crates/shred/src/erasure.rs", "OnceLock"),
     ("crates/shred/src/shredder.rs", "rayon"),
 ];
