@@ -173,6 +173,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no finalized block in its latest leader windows"
           remedy: "the log names the cause of each lost window; hand over if the other machine is fit"
+      - alert: TandemLeadingWithoutBlockEngine
+        expr: tandem_problem{kind="block_engine_disconnected"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has made a block while its block engine was not connected"
+          remedy: "validator doctor names the cause; check --block-engine-url and the way to it"
+      - alert: TandemBuilderFeeTooHigh
+        expr: tandem_problem{kind="builder_fee_too_high"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} takes no bundles, because its block engine asks for too much of the tips"
+          remedy: "raise --block-builder-max-commission, or use another engine"
+      - alert: TandemTipCrankFailed
+        expr: tandem_problem{kind="tip_crank_failed"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} could not make itself the receiver of tips, so its block had no bundles"
+          remedy: "validator doctor names the cause; check the tip program flags and the identity's balance"
       - alert: TandemDiskNearlyFull
         expr: tandem_disk_free_bytes / tandem_disk_size_bytes < 0.1
         for: 5m

@@ -178,6 +178,12 @@ tests:
       - { series: 'tandem_problem{instance="b", kind="votes_not_landing"}', values: '0x80' }
       - { series: 'tandem_problem{instance="a", kind="leader_slots_lost"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="b", kind="leader_slots_lost"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="block_engine_disconnected"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="block_engine_disconnected"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="builder_fee_too_high"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="builder_fee_too_high"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="tip_crank_failed"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="tip_crank_failed"}', values: '0x80' }
     promql_expr_test:
       - expr: count by (alertname, instance, kind) (ALERTS{alertstate="firing"})
         eval_time: 12m
@@ -190,6 +196,9 @@ tests:
           - { labels: '{alertname="TandemStoreTooSlow", instance="a", kind="store_slow"}', value: 1 }
           - { labels: '{alertname="TandemVotesNotLanding", instance="a", kind="votes_not_landing"}', value: 1 }
           - { labels: '{alertname="TandemLeaderWindowsLost", instance="a", kind="leader_slots_lost"}', value: 1 }
+          - { labels: '{alertname="TandemLeadingWithoutBlockEngine", instance="a", kind="block_engine_disconnected"}', value: 1 }
+          - { labels: '{alertname="TandemBuilderFeeTooHigh", instance="a", kind="builder_fee_too_high"}', value: 1 }
+          - { labels: '{alertname="TandemTipCrankFailed", instance="a", kind="tip_crank_failed"}', value: 1 }
       - { expr: ALERTS, eval_time: 18m, exp_samples: [] }
   - name: a disk that is nearly full, and one that fills up
     interval: 1m

@@ -10,6 +10,7 @@ mod failover;
 mod features;
 mod genesis;
 mod index;
+mod leading;
 mod ledger;
 mod operate;
 mod pair;
@@ -42,6 +43,7 @@ pub use {
     features::FeaturesArgs,
     genesis::GenesisArgs,
     index::{IndexArgs, Indexed},
+    leading::{BlockEngineArgs, BlocksArgs, LeadingArgs},
     ledger::{
         CheckAccountsArgs, CheckSnapshotArgs, CreateSnapshotArgs, GenesisHashArgs, LedgerCommand, PurgeArgs,
         ReplayArgs, SlotArgs, SlotsArgs, VerifyArgs,
@@ -207,7 +209,34 @@ pub enum Command {
     #[command(hide = true, disable_help_flag = true)]
     SetPublicAddress(LabArgs),
     #[command(hide = true, disable_help_flag = true)]
-    StakedNodesOverrides(LabArgs),
+    SetRelayerConfig(LabArgs),
+    /// Show what each block of this machine has earned in an epoch
+    Blocks(BlocksArgs),
+    /// Choose another block engine, or none, on a running validator
+    SetBlockEngineConfig(BlockEngineArgs),
+    /// Accepted with a warning: this version does not speak BAM
+    #[command(hide = true)]
+    SetBamConfig {
+        #[arg(long, value_name = "URL", num_args = 0..=1)]
+        bam_url: Option<String>,
+    },
+    /// Change who gets a copy of a running validator's own shreds
+    SetShredReceiverAddress {
+        /// Addresses with commas between them. An empty value names none
+        #[arg(long, value_name = "HOST:PORT", required = true)]
+        shred_receiver_address: Vec<String>,
+    },
+    /// Change who gets a copy of the shreds that a running validator retransmits
+    SetShredRetransmitReceiverAddress {
+        /// Addresses with commas between them. An empty value names none
+        #[arg(long, value_name = "HOST:PORT", required = true)]
+        shred_retransmit_receiver_address: Vec<String>,
+    },
+    /// Replace the stakes by which a running validator's transaction ports admit some nodes
+    StakedNodesOverrides {
+        /// YAML file whose `staked_map_id` maps identities to lamports
+        file: PathBuf,
+    },
     /// Watch the pair: a screen in a terminal, elsewhere one plain line now, then one a second
     Monitor(MonitorArgs),
     /// Print what Prometheus and Grafana need to watch a pair of this version

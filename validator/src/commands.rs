@@ -15,7 +15,9 @@ mod features;
 mod finding;
 mod gates;
 mod genesis;
+mod genesis_files;
 mod lab;
+mod leading;
 mod ledger;
 mod manual;
 mod monitor;
@@ -54,6 +56,7 @@ pub use {
     features::features,
     genesis::genesis,
     lab::lab,
+    leading::{blocks, set_bam, set_block_engine, set_shred_receivers, set_stake_overrides},
     ledger::ledger,
     manual::{completions, manual},
     monitor::monitor,

@@ -3,6 +3,7 @@
 //! A failure here is one line: the file or address, the reason, the remedy.
 
 mod index;
+mod leading;
 mod network;
 pub(crate) mod read_cache;
 mod snapshots;
@@ -64,7 +65,9 @@ fn read_with_keys(
     };
     let (network, unknown) = network::read(args)?;
     let (read_cache_bytes, ignored_limit) = read_cache::read(args);
+    let (leading, of_leading) = leading::read(&args.leading, !args.no_voting && vote_account.is_some())?;
     Ok(Config {
+        leading,
         read_cache_bytes,
         snapshots,
         archives,
@@ -94,7 +97,12 @@ fn read_with_keys(
         influx: Target::from_environment().map_err(|error| {
             Failure::usage(error).remedy("write it as host=https://HOST:8086,db=NAME,u=USER,p=PASSWORD, or unset it")
         })?,
-        warnings: warnings(args, vote_account).into_iter().chain(unknown).chain(ignored_limit).collect(),
+        warnings: warnings(args, vote_account)
+            .into_iter()
+            .chain(unknown)
+            .chain(ignored_limit)
+            .chain(of_leading)
+            .collect(),
         keys,
         ledger,
     })

@@ -83,7 +83,17 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Some(Command::ManageBlockProduction(_)) => commands::unsupported("manage-block-production"),
         Some(Command::SetEventFilter(_)) => commands::unsupported("set-event-filter"),
         Some(Command::SetPublicAddress(_)) => commands::unsupported("set-public-address"),
-        Some(Command::StakedNodesOverrides(_)) => commands::unsupported("staked-nodes-overrides"),
+        Some(Command::SetRelayerConfig(_)) => commands::unsupported("set-relayer-config"),
+        Some(Command::Blocks(args)) => commands::blocks(ledger, args),
+        Some(Command::SetBlockEngineConfig(args)) => commands::set_block_engine(ledger, args),
+        Some(Command::SetBamConfig { bam_url }) => commands::set_bam(ledger, bam_url.as_deref()),
+        Some(Command::SetShredReceiverAddress { shred_receiver_address: list }) => {
+            commands::set_shred_receivers(ledger, "setShredReceiverAddress", list)
+        }
+        Some(Command::SetShredRetransmitReceiverAddress { shred_retransmit_receiver_address: list }) => {
+            commands::set_shred_receivers(ledger, "setShredRetransmitReceiverAddress", list)
+        }
+        Some(Command::StakedNodesOverrides { file }) => commands::set_stake_overrides(ledger, file),
         Some(Command::Monitor(args)) => commands::monitor(ledger, args),
         Some(Command::Monitoring { print }) => {
             commands::monitoring(*print);

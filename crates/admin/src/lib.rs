@@ -10,9 +10,11 @@
 pub mod client;
 pub mod desk;
 pub mod disks;
+pub mod earnings;
 pub mod etcd_leader;
 mod failover;
 mod framing;
+pub mod leading;
 mod methods;
 pub mod pair;
 mod places;

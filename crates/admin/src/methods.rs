@@ -57,6 +57,7 @@ pub struct AdminContext {
     pub status: Arc<ArcSwap<NodeStatus>>,
     pub voters: AuthorizedVoters,
     pub set_log_filter: SetLogFilter,
+    pub change_setting: crate::leading::ChangeSetting,
     pub is_writing_snapshot: Arc<AtomicBool>,
     /// Nothing when the store is no etcd, or there is no identity to hand over.
     pub failover: Option<Arc<crate::desk::Desk>>,
@@ -67,6 +68,7 @@ pub fn methods(context: AdminContext) -> RpcModule<AdminContext> {
     let mut module = RpcModule::new(context);
     let registered = register(&mut module)
         .and_then(|()| super::failover::register(&mut module))
+        .and_then(|()| super::leading::register(&mut module))
         .and_then(|()| super::unsupported::register(&mut module));
     registered.expect("invariant: every method name is registered once");
     module

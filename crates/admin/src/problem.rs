@@ -62,11 +62,17 @@ pub enum ProblemKind {
     FailoverHeld,
     /// The standby has used up its automatic promotions for this hour.
     PromotionBudgetSpent,
+    /// The owner has made a block while its block engine was not connected.
+    BlockEngineDisconnected,
+    /// The block engine asks for a larger share of the tips than the operator allows.
+    BuilderFeeTooHigh,
+    /// The tip crank of the owner's latest block has failed.
+    TipCrankFailed,
 }
 
 impl ProblemKind {
     /// Lists every kind, for the metric that has one series for each.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 11] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -75,6 +81,9 @@ impl ProblemKind {
         Self::LeaderSlotsLost,
         Self::FailoverHeld,
         Self::PromotionBudgetSpent,
+        Self::BlockEngineDisconnected,
+        Self::BuilderFeeTooHigh,
+        Self::TipCrankFailed,
     ];
 
     /// Returns the name used in JSON and as a metric label.
@@ -88,6 +97,9 @@ impl ProblemKind {
             Self::LeaderSlotsLost => "leader_slots_lost",
             Self::FailoverHeld => "failover_held",
             Self::PromotionBudgetSpent => "promotion_budget_spent",
+            Self::BlockEngineDisconnected => "block_engine_disconnected",
+            Self::BuilderFeeTooHigh => "builder_fee_too_high",
+            Self::TipCrankFailed => "tip_crank_failed",
         }
     }
 
@@ -97,6 +109,7 @@ impl ProblemKind {
             Self::PortUnreachable | Self::WrongAddress | Self::StoreSlow => true,
             Self::VotesNotLanding | Self::LeaderSlotsLost => true,
             Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
+            Self::BlockEngineDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => false,
         }
     }
 }

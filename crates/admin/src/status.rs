@@ -2,7 +2,7 @@
 //! health and `monitor`.
 
 use {
-    crate::{disks::DiskUsage, problem::Problem},
+    crate::{disks::DiskUsage, earnings::EarningsReport, leading::EngineStatus, problem::Problem},
     serde::{Deserialize, Serialize},
     serde_json::{Value, json},
     std::collections::BTreeMap,
@@ -64,6 +64,12 @@ pub struct NodeStatus {
     /// Lists the disks that this node writes to, and etcd's quota.
     #[serde(default)]
     pub disks: Vec<DiskUsage>,
+    /// Describes the block engine, if one is configured.
+    #[serde(default)]
+    pub block_engine: Option<EngineStatus>,
+    /// Says what the blocks of this process have earned.
+    #[serde(default)]
+    pub earnings: EarningsReport,
 }
 
 impl NodeStatus {
@@ -96,6 +102,8 @@ impl NodeStatus {
             failover: Default::default(),
             problems: Vec::new(),
             disks: Vec::new(),
+            block_engine: None,
+            earnings: Default::default(),
         }
     }
 

@@ -58,6 +58,7 @@ impl Bench {
             contact: Arc::new(ArcSwap::from_pointee(contact)),
             status: status.clone(),
             voters: vault.authorized_voters(),
+            change_setting: Box::new(|_| Ok(())),
             set_log_filter: Box::new(|filter| if filter == "info" { Ok(()) } else { Err("no such level".into()) }),
             is_writing_snapshot: is_writing_snapshot.clone(),
             failover: None,
@@ -142,6 +143,8 @@ fn status() -> NodeStatus {
         failover: Default::default(),
         problems: Vec::new(),
         disks: Vec::new(),
+        block_engine: None,
+        earnings: Default::default(),
     }
 }
 
@@ -169,6 +172,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
         contact: Arc::new(ArcSwap::from_pointee(ContactInfo::new(key(1).pubkey(), 0, 0, Version::default()))),
         status: Arc::new(ArcSwap::from_pointee(status())),
         voters: bench.vault.authorized_voters(),
+        change_setting: Box::new(|_| Ok(())),
         set_log_filter: Box::new(|_| Ok(())),
         is_writing_snapshot: Default::default(),
         failover: None,
@@ -296,7 +300,7 @@ fn what_agave_can_do_and_this_node_cannot_is_answered_with_the_reason() {
         ("loadPlugin", "plugins"),
         ("reloadPlugin", "plugins"),
         ("unloadPlugin", "plugins"),
-        ("setStakedNodesOverrides", "stake on chain"),
+        ("setRelayerConfig", "no relayer"),
         ("selectActiveInterface", "--bind-address"),
         ("repairShredFromPeer", "by itself"),
         ("setRepairWhitelist", "no peer"),

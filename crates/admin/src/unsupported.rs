@@ -47,10 +47,10 @@ pub const UNSUPPORTED: &[Unsupported] = &[
         remedy: "start with --public-tpu-address, --public-tpu-forwards-address or --public-tvu-address; a pair restarts without a missed vote",
     },
     Unsupported {
-        methods: &["setStakedNodesOverrides"],
-        command: "staked-nodes-overrides",
-        reason: "the transaction ports go by the stake on chain",
-        remedy: "nothing can be overridden",
+        methods: &["setRelayerConfig"],
+        command: "set-relayer-config",
+        reason: "no relayer is used, because Jito has ended that service",
+        remedy: "nothing to do: transactions come to this validator's own ports",
     },
     Unsupported {
         methods: &["selectActiveInterface"],

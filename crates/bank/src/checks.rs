@@ -13,7 +13,10 @@ use {
         SVMTransactionExecutionAndFeeBudgetLimits, SVMTransactionExecutionBudget,
     },
     solana_runtime_transaction::transaction_meta::TransactionMeta,
-    solana_svm::account_loader::{CheckedTransactionDetails, TransactionCheckResult},
+    solana_svm::{
+        account_loader::{CheckedTransactionDetails, TransactionCheckResult, validate_fee_payer},
+        transaction_error_metrics::TransactionErrorMetrics,
+    },
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     solana_transaction_error::TransactionError,
     std::collections::HashSet,
@@ -42,6 +45,19 @@ impl Bank {
                 self.check_one(tx, rules, &blockhashes, &statuses)
             })
             .collect()
+    }
+
+    /// Checks what a leader can know before it queues a transaction: that its blockhash or nonce is good, that it was
+    /// not processed, and that its payer can pay `fees`. Returns the nonce account, if the transaction relies on one.
+    pub fn check_arrival(&self, tx: &PreparedTx, fees: u64) -> Result<Option<Pubkey>, TransactionError> {
+        let blockhashes = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held").clone();
+        let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
+        self.check_one(tx, CheckRules { age_max: AGE_MAX, strict_nonce: true }, &blockhashes, &statuses)?;
+        drop(statuses);
+        let (mut payer, _) = self.load(tx.fee_payer()).ok_or(TransactionError::AccountNotFound)?;
+        let is_relaxed = self.epoch_features.relax_post_exec_min_balance_check;
+        validate_fee_payer(&mut payer, 0, &mut TransactionErrorMetrics::default(), &self.rent, fees, is_relaxed)?;
+        Ok(tx.get_durable_nonce(true).copied().filter(|_| !blockhashes.is_valid(tx.recent_blockhash(), AGE_MAX)))
     }
 
     fn check_one(

@@ -21,14 +21,16 @@ pub struct BlockCost {
 pub struct PackingFigures {
     /// Lamports its inclusion pays the leader.
     pub reward: u64,
+    /// The lamports that its fee payer is charged.
+    pub fee: u64,
     /// The most compute units it can take of the block.
     pub cost: u64,
     pub alloc_bytes: u64,
-    pub asked: Asked,
+    pub asked: RequestedCost,
 }
 
 /// What a transaction asks for, to be kept with it until it is executed. It holds for all banks with the same features.
-pub struct Asked {
+pub struct RequestedCost {
     cost: TransactionCost,
     features: Arc<FeatureSet>,
 }
@@ -40,9 +42,10 @@ impl Bank {
         let cost = self.requested_cost(tx);
         Some(PackingFigures {
             reward: self.reward_for(tx, &config),
+            fee: self.fee_details(tx, &config).total_fee(),
             cost: cost.sum(),
             alloc_bytes: cost.allocated_accounts_data_size(),
-            asked: Asked { cost, features: self.features.clone() },
+            asked: RequestedCost { cost, features: self.features.clone() },
         })
     }
 
@@ -76,7 +79,7 @@ impl Bank {
     }
 
     /// Takes up the most a transaction may cost, before it is executed, and says how much that is.
-    pub(crate) fn reserve(&self, tx: &PreparedTx, asked: Option<&Asked>) -> Result<u64, TransactionError> {
+    pub(crate) fn reserve(&self, tx: &PreparedTx, asked: Option<&RequestedCost>) -> Result<u64, TransactionError> {
         let cost = match asked.filter(|asked| Arc::ptr_eq(&asked.features, &self.features)) {
             Some(asked) => &asked.cost,
             None => &self.requested_cost(tx),
@@ -118,7 +121,7 @@ mod tests {
         let World { start, payers, .. } = world();
         let bank = Bank::child(&start, 1);
         let tx = bank.prepare(transfer(&bank, &payers[0], new_key(50), 1), Verify::Signatures).unwrap();
-        let asked = |features| Asked {
+        let asked = |features| RequestedCost {
             cost: CostModel::calculate_cost_for_executed_transaction(&tx, 1, 0, &bank.features),
             features,
         };

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        Asked, Bank, CommitInfo, DeadBlock, PreparedTx, TransactionBalances, Verify,
+        Bank, CommitInfo, DeadBlock, PreparedTx, RequestedCost, TransactionBalances, Verify,
         checks::{AGE_MAX, CheckRules},
         engine_shim::batch_gates::BatchGates,
         program_data::Floored,
@@ -27,7 +27,9 @@ pub enum Mode<'a> {
     /// Another's: everything must be processed, whatever it costs to load.
     Replay,
     /// Ours: what does not fit is left out. With what the transactions ask for, in their order, as far as that is known.
-    Leader(&'a [Asked]),
+    Leader(&'a [RequestedCost]),
+    /// Works like `Leader` for a bundle: if one transaction fails or does not fit, none is processed and no fee is paid.
+    Bundle(&'a [RequestedCost]),
 }
 
 /// What becomes of a transaction that a leader executed.
@@ -62,7 +64,13 @@ impl ExecutedBatch<'_> {
 
     /// The same for whoever chooses what goes into a block: what did not fit is worth another try.
     pub fn fates(&self) -> impl Iterator<Item = Fate> {
-        self.results.iter().zip(&self.used).map(|(result, used)| match result {
+        // The rest of a failed bundle shares the fate of the transaction that has cancelled it.
+        let cause = self.first_error();
+        let results = self.results.iter().map(move |result| match (result, cause) {
+            (Err(TransactionError::CommitCancelled), Some(cause)) => Err(cause),
+            _ => result.as_ref(),
+        });
+        results.zip(&self.used).map(|(result, used)| match result {
             Ok(_) => Fate::Processed { cost: used.expect("invariant: fates are a leader's") },
             Err(
                 TransactionError::AccountInUse
@@ -73,6 +81,11 @@ impl ExecutedBatch<'_> {
             ) => Fate::Later,
             Err(_) => Fate::Never,
         })
+    }
+
+    /// Returns why the first transaction that was not processed through its own fault was not.
+    pub fn first_error(&self) -> Option<&TransactionError> {
+        self.processed().filter_map(Result::err).find(|error| **error != TransactionError::CommitCancelled)
     }
 
     pub fn len(&self) -> usize {
@@ -96,12 +109,12 @@ impl Bank {
     /// Runs the transactions in order; each sees what those before it wrote. Batches that are executed at the same time
     /// must not share writable accounts.
     pub fn execute<'a>(&'a self, txs: &'a [PreparedTx], mode: Mode<'_>) -> ExecutedBatch<'a> {
-        let leads = matches!(mode, Mode::Leader(_));
+        let (leads, is_bundle) = (!matches!(mode, Mode::Replay), matches!(mode, Mode::Bundle(_)));
         let rules = CheckRules { age_max: AGE_MAX, strict_nonce: leads };
         let mut checks = self.check(txs, rules);
         let reserved = match mode {
             Mode::Replay => vec![None; txs.len()],
-            Mode::Leader(asked) => self.reserve_all(txs, asked, &mut checks),
+            Mode::Leader(asked) | Mode::Bundle(asked) => self.reserve_all(txs, asked, &mut checks),
         };
         let records = self.forks.records_transactions();
         let config = TransactionProcessingConfig {
@@ -110,6 +123,8 @@ impl Bank {
             strict_nonce_size_check: leads,
             drop_noop_transactions: leads,
             drop_bail_out_transactions: leads,
+            drop_on_failure: is_bundle,
+            all_or_nothing: is_bundle,
             ..TransactionProcessingConfig::default()
         };
         let output = self.run(txs, checks, &config);
@@ -118,6 +133,11 @@ impl Bank {
             None => txs.iter().map(|_| None).collect(),
         };
         let results = output.processing_results;
+        let has_succeeded = |result: &TransactionProcessingResult| result.as_ref().is_ok_and(|it| it.status().is_ok());
+        assert!(
+            !is_bundle || results.iter().all(has_succeeded) || results.iter().all(Result::is_err),
+            "a bundle is processed whole or not at all"
+        );
         let used = txs.iter().zip(&results).map(|(tx, result)| {
             let processed = result.as_ref().ok().filter(|_| records || leads)?;
             Some(self.executed_cost(tx, processed.executed_units(), processed.loaded_accounts_data_size()))
@@ -218,7 +238,7 @@ impl Bank {
     fn reserve_all(
         &self,
         txs: &[PreparedTx],
-        asked: &[Asked],
+        asked: &[RequestedCost],
         checks: &mut [TransactionCheckResult],
     ) -> Vec<Option<u64>> {
         let reserve = |((at, tx), check): ((usize, _), &mut TransactionCheckResult)| {
@@ -226,5 +246,49 @@ impl Bank {
             self.reserve(tx, asked.get(at)).map_err(|error| *check = Err(error)).ok()
         };
         txs.iter().enumerate().zip(checks).map(reserve).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::tests::{SOL, World, finish, new_key, transfer, world},
+        solana_signer::Signer,
+        tandem_types::Keypair,
+    };
+
+    /// The first transaction funds the payer of the other four. Returns the fates, and the hash of the frozen bank.
+    fn run_bundle(
+        change: impl FnOnce(&Bank, &Keypair, &mut Vec<VersionedTransaction>),
+    ) -> (Vec<Fate>, tandem_types::Hash) {
+        let World { start, payers, .. } = world();
+        let (bank, funded) = (Bank::child(&start, 1), Keypair::new_from_array([99; 32]));
+        let mut txs = vec![transfer(&bank, &payers[0], funded.pubkey(), 10 * SOL)];
+        txs.extend((1..5).map(|n| transfer(&bank, &funded, new_key(50 + n), SOL)));
+        change(&bank, &payers[0], &mut txs);
+        let txs: Vec<_> = txs.into_iter().map(|tx| bank.prepare(tx, Verify::Signatures).unwrap()).collect();
+        let executed = bank.execute(&txs, Mode::Bundle(&[]));
+        let fates = executed.fates().collect();
+        let committed = bank.commit(executed).into_iter().flatten().count();
+        assert_eq!(bank.block_cost().used > 0, committed > 0, "a failed bundle gives its costs back");
+        finish(&bank);
+        (fates, bank.hash())
+    }
+
+    #[test]
+    fn a_bundle_that_fails_anywhere_leaves_the_bank_hash_unchanged() {
+        let (empty, (fates, whole)) = (run_bundle(|_, _, txs| txs.clear()).1, run_bundle(|_, _, _| {}));
+        assert!(whole != empty && fates.iter().all(|fate| matches!(fate, Fate::Processed { .. })));
+        for position in 0..5 {
+            let fails = run_bundle(|bank, payer, txs| txs[position] = transfer(bank, payer, new_key(9), u64::MAX));
+            let unpaid = run_bundle(|bank, _, txs| txs[position] = transfer(bank, &Keypair::new(), new_key(9), 1));
+            let expired = run_bundle(|_, payer, txs| {
+                txs[position] = solana_system_transaction::transfer(payer, &new_key(9), SOL, Default::default()).into();
+            });
+            for outcome in [fails, unpaid, expired] {
+                assert_eq!(outcome, (vec![Fate::Never; 5], empty), "position {position}");
+            }
+        }
     }
 }

@@ -13,7 +13,24 @@ use {
     tandem_types::Pubkey,
 };
 
+/// Holds the fees of a block that are not burned, in lamports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LeaderFees {
+    pub signature_fees: u64,
+    pub priority_fees: u64,
+}
+
 impl Bank {
+    /// Returns what the block's transactions have paid so far to the leader and its delegators.
+    pub fn leader_fees(&self) -> LeaderFees {
+        let collected = *self.collected_fees.lock().expect("invariant: no panic while the fees are held");
+        let burned = collected.transaction_fee() * BURNED_PERCENT / 100;
+        LeaderFees {
+            signature_fees: collected.transaction_fee() - burned,
+            priority_fees: collected.prioritization_fee(),
+        }
+    }
+
     /// Half of the signature fees is burned; the rest and all priority fees go to the leader's collector and to its delegators.
     pub(crate) fn distribute_fees(&self) {
         let collected = *self.collected_fees.lock().expect("invariant: no panic while the fees are held");

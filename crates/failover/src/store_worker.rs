@@ -91,6 +91,21 @@ pub enum StoreResult {
     Done,
 }
 
+impl StoreResult {
+    /// Returns the term under which the store has accepted a write for this request. A request that wrote nothing has none.
+    pub fn written_under(&self) -> Option<Term> {
+        match self {
+            Self::Written { batch: Ok(RecordedBatch { claims, votes }), .. } => {
+                claims.first().map(LeaderSlotClaim::term).or_else(|| Some(votes.iter().flatten().next()?.term()))
+            }
+            Self::TowerVote(Ok(vote)) => Some(vote.term()),
+            Self::Claimed(claim) => Some(claim.term),
+            Self::Written { batch: Err(_), .. } | Self::TowerVote(Err(_)) | Self::HistoryOpened { .. } => None,
+            Self::Event(_) | Self::Vouched { .. } | Self::Failed(_) | Self::Done => None,
+        }
+    }
+}
+
 /// The worker's settings.
 pub struct StoreSetup {
     /// Signs the tower that is stored with each Tower vote.

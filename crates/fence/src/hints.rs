@@ -91,6 +91,9 @@ pub struct PresenceRecord {
     /// How long a write to the store usually takes from that machine.
     #[serde(default)]
     pub store_latency_ms: u64,
+    /// Describes the machine's tip flags, for `pair check`. Earlier versions leave it empty.
+    #[serde(default)]
+    pub tip_flags: String,
 }
 
 /// Why an owner released the identity. It is stored as a `cause=NAME; ` prefix of [`LogRecord::ended`], in the same

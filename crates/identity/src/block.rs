@@ -2,9 +2,12 @@
 
 use {
     crate::{key::SecretKey, permit::Permit, refusal::Refusal, vault::Vault},
+    solana_message::Message,
+    solana_transaction::Transaction,
     std::{fmt, sync::Arc},
+    tandem_tips::Crank,
     tandem_tower_storage::{LeaderSlotClaim, PromisedAt},
-    tandem_types::{Hash, Signature, Signer, Slot, Term},
+    tandem_types::{Hash, Signature, Signer, Slot, Term, VersionedTransaction},
 };
 
 /// Signs merkle roots for one slot that was claimed for the identity.
@@ -14,6 +17,7 @@ pub struct BlockSigner {
     permit: Permit,
     /// No set below this may be signed: a second root for a set would be a second block.
     next_set: u32,
+    has_cranked: bool,
 }
 
 impl BlockSigner {
@@ -39,13 +43,24 @@ impl BlockSigner {
         self.next_set = set.saturating_add(1);
         Ok(self.key.sign_message(root.as_ref()))
     }
+
+    /// Builds and signs the block's tip crank, once. The slot's claim fences it, so it needs no record of its own.
+    pub fn sign_tip_crank(&mut self, crank: &Crank, blockhash: Hash) -> Result<VersionedTransaction, Refusal> {
+        self.permit.admits(self.claim.term())?;
+        if std::mem::replace(&mut self.has_cranked, true) {
+            return Err(Refusal::CrankSignedBefore(self.slot()));
+        }
+        let identity = self.claim.identity();
+        let message = Message::new_with_blockhash(&crank.instructions(identity), Some(identity), &blockhash);
+        Ok(Transaction { signatures: vec![self.key.sign_message(&message.serialize())], message }.into())
+    }
 }
 
 impl Vault {
     pub(crate) fn block_signer(&self, claim: LeaderSlotClaim, permit: &Permit) -> Result<BlockSigner, Refusal> {
         permit.admits(claim.term())?;
         let key = self.identity_key(claim.identity())?;
-        Ok(BlockSigner { key, claim, permit: permit.clone(), next_set: 0 })
+        Ok(BlockSigner { key, claim, permit: permit.clone(), next_set: 0, has_cranked: false })
     }
 }
 

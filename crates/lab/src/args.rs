@@ -43,6 +43,10 @@ pub struct DevArgs {
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=500))]
     pub store_latency: Option<u64>,
 
+    /// Run a block engine that sends bundles with tips to the pair. The tip programs are stand-ins
+    #[arg(long, conflicts_with_all = ["failover_demo", "handovers", "kills", "tower_bft"])]
+    pub block_engine: bool,
+
     /// Write the report as JSON to FILE
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
@@ -83,6 +87,9 @@ pub struct DevArgs {
 impl DevArgs {
     /// What the cluster begins with.
     pub fn genesis(&self) -> Genesis {
+        if self.block_engine {
+            return Genesis::Tips;
+        }
         if self.tower_bft { Genesis::Usual } else { Genesis::Alpenglow }
     }
 

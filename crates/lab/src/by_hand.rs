@@ -2,6 +2,7 @@
 
 use {
     super::{
+        block_engine::{searcher, server::Engine},
         harness::{
             cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
             etcd::Etcd,
@@ -39,9 +40,23 @@ pub fn print_store_hints(etcd: &Etcd, round_trip: Duration) -> Result<(), Failur
     Ok(())
 }
 
-/// Until it is interrupted: says which node ended, how, and how to start it again.
-pub fn watch(cluster: &mut Cluster) {
+/// Prints how to see what the pair earns from the block engine.
+pub fn print_engine_hints(cluster: &Cluster) {
+    let (program, primary) = (cluster.program.display(), cluster.nodes[PRIMARY].ledger.display());
+    println!("a block engine sends five bundles a second to the owner; some of them fail on purpose");
+    println!("what its blocks have earned: {program} --ledger {primary} blocks\n");
+}
+
+/// Runs until it is interrupted. It says which node has ended and how to start it again, and feeds the block engine.
+pub fn watch(cluster: &mut Cluster, engine: Option<&Engine>) {
+    let faucet = tandem_identity::read_keypair_file(&cluster.keys.join("faucet.json")).ok();
     while interrupt::pause(Duration::from_millis(200)).is_ok() {
+        if let Some((engine, faucet)) = engine.zip(faucet.as_ref())
+            && let Some(blockhash) = searcher::blockhash(&cluster.rpc(VOTER_A))
+        {
+            // A position beyond the bundle's three transactions fails none.
+            engine.send(&searcher::bundle(faucet, blockhash, Some(rand::random_range(0..15))).transactions);
+        }
         for index in 0..cluster.nodes.len() {
             let node = &mut cluster.nodes[index];
             let Some(status) = node.process.as_mut().and_then(|process| process.try_wait()) else { continue };

@@ -11,6 +11,7 @@ extern crate tandem_env;
 
 pub mod args;
 
+pub mod block_engine;
 mod by_hand;
 pub mod distance;
 pub mod evidence;
@@ -31,6 +32,7 @@ mod story;
 
 use {
     crate::args::DevArgs,
+    block_engine::{server::Engine, tip_programs},
     harness::{
         cities::{Cities, PAIR_CITIES, PRIMARY_CITY, Relays},
         cluster::{self, Cluster, PRIMARY, SECONDARY},
@@ -67,7 +69,10 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
         by_hand::print_store_hints(&playground.etcd, args.store_round_trip())?;
     }
     by_hand::print_hints(&playground.cluster);
-    by_hand::watch(&mut playground.cluster);
+    if playground.engine.is_some() {
+        by_hand::print_engine_hints(&playground.cluster);
+    }
+    by_hand::watch(&mut playground.cluster, playground.engine.as_ref());
     Ok(())
 }
 
@@ -141,6 +146,7 @@ struct Playground {
     etcd: Etcd,
     /// With `--store-latency`, the members of etcd reach each other through these.
     _relays: Option<Relays>,
+    engine: Option<Engine>,
 }
 
 impl Playground {
@@ -159,16 +165,18 @@ impl Playground {
             (Etcd::start(plan)?, None, Vec::new())
         };
         println!("making keys and a genesis: two voters with 80 % of the stake, and the pair");
+        let engine = args.block_engine.then(Engine::start).transpose()?;
+        let engine_flags = engine.iter().flat_map(|engine| tip_programs::validator_flags(&engine.url)).collect();
         let cluster = Cluster::prepare(cluster::Plan {
             program: program::path()?,
             dir: folder.to_owned(),
             base_port: args.base_port,
-            pair_flags: [pair_flags(args), etcd.flags()].concat(),
+            pair_flags: [pair_flags(args), etcd.flags(), engine_flags].concat(),
             places: Vec::new(),
             genesis: args.genesis(),
             makes_snapshots: false,
         })?;
-        let mut playground = Self { cluster, etcd, _relays: relays };
+        let mut playground = Self { cluster, etcd, _relays: relays, engine };
         for (node, flags) in node_flags {
             playground.cluster.set_store_flags(node, flags);
         }

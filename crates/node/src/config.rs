@@ -1,15 +1,17 @@
 //! How to run a node, as plain data: whoever makes a `Config` has checked it, and everything here trusts it.
 
 pub use {
-    crate::stages::replay::snapshots::Intervals,
+    crate::{leading::EngineChoice, stages::replay::snapshots::Intervals},
     tandem_accounts::OwnerFilter,
     tandem_bootstrap::{Fetch, Survey},
     tandem_rpc::{AccountIndex, IndexedBy, PubsubConfig},
     tandem_snapshot::{Compression, Retention},
+    tandem_tips::TipConfig,
 };
 
 use {
     std::{
+        collections::HashMap,
         fmt,
         net::{IpAddr, SocketAddr},
         path::PathBuf,
@@ -54,6 +56,7 @@ pub struct Config {
     /// False: follow the cluster, never vote.
     pub voting: bool,
     pub network: Network,
+    pub leading: Leading,
     pub expected_genesis_hash: Option<Hash>,
     pub expected_shred_version: Option<u16>,
     /// The slot that the whole cluster was restarted at, and its bank hash.
@@ -74,6 +77,22 @@ pub struct Config {
     pub influx: Option<Target>,
     /// What to tell the operator once there is a log.
     pub warnings: Vec<String>,
+}
+
+/// Holds the settings of block production.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Leading {
+    /// An engine is set only together with `tips`.
+    pub engine: Option<EngineChoice>,
+    pub tips: Option<TipConfig>,
+    /// An engine that asks for a larger share of the tips is not used.
+    pub builder_percent_max: u64,
+    pub own_shred_receivers: Vec<SocketAddr>,
+    pub retransmit_shred_receivers: Vec<SocketAddr>,
+    /// `None` lets the block's own time decide, and zero turns pacing off.
+    pub pacing_fill_time: Option<Duration>,
+    /// The transaction ports treat these nodes as if they had this stake.
+    pub stake_overrides: HashMap<Pubkey, u64>,
 }
 
 /// When and how the running node writes snapshots.

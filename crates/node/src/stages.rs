@@ -1,7 +1,9 @@
 //! The shells: each owns its ends of links and the machines or stores behind them.
 
 pub mod accounts;
+pub mod block_engine;
 pub mod courier;
+pub mod earnings;
 pub mod follow;
 pub mod gossip;
 pub mod history;

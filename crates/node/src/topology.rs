@@ -10,7 +10,7 @@ mod inputs;
 
 pub use inputs::{
     ChainInput, Disagreed, GossipCommand, ProducerInput, RelayedMessage, RepairInput, ReplayInput, RoleInput,
-    ShredInput, SnapshotOrder, VerifiedTransaction, VotorInput,
+    ShredInput, SnapshotOrder, VerifiedBundle, VerifiedTransaction, VotorInput,
 };
 
 use {
@@ -48,6 +48,10 @@ pub struct Bells {
     /// The same: it looks for itself what there is to write.
     pub history: Doorbell,
     pub snapshots: Doorbell,
+    /// No link leads to this stage. Its client rings, and so does a change of ownership or of the settings.
+    pub block_engine: Doorbell,
+    /// This stage looks for itself what there is to write.
+    pub earnings: Doorbell,
 }
 
 impl Bells {
@@ -132,6 +136,7 @@ links! {
     store: StoreRequest, 1 => store;
     producer: ProducerInput, 1_024 => producer;
     transactions: VerifiedTransaction, 16_384 => producer;
+    bundles: VerifiedBundle, 2_048 => producer;
     /// Also from people (admin socket, signals), the store's watch, and the errands to the store: each a thread that nobody waits for.
     role: RoleInput, 1_024 => role;
     /// From the network: QUIC.
@@ -248,6 +253,10 @@ outs! {
         messages: Drops<RelayedMessage> => relayed,
         shreds: Drops<ShredInput> => shreds,
     }
+    block_engine writes BlockEngineOut {
+        transactions: Drops<VerifiedTransaction> => transactions,
+        bundles: Drops<VerifiedBundle> => bundles,
+    }
     courier writes CourierOut {
         transactions: Drops<VerifiedTransaction> => transactions,
     }
@@ -261,4 +270,5 @@ pub struct Shared {
     pub clock: tandem_env::MonotonicClock,
     pub probe: crate::shadow::Probe,
     pub relay: crate::stages::relay::Relay,
+    pub leading: Arc<crate::leading::LeadingState>,
 }

@@ -166,7 +166,15 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         lacks_rules: Default::default(),
     });
     probe.started(&views, &exit, &writers, &root);
-    let shared = Shared { views: views.clone(), release: Arc::new(release), clock, probe, relay: Default::default() };
+    let leading = Arc::new(crate::leading::LeadingState::new(&config.leading, bells.block_engine.clone()));
+    let shared = Shared {
+        views: views.clone(),
+        release: Arc::new(release),
+        clock,
+        probe,
+        leading: leading.clone(),
+        relay: Default::default(),
+    };
     let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
     let desk = kv.desk((genesis.hash, fork), whose.clone(), &config).map(Arc::new);
     views.history.root(&[(root.slot(), root.clock().unix_timestamp)]);
@@ -216,7 +224,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
 
     // The outside, once there is something behind it.
     let receivers = ports.receive(&writers, &views)?;
-    let quic = ports.serve_quic(runtime.handle(), &tls, &views, &writers)?;
+    let quic = ports.serve_quic(runtime.handle(), &tls, &shared, &writers)?;
     let ballots = ports.serve_votor(runtime.handle(), &tls, &views, &writers)?;
     let echo = ports.serve_echo(runtime.handle(), (files.echo / 2).max(1), shred_version)?;
     startup.finish();
@@ -234,6 +242,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
             status: views.status.clone(),
             voters: vault.authorized_voters(),
             set_log_filter: Box::new(logging::set_filter),
+            change_setting: Box::new(move |setting| leading.change(setting)),
             is_writing_snapshot: views.is_writing_snapshot.clone(),
             failover: desk,
             pair: pair_view,

@@ -1,7 +1,7 @@
 //! Making our own blocks: when a leader slot starts, how fast it ticks, which transactions go in, when bytes are cut.
-//! Owns: the leader's seat and window, PoH pacing, packing order, entry batching.   Never knows: networking, banks, keys, disks, clocks.
-//! In: `Event`, `Pacer::poll/record`, `Pack::insert/complete`, `Coalescer::push`.  Out: effects, ticks, batches.
-//! Read first: `seat.rs`; when a slot begins: `alpenglow.rs`, or `tower.rs` with `pacer.rs`; then `pack.rs`, `broadcast.rs`.
+//! Owns: the leader's seat and window, PoH pacing, the scheduler, entry batching.   Never knows: networking, banks, keys, disks, clocks.
+//! In: `Event`, `Pacer::poll/record`, `Scheduler::insert/complete`, `Coalescer::push`.  Out: effects, ticks, batches.
+//! Read first: `seat.rs`; when a slot begins: `alpenglow.rs`, or `tower.rs` with `pacer.rs`; then `scheduler.rs`, `broadcast.rs`.
 //! Must match: agave poh/src/{poh_recorder,poh_service}.rs, turbine/src/broadcast_stage/broadcast_utils.rs (v4.4.0).
 //!
 //! Invariants: a slot is started only on its own claim and at most once; a block ends exactly at its last tick; no two
@@ -11,11 +11,12 @@
 
 pub mod alpenglow;
 pub mod broadcast;
+pub mod engine_login;
 mod event;
 mod leader;
 pub mod pacer;
-pub mod pack;
 mod params;
+pub mod scheduler;
 mod seat;
 #[cfg(test)]
 mod testing;

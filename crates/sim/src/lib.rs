@@ -11,6 +11,7 @@ mod alpenglow;
 mod chain;
 mod checks;
 mod cluster;
+mod engine_login;
 mod etcd;
 mod faults;
 mod fiber;
@@ -34,6 +35,7 @@ mod world;
 #[cfg(feature = "mutants")]
 pub use mutants::hunt;
 pub use {
+    engine_login::run_engine_login_seed,
     mutants::{Caught, MUTANTS},
     oracle::Violation,
     run::{Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose},

@@ -3,6 +3,7 @@
 
 #[cfg(feature = "mutants")]
 use crate::{
+    engine_login::run_engine_login_seed,
     run::{run_alpenglow_seed, run_seed},
     votor::run_votor_seed,
 };
@@ -23,6 +24,8 @@ pub const MUTANTS: &[&str] = &[
     "early start: a parent update signs the first sets again",
     "early start: the optimistic parent is taken for ready",
     "early start: the slot is not claimed",
+    "engine login: a fenced owner logs in again without a new write",
+    "engine login: a locked machine keeps its session",
     "give back: the last slot that was begun is given back too",
     "give back: the next owner takes one slot more",
     "knowledge: a person's word is taken whatever was seen",
@@ -141,20 +144,21 @@ const KNOWN_SEEDS: &[(&str, u64)] = &[
 #[cfg(feature = "mutants")]
 pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
     use tandem_types::mutant::{plant, reached};
-    let run = match mutant.split_once(": ") {
-        Some(("votor", _)) => run_votor_seed,
-        Some(("votes" | "batch" | "early start" | "give back", _)) => run_alpenglow_seed,
-        Some(_) | None => run_seed,
+    let run = |seed| match mutant.split_once(": ") {
+        Some(("engine login", _)) => run_engine_login_seed(seed),
+        Some(("votor", _)) => run_votor_seed(seed).violation,
+        Some(("votes" | "batch" | "early start" | "give back", _)) => run_alpenglow_seed(seed).violation,
+        Some(_) | None => run_seed(seed).violation,
     };
     let mut passed = 0;
     let seeds = first..first + seeds_max;
     let known = KNOWN_SEEDS.iter().find(|(name, seed)| *name == mutant && seeds.contains(seed)).map(|(_, seed)| *seed);
     for (seeds_run, seed) in (1..).zip(known.into_iter().chain(seeds)) {
         plant(mutant);
-        let outcome = run(seed);
+        let violation = run(seed);
         passed += reached();
         plant("");
-        if let Some(violation) = outcome.violation.filter(|_| run(seed).violation.is_none()) {
+        if let Some(violation) = violation.filter(|_| run(seed).is_none()) {
             let by = Some((violation.oracle, violation.what, seed));
             return Caught { mutant, by, seeds_run, reached: passed };
         }

@@ -25,7 +25,7 @@ pub use {
     create_snapshot::{Made, Order, Step, create_snapshot},
     first::{First, first_bank, genesis_bank, increment_bank, refused, snapshot_bank, streamed_bank},
     kept::Kept,
-    making::{EndError, Executed, Making, SignSet, UpdateError},
+    making::{BlockInProgress, EndError, Executed, SignSet, UpdateError},
     marked::block_tree,
     replay_blocks::{Attempt, replay_blocks},
     replay_ledger::{Replayed, replay_ledger},

@@ -5,8 +5,9 @@
 //! tick_alpenglow; core/src/block_creation_loop.rs).
 
 use {
+    solana_transaction_error::TransactionError,
     std::sync::Arc,
-    tandem_bank::{Asked, Bank, Fate, FooterError, Mode, PreparedTx},
+    tandem_bank::{Bank, Fate, FooterError, Mode, PreparedTx},
     tandem_chain::TransactionRecord,
     tandem_entry::{Entry, Footer, Header, Poh, PohEntry, Unplaced, UpdateParent, component_of, encode_entries},
     tandem_producer::{
@@ -23,7 +24,7 @@ pub trait SignSet<E>: FnMut(u32, &Hash) -> Result<Signature, E> {}
 impl<E, F: FnMut(u32, &Hash) -> Result<Signature, E>> SignSet<E> for F {}
 
 /// A block begun on its parent. Once a signature was refused nothing more of it may leave the node.
-pub struct Making {
+pub struct BlockInProgress {
     bank: Arc<Bank>,
     shredder: Shredder,
     shred_version: u16,
@@ -46,13 +47,25 @@ pub struct Making {
 pub struct Executed {
     entry: Unplaced,
     records: Vec<TransactionRecord>,
+    first_error: Option<TransactionError>,
 }
 
 impl Executed {
+    /// Returns the signatures of the committed transactions.
+    pub fn signatures(&self) -> impl Iterator<Item = Signature> {
+        self.records.iter().map(|record| record.info.signature)
+    }
+
+    /// Returns why the first transaction that was left out was.
+    pub fn first_error(&self) -> Option<&TransactionError> {
+        self.first_error.as_ref()
+    }
+
     /// Executes `txs` in order, and says what became of each; those that do not fit or cannot be processed are given back. Batches that share no account
     /// which one of them writes may be executed at the same time, on as many threads.
-    pub fn of(bank: &Bank, txs: Vec<PreparedTx>, asked: &[Asked]) -> (Self, Vec<(Fate, Option<PreparedTx>)>) {
-        let executed = bank.execute(&txs, Mode::Leader(asked));
+    pub fn of(bank: &Bank, txs: Vec<PreparedTx>, mode: Mode<'_>) -> (Self, Vec<(Fate, Option<PreparedTx>)>) {
+        let executed = bank.execute(&txs, mode);
+        let first_error = executed.first_error().cloned();
         let fates: Vec<Fate> = executed.fates().collect();
         let is_processed = |fate: &Fate| matches!(fate, Fate::Processed { .. });
         let entry = Unplaced::of(txs.iter().zip(&fates).filter(|(_, fate)| is_processed(fate)).map(|(tx, _)| &**tx));
@@ -66,7 +79,7 @@ impl Executed {
             Some(Err(_)) | None => Some(tx),
         });
         let fates = fates.into_iter().zip(left).collect();
-        (Self { entry, records }, fates)
+        (Self { entry, records, first_error }, fates)
     }
 }
 
@@ -90,7 +103,7 @@ pub enum UpdateError<E> {
     Shreds(#[from] MakeError<E>),
 }
 
-impl Making {
+impl BlockInProgress {
     /// `parent_root`: of the parent's last set. Who has the parent from an archive, and no shreds of it, takes its id (standard_broadcast_run.rs:
     /// reinitialize_state). `None`: the parent's id is not known, or it is too far back.
     pub fn begin(parent: &Arc<Bank>, slot: Slot, parent_root: Hash) -> Option<Self> {
@@ -120,7 +133,7 @@ impl Making {
     }
 
     /// Takes a batch in as an entry. `pacer`: under Tower BFT; it has room for one more.
-    pub fn add(&mut self, now: Tick, Executed { entry, records }: Executed, pacer: Option<&mut Pacer>) {
+    pub fn add(&mut self, now: Tick, Executed { entry, records, .. }: Executed, pacer: Option<&mut Pacer>) {
         // An entry without transactions would be a tick.
         let Some(mixin) = entry.mixin() else { return };
         let mut ticks = Vec::new();

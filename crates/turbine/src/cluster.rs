@@ -104,6 +104,13 @@ impl ClusterNodes {
         Some(&self.nodes[index])
     }
 
+    /// Returns whether this node is the root of the tree of a shred of `leader`'s.
+    pub fn is_root(&self, Room([order, ..]): &mut Room, seed: [u8; 32], leader: &Pubkey) -> bool {
+        self.begin(order, seed, leader);
+        order.draw_to(1);
+        order.drawn.first().is_some_and(|root| self.nodes[*root].pubkey == self.me)
+    }
+
     /// For each of these shreds of `leader`'s the nodes we send it on to. Several at once take less time.
     ///
     /// Each place that is looked at is a draw, and most nodes have no child: nothing is drawn behind the last node that has one, unless it is for children of ours.

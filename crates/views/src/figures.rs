@@ -2,7 +2,13 @@
 //! without locks and without allocation; `GET /metrics` reads it.
 
 use {
-    crate::{fates::Fates, leader_slots::LeaderSlots, problems::Problems, strip::Strip},
+    crate::{
+        earnings::{Earnings, SchedulerFigures},
+        fates::Fates,
+        leader_slots::LeaderSlots,
+        problems::Problems,
+        strip::Strip,
+    },
     arc_swap::ArcSwap,
     tandem_admin::disks::DiskUsage,
     tandem_telemetry::{Histogram, Tally},
@@ -40,6 +46,8 @@ pub struct Figures {
     pub problems: Problems,
     /// Holds the latest measurement of the disks.
     pub disks: ArcSwap<Vec<DiskUsage>>,
+    pub scheduler: SchedulerFigures,
+    pub earnings: Earnings,
 }
 
 impl Default for Figures {
@@ -112,6 +120,8 @@ impl Default for Figures {
             production: Default::default(),
             problems: Problems::default(),
             disks: Default::default(),
+            scheduler: Default::default(),
+            earnings: Default::default(),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod earnings;
 mod fates;
 mod figures;
 pub mod influx;

@@ -1,5 +1,6 @@
 //! The figures an operator watches, as `GET /metrics` shows them.
 
+mod earnings;
 mod solana;
 mod storage;
 
@@ -55,6 +56,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     problems(&mut page, &status.problems);
     storage::disks(&mut page, &views.figures.disks.load());
     storage::read_cache(&mut page, &root);
+    earnings::add(&mut page, &views.figures, &status);
     show_links(&mut page, links);
     slots(&mut page, &views.figures);
     if views.chain.load().finalized.is_alpenglow() {

@@ -42,6 +42,7 @@ pub fn note_rooted(views: &Views, old_root: Slot, chain: &[Arc<Bank>]) {
         vote_account.into_iter().for_each(|account| note_votes(figures, account, bank));
     }
     figures.production.store(Arc::new(production));
+    figures.earnings.finalize(&finalized);
     let machine = machine_of(&views.status.load(), slot);
     figures.leader_slots.finalize(machine, &finalized, &figures.problems).iter().for_each(LostWindow::log);
 }

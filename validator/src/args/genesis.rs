@@ -64,6 +64,14 @@ pub struct GenesisArgs {
     #[arg(long, value_name = "PUBKEY")]
     pub deactivate_feature: Vec<String>,
 
+    /// Put a compiled program into the genesis; may be given several times
+    #[arg(long, num_args = 3, value_names = ["ADDRESS", "LOADER", "SBF_PROGRAM.SO"], action = clap::ArgAction::Append)]
+    pub bpf_program: Vec<String>,
+
+    /// YAML file that maps addresses to `balance`, `owner`, `data` (base64) and `executable`; may be given several times
+    #[arg(long, value_name = "FILE")]
+    pub primordial_accounts_file: Vec<std::path::PathBuf>,
+
     /// Leave every feature active (200 ms slots from epoch 1)
     #[arg(long)]
     pub all_features: bool,

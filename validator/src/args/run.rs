@@ -1,7 +1,7 @@
 //! Flags of `validator [run]`.
 
 use {
-    super::{AgaveArgs, IndexArgs, PublicCluster, SnapshotArgs, StoreArgs},
+    super::{AgaveArgs, IndexArgs, LeadingArgs, PublicCluster, SnapshotArgs, StoreArgs},
     clap::{ArgGroup, Args, ValueEnum},
     std::path::PathBuf,
 };
@@ -233,6 +233,9 @@ pub struct RunArgs {
 
     #[command(flatten)]
     pub snapshot: SnapshotArgs,
+
+    #[command(flatten)]
+    pub leading: LeadingArgs,
 
     #[command(flatten)]
     pub index: IndexArgs,

@@ -84,6 +84,7 @@ fn describe(ledger: &Path, args: &GenesisArgs, keys: &mut KeyFiles) -> Result<De
     }
     genesis.hashes_per_tick = hashes_per_tick(&args.hashes_per_tick)?;
     genesis.programs = standard_programs(&genesis.rent);
+    super::genesis_files::add_to(&mut genesis, args)?;
     if !args.all_features {
         genesis.deactivated_features = features_for_steady_slots();
     }

@@ -46,6 +46,8 @@ pub struct Fitness {
     pub is_unfit: bool,
     /// Is true if it is the owner and does lose them.
     pub asks_for_handover: bool,
+    /// Describes the tip flags, which both machines should share.
+    pub tip_flags: String,
 }
 
 #[derive(Default)]
@@ -294,6 +296,7 @@ impl RoleShell {
             problems: self.auto.fitness.problems.clone(),
             is_unfit: self.auto.fitness.is_unfit,
             asks_for_handover: self.auto.fitness.asks_for_handover,
+            tip_flags: self.auto.fitness.tip_flags.clone(),
             store_latency_ms: u64::try_from(self.auto.own_latency.usual().as_millis()).unwrap_or(u64::MAX),
         }
     }

@@ -1,9 +1,9 @@
-//! The producer stage: makes the blocks of this identity. The lead shell (`crates/failover`) says which slots, and has them claimed; the builder
-//! makes them, of what the intake has, with workers that execute.
+//! The producer stage makes the blocks of this identity. The lead shell (`crates/failover`) chooses and claims the
+//! slots. The builder fills them from the transaction pool, with workers that execute.
 
 mod builder;
 mod execute;
-mod intake;
+mod pool;
 mod port;
 mod schedule;
 #[cfg(test)]
@@ -12,9 +12,9 @@ mod tests;
 use {
     crate::{
         stage::{Progress, Stage},
-        topology::{ProducerInput, ProducerOut, Shared, VerifiedTransaction},
+        topology::{ProducerInput, ProducerOut, Shared, VerifiedBundle, VerifiedTransaction},
     },
-    builder::Builder,
+    builder::BlockBuilder,
     std::{io, sync::Arc, time::Duration},
     tandem_bank::Bank,
     tandem_env::{Doorbell, Rx, Seen, exit::Failure},
@@ -24,19 +24,25 @@ use {
     tandem_types::Tick,
 };
 
+/// Holds the links that the producer stage reads.
+pub struct ProducerLinks {
+    pub inbox: Rx<ProducerInput>,
+    pub transactions: Rx<VerifiedTransaction>,
+    pub bundles: Rx<VerifiedBundle>,
+}
+
 pub struct ProducerStage {
-    inbox: Rx<ProducerInput>,
-    transactions: Rx<VerifiedTransaction>,
+    links: ProducerLinks,
     lead: LeadShell,
-    builder: Builder,
+    builder: BlockBuilder,
     /// Pauses of the process that were acted on.
     slept: Seen,
 }
 
 /// Under Tower BFT a slot is claimed so long before its start: an etcd transaction with room for a retry.
 const CLAIM_LEAD: Duration = Duration::from_millis(150);
-/// Transactions taken in between looks at the clock.
-const INTAKE_A_STEP: usize = 64;
+/// The stage takes this many transactions, and as many bundles, before it looks at the clock again.
+const ARRIVALS_PER_STEP: usize = 64;
 
 impl ProducerStage {
     /// `root` is frozen: the next block may stand on it. `bell` is this stage's own, for its workers.
@@ -44,7 +50,7 @@ impl ProducerStage {
         shared: Shared,
         out: ProducerOut,
         keys: BlockKeys,
-        (inbox, transactions): (Rx<ProducerInput>, Rx<VerifiedTransaction>),
+        links: ProducerLinks,
         bell: &Doorbell,
         root: Arc<Bank>,
     ) -> io::Result<Self> {
@@ -52,8 +58,8 @@ impl ProducerStage {
             true => Leader::alpenglow(),
             false => Leader::tower(WindowConfig { claim_lead: CLAIM_LEAD }),
         };
-        let (lead, builder) = (LeadShell::new(keys, leader), Builder::new(shared, out, bell, root)?);
-        Ok(Self { inbox, transactions, lead, builder, slept: Seen::default() })
+        let (lead, builder) = (LeadShell::new(keys, leader), BlockBuilder::new(shared, out, bell, root)?);
+        Ok(Self { links, lead, builder, slept: Seen::default() })
     }
 
     fn take(&mut self, now: Tick, input: ProducerInput) -> Result<(), Failure> {
@@ -75,7 +81,11 @@ impl ProducerStage {
             ProducerInput::SlotClaimed(claim) => lead.claimed(now, claim, builder),
             ProducerInput::SlotRefused(slot) => lead.event(now, Event::SlotRefused { slot }, builder),
             ProducerInput::OwnRefused(slot) => lead.event(now, Event::BlockExists { slot }, builder),
-            ProducerInput::Allow { identity, permit } => lead.allow(now, identity, permit, builder),
+            ProducerInput::Allow { identity, permit } => {
+                builder.shared.leading.owner.store(Some(Arc::new((identity, permit.clone()))));
+                builder.shared.leading.bell.ring();
+                lead.allow(now, identity, permit, builder)
+            }
             ProducerInput::Halt { abandon } => lead.halt(now, abandon, builder),
         }
     }
@@ -102,13 +112,16 @@ impl Stage for ProducerStage {
             shared.views.counters.add("process_slept", 1);
             self.lead.slept(now, &mut self.builder)?;
         }
-        while let Some(input) = self.inbox.pop() {
+        while let Some(input) = self.links.inbox.pop() {
             self.take(now, input)?;
             self.tell(now)?;
             busy = true;
         }
-        for _ in 0..INTAKE_A_STEP {
-            let Some(transaction) = self.transactions.pop() else { break };
+        for bundle in std::iter::from_fn(|| self.links.bundles.pop()).take(ARRIVALS_PER_STEP) {
+            self.builder.insert_bundle(bundle);
+            busy = true;
+        }
+        for transaction in std::iter::from_fn(|| self.links.transactions.pop()).take(ARRIVALS_PER_STEP) {
             self.builder.insert(transaction);
             busy = true;
         }
@@ -116,7 +129,7 @@ impl Stage for ProducerStage {
             self.lead.event(now, Event::Timer, &mut self.builder)?;
         }
         self.tell(now)?;
-        let progress = self.builder.produce(now)?;
+        let progress = self.builder.produce(now, self.lead.next_deadline())?;
         busy |= !self.builder.news.is_empty();
         self.tell(now)?;
         Ok(match progress {

@@ -105,10 +105,12 @@ impl ShredStage {
         self.note_first_shreds(&shreds);
         // Others wait for them.
         self.turbine.retransmit(&views, bank, &shreds);
+        self.turbine.copy_retransmitted(&views, &self.shared.leading, bank, &shreds);
         self.shared.relay.turbine_shreds(&shreds);
         let mut recovered = self.insert(shreds, Source::Turbine)?;
         recovered.retain(|shred| self.deduper.admit(shred));
         self.turbine.retransmit(&views, bank, &recovered);
+        self.turbine.copy_retransmitted(&views, &self.shared.leading, bank, &recovered);
         self.shared.relay.turbine_shreds(&recovered);
         Ok(true)
     }
@@ -264,7 +266,7 @@ impl ShredStage {
         }
         // Logged before the first of them is sent: what was not logged was not sent.
         shreds.iter().try_for_each(|shred| self.shared.release.shred(at, shred.payload()))?;
-        self.turbine.broadcast(&self.shared.views, bank, &shreds);
+        self.turbine.broadcast(&self.shared.views, &self.shared.leading, bank, &shreds);
         self.shared.relay.own_shreds(&shreds);
         Ok(())
     }

@@ -4,10 +4,12 @@
 use {
     crate::{
         stage::{Progress, Stage},
-        topology::StoreOut,
+        topology::{Shared, StoreOut},
     },
+    std::sync::Arc,
     tandem_env::{Rx, exit::Failure},
     tandem_failover::{StoreRequest, StoreSetup, StoreWorker, orders::PromiseInput},
+    tandem_producer::engine_login::AcceptedWrite,
     tandem_types::Tick,
 };
 
@@ -15,19 +17,29 @@ pub struct StoreStage {
     requests: Rx<StoreRequest>,
     worker: StoreWorker,
     out: StoreOut,
+    shared: Option<Shared>,
 }
 
 impl StoreStage {
     /// Opens the store of the identity, if that is known. Fails if the node must not start with that store.
     pub fn new(out: StoreOut, requests: Rx<StoreRequest>, setup: StoreSetup) -> Result<Self, Failure> {
-        Ok(Self { requests, worker: StoreWorker::new(setup)?, out })
+        Ok(Self { requests, worker: StoreWorker::new(setup)?, out, shared: None })
+    }
+
+    /// Lets the stage publish each write that proves ownership, which a login to the block engine needs.
+    pub fn publishing_writes(self, shared: Shared) -> Self {
+        Self { shared: Some(shared), ..self }
     }
 }
 
 impl Stage for StoreStage {
-    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
+    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
         let Some(request) = self.requests.pop() else { return Ok(Progress::Idle(None)) };
         let result = self.worker.perform(request)?;
+        if let (Some(term), Some(Shared { leading, .. })) = (result.written_under(), &self.shared) {
+            leading.newest_write.store(Some(Arc::new(AcceptedWrite { term, submitted_at: now })));
+            leading.bell.ring();
+        }
         self.out.results.answer(PromiseInput::Completed(Box::new(result)))?;
         Ok(Progress::Busy)
     }

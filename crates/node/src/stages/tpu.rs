@@ -120,8 +120,8 @@ pub fn open_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
     open_transactions(&[bytes], |_| true).pop()
 }
 
-/// Those that are `wanted`.
-fn open_transactions(bytes: &[&[u8]], wanted: impl Fn(&VersionedTransaction) -> bool) -> Vec<VerifiedTransaction> {
+/// Returns those of the transactions that are `wanted`, well formed and signed.
+pub fn open_transactions(bytes: &[&[u8]], wanted: impl Fn(&VersionedTransaction) -> bool) -> Vec<VerifiedTransaction> {
     let read = |bytes: &&[u8]| wincode::deserialize_exact(bytes).ok();
     let read = bytes.iter().filter_map(read);
     let sized = read.filter_map(|transaction| Some((checked_size(&transaction).ok()?, transaction)));

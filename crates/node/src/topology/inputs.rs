@@ -183,6 +183,9 @@ pub struct VerifiedTransaction {
     pub is_vote: bool,
 }
 
+/// Holds the one to five distinct, verified transactions of a bundle, in their order.
+pub struct VerifiedBundle(pub Vec<VerifiedTransaction>);
+
 /// To the role stage.
 pub enum RoleInput {
     Event(tandem_role::event::Event),

@@ -4,7 +4,10 @@ mod buffers;
 mod reachability;
 
 use {
-    crate::{config::Config, topology::Writers},
+    crate::{
+        config::Config,
+        topology::{Shared, Writers},
+    },
     reachability::InboundPort,
     std::{
         net::{SocketAddr, TcpListener},
@@ -136,17 +139,16 @@ impl Ports {
         &self,
         handle: &Handle,
         tls: &TpuIdentity,
-        views: &Arc<Views>,
+        Shared { views, leading, .. }: &Shared,
         writers: &Writers,
     ) -> Result<Vec<QuicServer>, Failure> {
         let stakes: StakeLookup = {
-            let views = views.clone();
+            let (views, leading) = (views.clone(), leading.clone());
             Arc::new(move |peer| {
                 let bank = views.chain.load().processed.clone();
                 let stakes = bank.epoch_stakes(bank.epoch());
-                stakes.map_or(Stake::default(), |stakes| Stake {
-                    of_peer: stakes.node_stake(peer).unwrap_or_default(),
-                    total: stakes.total_stake(),
+                stakes.map_or(Stake::default(), |stakes| {
+                    leading.stake_of(peer, |node| stakes.node_stake(node).unwrap_or_default(), stakes.total_stake())
                 })
             })
         };

@@ -12,11 +12,13 @@ use {
         stage::{ExitLatch, Stage, StageThread},
         stages::{
             accounts::AccountsStage,
+            block_engine::BlockEngineStage,
             courier::CourierStage,
+            earnings::EarningsStage,
             follow::FollowStage,
             gossip::GossipStage,
             history::HistoryStage,
-            producer::ProducerStage,
+            producer::{ProducerLinks, ProducerStage},
             promise::{PromiseStage, VoteSenders},
             repair::{RepairLinks, RepairPorts, RepairStage},
             replay::ReplayStage,
@@ -30,8 +32,8 @@ use {
             votor::{VotorLinks, VotorPorts, VotorStage},
         },
         topology::{
-            Bells, CourierOut, GossipOut, ProducerOut, PromiseOut, Readers, RepairOut, ReplayOut, RoleOut, RootsOut,
-            Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotorOut, Writers,
+            Bells, BlockEngineOut, CourierOut, GossipOut, ProducerOut, PromiseOut, Readers, RepairOut, ReplayOut,
+            RoleOut, RootsOut, Shared, ShredsOut, SnapshotsOut, StoreOut, TpuOut, VoteOut, VotorOut, Writers,
         },
     },
     std::{fmt::Display, sync::Arc},
@@ -128,7 +130,11 @@ impl Parts<'_> {
         let open = kv.opener(config, (shared.views.genesis_hash, fork), vote_account, instance);
         let (keys, identity) = (vault.vote_keys(), role.identity);
         let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
-        spawn("store", Box::new(StoreStage::new(StoreOut::of(writers), readers.store, setup)?), &bells.store)?;
+        spawn(
+            "store",
+            Box::new(StoreStage::new(StoreOut::of(writers), readers.store, setup)?.publishing_writes(shared.clone())),
+            &bells.store,
+        )?;
         let senders = VoteSenders { tower: ports.vote_sender.clone(), alpenglow: voters.clone() };
         let promise = PromiseStage::new(shared.clone(), PromiseOut::of(writers), readers.promise, senders, keys);
         spawn("promise", Box::new(promise), &bells.promise)?;
@@ -182,10 +188,16 @@ impl Parts<'_> {
         spawn("role", Box::new(role_stage), &bells.role)?;
 
         let (out, keys) = (ProducerOut::of(writers), vault.block_keys());
-        let links = (readers.producer, readers.transactions);
+        let links =
+            ProducerLinks { inbox: readers.producer, transactions: readers.transactions, bundles: readers.bundles };
         let producer = ProducerStage::new(shared.clone(), out, keys, links, &bells.producer, root.clone())
             .map_err(|error| no_threads("producer", &error))?;
         spawn("producer", Box::new(producer), &bells.producer)?;
+        let (out, allows_private) = (BlockEngineOut::of(writers), config.network.allow_private_addresses);
+        let engine = BlockEngineStage::new(shared.clone(), out, vault.engine_keys(), allows_private);
+        spawn("block-engine", Box::new(engine), &bells.block_engine)?;
+        let earnings = EarningsStage { views: shared.views.clone(), ledger: config.ledger.clone() };
+        spawn("earnings", Box::new(earnings), &bells.earnings)?;
         spawn("roots", Box::new(RootStage { orders: readers.roots, out: RootsOut::of(writers) }), &bells.roots)?;
         spawn("accounts", Box::new(AccountsStage::new(root.forks().clone(), exit.clone())), &bells.accounts)?;
         if let Some(writer) = history {

@@ -44,10 +44,11 @@ fn sign(_set: u32, root: &Hash) -> Result<Signature, Infallible> {
 }
 
 /// Side by side.
-fn execute(making: &mut Making, batches: Vec<Vec<PreparedTx>>) {
+fn execute(making: &mut BlockInProgress, batches: Vec<Vec<PreparedTx>>) {
     let bank = making.bank().clone();
     let executed: Vec<_> = thread::scope(|scope| {
-        let running: Vec<_> = batches.into_iter().map(|txs| scope.spawn(|| Executed::of(&bank, txs, &[]))).collect();
+        let running: Vec<_> =
+            batches.into_iter().map(|txs| scope.spawn(|| Executed::of(&bank, txs, Mode::Leader(&[])))).collect();
         running.into_iter().map(|batch| batch.join().unwrap()).collect()
     });
     for (executed, fates) in executed {
@@ -76,8 +77,8 @@ fn conflict(one: &[VersionedTransaction], other: &[VersionedTransaction]) -> boo
 }
 
 /// With the transactions of `block`, and its leader's time and certificates.
-fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (Making, Vec<Shredded>) {
-    let mut making = Making::begin(parent, block.slot, parent_root).unwrap();
+fn make(parent: &Arc<Bank>, parent_root: Hash, block: &Recorded) -> (BlockInProgress, Vec<Shredded>) {
+    let mut making = BlockInProgress::begin(parent, block.slot, parent_root).unwrap();
     let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
     let mut reader = MarkedReader::default();
     for component in &block.components {
@@ -141,7 +142,7 @@ fn a_clock_that_is_off_makes_no_dead_block() {
         let mut follower = Follower::new();
         let parent = start();
         // Slots 1 and 2 were skipped.
-        let mut making = Making::begin(&parent, 3, parent.block_id().unwrap().0).unwrap();
+        let mut making = BlockInProgress::begin(&parent, 3, parent.block_id().unwrap().0).unwrap();
         let shreds = making.end(footer(time_ns), &mut sign).unwrap();
         let replayed = follower.hear(3, &shreds).unwrap_or_else(|dead| panic!("{time_ns}: {dead}"));
         assert_eq!(replayed.hash(), making.bank().hash());
@@ -157,7 +158,7 @@ fn a_false_certificate_is_left_out_or_the_block_given_up() {
     let blocks = recorded();
     let said = blocks.iter().rev().find_map(|block| Footer::find(&block.components[block.components.len() - 2].bytes));
     let parent = start();
-    let begin = || Making::begin(&parent, 1, parent.block_id().unwrap().0).unwrap();
+    let begin = || BlockInProgress::begin(&parent, 1, parent.block_id().unwrap().0).unwrap();
     let mut making = begin();
     let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
     // It pays a slot that is to come.

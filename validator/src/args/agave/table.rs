@@ -42,7 +42,7 @@ pub const GROUPS: &[Group] = &[
     Group {
         fate: Fate::Unneeded,
         why: "there is one way to do it here",
-        flags: "block-production-method= block-production-pacing-fill-time-millis= block-verification-method= cuda \
+        flags: "block-production-method= block-verification-method= cuda \
              delay-leader-block-for-pending-fork enable-quic-servers experimental-retransmit-xdp-cpu-cores= \
              experimental-retransmit-xdp-interface= experimental-retransmit-xdp-zero-copy geyser-plugin-always-enabled \
              max-genesis-archive-unpacked-size= no-delay-leader-block-for-pending-fork no-xdp no-xdp-zero-copy process-ledger-before-services \
@@ -52,7 +52,7 @@ pub const GROUPS: &[Group] = &[
     Group {
         fate: Fate::Unneeded,
         why: "the limits of the transaction ports follow the stake of who connects",
-        flags: "staked-nodes-overrides= tpu-max-connections-per-ipaddr-per-minute= tpu-max-connections-per-peer= \
+        flags: "tpu-max-connections-per-ipaddr-per-minute= tpu-max-connections-per-peer= \
              tpu-max-connections-per-staked-peer= tpu-max-connections-per-unstaked-peer= tpu-max-fwd-staked-connections= \
              tpu-max-fwd-unstaked-connections= tpu-max-staked-connections= tpu-max-streams-per-ms= tpu-max-unstaked-connections=",
     },
@@ -98,6 +98,17 @@ pub const GROUPS: &[Group] = &[
         why: "whoever keeps transactions (--enable-rpc-transaction-history) keeps their logs and inner instructions too",
         flags: "enable-cpi-and-log-storage enable-extended-tx-metadata-storage",
     },
+    Group {
+        fate: Fate::Unneeded,
+        why: "no relayer is used, because Jito has ended that service",
+        flags: "relayer-expected-heartbeat-interval-ms= relayer-max-failed-heartbeats= relayer-url= trust-relayer-packets",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "the signatures of what a block engine sends are always verified",
+        flags: "trust-block-engine-packets",
+    },
+    Group { fate: Fate::Unneeded, why: "no multicast route is looked for", flags: "disable-multicast-shred-check" },
     Group { fate: Fate::Unneeded, why: "no peer is preferred", flags: "repair-whitelist=+ votor-peer-overrides=+" },
     Group {
         fate: Fate::Refused { remedy: "read the node through JSON-RPC and WebSocket, or run agave-validator for it" },

@@ -72,6 +72,10 @@ fn every_command_of_agave_validator_is_known() {
         "set-log-filter info",
         "set-public-address --tpu localhost:5",
         "staked-nodes-overrides a.yaml",
+        "set-relayer-config --relayer-url u",
+        "set-bam-config --bam-url",
+        "set-block-engine-config --block-engine-url u --disable-block-engine-autoconfig",
+        "set-shred-receiver-address --shred-receiver-address a:1",
         "wait-for-restart-window --skip-new-snapshot-check",
     ] {
         let words = ["validator", "--ledger", "l"].into_iter().chain(line.split(' '));
@@ -81,7 +85,9 @@ fn every_command_of_agave_validator_is_known() {
 
 #[test]
 fn the_table_has_no_flag_that_agave_never_had() {
-    let known: BTreeSet<&str> = known().map(|known| known.name).collect();
+    let of_jito = "relayer-url relayer-expected-heartbeat-interval-ms relayer-max-failed-heartbeats trust-relayer-packets \
+        trust-block-engine-packets disable-multicast-shred-check";
+    let known: BTreeSet<&str> = known().map(|known| known.name).chain(of_jito.split(' ')).collect();
     for (name, _) in GROUPS.iter().flat_map(Group::flags) {
         assert!(known.contains(name), "{name}");
     }
@@ -92,6 +98,7 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("accounts-db-read-cache-limit", "the high watermark is the limit; default: a sixteenth of the memory"),
     ("accounts-db-read-cache-limit-mb", "the same in MiB"),
     ("bind-address", "of several the first is used"),
+    ("block-production-pacing-fill-time-millis", "default: three quarters of the block's time"),
     ("dynamic-port-range", "16 ports are enough"),
     ("limit-ledger-size", "counts data shreds of rooted slots"),
     ("no-port-check", "the check runs in the background and never stops the node; see [Ports and firewalls](ports.md)"),
@@ -104,7 +111,7 @@ const DIFFERENT: &[(&str, &str)] = &[
 fn page() -> String {
     let mut page = String::from(
         "# Start scripts written for agave-validator\n\nEvery flag of agave-validator 2.3.13, 4.2.2, 4.4.0 and 4.5.0-alpha.4 is taken, under all its names. This page is made from the \
-         validator's own table.\n\n",
+         validator's own table. [Fees, bundles and tips](earnings.md) has the flags of jito-solana.\n\n",
     );
     let table: BTreeSet<&str> = GROUPS.iter().flat_map(Group::flags).map(|(name, _)| name).collect();
     let same = known().filter(|known| !known.is_alias && !table.contains(known.name)).map(|known| known.name);

@@ -110,7 +110,11 @@ fn facts(report: &PairReport) -> Vec<String> {
         let until = hold.until.map_or("with no end".to_owned(), |until| format!("until {}", date(until)));
         format!("automatic failover is forbidden {until} by {}: {}", hold.by, hold.reason)
     });
-    [Some(chain), votes, hold].into_iter().flatten().collect()
+    let earned = Some(node.earnings.total)
+        .filter(|total| total.blocks > 0)
+        .map(|total| format!("earned here in {}", total.summary()));
+    let engine = node.block_engine.as_ref().map(|engine| format!("block engine: {}", engine.summary()));
+    [Some(chain), votes, earned, engine, hold].into_iter().flatten().collect()
 }
 
 fn problems(report: &PairReport) -> Vec<String> {

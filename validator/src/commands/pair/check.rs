@@ -46,7 +46,7 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
         let now = i128::from(wall_clock().0);
         for machine in store.machines {
             if machine.identity == status.identity {
-                here = Some(machine.host);
+                here = Some(machine);
                 continue;
             }
             let age = now - i128::from(machine.at.0);
@@ -66,7 +66,8 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
     for (age, machine) in others.values() {
         findings.extend(other(machine, *age));
         findings.extend(problems_of(&machine.host, &PeerProblems::from_presence(machine)));
-        findings.push(addresses::compare(ledger, &mut client, here.as_deref(), machine));
+        findings.extend(here.as_ref().and_then(|here| compare_tips(here, machine)));
+        findings.push(addresses::compare(ledger, &mut client, here.as_ref().map(|here| here.host.as_str()), machine));
     }
     findings.push(takeover(&mut client, &status)?);
     Ok(())
@@ -104,6 +105,21 @@ fn problems_of(host: &str, reported: &PeerProblems) -> Option<Finding> {
     } else {
         Finding::warn(subject, fact, "that machine can be the owner, but needs attention", remedy)
     })
+}
+
+/// Says nothing if neither machine collects tips. An earlier version publishes no flags, and collects none.
+fn compare_tips(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding> {
+    let subject = format!("tips on {}", other.host);
+    let shown = |flags: &str| if flags.is_empty() { "no tip flags".to_owned() } else { flags.to_owned() };
+    if here.tip_flags == other.tip_flags {
+        return (!here.tip_flags.is_empty()).then(|| Finding::ok(subject, "the same flags as here"));
+    }
+    Some(Finding::warn(
+        subject,
+        format!("{}; here: {}", shown(&other.tip_flags), shown(&here.tip_flags)),
+        "the machine that leads first fixes the epoch's commission, and one without a block engine gets no bundles",
+        "give both machines the same tip flags, and each a --block-engine-url",
+    ))
 }
 
 fn takeover(client: &mut AdminClient, status: &NodeStatus) -> Result<Finding, Failure> {
@@ -146,6 +162,14 @@ mod tests {
         assert_eq!(verdict(&[], false), None);
         assert_eq!(verdict(&["small buffers"], false), Some(Verdict::Warn));
         assert_eq!([verdict(&["port 8001"], true), verdict(&[], true)], [Some(Verdict::Fail); 2]);
+    }
+
+    #[test]
+    fn different_tip_flags_are_named() {
+        let machine = |flags: &str| PresenceRecord { tip_flags: flags.to_owned(), ..PresenceRecord::default() };
+        let verdict = |here, other| compare_tips(&machine(here), &machine(other)).map(|finding| finding.verdict);
+        assert_eq!([verdict("", ""), verdict("800", "800")], [None, Some(Verdict::Ok)]);
+        assert_eq!([verdict("800", "700"), verdict("800", "")], [Some(Verdict::Warn); 2]);
     }
 
     #[test]

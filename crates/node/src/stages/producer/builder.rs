@@ -1,21 +1,25 @@
-//! Who makes the blocks: hands what the packer has to the workers, takes back what they have committed as entries, cuts and signs, and hands shreds to
-//! the shred stage. When, and with which signer, says the lead shell (`port.rs`).
+//! The block builder hands the scheduler's batches to the workers, turns what they have committed into entries, and
+//! sends signed shreds to the shred stage. The lead shell decides when, and gives the signer (`port.rs`).
 //!
-//! What a worker commits is in the bank, so it has to get into the block: no block ends, or is given up, before all of them are back.
+//! What a worker commits is in the bank, so it must get into the block. No block ends before all workers are back.
 
+mod dispatch;
 mod early_start;
+mod tips;
 
 use {
     super::{
         execute::{self, Done, Job, Target},
-        intake::Intake,
+        pool::TransactionPool,
         schedule::params_of,
     },
     crate::{
         parting,
         stage::Progress,
         stages::votor::block_of,
-        topology::{ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedTransaction, VotorInput},
+        topology::{
+            ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedBundle, VerifiedTransaction, VotorInput,
+        },
         workers::Workers,
     },
     std::{
@@ -23,7 +27,9 @@ use {
         fmt::Display,
         io,
         sync::{Arc, atomic::Ordering::Relaxed},
+        time::Duration,
     },
+    tandem_admin::problem::ProblemKind,
     tandem_bank::Bank,
     tandem_chain::TransactionRecord,
     tandem_entry::Footer,
@@ -32,52 +38,56 @@ use {
     tandem_producer::{
         Event,
         pacer::{Pace, PacedTick, Pacer},
+        scheduler::{Pause, Queue},
     },
     tandem_role::event::Event as RoleEvent,
     tandem_shred::Shredded,
-    tandem_state::{EndError, Making},
+    tandem_state::{BlockInProgress, EndError},
     tandem_types::{Block, Hash, Slot, Tick},
+    tips::BlockTips,
 };
 
-pub struct Builder {
+pub struct BlockBuilder {
     pub shared: Shared,
     pub(super) out: ProducerOut,
-    intake: Intake,
+    pool: TransactionPool,
     pub(super) workers: Workers<Job, Done>,
-    /// What became of blocks, for the lead shell.
+    /// These events about blocks wait for the lead shell.
     pub news: Vec<Event>,
-    /// What may be built on. Under Alpenglow the root's bank and those above it.
+    /// A block may be built on these banks. Under Alpenglow they are the root's and those above it.
     pub(super) banks: BTreeMap<Slot, Arc<Bank>>,
-    /// Under Tower BFT: which of them the voter has named, and the proof of history since.
+    /// Under Tower BFT, this is the bank that the voter has chosen, from which `pacer` hashes on.
     pub(super) tip: Option<Slot>,
     pub(super) pacer: Option<Pacer>,
-    /// Our last block, and the root of its last set: the next one's shreds are chained to it before the ledger has it.
+    /// Holds our last block and the Merkle root of its last FEC set, because the blockstore may not have them yet.
     last: Option<(Block, Hash)>,
     open: Option<Open>,
-    /// Transactions that were executed on an optimistic parent in vain, and wait to be scheduled again.
+    /// These transactions were executed in a block that was given up, and wait to be scheduled again.
     discarded: VecDeque<TransactionRecord>,
 }
 
-/// The block in production.
+/// Holds the block in production.
 struct Open {
-    making: Making,
+    making: BlockInProgress,
     target: Arc<Target>,
     signer: BlockSigner,
     begun_at: Tick,
+    tips: BlockTips,
     /// The block was started early, and `ParentReady` has not settled its parent yet.
     is_optimistic: bool,
-    /// Under Alpenglow: what is said of votes at its end.
+    /// Under Alpenglow, this holds the certificates for the footer.
     votes: Option<Box<Footer>>,
 }
 
-impl Builder {
-    /// Holds `root`, to build on. `bell` rings when a worker is done.
+impl BlockBuilder {
+    /// Creates a builder that can build on `root`. `bell` rings when a worker is done.
     pub fn new(shared: Shared, out: ProducerOut, bell: &Doorbell, root: Arc<Bank>) -> io::Result<Self> {
         let crew = execute::crew();
+        let tip_payment_program = shared.leading.tips.map(|programs| programs.config.payment_program);
         Ok(Self {
+            pool: TransactionPool::new(crew.room, tip_payment_program, shared.views.clone()),
             shared,
             out,
-            intake: Intake::new(crew.room),
             workers: Workers::start(crew, bell, Job::run)?,
             news: Vec::new(),
             banks: BTreeMap::from([(root.slot(), root)]),
@@ -89,20 +99,28 @@ impl Builder {
         })
     }
 
-    /// Something to build on.
+    /// Adds a frozen bank that a block may be built on.
     pub fn learn(&mut self, bank: Arc<Bank>) {
         self.banks = self.banks.split_off(&self.shared.views.root.load(Relaxed));
         self.news.push(Event::Frozen(block_of(&bank)));
         self.banks.insert(bank.slot(), bank);
+        self.expire();
     }
 
-    /// The only one to build on.
+    /// Makes `bank` the only one that a block may be built on.
     pub fn build_on(&mut self, bank: Arc<Bank>) {
         self.tip = Some(bank.slot());
         self.banks = BTreeMap::from([(bank.slot(), bank)]);
+        self.expire();
     }
 
-    /// What the votes give for the footer of the block in production.
+    /// Forgets the bundles, which only the owner may hold, and the problem of its last crank.
+    pub(super) fn stop_leading(&mut self) {
+        self.pool.clear(Queue::Bundles);
+        self.shared.views.figures.problems.clear(ProblemKind::TipCrankFailed);
+    }
+
+    /// Keeps the certificates for the footer of the block in production.
     pub fn hear(&mut self, slot: Slot, footer: Box<Footer>) {
         if let Some(open) = self.open.as_mut().filter(|open| open.signer.slot() == slot) {
             open.votes = Some(footer);
@@ -112,19 +130,28 @@ impl Builder {
     /// Keeps a transaction for this block or the next ones.
     pub fn insert(&mut self, transaction: VerifiedTransaction) {
         if let Some(bank) = working_bank(self.open.as_ref(), &self.banks) {
-            self.intake.insert(transaction, bank);
+            self.pool.insert(transaction, bank);
         }
     }
 
-    /// One look at the block in production: what the workers have done, what the clock owes it, what the packer has for it, what is to be cut.
-    pub fn produce(&mut self, now: Tick) -> Result<Progress, Failure> {
+    /// Keeps a bundle for the present or the coming leader window.
+    pub fn insert_bundle(&mut self, bundle: VerifiedBundle) {
+        if let Some(bank) = working_bank(self.open.as_ref(), &self.banks) {
+            self.pool.insert_bundle(bundle, bank);
+        }
+    }
+
+    /// Advances the block in production: takes results back, adds due ticks, hands out batches and cuts shreds. Under
+    /// Alpenglow `deadline` is the block's end.
+    pub fn produce(&mut self, now: Tick, deadline: Option<Tick>) -> Result<Progress, Failure> {
         while let Some(done) = self.workers.take() {
             self.take_back(now, done);
         }
         self.reschedule_discarded();
         let pace = self.pace(now);
-        // First: they work while we cut.
-        self.hand_out();
+        // The workers come first, so that they work while shreds are cut.
+        self.start_crank();
+        let pause = self.hand_out(now, deadline);
         self.cut(now)?;
         Ok(match pace {
             Pace::Behind => Progress::Busy,
@@ -132,10 +159,11 @@ impl Builder {
                 self.finish()?;
                 Progress::Idle(None)
             }
-            Pace::Wait(_) if !self.discarded.is_empty() => Progress::Busy,
+            Pace::Wait(_) if !self.discarded.is_empty() || pause == Pause::Interrupted => Progress::Busy,
             Pace::Wait(tick) => {
                 let cut = self.open.as_ref().and_then(|open| open.making.next_cut());
-                Progress::Idle(tick.into_iter().chain(cut).min())
+                let paced = (pause == Pause::Paced).then(|| now + PACING_STEP);
+                Progress::Idle([tick, cut, paced].into_iter().flatten().min())
             }
         })
     }
@@ -159,7 +187,7 @@ impl Builder {
         signer: BlockSigner,
         is_optimistic: bool,
     ) -> Result<(), Failure> {
-        let (slot, begun_at) = (signer.slot(), self.shared.clock.now());
+        let slot = signer.slot();
         let Some(bank) = self.frozen_bank(parent).cloned() else {
             return self.lose(now, slot, "other_fork");
         };
@@ -170,24 +198,25 @@ impl Builder {
             return self.lose(now, slot, "refused");
         }
         self.out.replay.send(ReplayInput::OwnBegun { slot, parent: parent.slot })?;
-        let Some(making) = Making::begin(&bank, slot, last_root) else {
+        let Some(making) = BlockInProgress::begin(&bank, slot, last_root) else {
             self.out.replay.send(ReplayInput::OwnAbandoned { slot })?;
             return self.lose(now, slot, "other_fork");
         };
         let (bank, mut ticks) = (making.bank().clone(), Vec::new());
-        self.intake.begin_block(&bank, 0);
+        self.pool.begin_block(&bank, 0);
         match &mut self.pacer {
             Some(pacer) => pacer.begin_block(now, params_of(&bank), bank.max_tick_height(), &mut ticks),
             None if is_optimistic => self.shared.views.counters.add("leader_early_starts", 1),
             None => self.out.ballots.send(VotorInput::OwnBegun(slot))?,
         }
-        self.open = Some(Open { making, target: Target::new(bank), signer, begun_at, is_optimistic, votes: None });
+        let (target, tips) = (Target::new(bank), BlockTips::default());
+        self.open = Some(Open { making, target, signer, begun_at: now, tips, is_optimistic, votes: None });
         self.add_ticks(now, &ticks);
         // Its header, or the ticks of the slots before it.
         self.cut(now)
     }
 
-    /// Under Alpenglow: with a footer.
+    /// Ends an Alpenglow block with its footer.
     pub(super) fn end_block(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {
         self.call_back(now);
         let Some(Open { making, signer, votes, .. }) = &mut self.open else { return Ok(()) };
@@ -217,18 +246,16 @@ impl Builder {
         self.send_or_lose(now, made)
     }
 
-    /// Nothing more of it is signed.
+    /// Gives up the block in production without signing more of it, and schedules its ordinary transactions again.
     pub(super) fn drop_block(&mut self, now: Tick) -> Result<(), Failure> {
         self.call_back(now);
         // Its bank has to be gone when replay hears of it.
-        let Some(Open { making, target, signer, is_optimistic, .. }) = self.open.take() else { return Ok(()) };
+        let Some(Open { making, target, signer, tips, .. }) = self.open.take() else { return Ok(()) };
+        self.end_bundles_after(making.bank(), signer.slot());
         let (slot, records) = (signer.slot(), making.discard());
         drop(target);
-        if is_optimistic {
-            // Without the early start these transactions would still be waiting.
-            self.discarded.extend(records);
-        }
-        self.intake.end_block();
+        self.discarded.extend(records.into_iter().filter(|record| !tips.bundled.contains(&record.info.signature)));
+        self.pool.end_block();
         self.pacer.iter_mut().for_each(Pacer::give_up_block);
         self.out.replay.send(ReplayInput::OwnAbandoned { slot })
     }
@@ -242,7 +269,7 @@ impl Builder {
         Ok(false)
     }
 
-    /// Under Tower BFT: the hashes and ticks that are due, once they cannot take the place of what the workers have.
+    /// Adds the PoH hashes and ticks of Tower BFT that are due, and leaves room for the entries that the workers have.
     fn pace(&mut self, now: Tick) -> Pace {
         if self.pacer.as_ref().is_some_and(|pacer| pacer.room_after(now, HASHES_A_SLICE) < self.workers.out() as u64) {
             self.wait_for_workers(now);
@@ -258,44 +285,13 @@ impl Builder {
         self.open.iter_mut().for_each(|open| open.making.add_ticks(now, ticks));
     }
 
-    fn hand_out(&mut self) {
-        let Some(open) = self.open.as_ref().filter(|open| open.takes_transactions()) else { return };
-        let room = self.pacer.as_ref().map_or(u64::MAX, Pacer::room);
-        while (self.workers.out() as u64) < room
-            && let Some(batch) = self.intake.next_batch()
-        {
-            self.workers.give(Job { target: open.target.clone(), batch });
-        }
-    }
-
-    /// Its accounts stay locked until it is an entry, so the order of the entries is one in which they could have run.
-    fn take_back(&mut self, now: Tick, Done { ended, executed }: Done) {
-        let open = self.open.as_mut().expect("invariant: a block waits for its workers");
-        if let Some(executed) = executed {
-            open.making.add(now, executed, self.pacer.as_mut());
-        }
-        self.intake.complete(ended);
-    }
-
-    /// What no worker has begun is left for the next block.
-    fn call_back(&mut self, now: Tick) {
-        self.open.iter().for_each(|open| open.target.close());
-        self.wait_for_workers(now);
-    }
-
-    fn wait_for_workers(&mut self, now: Tick) {
-        while let Some(done) = self.workers.wait() {
-            self.take_back(now, done);
-        }
-    }
-
     fn cut(&mut self, now: Tick) -> Result<(), Failure> {
         let Some(Open { making, signer, .. }) = &mut self.open else { return Ok(()) };
         let made = making.cut(now, &mut |set, root: &Hash| signer.sign_shred_root(set, root));
         self.send_or_lose(now, made)
     }
 
-    /// A block of which a signature was refused cannot be had by anybody: the identity has gone, and it must not be frozen here either.
+    /// Sends shreds. If a signature was refused, nobody can get the whole block, so it is given up here too.
     fn send_or_lose(&mut self, now: Tick, made: Result<Vec<Shredded>, impl Display>) -> Result<(), Failure> {
         let Some(open) = &self.open else { return Ok(()) };
         let (slot, at) = (open.signer.slot(), open.signer.at());
@@ -322,14 +318,16 @@ impl Builder {
         self.drop_block(now)
     }
 
-    /// Its last shreds are out: replay gets it as if it had come over the network.
+    /// Hands a block whose last shreds are sent to replay, as if it had come over the network.
     fn finish(&mut self) -> Result<(), Failure> {
-        let Some(Open { making, begun_at, .. }) = self.open.take() else { return Ok(()) };
+        let Some(Open { making, begun_at, tips, .. }) = self.open.take() else { return Ok(()) };
         assert_eq!(self.workers.out(), 0, "all that is committed is in the block");
-        self.intake.end_block();
+        self.pool.end_block();
         self.pacer.iter_mut().for_each(Pacer::end_block);
         let last_root = making.last_root();
         let (bank, records) = making.finish();
+        self.end_bundles_after(&bank, bank.slot());
+        self.report_earnings(&bank, &tips, records.len());
         self.last = Some((block_of(&bank), last_root));
         self.shared.views.counters.add("blocks_produced", 1);
         self.shared.views.figures.leader_slots.made(bank.slot());
@@ -338,8 +336,8 @@ impl Builder {
         self.out.replay.send(ReplayInput::OwnFrozen { bank, records })
     }
 
-    /// What the shreds of a block's first set are chained to: under Tower BFT that is the parent's id. Who has the parent from an archive has no
-    /// shreds of it, and takes the id too.
+    /// Returns the Merkle root that a child's first FEC set is chained to. Under Tower BFT that is the parent's block
+    /// id. A node that has the parent from a snapshot has no shreds of it, and takes the id too.
     fn last_root(&self, parent: &Bank) -> Option<Hash> {
         let own = self.last.filter(|(own, _)| *own == block_of(parent)).map(|(_, root)| root);
         let stored = || self.shared.views.ledger.block_id(parent.slot()).filter(|_| parent.is_alpenglow());
@@ -352,7 +350,9 @@ fn working_bank<'a>(open: Option<&'a Open>, banks: &'a BTreeMap<Slot, Arc<Bank>>
     open.map(|open| open.making.bank()).or_else(|| banks.values().next_back())
 }
 
-/// What software made the block, as others say it too.
+/// The footer names the software that made the block.
 const AGENT: &str = concat!("tandem/", env!("CARGO_PKG_VERSION"));
-/// Hashes made between looks at the links: about a fifth of a millisecond.
+/// The stage makes this many PoH hashes, about 0.2 ms of work, before it reads its links again.
 const HASHES_A_SLICE: u64 = 2_000;
+/// While pacing holds transactions back, the budget is looked at this often.
+const PACING_STEP: Duration = Duration::from_millis(2);

@@ -1,123 +1,158 @@
-//! What a worker does with a packed batch: makes it ready for the block's bank, executes it and commits it.
+//! A worker's job: it prepares a batch for the block's bank, executes it and commits it.
 
 use {
-    super::intake::{Ended, Packed, PackedBatch},
+    super::pool::{Completion, Work, WorkBatch},
     crate::workers::{Crew, cores},
+    solana_svm_transaction::svm_message::SVMMessage,
+    solana_transaction_error::TransactionError,
     std::sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    tandem_bank::{Bank, Fate},
-    tandem_producer::pack::Outcome,
+    tandem_bank::{Bank, Fate, Mode, PreparedBy, PreparedTx},
+    tandem_producer::scheduler::Outcome,
     tandem_state::Executed,
+    tandem_types::Pubkey,
 };
 
-/// One for each core, with a second batch waiting for each: the stage has shreds to cut meanwhile.
+/// Returns one worker for each core. A second batch may wait for each, because the stage cuts shreds meanwhile.
 pub fn crew() -> Crew {
     let threads = cores().min(WORKERS_MAX);
     Crew { name: "execute", threads, room: 2 * threads }
 }
 
-/// Beyond this the stage cannot feed them.
+/// The stage cannot feed more workers than this.
 const WORKERS_MAX: usize = 64;
 
-/// The block in production, as the workers see it.
+/// Shows the block in production to the workers.
 pub struct Target {
     bank: Arc<Bank>,
     is_closed: AtomicBool,
 }
 
 impl Target {
-    /// Open.
+    /// Returns a target that takes batches.
     pub fn new(bank: Arc<Bank>) -> Arc<Self> {
         Arc::new(Self { bank, is_closed: AtomicBool::new(false) })
     }
 
-    /// No more batches are begun.
+    /// Keeps the workers from beginning more batches.
     pub fn close(&self) {
         self.is_closed.store(true, Relaxed);
     }
 }
 
-/// It conflicts with no other that is out.
+/// Holds a batch that conflicts with no other batch in flight.
 pub struct Job {
     pub target: Arc<Target>,
-    pub batch: PackedBatch,
+    pub batch: WorkBatch,
 }
 
 pub struct Done {
-    pub ended: Ended,
-    /// `None`: the block was closed before.
+    pub completion: Completion,
+    /// This is `None` if the block was closed before the batch began.
     pub executed: Option<Executed>,
 }
 
 impl Job {
-    /// On any thread. What cannot be prepared any more (its lookup table is gone) is dropped.
+    /// Runs the batch. A unit of which one transaction cannot be prepared any more is dropped whole.
     pub fn run(self) -> Done {
-        let (Target { bank, is_closed }, PackedBatch { id, transactions }) = (&*self.target, self.batch);
+        let (Target { bank, is_closed }, WorkBatch { id, queue, units }) = (&*self.target, self.batch);
         if is_closed.load(Relaxed) {
-            let ended = Ended { id, outcomes: vec![Outcome::Retry; transactions.len()], again: transactions };
-            return Done { ended, executed: None };
+            let completion = Completion { id, queue, outcomes: vec![Outcome::Retry; units.len()], again: units };
+            return Done { completion, executed: None };
         }
-        let mut ended = Ended { id, outcomes: vec![Outcome::Dropped; transactions.len()], again: Vec::new() };
-        let prepare = |(at, Packed { id, tx, by, asked })| Some(((at, id), bank.prepare_again(tx, &by).ok()?, asked));
-        let (members, txs, asked): (Vec<_>, Vec<_>, Vec<_>) =
-            transactions.into_iter().enumerate().filter_map(prepare).collect();
-        let (executed, fates) = Executed::of(bank, txs, &asked);
-        for (((at, id), asked), (fate, left)) in members.into_iter().zip(asked).zip(fates) {
-            ended.outcomes[at] = match fate {
-                Fate::Processed { cost } => Outcome::Committed { cost },
-                Fate::Never => Outcome::Dropped,
-                Fate::Later => {
-                    ended.again.extend(left.map(|tx| Packed { id, tx, by: bank.prepared_by(), asked }));
-                    Outcome::NextBlock
-                }
-            };
+        let mut completion = Completion { id, queue, outcomes: vec![Outcome::Dropped; units.len()], again: Vec::new() };
+        let (mut members, mut txs, mut costs) = (Vec::new(), Vec::new(), Vec::new());
+        for (position, mut work) in units.into_iter().enumerate() {
+            let first = txs.len();
+            let prepare = |tx| prepare_again(bank, tx, &work.prepared_by).map(|tx| txs.push(tx));
+            if work.transactions.drain(..).try_for_each(prepare).is_ok() {
+                costs.append(&mut work.costs);
+                members.push((position, txs.len() - first, work));
+            } else {
+                txs.truncate(first);
+            }
         }
-        Done { ended, executed: Some(executed) }
+        let mode = if queue.is_atomic() { Mode::Bundle(&costs) } else { Mode::Leader(&costs) };
+        let (executed, fates) = Executed::of(bank, txs, mode);
+        let mut results = fates.into_iter().zip(costs);
+        for (position, transactions, mut work) in members {
+            let mut used = 0;
+            // All transactions of a unit have the same fate.
+            for ((fate, left), asked) in results.by_ref().take(transactions) {
+                completion.outcomes[position] = match fate {
+                    Fate::Processed { cost } => {
+                        used += cost;
+                        Outcome::Committed { cost: used }
+                    }
+                    Fate::Never => Outcome::Dropped,
+                    Fate::Later => {
+                        work.transactions.extend(left);
+                        work.costs.push(asked);
+                        Outcome::NextBlock
+                    }
+                };
+            }
+            if completion.outcomes[position] == Outcome::NextBlock {
+                completion.again.push(Work { prepared_by: bank.prepared_by(), ..work });
+            }
+        }
+        Done { completion, executed: Some(executed) }
     }
+}
+
+/// Refuses a transaction whose lookup tables name other accounts on this fork than they did on its arrival. The
+/// scheduler has locked the old accounts, and only those were checked for the tip payment program.
+fn prepare_again(bank: &Bank, tx: PreparedTx, by: &PreparedBy) -> Result<PreparedTx, TransactionError> {
+    let has_lookups = !tx.message().message_address_table_lookups().is_empty();
+    let keys: Option<Vec<Pubkey>> = has_lookups.then(|| tx.account_keys().iter().copied().collect());
+    let tx = bank.prepare_again(tx, by)?;
+    let is_same = keys.is_none_or(|keys| tx.account_keys().iter().eq(&keys));
+    if is_same { Ok(tx) } else { Err(TransactionError::InvalidAddressLookupTableIndex) }
 }
 
 #[cfg(test)]
 mod tests {
     use {
-        super::{super::intake::Intake, *},
+        super::{super::pool::TransactionPool, *},
         crate::stages::testing::{leader, world},
         solana_transaction::{Instruction, Transaction},
-        tandem_types::{Hash, Pubkey, Signer},
+        tandem_producer::scheduler::Queue,
+        tandem_types::Signer,
     };
 
     #[test]
     fn what_did_not_get_into_a_block_is_there_for_the_next() {
         let (world, _readers, _ledger) = world();
-        let (root, payer, mut intake) = (&world.root, leader(), Intake::new(1));
-        let call = |number, blockhash| {
+        let (root, payer, mut pool) =
+            (&world.root, leader(), TransactionPool::new(1, None, world.shared.views.clone()));
+        let call = |number| {
             let call = Instruction::new_with_bytes(Pubkey::new_from_array([7; 32]), &[number], Vec::new());
+            let blockhash = root.last_blockhash();
             world.verified(Transaction::new_signed_with_payer(&[call], Some(&payer.pubkey()), &[&payer], blockhash))
         };
-        intake.insert(call(0, root.last_blockhash()), root);
-        intake.insert(call(1, Hash::new_from_array([1; 32])), root);
+        pool.insert(call(0), root);
         let mut block = |slot, before: &dyn Fn(&Target)| {
             let target = Target::new(Bank::child(root, slot));
-            intake.begin_block(&target.bank, 0);
-            let batch = intake.next_batch()?;
+            pool.begin_block(&target.bank, 0);
+            let batch = pool.next_batch(&[Queue::Transactions], u64::MAX).ok()?;
             before(&target);
-            let Done { ended, .. } = Job { target: target.clone(), batch }.run();
-            let outcomes = ended.outcomes.clone();
-            intake.complete(ended);
-            intake.end_block();
+            let Done { completion, .. } = Job { target: target.clone(), batch }.run();
+            let outcomes = completion.outcomes.clone();
+            pool.complete(completion);
+            pool.end_block();
             Some((outcomes, target.bank.transaction_count()))
         };
-        assert_eq!(block(1, &Target::close), Some((vec![Outcome::Retry; 2], 0)));
+        assert_eq!(block(1, &Target::close), Some((vec![Outcome::Retry], 0)));
 
-        // Reservations that the packer knows nothing of, and that are never given back.
+        // The scheduler knows nothing of these reservations, and they are never given back.
         let fill = |Target { bank, .. }: &Target| {
-            let prepare =
-                |number| bank.prepare(call(number, root.last_blockhash()).transaction, tandem_bank::Verify::Done);
+            let prepare = |number| bank.prepare(call(number).transaction, tandem_bank::Verify::Done);
             let others: Vec<_> = (2..=255).map(|number| prepare(number).expect("sound")).collect();
-            std::mem::forget(bank.execute(&others, tandem_bank::Mode::Leader(&[])));
+            std::mem::forget(bank.execute(&others, Mode::Leader(&[])));
         };
-        assert_eq!(block(2, &fill), Some((vec![Outcome::NextBlock, Outcome::Dropped], 0)));
+        assert_eq!(block(2, &fill), Some((vec![Outcome::NextBlock], 0)));
         assert!(
             matches!(block(3, &|_| {}), Some((outcomes, 1)) if matches!(outcomes[..], [Outcome::Committed { .. }]))
         );

@@ -2,7 +2,7 @@
 
 use {
     super::{
-        builder::Builder,
+        builder::BlockBuilder,
         schedule::{leader_run, params_of},
     },
     crate::{reasons, stages::votor::block_of, topology::RoleInput},
@@ -19,7 +19,7 @@ use {
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Tick},
 };
 
-impl LeadPort for Builder {
+impl LeadPort for BlockBuilder {
     fn tell_promise(&mut self, input: PromiseInput) -> Result<(), Failure> {
         self.out.promise.send(input)
     }
@@ -46,6 +46,7 @@ impl LeadPort for Builder {
     }
 
     fn halted(&mut self) -> Result<(), Failure> {
+        self.stop_leading();
         self.out.role.answer(RoleInput::ProducerHalted)
     }
 

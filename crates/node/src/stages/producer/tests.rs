@@ -37,7 +37,7 @@ fn assert_followed(world: &World, ledger: &mut Ledger, shreds: Vec<Shred>, made:
 impl World {
     /// One step of the stage, after which its workers have something to do.
     fn occupy(&self, stage: &mut ProducerStage, now: Tick) {
-        self.send_asking(1_000, INTAKE_A_STEP as u32);
+        self.send_asking(1_000, ARRIVALS_PER_STEP as u32);
         stage.step(now).expect("no failure");
         assert!(stage.builder.workers.out() > 0);
     }

@@ -68,6 +68,7 @@ impl RoleStage {
             problems: all.iter().map(|problem| format!("{}; {}", problem.what, problem.remedy)).collect(),
             is_unfit: all.iter().any(|problem| problem.prevents_duty),
             asks_for_handover,
+            tip_flags: self.wires.shared.leading.tip_flags(),
         };
         if !fitness.is_unfit && asked_at.is_some_and(|at| now.since(at) < UNFIT_FOR) {
             fitness.is_unfit = true;

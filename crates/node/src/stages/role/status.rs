@@ -53,6 +53,8 @@ impl RoleStage {
             failover: self.failover_status(now),
             problems: views.figures.problems.all(),
             disks: views.figures.disks.load().to_vec(),
+            block_engine: self.wires.shared.leading.engine_status(),
+            earnings: views.figures.earnings.report(),
         }));
     }
 

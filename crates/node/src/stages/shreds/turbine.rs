@@ -5,7 +5,10 @@
 
 use {
     super::{admission::is_in_force, ahead::Ahead},
-    crate::workers::{Crew, Workers, cores},
+    crate::{
+        leading::LeadingState,
+        workers::{Crew, Workers, cores},
+    },
     agave_feature_set::switch_to_chacha8_turbine,
     std::{cell::RefCell, collections::BTreeMap, io, net::SocketAddr, sync::Arc},
     tandem_bank::Bank,
@@ -13,7 +16,7 @@ use {
     tandem_net::UdpPort,
     tandem_shred::{Shred, ShredId},
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
-    tandem_types::{Epoch, Hash, Pubkey, Signature, Slot},
+    tandem_types::{Epoch, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot},
     tandem_views::Views,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
@@ -121,16 +124,53 @@ impl Turbine {
         }
     }
 
-    /// Our own block's, durable and logged.
-    pub fn broadcast(&mut self, views: &Views, bank: &Bank, shreds: &[Shred]) {
+    /// Sends shreds of one block of ours, which are durable and logged, to the roots of their trees. The next leader,
+    /// the operator's receivers and the block engine get all of them.
+    pub fn broadcast(&mut self, views: &Views, leading: &LeadingState, bank: &Bank, shreds: &[Shred]) {
         let mut out: Vec<(SocketAddr, &Shred)> = Vec::new();
+        let mut copies = Vec::new();
+        let next_leader = shreds.first().and_then(|shred| self.next_leader(bank, shred.slot()));
+        let mut receivers = leading.own_shred_receivers.load().to_vec();
+        receivers.extend(next_leader.into_iter().chain(leading.session().shred_receiver));
+        receivers.sort_unstable();
+        receivers.dedup();
         for shred in shreds {
             let seed = bank.leader_at(shred.slot()).map(|leader| shred.id().seed(&leader.identity));
             let cluster = self.cluster(bank, shred.slot());
             let peer = seed.zip(cluster).and_then(|(seed, cluster)| cluster.broadcast_peer(seed)?.tvu);
             out.extend(peer.map(|to| (to, shred)));
+            copies.extend(receivers.iter().filter(|to| Some(**to) != peer).map(|to| (*to, shred)));
         }
-        views.counters.add("shreds_broadcast", send(&self.port, out.iter().copied()));
+        views.counters.add("shreds_broadcast", send(&self.port, out.into_iter()));
+        views.counters.add("shreds_copied", send(&self.port, copies.into_iter()));
+    }
+
+    /// Sends verified shreds of other leaders to the operator's receivers. The block engine gets those of whose tree
+    /// this node is the root.
+    pub fn copy_retransmitted(&mut self, views: &Views, leading: &LeadingState, bank: &Bank, shreds: &[Shred]) {
+        let (receivers, engine) = (leading.retransmit_shred_receivers.load(), leading.session().shred_receiver);
+        if receivers.is_empty() && engine.is_none() {
+            return;
+        }
+        let (mut copies, mut room) = (Vec::new(), Room::default());
+        for shred in shreds {
+            let Some(Tree { leader, cluster }) = self.tree(bank, shred.slot()) else { continue };
+            let engine = engine.filter(|_| cluster.is_root(&mut room, shred.id().seed(&leader), &leader));
+            copies.extend(receivers.iter().copied().chain(engine).map(|to| (to, shred)));
+        }
+        views.counters.add("shreds_copied", send(&self.port, copies.into_iter()));
+    }
+
+    /// Returns the Turbine address of the leader of the window after that of `slot`, unless that is this node.
+    fn next_leader(&mut self, bank: &Bank, slot: Slot) -> Option<SocketAddr> {
+        let leader = bank.leader_at((slot | (NUM_CONSECUTIVE_LEADER_SLOTS - 1)) + 1)?.identity;
+        let me = self.me;
+        self.cluster(bank, slot)?
+            .nodes()
+            .iter()
+            .find(|node| node.pubkey == leader && leader != me)?
+            .tvu
+            .filter(SocketAddr::is_ipv4)
     }
 
     #[cfg(test)]

@@ -106,6 +106,7 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
     };
     let release = ReleaseRecorder::open(Some(&folder.path().join("released")), Beginning::default()).expect("a log");
     Shared {
+        leading: Default::default(),
         views: Arc::new(views),
         release: Arc::new(release),
         clock: MonotonicClock::start(),

@@ -16,6 +16,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
     let identity = Keypair::new();
     let pubkey = identity.pubkey();
     let config = Config {
+        leading: Default::default(),
         ledger: "ledger".into(),
         keys: Keys { identity, authorized_voters: Vec::new(), faucet: None },
         vote_account: None,

@@ -4,19 +4,19 @@ use super::*;
 
 /// Returns an empty frozen block on `parent`.
 fn empty_block(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
-    let mut making = Making::begin(parent, slot, Hash::default()).unwrap();
+    let mut making = BlockInProgress::begin(parent, slot, Hash::default()).unwrap();
     making.end(footer(0), &mut sign).unwrap();
     making.finish().0
 }
 
-fn update(making: &mut Making, parent: &Arc<Bank>) -> Result<Vec<Shredded>, UpdateError<Infallible>> {
+fn update(making: &mut BlockInProgress, parent: &Arc<Bank>) -> Result<Vec<Shredded>, UpdateError<Infallible>> {
     making.update_parent(parent, &mut Vec::<TransactionRecord>::new(), &mut sign)
 }
 
 #[test]
 fn a_follower_replays_a_block_that_switched_its_parent() {
     let genesis = start();
-    let mut making = Making::begin(&empty_block(&genesis, 3), 4, Hash::default()).unwrap();
+    let mut making = BlockInProgress::begin(&empty_block(&genesis, 3), 4, Hash::default()).unwrap();
     let mut shreds = update(&mut making, &genesis).unwrap();
     shreds.extend(making.end(footer(0), &mut sign).unwrap());
     let indexes: Vec<u32> = shreds.iter().flat_map(|set| &set.data).map(|shred| shred.index()).collect();
@@ -32,30 +32,31 @@ fn a_follower_replays_a_block_that_switched_its_parent() {
 fn no_marker_is_made_that_followers_would_refuse() {
     let genesis = start();
     let [one, two, three] = [1, 2, 3].map(|slot| empty_block(&genesis, slot));
-    let is_refused = |making: &mut Making, parent| matches!(update(making, parent), Err(UpdateError::NotAllowed(_)));
+    let is_refused =
+        |making: &mut BlockInProgress, parent| matches!(update(making, parent), Err(UpdateError::NotAllowed(_)));
 
-    let mut making = Making::begin(&two, 4, Hash::default()).unwrap();
+    let mut making = BlockInProgress::begin(&two, 4, Hash::default()).unwrap();
     assert!(is_refused(&mut making, &two), "the header's parent");
     assert!(is_refused(&mut making, &three), "a later slot than the header's");
     assert!(!is_refused(&mut making, &one));
     assert!(is_refused(&mut making, &genesis), "a second marker");
 
-    let mut making = Making::begin(&two, 5, Hash::default()).unwrap();
+    let mut making = BlockInProgress::begin(&two, 5, Hash::default()).unwrap();
     assert!(is_refused(&mut making, &one), "not the first slot of a window");
 
-    let mut making = Making::begin(&two, 8, Hash::default()).unwrap();
+    let mut making = BlockInProgress::begin(&two, 8, Hash::default()).unwrap();
     making.end(footer(0), &mut sign).unwrap();
     assert!(is_refused(&mut making, &one), "after the footer");
 
     genesis.forks().set_root(&two).unwrap();
-    let mut making = Making::begin(&two, 12, Hash::default()).unwrap();
+    let mut making = BlockInProgress::begin(&two, 12, Hash::default()).unwrap();
     assert!(is_refused(&mut making, &genesis), "below the root");
 }
 
 #[test]
 fn a_block_near_the_shred_limit_is_aborted_instead() {
     let genesis = start();
-    let mut making = Making::begin(&empty_block(&genesis, 3), 4, Hash::default()).unwrap();
+    let mut making = BlockInProgress::begin(&empty_block(&genesis, 3), 4, Hash::default()).unwrap();
     making.cut(Tick::ZERO, &mut sign).unwrap();
     making.cursor.next_index = making.data_shreds().1 - 64;
     assert!(matches!(update(&mut making, &genesis), Err(UpdateError::ShredLimit { .. })));

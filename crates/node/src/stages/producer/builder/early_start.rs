@@ -2,14 +2,14 @@
 //! its optimistic parent, or restarts on another one behind an UpdateParent marker.
 
 use {
-    super::{Builder, Open, Target, working_bank},
+    super::{BlockBuilder, Open, Target, working_bank},
     crate::topology::{ReplayInput, VotorInput},
     tandem_env::exit::Failure,
     tandem_state::UpdateError,
     tandem_types::{Block, Hash, Slot, Tick},
 };
 
-impl Builder {
+impl BlockBuilder {
     /// Notes that the block in production has its final parent, and asks for the certificates of its footer.
     pub(in crate::stages::producer) fn settle_parent(&mut self) -> Result<(), Failure> {
         let Some(open) = &mut self.open else { return Ok(()) };
@@ -40,7 +40,7 @@ impl Builder {
             return self.abort_and_lose(now, slot, reason);
         }
         *target = Target::new(making.bank().clone());
-        self.intake.begin_block(making.bank(), making.data_shreds().0);
+        self.pool.begin_block(making.bank(), making.data_shreds().0);
         self.shared.views.counters.add("leader_parent_updates", 1);
         // Replay must learn the new parent from us before it finds the marker in the blockstore.
         self.out.replay.send(ReplayInput::OwnBegun { slot, parent: parent.slot })?;
@@ -55,7 +55,7 @@ impl Builder {
         }
         let bank = working_bank(self.open.as_ref(), &self.banks);
         for record in self.discarded.drain(..self.discarded.len().min(RESCHEDULED_PER_STEP)) {
-            bank.iter().for_each(|bank| self.intake.insert_again(record.transaction(), bank));
+            bank.iter().for_each(|bank| self.pool.insert_again(record.transaction(), bank));
         }
     }
 

@@ -1,6 +1,7 @@
 //! A leader window is made from its claims, and what is sent replays to what we froze.
 
 mod early_start;
+mod pool;
 
 use {
     super::*,

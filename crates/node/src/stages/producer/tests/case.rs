@@ -38,8 +38,12 @@ impl Case {
         let (world, readers, ledger) = world_of(change);
         world.vault.hold_identity(leader());
         let store = TestKv::new(&world).claimed_by(1);
-        let Readers { producer, transactions, promise, replay, shreds, role, ballots, .. } = readers;
-        let (out, keys, links) = (ProducerOut::of(&world.writers), world.vault.block_keys(), (producer, transactions));
+        let Readers { producer, transactions, bundles, promise, replay, shreds, role, ballots, .. } = readers;
+        let (out, keys, links) = (
+            ProducerOut::of(&world.writers),
+            world.vault.block_keys(),
+            ProducerLinks { inbox: producer, transactions, bundles },
+        );
         let stage =
             ProducerStage::new(world.shared.clone(), out, keys, links, &world.bells.producer, world.root.clone())
                 .expect("threads");
@@ -59,6 +63,14 @@ impl Case {
             made: vec![],
             votes: Footer::default(),
         }
+    }
+
+    /// Replaces the builder by one with other settings. Nothing may have happened before.
+    pub(super) fn restart_with(&mut self, leading: crate::leading::LeadingState) {
+        let World { shared, writers, bells, root, .. } = &mut self.world;
+        shared.leading = Arc::new(leading);
+        self.stage.builder = BlockBuilder::new(shared.clone(), ProducerOut::of(writers), &bells.producer, root.clone())
+            .expect("threads");
     }
 
     pub(super) fn slot_ms(&self) -> u64 {

@@ -73,7 +73,7 @@ fn the_last_tick_waits_for_what_the_workers_have() {
         case.now = case.now + Duration::from_millis(case.slot_ms());
         case.pass(0);
         let Some(ReplayInput::OwnFrozen { bank, records }) = case.replay.pop() else { panic!("slot 1 has ended") };
-        assert_eq!(records.len(), INTAKE_A_STEP, "{hashes_per_tick:?}");
+        assert_eq!(records.len(), ARRIVALS_PER_STEP, "{hashes_per_tick:?}");
         let shreds = case.take_sent(1);
         assert_followed(&case.world, &mut case.ledger, shreds, &bank);
     }

@@ -58,7 +58,7 @@ fn another_parent_restarts_the_block_with_the_same_transactions() {
     case.pass(case.slot_ms());
     assert_eq!(case.told(), ["frozen 4", "begun 5 on 4"]);
     let (bank, records) = case.made.remove(0);
-    assert_eq!((bank.parent_slot(), records.len()), (0, 100 + INTAKE_A_STEP));
+    assert_eq!((bank.parent_slot(), records.len()), (0, 100 + ARRIVALS_PER_STEP));
     assert_eq!(case.world.count("leader_parent_updates"), 1);
 
     case.tell(ProducerInput::Halt { abandon: true });

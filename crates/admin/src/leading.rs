@@ -1,0 +1,176 @@
+//! The settings of block production that an operator can change on a running validator. The methods have the names
+//! and parameters of agave and jito-solana.
+
+use {
+    crate::methods::{AdminContext, AdminError, Reply},
+    jsonrpsee::{RpcModule, core::RegisterMethodError, types::Params},
+    serde::{Deserialize, Serialize},
+    std::{
+        collections::{BTreeMap, HashMap},
+        fs::File,
+        io::Read,
+        net::{SocketAddr, ToSocketAddrs},
+        path::{Path, PathBuf},
+    },
+    tandem_env::exit::Failure,
+    tandem_types::Pubkey,
+};
+
+/// Holds one new value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Setting {
+    /// Without a URL the node uses no block engine.
+    BlockEngine { url: Option<String>, chooses_region: bool },
+    /// These addresses get a copy of the shreds of our own blocks.
+    OwnShredReceivers(Vec<SocketAddr>),
+    /// These addresses get a copy of the shreds that we retransmit.
+    RetransmitShredReceivers(Vec<SocketAddr>),
+    /// The transaction ports treat these nodes as if they had this stake.
+    StakeOverrides(HashMap<Pubkey, u64>),
+}
+
+/// Applies a setting to the node, or says why not.
+pub type ChangeSetting = Box<dyn Fn(Setting) -> Result<(), Failure> + Send + Sync>;
+
+/// Describes the block engine in the node's status.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct EngineStatus {
+    pub url: String,
+    /// Names the region that has answered. A standby has one too, without a login.
+    pub region: Option<String>,
+    /// This is true while the engine has accepted the identity's login from this machine.
+    pub is_connected: bool,
+    pub builder_percent: Option<u64>,
+    pub last_error: Option<String>,
+}
+
+impl EngineStatus {
+    /// Describes the state in one line.
+    pub fn summary(&self) -> String {
+        match (&self.region, self.builder_percent, &self.last_error) {
+            (region, Some(percent), _) => {
+                format!("connected to {}, which takes {percent} % of the tips", region.as_ref().unwrap_or(&self.url))
+            }
+            (Some(region), None, None) => format!("{region} answers; not logged in"),
+            (_, None, Some(error)) => format!("not connected to {}: {error}", self.url),
+            (None, None, None) => format!("connecting to {}", self.url),
+        }
+    }
+}
+
+/// Says what becomes of `--bam-url` and of `setBamUrl`.
+pub const BAM_IS_NOT_SPOKEN: &str =
+    "this version does not speak BAM, and uses the engine of --block-engine-url instead";
+
+/// Splits a list of addresses at its commas.
+pub fn receiver_names(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|name| !name.is_empty())
+}
+
+/// Resolves `HOST:PORT` to an IPv4 address, because shreds are sent over IPv4 only.
+pub fn resolve_receiver(name: &str) -> Result<SocketAddr, String> {
+    let mut found = name.to_socket_addrs().map_err(|error| format!("{name}: {error}"))?;
+    found.find(SocketAddr::is_ipv4).ok_or_else(|| format!("{name} has no IPv4 address"))
+}
+
+/// Each kind of shred receiver has at most this many addresses.
+pub const SHRED_RECEIVERS_MAX: usize = 32;
+
+/// Reads agave's YAML file, in which `staked_map_id` maps identities to lamports.
+pub fn read_stake_overrides(path: &Path) -> Result<HashMap<Pubkey, u64>, String> {
+    #[derive(Deserialize)]
+    struct Overrides {
+        staked_map_id: Option<BTreeMap<String, u64>>,
+        #[serde(flatten)]
+        others: BTreeMap<String, serde::de::IgnoredAny>,
+    }
+    let failed = |cause: &dyn std::fmt::Display| format!("{}: {cause}", path.display());
+    let mut text = String::new();
+    let read = File::open(path).and_then(|file| file.take(OVERRIDES_BYTES_MAX + 1).read_to_string(&mut text));
+    if read.map_err(|error| failed(&error))? as u64 > OVERRIDES_BYTES_MAX {
+        return Err(failed(&"it is larger than 1 MiB"));
+    }
+    let text = text.trim_start_matches('\u{feff}');
+    let overrides: Overrides = serde_norway::from_str(text).map_err(|error| failed(&error))?;
+    if overrides.staked_map_id.is_none() && !overrides.others.is_empty() {
+        return Err(failed(&"it has no entries under staked_map_id"));
+    }
+    let entry =
+        |(key, stake): (String, u64)| Ok((key.parse().map_err(|_| failed(&format!("{key:?} is no identity")))?, stake));
+    overrides.staked_map_id.into_iter().flatten().map(entry).collect()
+}
+
+const OVERRIDES_BYTES_MAX: u64 = 1 << 20;
+
+pub(crate) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
+    type Parse = fn(&Params<'_>) -> Reply<Setting>;
+    let methods: [(&'static str, Parse); 4] = [
+        ("setBlockEngineConfig", |params| {
+            let mut params = params.sequence();
+            let url = Some(params.next::<String>()?).filter(|url| !url.trim().is_empty());
+            Ok(Setting::BlockEngine { url, chooses_region: !params.optional_next()?.unwrap_or(false) })
+        }),
+        ("setShredReceiverAddress", |params| receivers(params).map(Setting::OwnShredReceivers)),
+        ("setShredRetransmitReceiverAddress", |params| receivers(params).map(Setting::RetransmitShredReceivers)),
+        ("setStakedNodesOverrides", |params| {
+            let stakes = read_stake_overrides(&params.sequence().next::<PathBuf>()?);
+            Ok(Setting::StakeOverrides(stakes.map_err(refused)?))
+        }),
+    ];
+    for (name, parse) in methods {
+        // These read files and ask DNS.
+        module.register_blocking_method(name, move |params, context, _| -> Reply<()> {
+            (context.change_setting)(parse(&params)?).map_err(refusal_of)?;
+            tracing::info!("a setting was changed by the admin method {name}");
+            Ok(())
+        })?;
+    }
+    module.register_method("setBamUrl", |params, _, _| -> Reply<()> {
+        let url: Option<String> = params.sequence().optional_next()?;
+        if url.is_some_and(|url| !url.is_empty()) {
+            tracing::warn!("setBamUrl has no effect: {BAM_IS_NOT_SPOKEN}");
+        }
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn receivers(params: &Params<'_>) -> Reply<Vec<SocketAddr>> {
+    let list: String = params.sequence().next()?;
+    if receiver_names(&list).count() > SHRED_RECEIVERS_MAX {
+        return Err(refused(format!("more than {SHRED_RECEIVERS_MAX} shred receivers")).into());
+    }
+    Ok(receiver_names(&list).map(resolve_receiver).collect::<Result<_, _>>().map_err(refused)?)
+}
+
+fn refused(reason: String) -> AdminError {
+    refusal_of(Failure::refused(reason))
+}
+
+fn refusal_of(failure: Failure) -> AdminError {
+    AdminError { status: failure.status as u8, reason: failure.what, remedy: failure.remedy }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overrides_are_read_as_people_save_them_or_refused_with_the_cause() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            read_stake_overrides(file.path())
+        };
+        let (key, digits) = (Pubkey::new_from_array([7; 32]), Pubkey::default());
+        let saved = format!(
+            "\u{feff}# RPC nodes\r\nstaked_map_id:\r\n  {key}: 15000000000000000 # ours\r\n  '{digits}': 1\r\n"
+        );
+        assert_eq!(read(&saved), Ok(HashMap::from([(key, 15_000_000_000_000_000), (digits, 1)])));
+        assert_eq!(read("staked_map_id:\n"), Ok(HashMap::new()));
+        assert!(read(&format!("staked_map_id:\n{key}: 5\n")).unwrap_err().contains("no entries under staked_map_id"));
+        assert!(read("staked_map_id:\n  nobody: 5\n").unwrap_err().contains("\"nobody\" is no identity"));
+        assert!(read(&format!("staked_map_id:\n  {key}: -5\n")).unwrap_err().contains("line 2"));
+        assert!(read(&"#".repeat(2 << 20)).unwrap_err().contains("larger than 1 MiB"));
+    }
+}

@@ -1,0 +1,115 @@
+//! Connects to an engine and makes gRPC calls, each with a deadline and a limit on the size of its answers.
+
+use {
+    crate::EngineUrl,
+    prost::Message,
+    std::{error::Error, iter, time::Duration},
+    tonic::{
+        Code, Request, Status, Streaming,
+        client::Grpc,
+        codegen::http::uri::PathAndQuery,
+        metadata::AsciiMetadataValue,
+        transport::{Channel, ClientTlsConfig, Endpoint},
+    },
+    tonic_prost::ProstCodec,
+};
+
+/// Says why a connection or a session has ended.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum EngineError {
+    #[error("cannot connect: {0}")]
+    Connect(String),
+    #[error("{method} got no answer within {} s", DEADLINE.as_secs())]
+    Silent { method: &'static str },
+    #[error("{method} failed with {code:?}: {message:?}")]
+    Call { method: &'static str, code: Code, message: String },
+    #[error("the engine closed the stream {method}")]
+    Closed { method: &'static str },
+    #[error("the engine sent {0}")]
+    Malformed(&'static str),
+    #[error("the engine asks for {percent} % of the tips, and the limit is {percent_max} %")]
+    FeeTooHigh { percent: u64, percent_max: u64 },
+    #[error("the login was not signed: {0}")]
+    NotSigned(String),
+}
+
+impl EngineError {
+    /// Keeps only the beginning of the engine's own text, which is shown quoted.
+    pub(crate) fn of_call(path: &'static str, status: &Status) -> Self {
+        Self::Call {
+            method: method_of(path),
+            code: status.code(),
+            message: status.message().chars().take(200).collect(),
+        }
+    }
+}
+
+pub(crate) fn method_of(path: &'static str) -> &'static str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// Opens a connection that sends HTTP/2 pings, because the streams have no heartbeat.
+pub(crate) async fn connect(url: &EngineUrl) -> Result<Channel, EngineError> {
+    let failed = |error: tonic::transport::Error| {
+        let causes = iter::successors(Some(&error as &dyn Error), |error| (*error).source());
+        EngineError::Connect(causes.last().map(ToString::to_string).unwrap_or_default())
+    };
+    let mut endpoint = Endpoint::from(url.0.clone())
+        .tcp_nodelay(true)
+        .connect_timeout(DEADLINE)
+        .http2_keep_alive_interval(PING_EVERY)
+        .keep_alive_timeout(DEADLINE)
+        .keep_alive_while_idle(true);
+    if url.is_https() {
+        endpoint = endpoint.tls_config(ClientTlsConfig::new().with_native_roots()).map_err(failed)?;
+    }
+    let connected = tokio::time::timeout(DEADLINE, endpoint.connect()).await;
+    connected.map_err(|_| EngineError::Silent { method: "the connection" })?.map_err(failed)
+}
+
+pub(crate) async fn call<Q: Message + 'static, A: Message + Default + 'static>(
+    channel: &Channel,
+    path: &'static str,
+    question: Q,
+    token: Option<&AsciiMetadataValue>,
+) -> Result<A, EngineError> {
+    let answer = async {
+        let mut grpc = ready(channel, ANSWER_BYTES_MAX).await?;
+        grpc.unary(request(question, token), PathAndQuery::from_static(path), ProstCodec::default()).await
+    };
+    let answer = tokio::time::timeout(DEADLINE, answer).await;
+    let answer = answer.map_err(|_| EngineError::Silent { method: method_of(path) })?;
+    answer.map(tonic::Response::into_inner).map_err(|status| EngineError::of_call(path, &status))
+}
+
+/// Opens a stream. It has no deadline, because some servers answer only with the stream's first message.
+pub(crate) async fn subscribe<A: Message + Default + 'static>(
+    channel: &Channel,
+    path: &'static str,
+    token: &AsciiMetadataValue,
+) -> Result<Streaming<A>, Status> {
+    let mut grpc = ready(channel, STREAM_MESSAGE_BYTES_MAX).await?;
+    let stream =
+        grpc.server_streaming(request((), Some(token)), PathAndQuery::from_static(path), ProstCodec::default());
+    stream.await.map(tonic::Response::into_inner)
+}
+
+async fn ready(channel: &Channel, bytes_max: usize) -> Result<Grpc<Channel>, Status> {
+    let mut grpc = Grpc::new(channel.clone()).max_decoding_message_size(bytes_max);
+    grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    Ok(grpc)
+}
+
+fn request<Q>(question: Q, token: Option<&AsciiMetadataValue>) -> Request<Q> {
+    let mut request = Request::new(question);
+    if let Some(token) = token {
+        request.metadata_mut().insert("authorization", token.clone());
+    }
+    request
+}
+
+const DEADLINE: Duration = Duration::from_secs(10);
+const PING_EVERY: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// This is gRPC's usual limit, so no engine that works with other clients exceeds it.
+const STREAM_MESSAGE_BYTES_MAX: usize = 4 << 20;

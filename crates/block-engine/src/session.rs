@@ -1,0 +1,188 @@
+//! Runs one session: the login, both streams, and the renewal of the tokens and of the builder's fee.
+
+use {
+    crate::{
+        ClientSetup, EngineError,
+        calls::{call, method_of, subscribe},
+        messages::{
+            self, BuilderFeeResponse, BundlesResponse, ChallengeRequest, ChallengeResponse, Packet, PacketsResponse,
+            RefreshRequest, TokensRequest, TokensResponse,
+        },
+        regions::Region,
+    },
+    prost::Message,
+    std::{
+        convert::Infallible,
+        net::SocketAddr,
+        time::{Duration, SystemTime, UNIX_EPOCH},
+    },
+    tandem_tips::BuilderFee,
+    tandem_types::{Pubkey, Signature},
+    tokio::{
+        sync::{mpsc, watch},
+        time::{Instant, sleep_until},
+    },
+    tonic::{metadata::AsciiMetadataValue, transport::Channel},
+};
+
+/// Speaks for the identity during one session.
+pub trait Authority: Send + Sync {
+    /// Returns the identity that logs in.
+    fn identity(&self) -> Pubkey;
+    /// Returns whether this machine still has recent proof that it owns the identity.
+    fn is_owner(&self) -> bool;
+    /// Signs the login text for an engine's challenge, or says why not.
+    fn sign_login(&self, challenge: &str) -> Result<Login, String>;
+}
+
+/// Holds a signed login text.
+pub struct Login {
+    pub text: String,
+    pub signature: Signature,
+}
+
+/// Reports what has happened in a session. Nothing that an event carries is verified.
+pub enum Event {
+    /// The engine has accepted the access token and named its fee. This comes before all work, and at each renewal.
+    Accepted { builder: BuilderFee, shred_receiver: Option<SocketAddr> },
+    /// Holds ordinary transactions.
+    Packets(Vec<Vec<u8>>),
+    /// Holds bundles, each as the list of its transactions.
+    Bundles(Vec<Vec<Vec<u8>>>),
+    /// The session is over, and this is its last event.
+    Ended(EngineError),
+}
+
+/// Holds everything that one session uses.
+pub(crate) struct Driver<'a> {
+    pub setup: &'a ClientSetup,
+    pub region: &'a Region,
+    pub channel: &'a Channel,
+    pub authority: &'a dyn Authority,
+    pub events: &'a mpsc::Sender<Event>,
+    pub is_accepted: watch::Sender<bool>,
+}
+
+struct Token {
+    value: String,
+    renew_at: Instant,
+}
+
+impl Driver<'_> {
+    /// Runs until something fails. The first bundle can arrive three round trips after the call.
+    pub(crate) async fn run(&self) -> Result<Infallible, EngineError> {
+        let (access, refresh) = self.log_in().await?;
+        self.check_owner()?;
+        let bearer = bearer(&access)?;
+        let packets = |message: PacketsResponse| Event::Packets(data_of(message.batch.unwrap_or_default().packets));
+        let bundles = |message: BundlesResponse| {
+            let bundles = message.bundles.into_iter().map(|named| named.bundle.unwrap_or_default());
+            Event::Bundles(bundles.map(|bundle| data_of(bundle.packets)).collect())
+        };
+        tokio::select! {
+            ended = self.forward(messages::SUBSCRIBE_PACKETS, &bearer, packets) => ended,
+            ended = self.forward(messages::SUBSCRIBE_BUNDLES, &bearer, bundles) => ended,
+            ended = self.renew(access, refresh) => ended,
+        }
+    }
+
+    /// Returns the access token and the refresh token.
+    async fn log_in(&self) -> Result<(Token, Token), EngineError> {
+        self.check_owner()?;
+        let pubkey = self.authority.identity().to_bytes().to_vec();
+        let request = ChallengeRequest { role: messages::VALIDATOR_ROLE, pubkey: pubkey.clone() };
+        let ChallengeResponse { challenge } = call(self.channel, messages::GENERATE_CHALLENGE, request, None).await?;
+        self.check_owner()?;
+        let Login { text, signature } = self.authority.sign_login(&challenge).map_err(EngineError::NotSigned)?;
+        let signed_challenge = signature.as_ref().to_vec();
+        let request = TokensRequest { challenge: text, client_pubkey: pubkey, signed_challenge };
+        let tokens: TokensResponse = call(self.channel, messages::GENERATE_TOKENS, request, None).await?;
+        Ok((Token::new(tokens.access_token)?, Token::new(tokens.refresh_token)?))
+    }
+
+    fn check_owner(&self) -> Result<(), EngineError> {
+        let doubt =
+            || EngineError::NotSigned("the store has not recently confirmed this machine as the owner".to_owned());
+        if self.authority.is_owner() { Ok(()) } else { Err(doubt()) }
+    }
+
+    async fn forward<A: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        bearer: &AsciiMetadataValue,
+        event_of: impl Fn(A) -> Event,
+    ) -> Result<Infallible, EngineError> {
+        let failed = |status| EngineError::of_call(path, &status);
+        let mut stream = subscribe::<A>(self.channel, path, bearer).await.map_err(failed)?;
+        // No work is taken from a builder whose fee is not known.
+        let _the_sender_outlives_this = self.is_accepted.subscribe().wait_for(|is_accepted| *is_accepted).await.is_ok();
+        while let Some(message) = stream.message().await.map_err(failed)? {
+            self.send(event_of(message)).await;
+        }
+        Err(EngineError::Closed { method: method_of(path) })
+    }
+
+    /// Asks for the builder's fee now and then, and renews each token before it expires. The streams stay open.
+    async fn renew(&self, mut access: Token, mut refresh: Token) -> Result<Infallible, EngineError> {
+        loop {
+            let builder = self.builder_fee(&access).await?;
+            self.send(Event::Accepted { builder, shred_receiver: self.region.shred_receiver }).await;
+            self.is_accepted.send_replace(true);
+            sleep_until((Instant::now() + ASK_FEE_EVERY).min(access.renew_at).min(refresh.renew_at)).await;
+            if refresh.renew_at <= Instant::now() {
+                (access, refresh) = self.log_in().await?;
+            } else if access.renew_at <= Instant::now() {
+                let request = RefreshRequest { refresh_token: refresh.value.clone() };
+                let tokens: TokensResponse = call(self.channel, messages::REFRESH_TOKEN, request, None).await?;
+                access = Token::new(tokens.access_token)?;
+            }
+        }
+    }
+
+    async fn builder_fee(&self, access: &Token) -> Result<BuilderFee, EngineError> {
+        let BuilderFeeResponse { pubkey, commission: percent } =
+            call(self.channel, messages::GET_BUILDER_FEE, (), Some(&bearer(access)?)).await?;
+        let account = pubkey.parse().map_err(|_| EngineError::Malformed("a builder that is no address"))?;
+        let percent_max = self.setup.builder_percent_max;
+        if percent > percent_max {
+            return Err(EngineError::FeeTooHigh { percent, percent_max });
+        }
+        Ok(BuilderFee { account, percent })
+    }
+
+    /// Waits for room, so that HTTP/2's flow control slows down an engine that sends more than the node can check.
+    pub(crate) async fn send(&self, event: Event) {
+        if self.events.send(event).await.is_ok() {
+            (self.setup.wake)();
+        }
+    }
+}
+
+impl Token {
+    fn new(token: Option<messages::Token>) -> Result<Self, EngineError> {
+        let Some(messages::Token { value, expires_at_utc: Some(expiry) }) = token else {
+            return Err(EngineError::Malformed("no token, or one without an expiry"));
+        };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let left = Duration::from_secs(u64::try_from(expiry.seconds).unwrap_or(0)).saturating_sub(now);
+        if left.is_zero() {
+            return Err(EngineError::Malformed("a token that has expired by this machine's clock"));
+        }
+        Ok(Self { value, renew_at: Instant::now() + (left / 4 * 3).clamp(RENEW_AFTER_MIN, RENEW_AFTER_MAX) })
+    }
+}
+
+fn bearer(access: &Token) -> Result<AsciiMetadataValue, EngineError> {
+    let header = format!("Bearer {}", access.value).parse::<AsciiMetadataValue>();
+    let mut header = header.map_err(|_| EngineError::Malformed("a token that does not fit into a header"))?;
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+fn data_of(packets: Vec<Packet>) -> Vec<Vec<u8>> {
+    packets.into_iter().map(|packet| packet.data).collect()
+}
+
+const ASK_FEE_EVERY: Duration = Duration::from_secs(300);
+const RENEW_AFTER_MIN: Duration = Duration::from_secs(1);
+const RENEW_AFTER_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);

@@ -1,0 +1,55 @@
+//! Checks the URL of a block engine.
+
+use {
+    std::{fmt, str::FromStr},
+    tonic::transport::Uri,
+};
+
+/// Holds an `http` or `https` URL with a host.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EngineUrl(pub(crate) Uri);
+
+impl EngineUrl {
+    pub(crate) fn is_https(&self) -> bool {
+        self.0.scheme_str() == Some("https")
+    }
+
+    pub(crate) fn host_and_port(&self) -> String {
+        let port = self.0.port_u16().unwrap_or(if self.is_https() { 443 } else { 80 });
+        format!("{}:{port}", self.0.host().unwrap_or_default())
+    }
+}
+
+impl FromStr for EngineUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let uri: Uri = text.trim().parse().map_err(|_| "it is not a URL")?;
+        if !matches!(uri.scheme_str(), Some("http" | "https")) {
+            return Err("it does not begin with https:// or http://");
+        }
+        if uri.host().is_none_or(str::is_empty) { Err("it names no host") } else { Ok(Self(uri)) }
+    }
+}
+
+/// Shows no user name or password, because the text goes into logs and the status.
+impl fmt::Display for EngineUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", self.0.scheme_str().unwrap_or_default(), self.0.host().unwrap_or_default())?;
+        self.0.port_u16().map_or(Ok(()), |port| write!(f, ":{port}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_needs_a_scheme_and_a_host() {
+        let url: EngineUrl = "https://user:secret@engine.example/".parse().unwrap();
+        assert_eq!([url.to_string(), url.host_and_port()], ["https://engine.example", "engine.example:443"]);
+        for text in ["", "engine.example", "engine.example:443", "ftp://engine.example", "https://", "https://a b"] {
+            assert!(text.parse::<EngineUrl>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Signs the login to a block engine. The challenge comes from a stranger, so it is never signed as it is.
+
+use {
+    crate::{Permit, Refusal, Vault},
+    std::sync::Arc,
+    tandem_types::{Pubkey, Signature, Signer},
+};
+
+/// Signs logins to a block engine, and nothing else.
+#[derive(Clone)]
+pub struct EngineKeys(Arc<Vault>);
+
+impl Vault {
+    /// Returns the handle of the block engine stage.
+    pub fn engine_keys(self: &Arc<Self>) -> EngineKeys {
+        EngineKeys(self.clone())
+    }
+}
+
+impl EngineKeys {
+    /// Returns the text `<identity>-<challenge>` and its signature.
+    ///
+    /// The prefix keeps the text from meaning anything else. It is longer than a shred's Merkle root, differs from the
+    /// text that derives the BLS key, and as a transaction it would need more signers than its length has room for.
+    pub fn sign_login(
+        &self,
+        identity: &Pubkey,
+        permit: &Permit,
+        challenge: &str,
+    ) -> Result<(String, Signature), Refusal> {
+        permit.admits(permit.term())?;
+        if !(1..=CHALLENGE_BYTES_MAX).contains(&challenge.len()) {
+            return Err(Refusal::Challenge { bytes: challenge.len() });
+        }
+        if self.0.identity() != Some(*identity) {
+            return Err(Refusal::NoIdentityKey(*identity));
+        }
+        let text = format!("{identity}-{challenge}");
+        assert!(text.len() > 32, "a login is never as short as a Merkle root");
+        let signature = self.0.identity_key(identity)?.sign_message(text.as_bytes());
+        Ok((text, signature))
+    }
+}
+
+const CHALLENGE_BYTES_MAX: usize = 128;
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        tandem_types::{Keypair, Term},
+    };
+
+    #[test]
+    fn a_challenge_is_signed_only_behind_the_identity_and_under_a_live_permit() {
+        let vault = Arc::new(Vault::new(Keypair::new()));
+        let identity = vault.hold_identity(Keypair::new());
+        let (keys, permit) = (vault.engine_keys(), vault.unlock(Term(3)));
+        for challenge in ["abcdefghi", "bls-key-derive-alpenglow", &"r".repeat(32)] {
+            let (text, signature) = keys.sign_login(&identity, &permit, challenge).unwrap();
+            assert_eq!(text, format!("{identity}-{challenge}"));
+            assert!(tandem_types::verify_signature(&signature, &identity, text.as_bytes()));
+        }
+        for bytes in [0, 129] {
+            assert_eq!(keys.sign_login(&identity, &permit, &"x".repeat(bytes)), Err(Refusal::Challenge { bytes }));
+        }
+        assert_eq!(keys.sign_login(&vault.standby(), &permit, "x"), Err(Refusal::NoIdentityKey(vault.standby())));
+        vault.lock();
+        assert_eq!(keys.sign_login(&identity, &permit, "x"), Err(Refusal::Locked));
+    }
+}

@@ -1,0 +1,44 @@
+//! Makes bundles as a searcher would.
+
+use {
+    super::tip_programs,
+    serde_json::{Value, json},
+    tandem_admin::rpc_client::RpcClient,
+    tandem_types::{Hash, Keypair, Signature, Signer},
+};
+
+/// Each bundle pays this tip.
+pub const TIP_LAMPORTS: u64 = 1_000_000;
+
+/// Holds a bundle's transactions as they go over the wire, and their signatures.
+pub struct Bundle {
+    pub transactions: Vec<Vec<u8>>,
+    pub signatures: Vec<Signature>,
+}
+
+/// Returns three transactions that work only together: the first funds a new account, which pays the tip in the
+/// second, and returns the rest in the third. The one at `failing` asks for more than there is.
+pub fn bundle(payer: &Keypair, blockhash: Hash, failing: Option<usize>) -> Bundle {
+    const FUNDS: u64 = 10 * TIP_LAMPORTS;
+    const FEE: u64 = 5_000;
+    let account = Keypair::new();
+    let tip_account = tip_programs::programs().tip_accounts[usize::from(account.pubkey().as_ref()[0] % 8)];
+    let steps = [
+        (payer, account.pubkey(), FUNDS),
+        (&account, tip_account, TIP_LAMPORTS),
+        (&account, payer.pubkey(), FUNDS - TIP_LAMPORTS - 2 * FEE),
+    ];
+    let transfer = |(position, (from, to, lamports))| {
+        let lamports = if failing == Some(position) { u64::MAX } else { lamports };
+        let transaction = solana_system_transaction::transfer(from, &to, lamports, blockhash);
+        (bincode::serialize(&transaction).expect("invariant: a transfer serializes"), transaction.signatures[0])
+    };
+    let (transactions, signatures) = steps.into_iter().enumerate().map(transfer).unzip();
+    Bundle { transactions, signatures }
+}
+
+/// Returns the newest confirmed blockhash, if the node answers.
+pub fn blockhash(rpc: &RpcClient) -> Option<Hash> {
+    let answer: Value = rpc.call("getLatestBlockhash", json!([{ "commitment": "confirmed" }])).ok()?;
+    answer["value"]["blockhash"].as_str()?.parse().ok()
+}

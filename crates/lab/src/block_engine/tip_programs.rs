@@ -1,0 +1,222 @@
+//! Stand-ins for Jito's two tip programs. They take the crank's three instructions, and move lamports as the real ones
+//! do. They check little, and know nothing of the distribution to stakers.
+
+use {
+    super::assembler::{Assembler, Op, Register},
+    base64::{Engine, prelude::BASE64_STANDARD},
+    std::{fs, io, path::Path},
+    tandem_env::exit::Failure,
+    tandem_tips::{PaymentState, TipConfig, TipPrograms},
+    tandem_types::Pubkey,
+};
+
+/// The block engines of the playground and the tests name this account as the builder's.
+pub const BUILDER: Pubkey = Pubkey::new_from_array([0xb1; 32]);
+
+/// Returns the stand-ins' addresses, which are those of the real programs on mainnet-beta.
+pub fn programs() -> TipPrograms {
+    TipPrograms::new(TipConfig {
+        payment_program: Pubkey::from_str_const("T1pyyaTNZsKv2WcRAB8oVnk93mLJw2XzjtVYqCsaHqt"),
+        distribution_program: Pubkey::from_str_const("4R3gSG8BpU4t19KYj8CfnbtRpnT8gtk4dvTHxVRwc2r7"),
+        upload_authority: Pubkey::from_str_const("8F4jGUmxF36vQ6yabnsxX6AQVXdKBhs8kGSUuRKSg8Xt"),
+        commission_bps: 800,
+    })
+}
+
+/// Returns the flags with which a validator uses the stand-ins and the engine at `url`.
+pub fn validator_flags(url: &str) -> Vec<String> {
+    let TipConfig { payment_program, distribution_program, upload_authority, commission_bps } = programs().config;
+    let flags = format!(
+        "--block-engine-url {url} --tip-payment-program-pubkey {payment_program} --commission-bps {commission_bps} \
+         --tip-distribution-program-pubkey {distribution_program} --merkle-root-upload-authority {upload_authority}"
+    );
+    flags.split(' ').map(str::to_owned).collect()
+}
+
+/// Writes the programs and their accounts into `folder`. Returns the flags for `validator genesis` or `solana-genesis`.
+pub fn genesis_flags(folder: &Path) -> Result<Vec<String>, Failure> {
+    write_files(folder)
+        .map_err(|error| Failure::failed(format!("writing the tip programs to {}: {error}", folder.display())))
+}
+
+fn write_files(folder: &Path) -> io::Result<Vec<String>> {
+    fs::create_dir_all(folder)?;
+    let (programs, mut flags) = (programs(), Vec::new());
+    let payment = programs.config.payment_program;
+    for (id, elf) in [(payment, payment_program()), (programs.config.distribution_program, distribution_program())] {
+        let file = folder.join(format!("{id}.so"));
+        fs::write(&file, elf)?;
+        flags.extend(["--bpf-program".to_owned(), id.to_string(), LOADER.to_owned(), file.display().to_string()]);
+    }
+    let account = |key: &Pubkey, lamports: u64, owner: &Pubkey, data: &[u8]| {
+        let data = if data.is_empty() { "~".to_owned() } else { BASE64_STANDARD.encode(data) };
+        format!("{key}:\n  balance: {lamports}\n  owner: \"{owner}\"\n  data: {data}\n  executable: false\n")
+    };
+    let state = [&PaymentState::DISCRIMINATOR[..], BUILDER.as_ref(), BUILDER.as_ref(), &[0; 17]].concat();
+    let mut accounts = account(&programs.payment_state, 10_000_000, &payment, &state);
+    accounts.extend(programs.tip_accounts.iter().map(|key| account(key, TIP_ACCOUNT_RENT as u64, &payment, &[0; 8])));
+    accounts += &account(&BUILDER, 1_000_000_000, &Pubkey::default(), &[]);
+    let file = folder.join("tip-accounts.yml");
+    fs::write(&file, accounts)?;
+    Ok([flags, vec!["--primordial-accounts-file".to_owned(), file.display().to_string()]].concat())
+}
+
+/// Pays the tips out to the old receiver and the old builder, and then changes one of the two.
+fn payment_program() -> Vec<u8> {
+    let mut code = Assembler::default();
+    index_accounts(&mut code, 13);
+    code.with_value(Op::Move, 7, 0);
+    code.with_value(Op::Move, 3, TIP_ACCOUNT_RENT);
+    for tip_account in 4..12 {
+        account(&mut code, 1, tip_account);
+        code.load(2, 1, LAMPORTS);
+        code.store(1, LAMPORTS, 3);
+        code.with_register(Op::Add, 7, 2);
+        code.with_register(Op::Subtract, 7, 3);
+    }
+    // Register 9 points to the state, 8 holds the builder's share, and 7 the receiver's.
+    account(&mut code, 9, 0);
+    code.load(8, 9, BUILDER_PERCENT);
+    code.with_register(Op::Multiply, 8, 7);
+    code.with_value(Op::Divide, 8, 100);
+    code.with_register(Op::Subtract, 7, 8);
+    pay(&mut code, 1, RECEIVER, 7);
+    // The instruction that changes the receiver has 8 bytes of data, and the other one has 16.
+    code.load(1, 6, 0);
+    code.with_value(Op::Move, 2, 8);
+    code.unless(Op::NotEqual, 1, 2, |code| {
+        pay(code, 3, BUILDER_KEY, 8);
+        copy_key(code, 2, 9, RECEIVER);
+        code.exit(0);
+    });
+    pay(&mut code, 2, BUILDER_KEY, 8);
+    copy_key(&mut code, 3, 9, BUILDER_KEY);
+    code.load(1, 6, 16);
+    code.store(9, BUILDER_PERCENT, 1);
+    code.exit(0);
+    code.link()
+}
+
+/// Creates the epoch's account through the system program, which checks the seeds and the bump.
+fn distribution_program() -> Vec<u8> {
+    const SEED: &[u8; 24] = b"TIP_DISTRIBUTION_ACCOUNT";
+    let (clock, seed, data, metas, instruction, infos, seeds, signers) =
+        (-200, -240, -304, -336, -376, -496, -560, -576);
+    let mut code = Assembler::default();
+    index_accounts(&mut code, 5);
+    code.address(1, FRAME, clock);
+    code.syscall("sol_get_clock_sysvar");
+    let word = |bytes: &[u8]| Word::Value(bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)));
+    put(&mut code, seed, &Vec::from_iter(SEED.chunks(8).map(word)));
+    // `CreateAccount` has a tag of 4 bytes, the rent, 168 bytes of space and the owner.
+    put(&mut code, data, &[Word::Value(0)]);
+    put(&mut code, data + 4, &[Word::Value(2_060_160), Word::Value(168)]);
+    put(&mut code, data + 20, &Vec::from_iter(programs().config.distribution_program.as_ref().chunks(8).map(word)));
+    let (key, signs_and_writes) = (|index| Word::Field(index, KEY), Word::Value(0x101));
+    put(&mut code, metas, &[key(3), signs_and_writes, key(1), signs_and_writes]);
+    put(&mut code, instruction, &[key(4), Word::Frame(metas), Word::Value(2), Word::Frame(data), Word::Value(52)]);
+    for (at, index, flags) in [(infos, 3, 0x101), (infos + 56, 1, 0x100)] {
+        let [lamports, data, owner] = [LAMPORTS, DATA, OWNER].map(|field| Word::Field(index, field));
+        put(&mut code, at, &[key(index), lamports, Word::Value(0), data, owner, Word::Value(0), Word::Value(flags)]);
+    }
+    let parts = [(Word::Frame(seed), 24), (key(2), 32), (Word::Frame(clock + 16), 8), (Word::Data(8 + 42), 1)];
+    put(&mut code, seeds, parts.map(|(address, bytes)| [address, Word::Value(bytes)]).as_flattened());
+    put(&mut code, signers, &[Word::Frame(seeds), Word::Value(4)]);
+    code.address(1, FRAME, instruction);
+    code.address(2, FRAME, infos);
+    code.with_value(Op::Move, 3, 2);
+    code.address(4, FRAME, signers);
+    code.with_value(Op::Move, 5, 1);
+    code.syscall("sol_invoke_signed_c");
+    code.exit(0);
+    code.link()
+}
+
+/// Describes a number or an address.
+#[derive(Clone, Copy)]
+enum Word {
+    Value(u64),
+    Frame(i16),
+    /// Names a field of the instruction's account with this index.
+    Field(i16, i16),
+    /// Names an offset from the length of the instruction's data.
+    Data(i16),
+}
+
+/// Writes words to the stack frame.
+fn put(code: &mut Assembler, at: i16, words: &[Word]) {
+    for (at, word) in (at..).step_by(8).zip(words) {
+        match *word {
+            Word::Value(value) => code.constant(1, value),
+            Word::Frame(offset) => code.address(1, FRAME, offset),
+            Word::Data(offset) => code.address(1, 6, offset),
+            Word::Field(index, field) => {
+                account(code, 1, index);
+                code.with_value(Op::Add, 1, field.into());
+            }
+        }
+        code.store(FRAME, at, 1);
+    }
+}
+
+/// Lists the accounts' addresses in the frame, and leaves register 6 at the length of the instruction's data.
+fn index_accounts(code: &mut Assembler, count: i16) {
+    code.address(6, 1, 8);
+    code.with_value(Op::Move, 3, 0xff);
+    for index in 0..count {
+        code.load_byte(2, 6, 0);
+        code.unless(Op::NotEqual, 2, 3, |code| {
+            code.store(FRAME, ACCOUNTS + 8 * index, 6);
+            code.load(1, 6, DATA - 8);
+            code.with_register(Op::Add, 6, 1);
+            code.with_value(Op::Add, 6, i32::from(DATA) + 10_240 + 7);
+            code.with_value(Op::And, 6, -8);
+        });
+        // A repeated account has only the index of its first occurrence.
+        code.unless(Op::Equal, 2, 3, |code| {
+            code.with_value(Op::Multiply, 2, 8);
+            code.with_register(Op::Add, 2, FRAME);
+            code.load(1, 2, ACCOUNTS);
+            code.store(FRAME, ACCOUNTS + 8 * index, 1);
+        });
+        code.with_value(Op::Add, 6, 8);
+    }
+}
+
+fn account(code: &mut Assembler, to: Register, index: i16) {
+    code.load(to, FRAME, ACCOUNTS + 8 * index);
+}
+
+/// Credits an account, and fails unless the state names it at `named_at`.
+fn pay(code: &mut Assembler, index: i16, named_at: i16, lamports: Register) {
+    account(code, 1, index);
+    for offset in [0, 8, 16, 24] {
+        code.load(2, 1, KEY + offset);
+        code.load(3, 9, named_at + offset);
+        code.unless(Op::Equal, 2, 3, |code| code.exit(1));
+    }
+    code.load(2, 1, LAMPORTS);
+    code.with_register(Op::Add, 2, lamports);
+    code.store(1, LAMPORTS, 2);
+}
+
+fn copy_key(code: &mut Assembler, index: i16, base: Register, at: i16) {
+    account(code, 1, index);
+    for offset in [0, 8, 16, 24] {
+        code.load(2, 1, KEY + offset);
+        code.store(base, at + offset, 2);
+    }
+}
+
+const LOADER: &str = "BPFLoader2111111111111111111111111111111111";
+const TIP_ACCOUNT_RENT: i32 = 946_560;
+const FRAME: Register = 10;
+const ACCOUNTS: i16 = -128;
+// These are offsets in an account as a program's input has it.
+const KEY: i16 = 8;
+const OWNER: i16 = 40;
+const LAMPORTS: i16 = 72;
+const DATA: i16 = 88;
+const RECEIVER: i16 = DATA + 8;
+const BUILDER_KEY: i16 = DATA + 40;
+const BUILDER_PERCENT: i16 = DATA + 72;

@@ -1,0 +1,140 @@
+//! Tests the block engine client over real gRPC, with the lab's engine and with servers that misbehave.
+#![allow(clippy::unwrap_used)]
+
+use {
+    std::{io::Write, net::TcpListener, thread, time::Duration},
+    tandem_block_engine::{
+        Authority, Client, ClientSetup, Connection, EngineError, Event, Login, Session,
+        messages::{Endpoint, EndpointsResponse},
+    },
+    tandem_lab::{block_engine::server::Engine, harness::until},
+    tandem_types::{Keypair, Pubkey, Signer},
+};
+
+struct Owner(Keypair, bool);
+
+impl Authority for Owner {
+    fn identity(&self) -> Pubkey {
+        self.0.pubkey()
+    }
+
+    fn is_owner(&self) -> bool {
+        self.1
+    }
+
+    fn sign_login(&self, challenge: &str) -> Result<Login, String> {
+        let text = format!("{}-{challenge}", self.0.pubkey());
+        Ok(Login { signature: self.0.sign_message(text.as_bytes()), text })
+    }
+}
+
+fn client(url: &str, allows_addresses: bool) -> Client {
+    let (allows_address, wake) = (Box::new(move |_| allows_addresses), Box::new(|| {}));
+    let url = url.parse().unwrap();
+    Client::start(ClientSetup { url, chooses_region: true, builder_percent_max: 10, allows_address, wake }).unwrap()
+}
+
+fn wait<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+    until(what, Duration::from_secs(60), &mut [], || probe().ok_or_else(String::new)).unwrap()
+}
+
+fn next(session: &mut Session) -> Event {
+    wait("an event", || session.next_event())
+}
+
+fn end_of(session: &mut Session) -> EngineError {
+    wait("the end", || if let Event::Ended(error) = session.next_event()? { Some(error) } else { None })
+}
+
+fn logged_in(engine: &Engine, client: &Client) -> Session {
+    let before = engine.state().subscriptions.len();
+    let mut session = client.log_in(Box::new(Owner(Keypair::new(), true)));
+    assert!(matches!(next(&mut session), Event::Accepted { builder, .. } if builder.percent == 5));
+    wait("the stream", || (engine.state().subscriptions.len() > before).then_some(()));
+    session
+}
+
+#[test]
+fn tokens_are_renewed_while_the_stream_stays_open_and_a_logout_closes_it() {
+    let engine = Engine::start().unwrap();
+    engine.state().token_seconds = 3;
+    let client = client(&engine.url, true);
+    wait("a connection", || matches!(client.connection(), Connection::Open(_)).then_some(()));
+    assert!(engine.state().logins.is_empty(), "a standby does not log in");
+    let mut session = logged_in(&engine, &client);
+    wait("a second login", || {
+        assert!(matches!(session.next_event(), None | Some(Event::Accepted { .. })));
+        (engine.state().logins.len() == 2).then_some(())
+    });
+    assert!(engine.state().refreshes >= 2 && engine.send(&[vec![1], vec![2]]));
+    let bundles =
+        wait("bundles", || if let Event::Bundles(bundles) = session.next_event()? { Some(bundles) } else { None });
+    assert_eq!((bundles, engine.state().subscriptions.len()), (vec![vec![vec![1], vec![2]]], 1));
+    drop(session);
+    wait("the stream's end", || (!engine.send(&[])).then_some(()));
+}
+
+#[test]
+fn the_nearest_region_is_used_unless_its_address_is_not_allowed() {
+    let [global, far, near] = [(); 3].map(|()| Engine::start().unwrap());
+    far.state().round_trip = Duration::from_millis(300);
+    let endpoint = |url: &str| Endpoint { url: url.to_owned(), shred_receiver: "127.0.0.1:9".to_owned() };
+    let regions = ["nonsense", &far.url, &near.url].map(endpoint).to_vec();
+    global.state().endpoints = Some(EndpointsResponse { global: Some(endpoint(&global.url)), regions });
+    for (allows, expected) in [(true, &near), (false, &global)] {
+        let client = client(&global.url, allows);
+        let mut session = client.log_in(Box::new(Owner(Keypair::new(), true)));
+        assert!(
+            matches!(next(&mut session), Event::Accepted { shred_receiver, .. } if shred_receiver.is_some() == allows)
+        );
+        assert_eq!(expected.state().logins.len(), 1);
+    }
+}
+
+#[test]
+fn a_session_ends_with_its_cause_and_the_next_one_works() {
+    let engine = Engine::start().unwrap();
+    let client = client(&engine.url, true);
+    let mut session = logged_in(&engine, &client);
+    engine.state().bundles = None;
+    assert!(matches!(end_of(&mut session), EngineError::Closed { .. }));
+
+    let mut session = logged_in(&engine, &client);
+    assert!(engine.send(&[vec![0; 5 << 20]]));
+    assert!(end_of(&mut session).to_string().contains("too large"));
+
+    engine.state().percent = 11;
+    let mut session = client.log_in(Box::new(Owner(Keypair::new(), true)));
+    assert!(matches!(next(&mut session), Event::Ended(EngineError::FeeTooHigh { percent: 11, percent_max: 10 })));
+
+    engine.state().percent = 5;
+    let mut session = client.log_in(Box::new(Owner(Keypair::new(), false)));
+    assert!(matches!(next(&mut session), Event::Ended(EngineError::NotSigned(_))));
+    assert_eq!(engine.state().logins.len(), 3);
+    logged_in(&engine, &client);
+}
+
+#[test]
+fn an_engine_that_never_stops_sending_is_slowed_down_and_not_buffered() {
+    let engine = Engine::start().unwrap();
+    let client = client(&engine.url, true);
+    let _unread = logged_in(&engine, &client);
+    let mut taken = 0;
+    for _ in 0..20 {
+        taken += (0..1_000).take_while(|_| engine.send(&[vec![0; 100 << 10]])).count();
+        thread::sleep(Duration::from_millis(50));
+    }
+    // The engine's own queue holds 256, and HTTP/2's windows a few megabytes.
+    assert!(taken < 256 + 100, "{taken} messages of 100 KiB were taken");
+}
+
+#[test]
+fn a_server_that_is_silent_or_speaks_no_grpc_is_reported() {
+    for answer in [&b""[..], b"HTTP/1.1 400 Bad Request\r\n\r\n"] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = client(&format!("http://{}", listener.local_addr().unwrap()), true);
+        let answer = move |mut stream: std::net::TcpStream| stream.write_all(answer).map(|()| stream).ok();
+        thread::spawn(move || listener.incoming().flatten().take(8).map(answer).collect::<Vec<_>>());
+        wait("a failure", || matches!(client.connection(), Connection::Failed(_)).then_some(()));
+    }
+}

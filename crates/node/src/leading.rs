@@ -1,0 +1,165 @@
+//! Holds the settings of block production that several stages read, and what they know of the block engine.
+
+use {
+    crate::config::Leading,
+    arc_swap::{ArcSwap, ArcSwapOption},
+    std::{
+        collections::HashMap,
+        net::SocketAddr,
+        sync::{Arc, Mutex, MutexGuard, PoisonError},
+        time::Duration,
+    },
+    tandem_admin::leading::{EngineStatus, Setting},
+    tandem_block_engine::EngineUrl,
+    tandem_env::{Doorbell, exit::Failure},
+    tandem_identity::Permit,
+    tandem_net::Stake,
+    tandem_producer::engine_login::AcceptedWrite,
+    tandem_tips::{BuilderFee, TipPrograms},
+    tandem_types::Pubkey,
+};
+
+#[derive(Default)]
+pub struct LeadingState {
+    /// The node cranks the tip programs, and can take bundles, only if this is set.
+    pub tips: Option<TipPrograms>,
+    pub builder_percent_max: u64,
+    pub pacing_fill_time: Option<Duration>,
+    /// The admin socket can replace this and the next three.
+    pub engine: ArcSwapOption<EngineChoice>,
+    pub own_shred_receivers: ArcSwap<Vec<SocketAddr>>,
+    pub retransmit_shred_receivers: ArcSwap<Vec<SocketAddr>>,
+    stake_overrides: ArcSwap<HashMap<Pubkey, u64>>,
+    /// The producer stage publishes for whom it leads. The permit stops being valid by itself.
+    pub owner: ArcSwapOption<(Pubkey, Permit)>,
+    /// The store stage publishes its newest successful write.
+    pub newest_write: ArcSwapOption<AcceptedWrite>,
+    /// Wakes the block engine stage.
+    pub bell: Doorbell,
+    session: Mutex<SessionFacts>,
+}
+
+/// Names the block engine that the operator has chosen.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EngineChoice {
+    pub url: EngineUrl,
+    /// The client asks `url` for the engine's regions, and uses the nearest.
+    pub chooses_region: bool,
+}
+
+/// Holds what the block engine stage publishes.
+#[derive(Clone, Default)]
+pub struct SessionFacts {
+    /// This is the region that has answered last.
+    pub region: Option<String>,
+    /// This is set while the engine has accepted our login.
+    pub builder: Option<BuilderFee>,
+    pub shred_receiver: Option<SocketAddr>,
+    pub last_error: Option<String>,
+}
+
+impl LeadingState {
+    /// Takes over the settings of the start. `bell` is that of the block engine stage.
+    pub fn new(config: &Leading, bell: Doorbell) -> Self {
+        Self {
+            tips: config.tips.map(TipPrograms::new),
+            builder_percent_max: config.builder_percent_max,
+            pacing_fill_time: config.pacing_fill_time,
+            engine: config.engine.clone().map(Arc::new).into(),
+            own_shred_receivers: Arc::new(config.own_shred_receivers.clone()).into(),
+            retransmit_shred_receivers: Arc::new(config.retransmit_shred_receivers.clone()).into(),
+            stake_overrides: Arc::new(config.stake_overrides.clone()).into(),
+            bell,
+            ..Self::default()
+        }
+    }
+
+    /// Changes a setting until the process ends.
+    pub fn change(&self, setting: Setting) -> Result<(), Failure> {
+        match setting {
+            Setting::BlockEngine { url, chooses_region } => {
+                let refused = |reason| Failure::refused(format!("the block engine's URL cannot be used: {reason}"));
+                let url = url.map(|url| url.parse().map_err(refused)).transpose()?;
+                if url.is_some() && self.tips.is_none() {
+                    return Err(Failure::refused("this validator was started without the tip flags").remedy(
+                        "restart it with both tip programs, --merkle-root-upload-authority and --commission-bps",
+                    ));
+                }
+                self.engine.store(url.map(|url| Arc::new(EngineChoice { url, chooses_region })));
+                self.bell.ring();
+            }
+            Setting::OwnShredReceivers(addresses) => self.own_shred_receivers.store(addresses.into()),
+            Setting::RetransmitShredReceivers(addresses) => self.retransmit_shred_receivers.store(addresses.into()),
+            Setting::StakeOverrides(stakes) => self.stake_overrides.store(stakes.into()),
+        }
+        Ok(())
+    }
+
+    /// Returns the stake by which the transaction ports admit `peer`. An override replaces the stake on chain, in the
+    /// total too.
+    pub fn stake_of(&self, peer: &Pubkey, on_chain: impl Fn(&Pubkey) -> u64, total_on_chain: u64) -> Stake {
+        let overrides = self.stake_overrides.load();
+        let replace =
+            |total: u64, (node, stake): (&Pubkey, &u64)| total.saturating_sub(on_chain(node)).saturating_add(*stake);
+        Stake {
+            of_peer: overrides.get(peer).copied().unwrap_or_else(|| on_chain(peer)),
+            total: overrides.iter().fold(total_on_chain, replace),
+        }
+    }
+
+    /// Returns the published facts, for reading or changing.
+    pub fn session(&self) -> MutexGuard<'_, SessionFacts> {
+        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the fee of the engine that has accepted our login.
+    pub fn builder_fee(&self) -> Option<BuilderFee> {
+        self.session().builder
+    }
+
+    /// Returns the cause if an engine is configured and has not accepted our login.
+    pub fn why_not_connected(&self) -> Option<String> {
+        let session = self.session();
+        let cause = || session.last_error.clone().unwrap_or_else(|| "the login has not ended yet".to_owned());
+        (self.engine.load().is_some() && session.builder.is_none()).then(cause)
+    }
+
+    /// Describes the block engine for the node's status.
+    pub fn engine_status(&self) -> Option<EngineStatus> {
+        let (url, session) = (self.engine.load_full()?.url.to_string(), self.session().clone());
+        Some(EngineStatus {
+            url,
+            region: session.region,
+            is_connected: session.builder.is_some(),
+            builder_percent: session.builder.map(|builder| builder.percent),
+            last_error: session.last_error,
+        })
+    }
+
+    /// Describes what both machines of a pair should agree on. The engine's URL may differ between two cities.
+    /// The text is empty without tip flags.
+    pub fn tip_flags(&self) -> String {
+        let Some(tips) = self.tips.map(|programs| programs.config) else { return String::new() };
+        format!(
+            "payment program {}, distribution program {}, upload authority {}, commission {} bps, {} block engine",
+            tips.payment_program,
+            tips.distribution_program,
+            tips.upload_authority,
+            tips.commission_bps,
+            if self.engine.load().is_some() { "a" } else { "no" },
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_override_replaces_the_stake_on_chain_in_the_total_too() {
+        let (state, key) = (LeadingState::default(), |byte| Pubkey::new_from_array([byte; 32]));
+        state.change(Setting::StakeOverrides(HashMap::from([(key(1), 50), (key(9), 7)]))).expect("valid");
+        let stake = |byte| state.stake_of(&key(byte), |node| if *node == key(9) { 0 } else { 10 }, 100);
+        assert_eq!([1, 2, 9].map(|byte| (stake(byte).of_peer, stake(byte).total)), [(50, 147), (10, 147), (7, 147)]);
+    }
+}

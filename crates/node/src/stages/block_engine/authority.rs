@@ -1,0 +1,50 @@
+//! Speaks for the identity in one block engine session, as long as this machine has recent proof that it is the owner.
+
+use {
+    crate::topology::Shared,
+    std::sync::{Arc, Mutex, PoisonError},
+    tandem_block_engine::{Authority, Login},
+    tandem_env::Seen,
+    tandem_identity::{EngineKeys, Permit},
+    tandem_types::{Pubkey, Tick},
+};
+
+pub(super) struct SessionAuthority {
+    shared: Shared,
+    keys: EngineKeys,
+    owner: Arc<(Pubkey, Permit)>,
+    /// Holds the pauses of the process that were noticed, and the time at which the last one was.
+    pauses: Mutex<(Seen, Tick)>,
+}
+
+impl SessionAuthority {
+    pub(super) fn new(shared: Shared, keys: EngineKeys, owner: Arc<(Pubkey, Permit)>, now: Tick) -> Self {
+        // The login gate has dealt with the earlier pauses.
+        let mut seen = Seen::default();
+        shared.views.pulse.slept(now, &mut seen);
+        Self { shared, keys, owner, pauses: Mutex::new((seen, Tick::ZERO)) }
+    }
+}
+
+impl Authority for SessionAuthority {
+    fn identity(&self) -> Pubkey {
+        self.owner.0
+    }
+
+    fn is_owner(&self) -> bool {
+        let (now, permit) = (self.shared.clock.now(), &self.owner.1);
+        let (seen, paused_at) = &mut *self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.shared.views.pulse.slept(now, seen) {
+            *paused_at = now;
+        }
+        let write = self.shared.leading.newest_write.load_full();
+        permit.valid() && write.is_some_and(|write| write.proves(permit.term(), *paused_at, now))
+    }
+
+    fn sign_login(&self, challenge: &str) -> Result<Login, String> {
+        let (identity, permit) = &*self.owner;
+        let (text, signature) =
+            self.keys.sign_login(identity, permit, challenge).map_err(|refusal| refusal.to_string())?;
+        Ok(Login { text, signature })
+    }
+}

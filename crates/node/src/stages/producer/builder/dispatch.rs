@@ -1,0 +1,67 @@
+//! The builder's part in scheduling: it hands paced batches to the workers, and takes their results back.
+
+use {
+    super::{BlockBuilder, working_bank},
+    crate::stages::producer::{
+        execute::{Done, Job},
+        schedule::params_of,
+    },
+    std::time::Duration,
+    tandem_producer::{
+        pacer::Pacer,
+        scheduler::{Pause, paced_cost},
+    },
+    tandem_types::Tick,
+};
+
+impl BlockBuilder {
+    pub(super) fn expire(&mut self) {
+        working_bank(self.open.as_ref(), &self.banks).into_iter().for_each(|bank| self.pool.expire(bank));
+    }
+
+    /// Gives batches to the workers, and returns why there are no more.
+    pub(super) fn hand_out(&mut self, now: Tick, deadline: Option<Tick>) -> Pause {
+        let Some(open) = self.open.as_ref().filter(|open| open.takes_transactions()) else { return Pause::Idle };
+        let (room, params) = (self.pacer.as_ref().map_or(u64::MAX, Pacer::room), params_of(open.making.bank()));
+        let deadline = deadline.filter(|_| self.pacer.is_none() && !open.is_optimistic);
+        let slot_time = Duration::from_nanos(params.tick_ns().saturating_mul(params.ticks_per_slot));
+        let block_time = deadline.map_or(slot_time, |end| end.since(open.begun_at).min(slot_time));
+        let limit = open.making.bank().block_limits().block_cost;
+        let paced = paced_cost(limit, now.since(open.begun_at), block_time, self.shared.leading.pacing_fill_time);
+        while (self.workers.out() as u64) < room {
+            match self.pool.next_batch(open.tips.open_queues(), paced) {
+                Ok(batch) => self.workers.give(Job { target: open.target.clone(), batch }),
+                Err(Pause::Idle) if open.tips.is_cranking() && self.workers.out() == 0 => {
+                    self.fail_crank("the block has no room for it");
+                    return Pause::Interrupted;
+                }
+                Err(pause) => return pause,
+            }
+        }
+        Pause::Idle
+    }
+
+    /// Keeps a batch's accounts locked until it is an entry, so that the entries are in an order in which they could run.
+    pub(super) fn take_back(&mut self, now: Tick, Done { completion, executed }: Done) {
+        if let Some(executed) = executed {
+            if completion.queue.is_atomic() {
+                self.note_atomic(completion.queue, completion.outcomes[0], &executed);
+            }
+            let open = self.open.as_mut().expect("invariant: a block waits for its workers");
+            open.making.add(now, executed, self.pacer.as_mut());
+        }
+        self.pool.complete(completion);
+    }
+
+    /// Waits for the batches that have begun, and leaves the others for the next block.
+    pub(super) fn call_back(&mut self, now: Tick) {
+        self.open.iter().for_each(|open| open.target.close());
+        self.wait_for_workers(now);
+    }
+
+    pub(super) fn wait_for_workers(&mut self, now: Tick) {
+        while let Some(done) = self.workers.wait() {
+            self.take_back(now, done);
+        }
+    }
+}

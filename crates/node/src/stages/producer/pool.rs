@@ -1,0 +1,173 @@
+//! Holds the transactions and bundles that wait for a block, checks them on arrival, and describes them to the scheduler.
+
+mod admission;
+
+use {
+    ahash::AHashMap,
+    std::{collections::hash_map::Entry, sync::Arc},
+    tandem_bank::{Bank, PreparedBy, PreparedTx, RequestedCost},
+    tandem_producer::scheduler::{
+        BatchId, BlockLimits, DropReason, Dropped, Outcome, Pause, Queue, Scheduler, SchedulerConfig, Unit,
+    },
+    tandem_types::Pubkey,
+    tandem_views::Views,
+};
+
+pub struct TransactionPool {
+    scheduler: Scheduler,
+    waiting: AHashMap<u64, Work>,
+    /// Sums the fees of each payer's waiting transactions, so that one small balance cannot back a flood of offers.
+    fees_by_payer: AHashMap<Pubkey, u64>,
+    next_id: u64,
+    /// Counts the bundles that expired since `take_expired_bundles`.
+    expired_bundles: u64,
+    views: Arc<Views>,
+}
+
+/// Holds the transactions of one unit. They are prepared and costed when they arrive, and never copied.
+pub struct Work {
+    pub id: u64,
+    pub queue: Queue,
+    pub transactions: Vec<PreparedTx>,
+    pub costs: Vec<RequestedCost>,
+    pub prepared_by: PreparedBy,
+    /// Names the payer and the fee of an ordinary transaction.
+    pub fee: Option<(Pubkey, u64)>,
+}
+
+/// Holds a batch on its way to a worker.
+pub struct WorkBatch {
+    pub id: BatchId,
+    pub queue: Queue,
+    pub units: Vec<Work>,
+}
+
+/// Says what became of a batch.
+pub struct Completion {
+    pub id: BatchId,
+    pub queue: Queue,
+    /// Has one outcome for each unit.
+    pub outcomes: Vec<Outcome>,
+    /// These units are to be tried again.
+    pub again: Vec<Work>,
+}
+
+impl TransactionPool {
+    /// Creates an empty pool that has at most `batches_in_flight_max` batches out at a time.
+    pub fn new(batches_in_flight_max: usize, tip_payment_program: Option<Pubkey>, views: Arc<Views>) -> Self {
+        let scheduler = Scheduler::new(SchedulerConfig {
+            transactions_max: 100_000,
+            votes_max: 4_000,
+            bundled_transactions_max: 2_000,
+            batches_in_flight_max,
+            batch_units_max: 64,
+            batch_cost_max: BATCH_COST_MAX,
+            tip_payment_program,
+        });
+        let (waiting, fees_by_payer) = Default::default();
+        Self { scheduler, waiting, fees_by_payer, next_id: 0, expired_bundles: 0, views }
+    }
+
+    /// Opens the budget of a block. `shreds_used` counts the slot's data shreds up to an UpdateParent marker: they
+    /// still count towards the slot's shred limit, so the room for entries shrinks in proportion.
+    pub fn begin_block(&mut self, bank: &Bank, shreds_used: u32) {
+        let params = bank.slot_params();
+        let shreds_left = u64::from(params.data_shreds_max.saturating_sub(shreds_used));
+        let limits = bank.block_limits();
+        let limits = BlockLimits {
+            cost: limits.block_cost,
+            account_cost: limits.account_cost,
+            alloc_bytes: limits.allocated_bytes,
+            entry_bytes: params.entry_bytes_max * shreds_left / u64::from(params.data_shreds_max),
+        };
+        self.schedule(|scheduler, dropped| scheduler.begin_block(bank.block_height(), limits, dropped));
+    }
+
+    /// Closes the block. A crank is good for its own block only.
+    pub fn end_block(&mut self) {
+        self.scheduler.end_block();
+        self.clear(Queue::TipCrank);
+    }
+
+    /// Drops what a child of `bank` would not accept any more.
+    pub fn expire(&mut self, bank: &Bank) {
+        self.schedule(|scheduler, dropped| scheduler.expire(bank.block_height(), dropped));
+        self.views.figures.scheduler.set_waiting(self.scheduler.waiting(Queue::Transactions));
+    }
+
+    /// Drops all that waits in `queue`.
+    pub fn clear(&mut self, queue: Queue) {
+        self.schedule(|scheduler, dropped| scheduler.clear(queue, dropped));
+    }
+
+    /// Returns how many bundles have expired since the last call.
+    pub fn take_expired_bundles(&mut self) -> u64 {
+        std::mem::take(&mut self.expired_bundles)
+    }
+
+    /// Works like `Scheduler::next_batch`.
+    pub fn next_batch(&mut self, queues: &[Queue], paced_cost: u64) -> Result<WorkBatch, Pause> {
+        let batch = self.schedule(|scheduler, dropped| scheduler.next_batch(queues, paced_cost, dropped))?;
+        Ok(WorkBatch { id: batch.id, queue: batch.queue, units: batch.ids.iter().map(|id| self.take(*id)).collect() })
+    }
+
+    /// Takes a batch back, which frees its accounts.
+    pub fn complete(&mut self, Completion { id, outcomes, again, .. }: Completion) {
+        again.into_iter().for_each(|work| self.hold(work));
+        self.schedule(|scheduler, dropped| scheduler.complete(id, &outcomes, dropped));
+    }
+
+    fn enqueue(&mut self, unit: Unit, work: Work) {
+        self.next_id += 1;
+        self.hold(work);
+        self.schedule(|scheduler, dropped| scheduler.insert(unit, dropped));
+    }
+
+    /// Calls the scheduler, and forgets and counts what it has dropped.
+    fn schedule<T>(&mut self, call: impl FnOnce(&mut Scheduler, &mut Vec<Dropped>) -> T) -> T {
+        let mut dropped = Vec::new();
+        let result = call(&mut self.scheduler, &mut dropped);
+        for Dropped { id, reason } in dropped {
+            let label = match reason {
+                DropReason::Duplicate => "duplicate",
+                DropReason::QueueFull => "queue_full",
+                DropReason::Expired => "expired",
+                DropReason::TooCostly => "too_costly",
+                DropReason::Superseded => "superseded",
+                DropReason::TipProgram => "tip_program",
+            };
+            match self.take(id).queue {
+                Queue::Transactions | Queue::Votes => self.views.figures.scheduler.dropped.add(label),
+                Queue::Bundles => {
+                    self.expired_bundles += u64::from(reason == DropReason::Expired);
+                    self.views.figures.scheduler.bundles.add(label);
+                }
+                Queue::TipCrank => {}
+            }
+        }
+        result
+    }
+
+    fn hold(&mut self, work: Work) {
+        if let Some((payer, fee)) = work.fee {
+            *self.fees_by_payer.entry(payer).or_default() += fee;
+        }
+        self.waiting.insert(work.id, work);
+    }
+
+    fn take(&mut self, id: u64) -> Work {
+        let work = self.waiting.remove(&id).expect("invariant: the pool holds every unit that waits in the scheduler");
+        if let Some((payer, fee)) = work.fee
+            && let Entry::Occupied(mut fees) = self.fees_by_payer.entry(payer)
+        {
+            *fees.get_mut() -= fee;
+            if *fees.get() == 0 {
+                fees.remove();
+            }
+        }
+        work
+    }
+}
+
+/// This is a few milliseconds of work, which the end of a block has to wait for.
+const BATCH_COST_MAX: u64 = 2_000_000;

@@ -1,0 +1,128 @@
+//! Decides when this machine may be logged in to the block engine.
+//!
+//! An engine keeps one connection for an identity, and the newest login ends the one before. An owner that has lost the
+//! identity can stay unlocked for seconds, and would take the connection back from its successor. So a login needs a
+//! write to the store that has succeeded under the machine's term, and that was submitted after its last session ended.
+//! The successor claimed the identity before it logged in, so a fenced owner never gets such a write.
+
+use {
+    std::time::Duration,
+    tandem_types::{Term, Tick},
+};
+
+/// Describes a write that the store has accepted from the owner of `term`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AcceptedWrite {
+    pub term: Term,
+    /// The answer may come arbitrarily late, so the write proves ownership only as of this moment.
+    pub submitted_at: Tick,
+}
+
+impl AcceptedWrite {
+    /// Returns whether the write allows a step of a login under `term`, if ownership was last in doubt at `doubted_at`.
+    pub fn proves(&self, term: Term, doubted_at: Tick, now: Tick) -> bool {
+        self.term == term && self.submitted_at > doubted_at && now.since(self.submitted_at) <= WRITE_AGE_MAX
+    }
+}
+
+/// Tells the caller what to do with its session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LoginAction {
+    /// Log in, and open the streams. `LoginGate::session_ended` reports the end.
+    LogIn,
+    /// Close the streams, and forget the tokens.
+    LogOut,
+}
+
+/// Holds what decides about the next login.
+#[derive(Default, Debug)]
+pub struct LoginGate {
+    /// The term of the open session, and when it began.
+    session: Option<(Term, Tick)>,
+    /// A write that was submitted before this moment proves nothing.
+    doubted_at: Tick,
+    retry_at: Tick,
+    short_sessions: u32,
+}
+
+impl LoginGate {
+    /// Returns what is to be done now. `term` is that of the live permit, and `write` is the newest accepted write.
+    pub fn poll(&mut self, now: Tick, term: Option<Term>, write: Option<AcceptedWrite>) -> Option<LoginAction> {
+        if let Some((logged_in, _)) = self.session {
+            if term == Some(logged_in) {
+                return None;
+            }
+            *self = Self { doubted_at: now, ..Self::default() };
+            return Some(LoginAction::LogOut);
+        }
+        let (term, write) = term.zip(write)?;
+        (write.proves(term, self.doubted_at, now) && now >= self.retry_at).then(|| {
+            self.session = Some((term, now));
+            LoginAction::LogIn
+        })
+    }
+
+    /// Notes that the login has failed or a stream has ended. Sessions that keep ending are retried ever later.
+    pub fn session_ended(&mut self, now: Tick) {
+        if self.session.take().is_some_and(|(_, since)| now.since(since) >= STEADY_AFTER) {
+            self.short_sessions = 0;
+        }
+        let delay = RETRY_STEP.saturating_mul((1 << self.short_sessions.min(8)) - 1).min(RETRY_DELAY_MAX);
+        self.short_sessions = self.short_sessions.saturating_add(1);
+        (self.doubted_at, self.retry_at) = (now, now + delay);
+    }
+
+    /// Notes that this process did not run for a while, in which another machine may have taken over.
+    pub fn process_paused(&mut self, now: Tick) {
+        self.doubted_at = now;
+    }
+}
+
+/// An owner writes a vote in every slot, and a write may take a few hundred milliseconds between two cities.
+const WRITE_AGE_MAX: Duration = Duration::from_secs(2);
+const RETRY_STEP: Duration = Duration::from_millis(250);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+const STEADY_AFTER: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn poll(gate: &mut LoginGate, now: u64, term: Option<u64>, write: (u64, u64)) -> Option<LoginAction> {
+        let write = AcceptedWrite { term: Term(write.0), submitted_at: Tick::from_millis(write.1) };
+        gate.poll(Tick::from_millis(now), term.map(Term), Some(write))
+    }
+
+    #[test]
+    fn only_an_owner_with_a_recent_write_of_its_term_logs_in() {
+        let mut gate = LoginGate::default();
+        assert_eq!(poll(&mut gate, 5_000, None, (1, 4_900)), None);
+        assert_eq!(poll(&mut gate, 5_000, Some(2), (1, 4_900)), None);
+        assert_eq!(poll(&mut gate, 5_000, Some(2), (2, 2_900)), None);
+        assert_eq!(poll(&mut gate, 5_000, Some(2), (2, 4_900)), Some(LoginAction::LogIn));
+        assert_eq!(poll(&mut gate, 9_000, Some(2), (2, 4_900)), None);
+        assert_eq!(poll(&mut gate, 9_001, None, (2, 4_900)), Some(LoginAction::LogOut));
+    }
+
+    #[test]
+    fn a_write_from_before_the_end_of_a_session_or_a_pause_proves_nothing() {
+        for doubt in [LoginGate::session_ended, LoginGate::process_paused] {
+            let mut gate = LoginGate::default();
+            doubt(&mut gate, Tick::from_millis(1_000));
+            assert_eq!(poll(&mut gate, 1_100, Some(1), (1, 990)), None);
+            assert_eq!(poll(&mut gate, 1_200, Some(1), (1, 1_010)), Some(LoginAction::LogIn));
+        }
+    }
+
+    #[test]
+    fn sessions_that_keep_ending_are_retried_at_once_and_then_every_five_seconds() {
+        let (mut gate, mut logins) = (LoginGate::default(), Vec::new());
+        for now in 1..20_000 {
+            if poll(&mut gate, now, Some(1), (1, now)).is_some() {
+                logins.push(now);
+                gate.session_ended(Tick::from_millis(now));
+            }
+        }
+        assert_eq!(logins, [1, 2, 252, 1_002, 2_752, 6_502, 11_502, 16_502]);
+    }
+}

@@ -1,0 +1,304 @@
+//! The scheduler chooses what goes into the block next: by reward per cost, without conflicts between workers, and
+//! within the block's limits. It schedules units, each of which is one transaction or one bundle.
+//!
+//! ```text
+//!   insert ──► a named queue ──► next_batch ──► in flight (its locks and its cost are held)
+//!                 ▲                                    │
+//!                 └──── complete: Retry, NextBlock ◄───┤
+//!                                Committed, Dropped ───┘
+//! ```
+//! A unit that meets a locked or full account is set aside in a group for that account. A scan looks only at the best
+//! unit of each group, so a contended account costs the same however many units wait for it. That best unit reserves
+//! its accounts against worse ones while it waits for a lock. A unit that only exceeds a limit reserves nothing.
+
+mod limits;
+mod locks;
+mod pacing;
+mod queue;
+mod scan;
+#[cfg(test)]
+mod tests;
+mod unit;
+
+pub use {
+    limits::{BlockLimits, BlockUse},
+    pacing::paced_cost,
+    unit::{Conflict, DropReason, Dropped, Outcome, Queue, Unit},
+};
+
+use {
+    ahash::AHashMap,
+    limits::CostTracker,
+    locks::{Locks, Reservations},
+    queue::{Group, Rank, WaitingQueue},
+    std::collections::{BTreeMap, BTreeSet},
+    tandem_types::{Hash, Pubkey},
+};
+
+/// Sets the capacity of the queues and the size of batches.
+#[derive(Clone, Copy, Debug)]
+pub struct SchedulerConfig {
+    /// The capacity of the queue of ordinary transactions.
+    pub transactions_max: usize,
+    /// The capacity of the queue of vote transactions.
+    pub votes_max: usize,
+    /// All waiting bundles together have at most this many transactions.
+    pub bundled_transactions_max: usize,
+    /// This many batches may be in flight at once.
+    pub batches_in_flight_max: usize,
+    /// A batch has at most this many units.
+    pub batch_units_max: usize,
+    /// A batch costs at most this much, so that one worker does not hold much of the block while the others idle.
+    pub batch_cost_max: u64,
+    /// Only the crank may name this program, because any caller could take the tips.
+    pub tip_payment_program: Option<Pubkey>,
+}
+
+/// Identifies a batch that is in flight.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct BatchId(u64);
+
+/// Lists units of one queue in the order of their execution. A bundle always has a batch of its own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Batch {
+    pub id: BatchId,
+    pub queue: Queue,
+    pub ids: Vec<u64>,
+}
+
+/// Says why `Scheduler::next_batch` has no batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Pause {
+    /// Nothing can run until a unit arrives or a batch completes.
+    Idle,
+    /// Transactions wait for the paced budget to grow.
+    Paced,
+    /// The scan was cut short to keep the call brief, and the next call continues it.
+    Interrupted,
+}
+
+/// Holds the waiting units and the locks and costs of those in flight.
+pub struct Scheduler {
+    config: SchedulerConfig,
+    units: AHashMap<u64, Entry>,
+    queues: [WaitingQueue; Queue::COUNT],
+    /// Bundles are not listed here, because a transaction may come in several bundles and also alone.
+    messages: AHashMap<Hash, u64>,
+    /// Names the newest unit that was accepted for each vote account and each nonce.
+    rivals: AHashMap<(Pubkey, Hash), u64>,
+    /// Lists the waiting units by their last block height. A unit in flight is checked when it comes back.
+    expiries: BTreeSet<(u64, u64)>,
+    locks: Locks,
+    in_flight: BTreeMap<BatchId, InFlight>,
+    costs: Option<CostTracker>,
+    block_height: u64,
+    blocks_begun: u64,
+    batches_begun: u64,
+    arrivals: u64,
+}
+
+struct Entry {
+    unit: Unit,
+    rank: Rank,
+    group: Option<Group>,
+    is_waiting: bool,
+}
+
+struct InFlight {
+    ids: Vec<u64>,
+    /// A batch that comes back after its block has ended must not change the next block's costs.
+    block: u64,
+}
+
+impl Scheduler {
+    /// Creates a scheduler with empty queues.
+    pub fn new(config: SchedulerConfig) -> Self {
+        Self {
+            config,
+            units: AHashMap::new(),
+            queues: Default::default(),
+            messages: AHashMap::new(),
+            rivals: AHashMap::new(),
+            expiries: BTreeSet::new(),
+            locks: Locks::default(),
+            in_flight: BTreeMap::new(),
+            costs: None,
+            block_height: 0,
+            blocks_begun: 0,
+            batches_begun: 0,
+            arrivals: 0,
+        }
+    }
+
+    /// Queues a unit. `dropped` gets the unit itself if it is refused, or those that it displaces.
+    pub fn insert(&mut self, unit: Unit, dropped: &mut Vec<Dropped>) {
+        assert!(!self.units.contains_key(&unit.id), "a unit's id is not in use");
+        let (id, rank) = (unit.id, Rank::of(&unit, self.arrivals));
+        if let Err(reason) = self.make_room(&unit, rank, dropped) {
+            return dropped.push(Dropped { id, reason });
+        }
+        self.arrivals += 1;
+        self.messages.extend(unit.message_hash.map(|hash| (hash, id)));
+        self.rivals.extend(unit.conflict.map(|conflict| (conflict.key(), id)));
+        self.units.insert(id, Entry { unit, rank, group: None, is_waiting: false });
+        self.enqueue(id, None);
+    }
+
+    /// Drops the waiting units that no block of `height` or later accepts.
+    pub fn expire(&mut self, height: u64, dropped: &mut Vec<Dropped>) {
+        self.block_height = height;
+        while let Some((_, id)) = self.expiries.first().copied().filter(|(last_height, _)| *last_height < height) {
+            self.drop_waiting(id, DropReason::Expired, dropped);
+        }
+    }
+
+    /// Drops all units that wait in `queue`, as expired.
+    pub fn clear(&mut self, queue: Queue, dropped: &mut Vec<Dropped>) {
+        while let Some(worst) = self.queues[queue as usize].worst() {
+            self.drop_waiting(worst.id, DropReason::Expired, dropped);
+        }
+    }
+
+    /// Opens the budget of a block. No batch is handed out before.
+    pub fn begin_block(&mut self, height: u64, limits: BlockLimits, dropped: &mut Vec<Dropped>) {
+        self.blocks_begun += 1;
+        self.costs = Some(CostTracker::new(limits));
+        self.expire(height, dropped);
+    }
+
+    /// Closes the block. Batches in flight still come back through `complete`.
+    pub fn end_block(&mut self) {
+        self.costs = None;
+    }
+
+    /// Returns the best batch that can run beside those in flight, from the first of `queues` that has one. Ordinary
+    /// transactions are taken only while the block has used less than `paced_cost`.
+    pub fn next_batch(
+        &mut self,
+        queues: &[Queue],
+        paced_cost: u64,
+        dropped: &mut Vec<Dropped>,
+    ) -> Result<Batch, Pause> {
+        if self.in_flight.len() >= self.config.batches_in_flight_max || self.costs.is_none() {
+            return Err(Pause::Idle);
+        }
+        let mut reservations = Reservations::default();
+        for queue in queues {
+            let (ids, pause) = self.scan(*queue, paced_cost, &mut reservations, dropped);
+            if !ids.is_empty() {
+                ids.iter().for_each(|id| self.locks.acquire(&self.units[id].unit));
+                let id = BatchId(self.batches_begun);
+                self.batches_begun += 1;
+                self.in_flight.insert(id, InFlight { ids: ids.clone(), block: self.blocks_begun });
+                return Ok(Batch { id, queue: *queue, ids });
+            }
+            if pause != Pause::Idle {
+                return Err(pause);
+            }
+        }
+        Err(Pause::Idle)
+    }
+
+    /// Takes back a batch, with one outcome for each of its units.
+    pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], dropped: &mut Vec<Dropped>) {
+        let InFlight { ids, block } = self.in_flight.remove(&batch).expect("invariant: a batch completes once");
+        assert_eq!(ids.len(), outcomes.len(), "every unit of a batch has an outcome");
+        for (id, outcome) in ids.into_iter().zip(outcomes) {
+            let unit = &self.units[&id].unit;
+            self.locks.release(unit);
+            if let Some(costs) = self.costs.as_mut().filter(|_| block == self.blocks_begun) {
+                match outcome {
+                    Outcome::Committed { cost } => costs.settle(unit, *cost),
+                    Outcome::Retry | Outcome::NextBlock | Outcome::Dropped => costs.release(unit),
+                }
+            }
+            match outcome {
+                Outcome::Committed { .. } | Outcome::Dropped => self.forget(id),
+                Outcome::Retry => self.put_back(id, None, dropped),
+                Outcome::NextBlock => self.put_back(id, Some(Group::RefusedBy { block }), dropped),
+            }
+        }
+    }
+
+    /// Returns how many transactions wait in `queue`.
+    pub fn waiting(&self, queue: Queue) -> usize {
+        self.queues[queue as usize].transactions()
+    }
+
+    /// Checks that `unit` may be queued, and drops what it replaces.
+    fn make_room(&mut self, unit: &Unit, rank: Rank, dropped: &mut Vec<Dropped>) -> Result<(), DropReason> {
+        let names = |program: Pubkey| unit.reads.contains(&program) || unit.writes.contains(&program);
+        if unit.queue != Queue::TipCrank && self.config.tip_payment_program.is_some_and(names) {
+            return Err(DropReason::TipProgram);
+        }
+        if unit.message_hash.is_some_and(|hash| self.messages.contains_key(&hash)) {
+            return Err(DropReason::Duplicate);
+        }
+        if unit.last_block_height < self.block_height {
+            return Err(DropReason::Expired);
+        }
+        let rival = unit.conflict.and_then(|conflict| self.units.get(self.rivals.get(&conflict.key())?));
+        // A rival that is in flight cannot be replaced any more.
+        if let Some(rival) = rival.filter(|rival| rival.is_waiting) {
+            if !unit.supersedes(&rival.unit) {
+                return Err(DropReason::Superseded);
+            }
+            self.drop_waiting(rival.unit.id, DropReason::Superseded, dropped);
+        }
+        let capacity = match unit.queue {
+            Queue::Transactions => self.config.transactions_max,
+            Queue::Votes => self.config.votes_max,
+            Queue::Bundles | Queue::TipCrank => self.config.bundled_transactions_max,
+        };
+        if self.waiting(unit.queue) + unit.transactions > capacity {
+            let worse = self.queues[unit.queue as usize].worst().filter(|worst| *worst > rank);
+            self.drop_waiting(worse.ok_or(DropReason::QueueFull)?.id, DropReason::QueueFull, dropped);
+        }
+        Ok(())
+    }
+
+    fn put_back(&mut self, id: u64, group: Option<Group>, dropped: &mut Vec<Dropped>) {
+        let unit = &self.units[&id].unit;
+        let reason = if unit.conflict.is_some_and(|conflict| self.rivals.get(&conflict.key()) != Some(&id)) {
+            DropReason::Superseded
+        } else if unit.last_block_height < self.block_height {
+            DropReason::Expired
+        } else {
+            return self.enqueue(id, group);
+        };
+        self.forget(id);
+        dropped.push(Dropped { id, reason });
+    }
+
+    fn enqueue(&mut self, id: u64, group: Option<Group>) {
+        let entry = self.units.get_mut(&id).expect(IS_HELD);
+        (entry.group, entry.is_waiting) = (group, true);
+        self.expiries.insert((entry.unit.last_block_height, id));
+        self.queues[entry.unit.queue as usize].insert(entry.rank, entry.unit.transactions, group);
+    }
+
+    fn dequeue(&mut self, id: u64) {
+        let entry = self.units.get_mut(&id).expect(IS_HELD);
+        entry.is_waiting = false;
+        self.expiries.remove(&(entry.unit.last_block_height, id));
+        self.queues[entry.unit.queue as usize].remove(entry.rank, entry.unit.transactions, entry.group.take());
+    }
+
+    fn drop_waiting(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<Dropped>) {
+        self.dequeue(id);
+        self.forget(id);
+        dropped.push(Dropped { id, reason });
+    }
+
+    fn forget(&mut self, id: u64) {
+        let Entry { unit, .. } = self.units.remove(&id).expect(IS_HELD);
+        if let Some(hash) = unit.message_hash {
+            self.messages.remove(&hash);
+        }
+        if let Some(key) = unit.conflict.map(Conflict::key).filter(|key| self.rivals.get(key) == Some(&id)) {
+            self.rivals.remove(&key);
+        }
+    }
+}
+
+const IS_HELD: &str = "invariant: a unit that waits or is in flight is held";

@@ -1,0 +1,80 @@
+//! Tracks which accounts the batches in flight have locked, and which the best waiting units have reserved.
+
+use {
+    super::{Unit, queue::Group},
+    ahash::{AHashMap, AHashSet},
+    std::collections::hash_map::Entry,
+    tandem_types::Pubkey,
+};
+
+/// Counts the locks of the batches in flight. Units of one batch may share an account (SIMD-0083).
+#[derive(Default)]
+pub(super) struct Locks {
+    held: AHashMap<Pubkey, Count>,
+}
+
+#[derive(Default)]
+struct Count {
+    writers: u32,
+    readers: u32,
+}
+
+impl Locks {
+    /// Returns whether a batch in flight keeps others from using the account in this way.
+    pub fn excludes(&self, key: &Pubkey, is_written: bool) -> bool {
+        self.held.get(key).is_some_and(|count| is_written || count.writers > 0)
+    }
+
+    pub fn acquire(&mut self, unit: &Unit) {
+        for key in &unit.writes {
+            self.held.entry(*key).or_default().writers += 1;
+        }
+        for key in &unit.reads {
+            self.held.entry(*key).or_default().readers += 1;
+        }
+    }
+
+    pub fn release(&mut self, unit: &Unit) {
+        for key in &unit.writes {
+            self.take(key, |count| &mut count.writers);
+        }
+        for key in &unit.reads {
+            self.take(key, |count| &mut count.readers);
+        }
+    }
+
+    fn take(&mut self, key: &Pubkey, side: impl Fn(&mut Count) -> &mut u32) {
+        let Entry::Occupied(mut held) = self.held.entry(*key) else {
+            panic!("a lock that is released was acquired");
+        };
+        *side(held.get_mut()) -= 1;
+        if held.get().writers == 0 && held.get().readers == 0 {
+            held.remove();
+        }
+    }
+}
+
+/// Holds the accounts that better units wait for. It lasts for the choice of one batch.
+#[derive(Default)]
+pub(super) struct Reservations {
+    /// Says for each reserved account whether it is to be written.
+    accounts: AHashMap<Pubkey, bool>,
+    groups: AHashSet<Group>,
+}
+
+impl Reservations {
+    pub fn excludes(&self, key: &Pubkey, is_written: bool) -> bool {
+        self.accounts.get(key).is_some_and(|is_to_be_written| is_written || *is_to_be_written)
+    }
+
+    /// Reserves the accounts of the first unit of each group.
+    pub fn reserve(&mut self, unit: &Unit, group: Group) {
+        if self.groups.len() < RESERVING_UNITS_MAX && self.groups.insert(group) {
+            self.accounts.extend(unit.writes.iter().map(|key| (*key, true)));
+            unit.reads.iter().for_each(|key| _ = self.accounts.entry(*key).or_default());
+        }
+    }
+}
+
+/// Without a bound, a chain of units that each share an account with the next would stall the whole queue.
+const RESERVING_UNITS_MAX: usize = 64;

@@ -1,0 +1,105 @@
+//! Goes through one queue in its order, takes the units that can run, and sets the others aside.
+
+use {
+    super::{
+        CostTracker, DropReason, Dropped, Entry, IS_HELD, Pause, Queue, Scheduler, locks::Reservations, queue::Group,
+    },
+    tandem_types::Pubkey,
+};
+
+/// Says why a unit cannot run now, and in which group it waits.
+enum Obstacle {
+    Limit(Group),
+    Lock(Group),
+}
+
+impl Scheduler {
+    /// Returns the units of one batch, whose costs are reserved. If there are none, the pause says why.
+    pub(super) fn scan(
+        &mut self,
+        queue: Queue,
+        paced_cost: u64,
+        reservations: &mut Reservations,
+        dropped: &mut Vec<Dropped>,
+    ) -> (Vec<u64>, Pause) {
+        let units_max = if queue.is_atomic() { 1 } else { self.config.batch_units_max };
+        let (mut ids, mut batch_cost, mut cursor, mut moves) = (Vec::new(), 0_u64, None, 0);
+        while let Some(rank) = self.queues[queue as usize].next_visible(cursor).filter(|_| ids.len() < units_max) {
+            cursor = Some(rank);
+            let (costs, entry) = (self.costs.as_ref().expect(IS_OPEN), &self.units[&rank.id]);
+            if queue == Queue::Transactions && costs.total().cost >= paced_cost {
+                return (ids, Pause::Paced);
+            }
+            if moves >= MOVES_PER_SCAN_MAX {
+                return (ids, Pause::Interrupted);
+            }
+            if !costs.could_ever_fit(&entry.unit) {
+                self.drop_waiting(rank.id, DropReason::TooCostly, dropped);
+                moves += 1;
+                continue;
+            }
+            let group = match self.obstacle(entry, costs, reservations) {
+                Some(Obstacle::Limit(group)) => group,
+                Some(Obstacle::Lock(group)) => {
+                    reservations.reserve(&entry.unit, group);
+                    group
+                }
+                // A unit that alone is too large for a batch gets a batch of its own.
+                None if !ids.is_empty() && batch_cost.saturating_add(entry.unit.cost) > self.config.batch_cost_max => {
+                    break;
+                }
+                None => {
+                    batch_cost += entry.unit.cost;
+                    self.costs.as_mut().expect(IS_OPEN).reserve(&entry.unit);
+                    self.dequeue(rank.id);
+                    ids.push(rank.id);
+                    continue;
+                }
+            };
+            let before = self.units.get_mut(&rank.id).expect(IS_HELD).group.replace(group);
+            if before != Some(group) {
+                self.queues[queue as usize].regroup(rank, before, group);
+                moves += 1;
+            }
+        }
+        (ids, Pause::Idle)
+    }
+
+    /// Returns what holds a unit up. The unit keeps its group where that still explains it, because the units behind
+    /// it would otherwise have to follow it one by one.
+    fn obstacle(&self, entry: &Entry, costs: &CostTracker, reservations: &Reservations) -> Option<Obstacle> {
+        let Entry { unit, group, .. } = entry;
+        let cost_class = size_class(unit.cost);
+        let own_account = match *group {
+            Some(refused @ Group::RefusedBy { block }) if block == self.blocks_begun => {
+                return Some(Obstacle::Limit(refused));
+            }
+            Some(Group::Account { key, is_written, .. }) => Some((key, is_written)),
+            Some(Group::RefusedBy { .. } | Group::Block { .. } | Group::Allocation { .. }) | None => None,
+        };
+        let group_of = |(key, is_written): (Pubkey, bool)| Group::Account { key, is_written, cost_class };
+        if !costs.fits_block(unit) {
+            return Some(Obstacle::Limit(own_account.map_or(Group::Block { cost_class }, group_of)));
+        }
+        if !costs.fits_allocation(unit) {
+            return Some(Obstacle::Limit(Group::Allocation { bytes_class: size_class(unit.alloc_bytes) }));
+        }
+        let (writes, reads) = (unit.writes.iter().map(|key| (*key, true)), unit.reads.iter().map(|key| (*key, false)));
+        let mut accounts = own_account.into_iter().chain(writes).chain(reads);
+        if let Some(full) = accounts.clone().find(|(key, is_written)| *is_written && !costs.fits_account(key, unit)) {
+            return Some(Obstacle::Limit(group_of(full)));
+        }
+        let is_taken = |(key, is_written): &(Pubkey, bool)| {
+            self.locks.excludes(key, *is_written) || reservations.excludes(key, *is_written)
+        };
+        accounts.find(is_taken).map(group_of).map(Obstacle::Lock)
+    }
+}
+
+fn size_class(size: u64) -> u32 {
+    size.max(1).ilog2()
+}
+
+/// A scan sets aside or drops at most this many units, which takes about half a millisecond.
+const MOVES_PER_SCAN_MAX: usize = 1_024;
+const IS_OPEN: &str = "invariant: queues are scanned only while a block is open";

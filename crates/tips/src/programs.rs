@@ -1,0 +1,67 @@
+//! Derives the addresses of the tip programs' accounts.
+
+use tandem_types::{Epoch, Pubkey};
+
+/// Holds the operator's four tip flags.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TipConfig {
+    pub payment_program: Pubkey,
+    pub distribution_program: Pubkey,
+    /// This key may say how an epoch's tips are shared among the stakers.
+    pub upload_authority: Pubkey,
+    /// The validator's share of the tips, in basis points.
+    pub commission_bps: u16,
+}
+
+/// Holds a `TipConfig` with the addresses that follow from it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TipPrograms {
+    pub config: TipConfig,
+    /// This account names the present receiver and builder.
+    pub payment_state: Pubkey,
+    pub tip_accounts: [Pubkey; 8],
+    pub distribution_state: Pubkey,
+}
+
+impl TipPrograms {
+    /// Derives the addresses that do not depend on the epoch.
+    pub fn new(config: TipConfig) -> Self {
+        let derive = |seed: &str, program| Pubkey::find_program_address(&[seed.as_bytes()], program).0;
+        Self {
+            config,
+            payment_state: derive(CONFIG_SEED, &config.payment_program),
+            tip_accounts: std::array::from_fn(|n| derive(&format!("TIP_ACCOUNT_{n}"), &config.payment_program)),
+            distribution_state: derive(CONFIG_SEED, &config.distribution_program),
+        }
+    }
+
+    /// Returns the account that collects a vote account's tips of one epoch, and its bump seed.
+    pub fn epoch_account(&self, vote_account: &Pubkey, epoch: Epoch) -> (Pubkey, u8) {
+        let seeds: [&[u8]; 3] = [b"TIP_DISTRIBUTION_ACCOUNT", vote_account.as_ref(), &epoch.to_le_bytes()];
+        Pubkey::find_program_address(&seeds, &self.config.distribution_program)
+    }
+}
+
+const CONFIG_SEED: &str = "CONFIG_ACCOUNT";
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn mainnet() -> TipPrograms {
+        TipPrograms::new(TipConfig {
+            payment_program: Pubkey::from_str_const("T1pyyaTNZsKv2WcRAB8oVnk93mLJw2XzjtVYqCsaHqt"),
+            distribution_program: Pubkey::from_str_const("4R3gSG8BpU4t19KYj8CfnbtRpnT8gtk4dvTHxVRwc2r7"),
+            upload_authority: Pubkey::from_str_const("8F4jGUmxF36vQ6yabnsxX6AQVXdKBhs8kGSUuRKSg8Xt"),
+            commission_bps: 800,
+        })
+    }
+
+    #[test]
+    fn the_derived_addresses_are_those_of_mainnet() {
+        let TipPrograms { payment_state, tip_accounts, distribution_state, .. } = mainnet();
+        assert_eq!(payment_state.to_string(), "HgzT81VF1xZ3FT9Eq1pHhea7Wcfq2bv4tWTP3VvJ8Y9D");
+        assert_eq!(tip_accounts[0].to_string(), "96gYZGLnJYVFmbjzopPSU6QiEV5fGqZNyN9nmNhvrZU5");
+        assert_eq!(distribution_state.to_string(), "STGR71TeAeycQUDKzku1GqPQdErQcTcdqxJuQmCjBu6");
+    }
+}

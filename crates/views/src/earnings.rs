@@ -1,0 +1,119 @@
+//! Collects what the blocks of this machine have earned, and counts a block only once the cluster has finalized it.
+
+use {
+    crate::leader_slots::FinalizedSlot,
+    std::{
+        collections::{BTreeMap, VecDeque},
+        sync::{
+            Mutex, MutexGuard, PoisonError,
+            atomic::{AtomicUsize, Ordering::Relaxed},
+        },
+    },
+    tandem_admin::earnings::{BlockEarnings, EarningsReport, EarningsTotal},
+    tandem_telemetry::Tally,
+    tandem_types::Slot,
+};
+
+/// The producer reports its blocks here, and replay reports what the cluster has finalized.
+#[derive(Default)]
+pub struct Earnings(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    undecided: BTreeMap<Slot, BlockEarnings>,
+    unsaved: VecDeque<BlockEarnings>,
+    newest: VecDeque<BlockEarnings>,
+    total: EarningsTotal,
+}
+
+impl Earnings {
+    /// Records a block that this machine has sent whole.
+    pub fn made(&self, block: BlockEarnings) {
+        let undecided = &mut self.lock().undecided;
+        undecided.insert(block.slot, block);
+        if undecided.len() > WAITING_MAX {
+            undecided.pop_first();
+        }
+    }
+
+    pub(crate) fn finalize(&self, slots: &[FinalizedSlot]) {
+        let State { undecided, unsaved, newest, total } = &mut *self.lock();
+        for finalized in slots {
+            let Some(block) = undecided.remove(&finalized.slot) else { continue };
+            let block = BlockEarnings { is_finalized: finalized.has_block, ..block };
+            total.add(&block);
+            for (list, capacity) in [(&mut *unsaved, WAITING_MAX), (&mut *newest, SHOWN_MAX)] {
+                list.push_back(block);
+                list.drain(..list.len().saturating_sub(capacity));
+            }
+        }
+    }
+
+    /// Returns the decided blocks that no earlier call has returned.
+    pub fn take_unsaved(&self) -> VecDeque<BlockEarnings> {
+        std::mem::take(&mut self.lock().unsaved)
+    }
+
+    /// Returns the sums and the newest blocks.
+    pub fn report(&self) -> EarningsReport {
+        let state = self.lock();
+        EarningsReport { total: state.total, blocks: state.newest.iter().copied().collect() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Counts what the scheduler and the checks before it did with transactions and bundles.
+pub struct SchedulerFigures {
+    /// Counts the transactions that were dropped before their execution, by reason.
+    pub dropped: Tally<8>,
+    /// Counts the bundles by outcome. A landed one is in a block of ours, which the cluster may still skip.
+    pub bundles: Tally<8>,
+    waiting: AtomicUsize,
+}
+
+impl SchedulerFigures {
+    /// Publishes how many ordinary transactions wait for a block.
+    pub fn set_waiting(&self, transactions: usize) {
+        self.waiting.store(transactions, Relaxed);
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiting.load(Relaxed)
+    }
+}
+
+impl Default for SchedulerFigures {
+    fn default() -> Self {
+        let dropped =
+            ["duplicate", "expired", "fee_payer", "invalid", "queue_full", "superseded", "tip_program", "too_costly"];
+        let bundles =
+            ["expired", "failed", "invalid", "landed", "not_leader", "queue_full", "tip_program", "too_costly"];
+        Self { dropped: Tally::new(dropped), bundles: Tally::new(bundles), waiting: AtomicUsize::new(0) }
+    }
+}
+
+/// Bounds the lists while the cluster finalizes nothing, or the disk takes nothing.
+const WAITING_MAX: usize = 4_096;
+const SHOWN_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_finalized_block_has_earned_something() {
+        let earnings = Earnings::default();
+        (4..7).for_each(|slot| earnings.made(BlockEarnings { slot, tips: slot, ..BlockEarnings::default() }));
+        earnings.finalize(&[3, 4, 5].map(|slot| FinalizedSlot { slot, is_own: true, has_block: slot != 5 }));
+        let EarningsReport { total, blocks } = earnings.report();
+        assert_eq!((total.blocks, total.tips), (1, 4));
+        assert_eq!(
+            Vec::from_iter(blocks.iter().map(|block| (block.slot, block.is_finalized))),
+            [(4, true), (5, false)]
+        );
+        assert_eq!([earnings.take_unsaved().len(), earnings.take_unsaved().len()], [2, 0]);
+    }
+}

@@ -1,0 +1,88 @@
+//! Flags and commands about block production and the block engine. The names are those of agave and jito-solana.
+
+use {
+    super::OutputFormat,
+    clap::Args,
+    std::path::PathBuf,
+    tandem_types::{Epoch, Pubkey},
+};
+
+/// Holds the flags of `validator run` that concern its own blocks.
+#[derive(Args, Debug, Clone, PartialEq)]
+#[command(next_help_heading = "Block production, bundles and tips")]
+pub struct LeadingArgs {
+    /// Take bundles from this block engine. It needs the four tip flags below. An empty value turns it off
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "")]
+    pub block_engine_url: Option<String>,
+
+    /// Use --block-engine-url as it is, and do not look for the engine's nearest region
+    #[arg(long)]
+    pub disable_block_engine_autoconfig: bool,
+
+    /// Address of the tip payment program
+    #[arg(long, value_name = "ADDRESS")]
+    pub tip_payment_program_pubkey: Option<Pubkey>,
+
+    /// Address of the tip distribution program
+    #[arg(long, value_name = "ADDRESS")]
+    pub tip_distribution_program_pubkey: Option<Pubkey>,
+
+    /// The key that may say how an epoch's tips are shared among the stakers
+    #[arg(long, value_name = "ADDRESS")]
+    pub merkle_root_upload_authority: Option<Pubkey>,
+
+    /// The validator's share of the tips, in basis points. The first block of an epoch fixes it for that epoch
+    #[arg(long, value_name = "BPS", value_parser = clap::value_parser!(u16).range(..=10_000))]
+    pub commission_bps: Option<u16>,
+
+    /// Take no work from a block engine that asks for more than this share of the tips
+    #[arg(long, value_name = "PERCENT", default_value = "10", value_parser = clap::value_parser!(u64).range(..=100))]
+    pub block_builder_max_commission: u64,
+
+    /// Accepted with a warning: this version does not speak BAM, and uses --block-engine-url instead
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "")]
+    pub bam_url: Option<String>,
+
+    /// Send a copy of this validator's own shreds here. May be repeated, or list addresses with commas
+    #[arg(long, value_name = "HOST:PORT")]
+    pub shred_receiver_address: Vec<String>,
+
+    /// Send a copy of the shreds that this validator retransmits here. May be repeated, or list addresses with commas
+    #[arg(long, value_name = "HOST:PORT")]
+    pub shred_retransmit_receiver_address: Vec<String>,
+
+    /// Free a block's compute units evenly over this time; 0 turns that off [default: three quarters of the block's time]
+    #[arg(long, value_name = "MILLIS", allow_hyphen_values = true)]
+    pub block_production_pacing_fill_time_millis: Vec<String>,
+
+    /// YAML file whose `staked_map_id` maps identities to the stake by which the transaction ports admit them
+    #[arg(long, value_name = "FILE")]
+    pub staked_nodes_overrides: Vec<PathBuf>,
+}
+
+/// Holds the flags of `validator set-block-engine-config`.
+#[derive(Args, Debug)]
+pub struct BlockEngineArgs {
+    /// The block engine to use from now on. An empty value turns it off
+    #[arg(long, value_name = "URL")]
+    pub block_engine_url: String,
+
+    /// Use the URL as it is, and do not look for the engine's nearest region
+    #[arg(long)]
+    pub disable_block_engine_autoconfig: bool,
+
+    /// Accepted and ignored: signatures are always verified
+    #[arg(long, hide = true)]
+    pub trust_block_engine_packets: bool,
+}
+
+/// Holds the flags of `validator blocks`.
+#[derive(Args, Debug)]
+pub struct BlocksArgs {
+    /// The epoch to show [default: the newest one in which this machine has made a block]
+    #[arg(long, value_name = "N")]
+    pub epoch: Option<Epoch>,
+
+    #[command(flatten)]
+    pub format: OutputFormat,
+}
