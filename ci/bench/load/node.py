@@ -24,7 +24,6 @@ WORK = Path(os.environ.get("BENCH_WORK", "work")).absolute()
 OURS = os.environ.get("VALIDATOR", "target/release/validator")
 PEER = Path(os.environ.get("PEER", "peer"))
 KEYS = WORK / "cluster/keys"
-GENESIS = WORK / "cluster/genesis-ledger"
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 TICKS = os.sysconf("SC_CLK_TCK")
 # Both log each frozen bank; nothing else that costs time.
@@ -50,7 +49,8 @@ class Frozen:
 class Node:
     """Place 0 leads, place 1 follows it."""
 
-    def __init__(self, who: Who, place: int, ledger: str, more: Sequence[str] = ()) -> None:
+    def __init__(self, who: Who, place: int, ledger: str, more: Sequence[str] = (), cluster: str = "cluster") -> None:
+        self.keys, self.genesis = WORK / cluster / "keys", WORK / cluster / "genesis-ledger"
         self.who, self.ledger = who, WORK / ledger
         self.log = Path(f"{self.ledger}.log")
         self.samples: list[Sample] = []
@@ -72,22 +72,22 @@ class Node:
         if self.ledger.is_dir():
             return
         if self.who == "agave":
-            shutil.copytree(GENESIS, self.ledger)
+            shutil.copytree(self.genesis, self.ledger)
             return
         self.ledger.mkdir(parents=True)
         for name in ("genesis.bin", "genesis.tar.bz2"):
-            shutil.copy(GENESIS / name, self.ledger)
+            shutil.copy(self.genesis / name, self.ledger)
 
     def _flags(self, place: int, base: int) -> list[str]:
         # A follower has no stake: its key is the faucet's, which no node uses.
         identity = "identity-0" if place == 0 else "faucet"
         flags = [
-            "--ledger", str(self.ledger), "--identity", str(KEYS / f"{identity}.json"), "--log", str(self.log),
+            "--ledger", str(self.ledger), "--identity", str(self.keys / f"{identity}.json"), "--log", str(self.log),
             "--gossip-port", str(base + 1), "--dynamic-port-range", f"{base + 2}-{base + 60}", "--rpc-port", str(self.rpc_port),
             "--bind-address", "127.0.0.1", "--rpc-bind-address", "127.0.0.1", "--allow-private-addr",
             "--no-snapshot-fetch", "--no-genesis-fetch", "--no-snapshots", "--full-rpc-api",
         ]  # fmt: skip
-        flags += ["--vote-account", str(KEYS / "vote-0.json")] if place == 0 else ["--no-voting"]
+        flags += ["--vote-account", str(self.keys / "vote-0.json")] if place == 0 else ["--no-voting"]
         if self.who == "agave":
             flags += ["--no-xdp", "--no-os-network-limits-test", "--no-poh-speed-test", "--no-port-check"]
             flags += ["--no-wait-for-vote-to-start-leader"]

@@ -6,9 +6,11 @@
 //!
 //! KIND: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (cheap, all to one account),
 //! token (a transfer of tokens), memo (BYTES of a memo: real work), as `memo:200`.
+//! The kinds mainnet, contended and unpayable are those of `market.rs`, and list their transactions in the file $ARRIVALS.
 //!
 //! A signature of Ed25519 is (R, r + H(R, A, M) a). The costly part, R = r B, does not depend on the message: `nonces` makes pairs (r, R) ahead of time, and while
 //! the load runs a signature costs a hash and a multiplication. So blockhashes can always be fresh. The keys are test keys.
+mod market;
 mod token;
 
 use {
@@ -73,6 +75,7 @@ enum Kind {
     Hot,
     Token,
     Memo(usize),
+    Market(market::Profile),
 }
 
 static BUDGET: LazyLock<[u8; 32]> = LazyLock::new(|| program("ComputeBudget111111111111111111111111111111"));
@@ -93,6 +96,7 @@ fn message(kind: &Kind, payer: &[u8; 32], receiver: &[u8; 32], blockhash: &[u8; 
     let mut transfer = vec![2u8, 0, 0, 0];
     transfer.extend_from_slice(&(number + 1).to_le_bytes());
     match kind {
+        Kind::Market(_) => unreachable!("the market makes its own messages"),
         Kind::Memo(bytes) => {
             keys.push(*BUDGET);
             keys.push(*MEMO);
@@ -128,6 +132,16 @@ fn message(kind: &Kind, payer: &[u8; 32], receiver: &[u8; 32], blockhash: &[u8; 
             instructions.push((2, vec![0, 1], transfer));
         }
     }
+    compile(&keys, readonly, blockhash, instructions)
+}
+
+/// Returns a legacy message with one signer. An instruction is its program's index, its accounts and its data.
+fn compile(
+    keys: &[[u8; 32]],
+    readonly: u8,
+    blockhash: &[u8; 32],
+    instructions: Vec<(u8, Vec<u8>, Vec<u8>)>,
+) -> Vec<u8> {
     let mut message = vec![1, 0, readonly, keys.len() as u8];
     keys.iter().for_each(|key| message.extend_from_slice(key));
     message.extend_from_slice(blockhash);
@@ -196,6 +210,9 @@ async fn main() {
                 _ if kind == "greedy" => Kind::Greedy,
                 _ if kind == "hot" => Kind::Hot,
                 _ if kind == "token" => Kind::Token,
+                _ if kind == "mainnet" => Kind::Market(market::Profile::Mainnet),
+                _ if kind == "contended" => Kind::Market(market::Profile::Contended),
+                _ if kind == "unpayable" => Kind::Market(market::Profile::Unpayable),
                 _ => panic!("no such kind of load: {kind}"),
             };
             let nonces = fs::read(nonces).expect("the nonces can be read");
@@ -230,6 +247,8 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
         connections
             .push(endpoint.connect(tpu, "validator").expect("an address").await.expect("the TPU takes a connection"));
     }
+    let mut market =
+        if let Kind::Market(profile) = kind { Some(market::Market::new(profile, accounts.len())) } else { None };
     let (mut hash, mut hash_at) = (blockhash(port).expect("a blockhash"), Instant::now());
     let begin = Instant::now();
     let cpu = cpu();
@@ -254,8 +273,11 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
                 _ => (sent % n, (sent + n / 2 + sent / n) % n),
             };
             let from = &accounts[from as usize];
-            let message = message(&kind, &from.key, &accounts[to as usize].key, &hash, sent);
-            let transaction = signed(message, from, &nonces[sent as usize * 64..][..64]);
+            let nonce = &nonces[sent as usize * 64..][..64];
+            let transaction = match &mut market {
+                Some(market) => market.next(sent, accounts, &hash, nonce, unix()),
+                None => signed(message(&kind, &from.key, &accounts[to as usize].key, &hash, sent), from, nonce),
+            };
             let waits = Instant::now();
             let sending = async {
                 let mut stream = connections[sent as usize % CONNECTIONS].open_uni().await?;
@@ -284,6 +306,9 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
     }
     let took = begin.elapsed().as_secs_f64();
     println!("end {:.3}", unix());
+    if let Some((market, file)) = market.zip(std::env::var_os("ARRIVALS")) {
+        fs::write(file, market.arrivals).expect("the list of arrivals can be written");
+    }
     println!(
         "sent {sent} in {took:.2} s ({:.0} a second), {:.1} s of them waiting for credit, own processor time {:.2}",
         sent as f64 / took,
