@@ -1,4 +1,5 @@
-//! What the blocks of this machine have earned. `<ledger>/earnings/<epoch>.jsonl` has one line for each block.
+//! Defines the records of the fees and tips that this machine's blocks have earned.
+//! The file `<ledger>/earnings/<epoch>.jsonl` has one record for each block.
 
 use {
     serde::{Deserialize, Serialize},

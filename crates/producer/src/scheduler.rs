@@ -69,7 +69,7 @@ pub struct Batch {
 /// Says why `Scheduler::next_batch` has no batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Pause {
-    /// Nothing can run until a unit arrives or a batch completes.
+    /// The scheduler has no work to hand out until a transaction or bundle arrives, or a batch completes.
     Idle,
     /// Transactions wait for the paced budget to grow.
     Paced,

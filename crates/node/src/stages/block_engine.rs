@@ -220,7 +220,7 @@ fn is_allowed(address: SocketAddr, allows_private: bool) -> bool {
 const BUNDLE_TRANSACTIONS_MAX: usize = 5;
 /// Bundles are taken if one of so many slots after the newest block is ours.
 const BUNDLE_SLOTS_AHEAD: u64 = 12;
-/// Nothing announces that the keys were locked.
+/// The stage polls the signing permit this often, because it gets no message when the identity's keys are locked.
 const CHECK_PERMIT_EVERY: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

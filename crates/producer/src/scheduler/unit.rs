@@ -50,9 +50,9 @@ pub struct Unit {
 /// Names something of which only one unit waits at a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Conflict {
-    /// Of one vote account, the vote for the latest slot waits.
+    /// The queue keeps one vote transaction for each vote account: the one for the latest slot.
     Vote { account: Pubkey, slot: Slot },
-    /// Of the transactions that use one durable nonce, the best paying waits.
+    /// The queue keeps one transaction for each durable nonce: the one that pays best.
     Nonce { account: Pubkey, value: Hash },
 }
 
@@ -125,7 +125,7 @@ pub enum Outcome {
 /// Says why the scheduler gave up a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DropReason {
-    /// The same message waits already.
+    /// A transaction with the same message is already in the queue.
     Duplicate,
     /// The queue is full of units that come before this one.
     QueueFull,

@@ -1,7 +1,8 @@
 //! The block builder hands the scheduler's batches to the workers, turns what they have committed into entries, and
 //! sends signed shreds to the shred stage. The lead shell decides when, and gives the signer (`port.rs`).
 //!
-//! What a worker commits is in the bank, so it must get into the block. No block ends before all workers are back.
+//! A transaction that a worker has committed to the bank must be recorded in the block. The builder therefore ends a
+//! block only after every worker has returned its batch.
 
 mod dispatch;
 mod early_start;
