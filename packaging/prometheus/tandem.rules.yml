@@ -146,6 +146,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} announces an address at which other nodes do not reach it"
           remedy: "validator doctor names the address; correct --gossip-host"
+      - alert: TandemStakeUnreachable
+        expr: tandem_problem{kind="stake_unreachable"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reaches too little of the stake to finalize blocks"
+          remedy: "check the machine's network and whether the cluster has halted; the node reconnects by itself"
       - alert: TandemSmallSocketBuffers
         expr: tandem_problem{kind="small_socket_buffers"} == 1
         for: 10m

@@ -184,6 +184,8 @@ tests:
       - { series: 'tandem_problem{instance="b", kind="builder_fee_too_high"}', values: '0x80' }
       - { series: 'tandem_problem{instance="a", kind="tip_crank_failed"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="b", kind="tip_crank_failed"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="stake_unreachable"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="b", kind="stake_unreachable"}', values: '0x80' }
     promql_expr_test:
       - expr: count by (alertname, instance, kind) (ALERTS{alertstate="firing"})
         eval_time: 12m
@@ -199,6 +201,7 @@ tests:
           - { labels: '{alertname="TandemLeadingWithoutBlockEngine", instance="a", kind="block_engine_disconnected"}', value: 1 }
           - { labels: '{alertname="TandemBuilderFeeTooHigh", instance="a", kind="builder_fee_too_high"}', value: 1 }
           - { labels: '{alertname="TandemTipCrankFailed", instance="a", kind="tip_crank_failed"}', value: 1 }
+          - { labels: '{alertname="TandemStakeUnreachable", instance="a", kind="stake_unreachable"}', value: 1 }
       - { expr: ALERTS, eval_time: 18m, exp_samples: [] }
   - name: a disk that is nearly full, and one that fills up
     interval: 1m

@@ -68,11 +68,13 @@ pub enum ProblemKind {
     BuilderFeeTooHigh,
     /// The tip crank of the owner's latest block has failed.
     TipCrankFailed,
+    /// More than a third of the stake is silent in gossip, and the root does not advance.
+    StakeUnreachable,
 }
 
 impl ProblemKind {
     /// Lists every kind, for the metric that has one series for each.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -84,6 +86,7 @@ impl ProblemKind {
         Self::BlockEngineDisconnected,
         Self::BuilderFeeTooHigh,
         Self::TipCrankFailed,
+        Self::StakeUnreachable,
     ];
 
     /// Returns the name used in JSON and as a metric label.
@@ -100,6 +103,7 @@ impl ProblemKind {
             Self::BlockEngineDisconnected => "block_engine_disconnected",
             Self::BuilderFeeTooHigh => "builder_fee_too_high",
             Self::TipCrankFailed => "tip_crank_failed",
+            Self::StakeUnreachable => "stake_unreachable",
         }
     }
 
@@ -110,6 +114,8 @@ impl ProblemKind {
             Self::VotesNotLanding | Self::LeaderSlotsLost => true,
             Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
             Self::BlockEngineDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => false,
+            // Both machines see a partition of the cluster, and neither would be the better owner.
+            Self::StakeUnreachable => false,
         }
     }
 }

@@ -51,26 +51,41 @@ impl ActiveSet {
         }
     }
 
-    /// Draws new peers by stake and lets the oldest go; peers that are no candidates any more leave at once.
-    /// Returns who is new in any bucket.
-    pub fn rotate(&mut self, rng: &mut ChaChaRng, candidates: &[(Pubkey, u64)]) -> BTreeSet<Pubkey> {
-        let mut joined = BTreeSet::new();
+    /// Replaces the oldest peer of each bucket by one that is drawn by stake, after `fill`.
+    pub fn rotate(&mut self, rng: &mut ChaChaRng, candidates: &[(Pubkey, u64)]) {
+        self.grow_to(ACTIVE_SET + 1, rng, candidates);
+        for bucket in &mut self.buckets {
+            bucket.drain(..bucket.len().saturating_sub(ACTIVE_SET));
+        }
+    }
+
+    /// Removes the peers that are no candidates any more, and fills the free places. No other peer leaves.
+    pub fn fill(&mut self, rng: &mut ChaChaRng, candidates: &[(Pubkey, u64)]) {
+        self.grow_to(ACTIVE_SET, rng, candidates);
+    }
+
+    /// Returns whether a new candidate would get a place without a rotation.
+    pub fn has_room(&self) -> bool {
+        self.buckets.iter().any(|bucket| bucket.len() < ACTIVE_SET)
+    }
+
+    /// Returns the peers in the bucket of our own records.
+    pub fn own_peers(&self, me: &Pubkey, stakes: &HashMap<Pubkey, u64>) -> BTreeSet<Pubkey> {
+        self.buckets[bucket_of(me, me, stakes)].iter().map(|peer| peer.node).collect()
+    }
+
+    fn grow_to(&mut self, size: usize, rng: &mut ChaChaRng, candidates: &[(Pubkey, u64)]) {
         for (rank, bucket) in self.buckets.iter_mut().enumerate() {
             bucket.retain(|peer| candidates.iter().any(|(node, _)| *node == peer.node));
             for node in shuffled(rng, candidates, rank) {
-                if bucket.len() > ACTIVE_SET {
+                if bucket.len() >= size {
                     break;
                 }
                 if bucket.iter().all(|peer| peer.node != node) {
                     bucket.push(Peer { node, declined: BTreeSet::new() });
-                    joined.insert(node);
                 }
             }
-            while bucket.len() > ACTIVE_SET {
-                bucket.remove(0);
-            }
         }
-        joined
     }
 
     pub fn contains(&self, node: &Pubkey) -> bool {

@@ -38,6 +38,10 @@ pub(crate) const REFRESH: Duration = Duration::from_millis(TIMEOUT_MS / 2);
 pub(crate) const PRUNE_TIMEOUT_MS: u64 = 500;
 /// A peer we have not heard of for so long is not asked or pushed to (crds_gossip.rs:ACTIVE_TIMEOUT).
 pub(crate) const ACTIVE_MS: u64 = 60_000;
+/// A node counts as silent when it has missed two renewals of its contact info.
+pub(crate) const SILENT_AFTER_MS: u64 = 20_000;
+/// Limits how many silent staked nodes are sent our contact info each second.
+pub(crate) const SILENT_CALLS_PER_SECOND: usize = 8;
 /// Hashes of replaced records are kept this long, so that nobody sends them again.
 pub(crate) const PURGED_MS: u64 = 5 * TIMEOUT_MS;
 

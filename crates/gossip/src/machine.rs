@@ -7,6 +7,7 @@ mod announce;
 mod originate;
 mod receive;
 mod serve;
+mod silent;
 #[cfg(test)]
 mod tests;
 mod tick;
@@ -94,7 +95,7 @@ struct Deadlines {
     pull: Tick,
     purge: Tick,
     push: Option<Tick>,
-    rotate: Option<Tick>,
+    fill_push_set: Option<Tick>,
     /// When to ask an entrypoint about everything, and when we last did.
     sweep: Tick,
     swept: Option<Tick>,
@@ -140,7 +141,7 @@ impl Gossip {
                 pull: Tick::ZERO,
                 purge: Tick::ZERO,
                 push: None,
-                rotate: None,
+                fill_push_set: None,
                 // Until then an entrypoint that does not know us has time to ping.
                 sweep: Tick::from_millis(1_000),
                 swept: None,
@@ -175,7 +176,7 @@ impl Gossip {
         regular
             .into_iter()
             .chain(self.at.push)
-            .chain(self.at.rotate)
+            .chain(self.at.fill_push_set)
             .chain(greeting)
             .chain(self.announcement.next_deadline())
             .min()

@@ -17,6 +17,7 @@ pub(crate) struct Asked(BTreeMap<RequestKind, Asking>);
 pub(crate) struct Asking {
     pub nonce: Nonce,
     pub peer: Pubkey,
+    pub asked_at: Tick,
     /// When it counts as unanswered. `None`: it does.
     pub until: Option<Tick>,
     /// How often it went unanswered before.
@@ -52,14 +53,14 @@ impl Asked {
         self.0.values_mut().for_each(|asking| asking.until = asking.until.map(|until| until + by));
     }
 
-    /// Ends the patience with old questions; returns who did not send a shred.
-    pub(crate) fn expire(&mut self, now: Tick) -> Vec<Pubkey> {
+    /// Stops waiting for overdue requests, and returns those that asked for a shred.
+    pub(crate) fn expire(&mut self, now: Tick) -> Vec<Asking> {
         let mut missed = Vec::new();
         for (kind, asking) in &mut self.0 {
             if asking.until.is_some_and(|until| until <= now) {
                 (asking.until, asking.times) = (None, asking.times + 1);
                 // Of a slot nobody can know whether it has a block: no answer to the other questions is an answer too.
-                missed.extend(is_shred(kind).then_some(asking.peer));
+                missed.extend(is_shred(kind).then_some(*asking));
             }
         }
         missed

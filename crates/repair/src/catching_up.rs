@@ -30,6 +30,8 @@ struct World {
     dead: usize,
     /// What a peer can answer in a second; the others wait in its queue.
     answers_per_second: u32,
+    /// A peer drops a request that would wait for more than this many milliseconds.
+    queue_ms: u64,
     /// What our ledger can write in a second.
     writes_per_second: u32,
 }
@@ -124,7 +126,8 @@ impl Run {
             return;
         };
         self.asked += 1;
-        if peer.is_dead || self.rng.random_range(0..100) < self.world.lost {
+        let is_full = peer.free_at > now + Duration::from_millis(self.world.queue_ms);
+        if peer.is_dead || is_full || self.rng.random_range(0..100) < self.world.lost {
             return;
         }
         let answer = if peer.knows_us {
@@ -196,8 +199,14 @@ fn check(world: World, asked_max: f64, ms_max: u64) {
     assert!(ms <= ms_max, "{ms} ms, with {asked:.2} questions for each shred");
 }
 
-const GOOD: World =
-    World { delay: 20, lost: 0, dead: 0, answers_per_second: FAR_FROM_BUSY, writes_per_second: FAR_FROM_BUSY };
+const GOOD: World = World {
+    delay: 20,
+    lost: 0,
+    dead: 0,
+    queue_ms: 60_000,
+    answers_per_second: FAR_FROM_BUSY,
+    writes_per_second: FAR_FROM_BUSY,
+};
 
 #[test]
 fn peers_that_answer_soon() {
@@ -214,6 +223,22 @@ fn peers_that_answer_later_than_we_first_think() {
 fn a_line_that_loses_one_in_ten() {
     check(World { lost: 10, ..GOOD }, 1.4, 10_000);
     check(World { lost: 10, delay: 400, ..GOOD }, 1.4, 20_000);
+}
+
+/// 15 and 25 % in each direction lose 28 and 44 % of the requests.
+#[test]
+fn a_distant_peer_on_a_line_with_heavy_steady_loss() {
+    let distant = World { delay: 150, dead: 3, ..GOOD };
+    check(World { lost: 28, ..distant }, 1.5, 9_000);
+    check(World { lost: 44, ..distant }, 2.0, 14_000);
+}
+
+/// These lines lose because they are full, with a long queue and with nearly none.
+#[test]
+fn a_full_line_is_not_flooded() {
+    let narrow = World { delay: 150, dead: 3, answers_per_second: 500, ..GOOD };
+    check(World { queue_ms: 300, ..narrow }, 1.4, 32_000);
+    check(World { queue_ms: 20, ..narrow }, 2.4, 40_000);
 }
 
 #[test]

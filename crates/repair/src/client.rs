@@ -128,7 +128,7 @@ impl RepairClient {
     fn note_answer(&mut self, now: Tick, nonce: Nonce, question: &Question) {
         let Question { kind, peer, asked_at } = question;
         self.answer_time.measure(now.since(*asked_at));
-        self.peers.answered(peer);
+        self.peers.answered_request(peer, *asked_at, now);
         if self.asked.answered(kind, nonce) {
             self.window.answered();
         }
@@ -177,10 +177,9 @@ impl RepairClient {
     }
 
     fn ask(&mut self, now: Tick, wall: UnixMillis, signer: &dyn Signer, out: &mut Vec<Effect>) {
-        for peer in self.asked.expire(now) {
-            // What a peer does not answer that answers nothing says nothing about the line.
-            if self.peers.missed(&peer) {
-                self.window.lost();
+        for Asking { peer, asked_at, .. } in self.asked.expire(now) {
+            if let Some(loss) = self.peers.timed_out(&peer, asked_at) {
+                self.window.lost(loss);
             }
         }
         // There is no use in asking faster than the disk writes.
@@ -212,7 +211,7 @@ impl RepairClient {
         // A shred that was lost twice is wanted no less. Whether a slot has a block at all we may ask in vain for ever.
         let doublings = if matches!(kind, RequestKind::WindowIndex { .. }) { times.min(1) } else { times };
         let until = Some(now + self.answer_time.patience(doublings));
-        self.asked.insert(kind, Asking { nonce, peer: peer.pubkey, until, times });
+        self.asked.insert(kind, Asking { nonce, peer: peer.pubkey, asked_at: now, until, times });
         let header = RequestHeader { sender: me, recipient: peer.pubkey, timestamp: wall, nonce };
         let request = RepairRequest::ask(header, kind, |bytes| signer.sign(bytes));
         out.push(Effect::Send { to: peer.addr, bytes: request.encode() });

@@ -13,6 +13,7 @@ mod by_id;
 #[cfg(test)]
 mod catching_up;
 mod client;
+mod congestion;
 mod outstanding;
 mod peers;
 mod pings;

@@ -1,7 +1,11 @@
 //! Whom to ask: by lot, weighted by stake (serve_repair.rs:repair_request), among those who answer.
 
 use {
-    crate::{RepairClient, RepairPeer, tokens::Tokens},
+    crate::{
+        RepairClient, RepairPeer,
+        congestion::{Loss, RoundTrips},
+        tokens::Tokens,
+    },
     rand::Rng,
     rand_chacha::ChaChaRng,
     std::{collections::BTreeMap, time::Duration},
@@ -29,6 +33,9 @@ struct Standing {
     next_at: Tick,
     /// It has sent us a ping.
     has_pinged: bool,
+    round_trips: RoundTrips,
+    /// Holds the send time of the newest repair request that this peer has answered.
+    answered_up_to: Option<Tick>,
 }
 
 impl Standing {
@@ -39,6 +46,8 @@ impl Standing {
             missed: 0,
             next_at: Tick::ZERO,
             has_pinged: false,
+            round_trips: RoundTrips::default(),
+            answered_up_to: None,
         }
     }
 
@@ -109,6 +118,23 @@ impl Peers {
         if let Some(standing) = self.standing.get_mut(peer) {
             (standing.answers, standing.missed) = (true, 0);
         }
+    }
+
+    /// Works like `answered`, and also learns from the time that the response took.
+    pub(crate) fn answered_request(&mut self, peer: &Pubkey, asked_at: Tick, now: Tick) {
+        self.answered(peer);
+        if let Some(standing) = self.standing.get_mut(peer) {
+            standing.round_trips.measure(now, now.since(asked_at));
+            standing.answered_up_to = standing.answered_up_to.max(Some(asked_at));
+        }
+    }
+
+    /// Notes that a request has timed out, and returns why. A silent peer says nothing about the line.
+    pub(crate) fn timed_out(&mut self, peer: &Pubkey, asked_at: Tick) -> Option<Loss> {
+        let standing = self.standing.get(peer)?;
+        let loss = standing.round_trips.loss();
+        // The losses of one burst time out together. They are no silence if the peer has answered a part of the burst.
+        (standing.answered_up_to >= Some(asked_at) || self.missed(peer)).then_some(loss)
     }
 
     /// A shred that we asked it for did not come in time. True: it answers other questions, so this one was lost on the way or

@@ -1,62 +1,77 @@
-//! How many questions may wait for an answer at the same time. It widens while answers come in time and halves when they do not
-//! (additive increase, multiplicative decrease: RFC 5681), so that a peer or a line that is full is not asked for yet more.
+//! Limits how many shred requests may wait for a response at the same time.
+//!
+//! The window widens while responses come, and halves under congestion (RFC 5681). Steady loss does not narrow it.
+
+use crate::congestion::Loss;
 
 pub(crate) struct Window {
     size: usize,
-    /// Until the first loss the window doubles.
+    /// The window doubles until it has been too wide once.
     is_starting: bool,
-    /// What became of the questions of this round, which is as long as the window is wide.
+    round: Round,
+}
+
+/// Counts what became of the requests since the window was last judged.
+#[derive(Default)]
+struct Round {
     answered: usize,
     lost: usize,
-    /// In this round the window was what kept us from asking more.
+    /// Counts the part of `lost` that is due to congestion.
+    congested: usize,
+    /// The window has held back a request.
     was_full: bool,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { size: SIZE_AT_FIRST, is_starting: true, answered: 0, lost: 0, was_full: false }
+        Self { size: SIZE_AT_FIRST, is_starting: true, round: Round::default() }
     }
 }
 
 impl Window {
-    /// What may be asked while `waiting` questions wait.
+    /// Returns how many requests may be sent while `waiting` others wait.
     pub(crate) fn left(&self, waiting: usize) -> usize {
         self.size.saturating_sub(waiting)
     }
 
     pub(crate) fn filled(&mut self) {
-        self.was_full = true;
+        self.round.was_full = true;
     }
 
     pub(crate) fn answered(&mut self) {
-        self.answered += 1;
+        self.round.answered += 1;
         self.judge();
     }
 
-    pub(crate) fn lost(&mut self) {
-        self.lost += 1;
+    pub(crate) fn lost(&mut self, loss: Loss) {
+        self.round.lost += 1;
+        self.round.congested += usize::from(loss == Loss::Congestion);
         self.judge();
     }
 
     fn judge(&mut self) {
-        let known = self.answered + self.lost;
-        if known < self.size {
+        let Round { answered, lost, congested, was_full } = self.round;
+        let known = answered + lost;
+        if known < self.size.max(ROUND_MIN) {
             return;
         }
-        if self.lost * LOST_SHARE > known {
+        if 100 * congested > CONGESTED_PERCENT_MAX * known || 100 * lost > LOST_PERCENT_MAX * known {
             self.size = (self.size / 2).max(SIZE_MIN);
             self.is_starting = false;
-        } else if self.was_full {
+        } else if was_full {
             let more = if self.is_starting { self.size } else { WIDER_BY };
             self.size = (self.size + more).min(SIZE_MAX);
         }
-        (self.answered, self.lost, self.was_full) = (0, 0, false);
+        self.round = Round::default();
     }
 }
 
-/// TCP takes each loss for a full line. A line that loses a packet now and then is not full, and a shred is wanted soon: only
-/// when more than one question in six is lost are there too many.
-const LOST_SHARE: usize = 6;
+const CONGESTED_PERCENT_MAX: usize = 16;
+/// A rate limiter drops packets without queueing them, so heavy loss always counts as congestion.
+/// A line that loses 25 % in each direction loses 44 % of the requests.
+const LOST_PERCENT_MAX: usize = 55;
+/// In a shorter round, chance would decide the share of losses.
+const ROUND_MIN: usize = 64;
 const SIZE_AT_FIRST: usize = 128;
 const SIZE_MIN: usize = 16;
 const SIZE_MAX: usize = 1_024;
@@ -66,12 +81,13 @@ const WIDER_BY: usize = 32;
 mod tests {
     use super::*;
 
-    /// Plays rounds in which `lost` of a hundred questions are; returns the window after each.
-    fn play(window: &mut Window, rounds: usize, lost: usize) -> Vec<usize> {
+    /// Plays rounds in which `percent` of the requests are lost, and returns the window after each.
+    fn play(window: &mut Window, rounds: usize, percent: usize, loss: Loss) -> Vec<usize> {
         let mut round = || {
-            let size = window.size;
             window.filled();
-            (0..size).for_each(|n| if n * lost % 100 < lost { window.lost() } else { window.answered() });
+            for n in 0..window.size.max(ROUND_MIN) {
+                if n * percent % 100 < percent { window.lost(loss) } else { window.answered() }
+            }
             window.size
         };
         (0..rounds).map(|_| round()).collect()
@@ -80,11 +96,18 @@ mod tests {
     #[test]
     fn it_doubles_until_it_is_too_wide_and_then_goes_in_steps() {
         let mut window = Window::default();
-        assert_eq!(play(&mut window, 2, 0), [256, 512]);
-        assert_eq!(play(&mut window, 1, 50), [256]);
-        assert_eq!(play(&mut window, 2, 10), [288, 320], "one in ten is lost on a bad line");
-        assert_eq!(play(&mut window, 9, 100).last(), Some(&SIZE_MIN));
-        assert_eq!(play(&mut window, 40, 0).last(), Some(&SIZE_MAX));
+        assert_eq!(play(&mut window, 2, 0, Loss::Congestion), [256, 512]);
+        assert_eq!(play(&mut window, 1, 30, Loss::Congestion), [256]);
+        assert_eq!(play(&mut window, 2, 10, Loss::Congestion), [288, 320]);
+        assert_eq!(play(&mut window, 9, 100, Loss::Congestion).last(), Some(&SIZE_MIN));
+        assert_eq!(play(&mut window, 40, 0, Loss::Congestion).last(), Some(&SIZE_MAX));
+    }
+
+    #[test]
+    fn steady_loss_narrows_it_only_when_most_requests_are_lost() {
+        let mut window = Window::default();
+        assert_eq!(play(&mut window, 3, 44, Loss::Steady), [256, 512, 1_024]);
+        assert_eq!(play(&mut window, 2, 60, Loss::Steady), [512, 256]);
     }
 
     #[test]

@@ -39,7 +39,7 @@ impl Gossip {
         self.push(step);
         // Peers verify the new name by a ping; our greeting follows their ping. Pull again for what they told it.
         self.at.pull = step.now;
-        self.at.rotate = Some(step.now);
+        self.at.fill_push_set = Some(step.now);
         step.out.push(Effect::ContactsChanged);
     }
 

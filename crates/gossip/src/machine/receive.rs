@@ -240,9 +240,7 @@ impl Gossip {
             CrdsData::ContactInfo(info) => {
                 let moved = old.as_ref().and_then(|old| old.contact_info()).is_none_or(|old| is_news(info, old));
                 news.contacts_changed |= moved;
-                if !self.active_set.contains(&info.pubkey) {
-                    self.rotate_soon(step.now);
-                }
+                self.offer_to_push_set(step.now, &info.pubkey);
             }
             // Also under our own name: those we publish do not come this way, so another speaks as us, or did before us.
             CrdsData::Vote(_, vote) => {
@@ -340,9 +338,7 @@ impl Gossip {
         if self.first_pulls == 0 {
             self.at.pull = self.at.pull.min(step.now + PROOFS_TOGETHER);
         }
-        if !self.active_set.contains(&pong.from) {
-            self.rotate_soon(step.now);
-        }
+        self.offer_to_push_set(step.now, &pong.from);
     }
 
     /// The address has answered: its contact info may enter, if it still could.
@@ -361,9 +357,11 @@ impl Gossip {
         self.at.push = Some(self.at.push.map_or(at, |earlier| earlier.min(at)));
     }
 
-    pub(super) fn rotate_soon(&mut self, now: Tick) {
-        let at = now + ROTATE_AFTER;
-        self.at.rotate = Some(self.at.rotate.map_or(at, |earlier| earlier.min(at)));
+    /// A free place in the push set is filled soon. A full set changes only when it rotates.
+    fn offer_to_push_set(&mut self, now: Tick, node: &Pubkey) {
+        if self.active_set.has_room() && !self.active_set.contains(node) {
+            self.at.fill_push_set.get_or_insert(now + FILL_PUSH_SET_AFTER);
+        }
     }
 }
 
@@ -374,8 +372,8 @@ fn is_news(new: &ContactInfo, old: &ContactInfo) -> bool {
     *new != old
 }
 
-/// Nodes come in groups: one rotation takes them all.
-const ROTATE_AFTER: Duration = Duration::from_millis(100);
+/// New nodes become known in groups, and one update takes them all.
+const FILL_PUSH_SET_AFTER: Duration = Duration::from_millis(100);
 const TELL_ELSEWHERE_EVERY: Duration = Duration::from_secs(1);
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(1);
 const UNVERIFIED_MAX: usize = 1_024;

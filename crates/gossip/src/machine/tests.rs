@@ -1,6 +1,8 @@
 //! Several machines on a wire without sockets, with virtual time.
 
 mod clocks;
+mod partitions;
+mod push_set;
 mod starting;
 mod twins;
 
@@ -50,6 +52,8 @@ struct Net {
     loss_percent: u32,
     /// How many packets have a byte changed on the way.
     damage_percent: u32,
+    /// No packet passes between these addresses and the others.
+    cut_off: Vec<SocketAddr>,
     rng: ChaChaRng,
 }
 
@@ -71,6 +75,7 @@ impl Net {
             bytes: 0,
             loss_percent: 0,
             damage_percent: 0,
+            cut_off: Vec::new(),
             rng: ChaChaRng::seed_from_u64(seed),
         };
         (0..count).for_each(|_| _ = net.join(SHRED_VERSION));
@@ -106,7 +111,8 @@ impl Net {
                 Effect::Send { to, bytes } => {
                     self.sent += 1;
                     self.bytes += bytes.len() as u64;
-                    if self.rng.random_range(0..100) >= self.loss_percent {
+                    let is_cut = self.cut_off.contains(&from) != self.cut_off.contains(&to);
+                    if self.rng.random_range(0..100) >= self.loss_percent && !is_cut {
                         self.flying.insert((now + Duration::from_millis(1), self.sent), (from, to, bytes));
                     }
                 }
@@ -342,29 +348,6 @@ fn the_silent_expire_unless_staked() {
     net.run(60_000);
     assert_eq!(net.peers(0), 1, "only who was heard of lately");
     assert_eq!(net.nodes[0].gossip.contacts().count(), 2);
-}
-
-/// Six nodes push everything to everybody; prunes thin that out, and news still arrives.
-#[test]
-fn redundant_links_are_pruned() {
-    let mut net = Net::new(6);
-    net.run(4_000);
-    net.stakes(&[(0, 10), (1, 10), (2, 10), (3, 10), (4, 10), (5, 10)]);
-    let pushes = |net: &mut Net, slots: std::ops::Range<Slot>| {
-        let before = net.sent;
-        for slot in slots {
-            net.vote(0, slot);
-            net.run(50);
-        }
-        net.sent - before
-    };
-    // Prunes come after twenty pieces of news.
-    let first = pushes(&mut net, 1..16);
-    pushes(&mut net, 20..50);
-    let later = pushes(&mut net, 100..115);
-    assert!(later * 3 < first * 2, "{first} packets, then {later}");
-    let voter = net.pubkey(0);
-    assert!((1..6).all(|at| net.votes_seen(at).contains(&(voter, 114))));
 }
 
 /// A standby takes the identity of node 1 over: everybody learns its address at once, and its votes.

@@ -4,6 +4,7 @@ use {
     super::{Gossip, Step, receive::Direction},
     crate::{
         Effect,
+        active_set::ActiveSet,
         config::{
             ENTRYPOINT_EVERY, FIRST_PULLS, POKE_EVERY, PULL_EVERY, PULL_SHARE, PURGE_EVERY, PUSHES_MAX, REFRESH,
             STAKED_TIMEOUT_MS, SWEEP_EVERY, TIMEOUT_MS,
@@ -11,6 +12,7 @@ use {
         table::Bounds,
     },
     rand::{Rng, seq::SliceRandom},
+    rand_chacha::ChaChaRng,
     std::{collections::BTreeMap, net::SocketAddr, sync::Arc},
     tandem_types::Pubkey,
     tandem_wire::{
@@ -25,12 +27,10 @@ impl Gossip {
     pub(super) fn handle_timer(&mut self, step: &mut Step) {
         if self.at.refresh <= step.now {
             self.renew_contact(step);
-            self.at.rotate = Some(step.now);
             self.at.refresh = step.now + REFRESH;
-        }
-        if self.at.rotate.is_some_and(|at| at <= step.now) {
-            self.at.rotate = None;
-            self.rotate(step);
+            self.update_push_set(step, ActiveSet::rotate);
+        } else if self.at.fill_push_set.is_some_and(|at| at <= step.now) {
+            self.update_push_set(step, ActiveSet::fill);
         }
         if self.at.push.is_some_and(|at| at <= step.now) {
             self.push(step);
@@ -43,6 +43,7 @@ impl Gossip {
         if self.at.purge <= step.now {
             self.at.purge = step.now + PURGE_EVERY;
             self.purge(step);
+            self.call_silent_peers(step);
         }
     }
 
@@ -53,12 +54,14 @@ impl Gossip {
         self.originate(step, CrdsData::ContactInfo(self.me.clone()));
     }
 
-    fn rotate(&mut self, step: &mut Step) {
+    fn update_push_set(&mut self, step: &mut Step, update: fn(&mut ActiveSet, &mut ChaChaRng, &[(Pubkey, u64)])) {
+        self.at.fill_push_set = None;
         let peers: Vec<_> = self.verified_peers(step).into_iter().map(|(node, _, stake)| (node, stake)).collect();
-        let joined = self.active_set.rotate(&mut self.rng, &peers);
-        // Who is new to the set has missed our last announcement.
-        for node in joined {
-            let addr = self.table.contact(&node).and_then(ContactInfo::gossip);
+        let before = self.active_set.own_peers(&self.me.pubkey, &self.stakes);
+        update(&mut self.active_set, &mut self.rng, &peers);
+        // A peer that is new to the set has missed our last contact info.
+        for node in self.active_set.own_peers(&self.me.pubkey, &self.stakes).difference(&before) {
+            let addr = self.table.contact(node).and_then(ContactInfo::gossip);
             addr.into_iter().for_each(|addr| self.send_contact(step, addr));
         }
     }
@@ -146,8 +149,7 @@ impl Gossip {
         if self.at.entrypoint <= step.now && !self.config.entrypoints.is_empty() {
             self.at.entrypoint = step.now + ENTRYPOINT_EVERY;
             let entrypoint = self.config.entrypoints[self.rng.random_range(0..self.config.entrypoints.len())];
-            let known = self.table.contacts().any(|(info, _)| info.gossip() == Some(entrypoint));
-            if !known {
+            if Some(entrypoint) != self.me.gossip() && !self.peers().any(|info| info.gossip() == Some(entrypoint)) {
                 filters.into_iter().for_each(|filter| {
                     step.send(entrypoint, &Protocol::PullRequest(filter, Arc::clone(&caller)));
                 });
@@ -225,7 +227,7 @@ impl Gossip {
         (u64::from(u64::BITS - sol.leading_zeros()) + 1).pow(2)
     }
 
-    fn draw(&mut self, weights: &[u64]) -> usize {
+    pub(super) fn draw(&mut self, weights: &[u64]) -> usize {
         let mut place = self.rng.random_range(0..weights.iter().sum::<u64>().max(1));
         for (at, weight) in weights.iter().enumerate() {
             match place.checked_sub(*weight) {

@@ -1,7 +1,8 @@
-//! Runs agave 4.4.0 as a peer on loopback, in a cluster whose genesis agave's own tools made.
+//! Runs agave 4.4.0 as a peer, in a cluster whose genesis agave's own tools made.
 
 use {
     super::{
+        Place,
         genesis::new_key,
         ports::NodePorts,
         process::{self, Process},
@@ -118,20 +119,25 @@ impl Agave {
         ports: NodePorts,
         log: &Path,
     ) -> Result<Process, Failure> {
-        let mut command = self.command("agave-validator");
+        Process::spawn(name, self.validator(&Place::here(), name, keys, ledger, ports), log)
+    }
+
+    /// Returns the command that `start` runs, for any place. A node that is not the entrypoint needs `--entrypoint`.
+    pub fn validator(&self, place: &Place, name: &str, keys: &Path, ledger: &Path, ports: NodePorts) -> Command {
+        let (mut command, ip) = (self.command_at(place, "agave-validator"), place.ip.to_string());
         // The shim satisfies agave's demand for a limit of a million open files.
         command.env("LD_PRELOAD", self.dir.join("nofile_shim.so")).env("RUST_LOG", "warn,solana_runtime::bank=info");
         command.arg("--ledger").arg(ledger).args(["--log", "-"]);
         command.arg("--identity").arg(keys.join(format!("{name}-identity.json")));
         command.arg("--vote-account").arg(keys.join(format!("{name}-vote.json")));
-        command.args(["--bind-address", "127.0.0.1", "--rpc-bind-address", "127.0.0.1", "--allow-private-addr"]);
+        command.args(["--bind-address", &ip, "--rpc-bind-address", &ip, "--allow-private-addr"]);
         command.args(["--gossip-port", &ports.gossip.to_string(), "--rpc-port", &ports.rpc.to_string()]);
         command.arg("--dynamic-port-range").arg(format!("{}-{}", ports.first_dynamic, ports.last_dynamic));
         command.args(["--no-xdp", "--no-os-network-limits-test", "--no-poh-speed-test", "--no-port-check"]);
         command.args(["--no-snapshots", "--no-snapshot-fetch", "--no-genesis-fetch"]);
         command.args(["--no-wait-for-vote-to-start-leader", "--full-rpc-api", "--enable-rpc-transaction-history"]);
         command.args(["--tpu-max-connections-per-ipaddr-per-minute", "1000"]);
-        Process::spawn(name, command, log)
+        command
     }
 
     fn bls_pubkey(&self, keypair: &Path) -> Result<String, Failure> {
@@ -143,7 +149,11 @@ impl Agave {
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(self.dir.join("bin-4.4.0").join(program));
+        self.command_at(&Place::here(), program)
+    }
+
+    fn command_at(&self, place: &Place, program: &str) -> Command {
+        let mut command = place.command(self.dir.join("bin-4.4.0").join(program));
         // A test cluster must not report to the metrics server of whoever runs the test.
         command.env_remove("SOLANA_METRICS_CONFIG");
         command

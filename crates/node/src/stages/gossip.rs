@@ -2,6 +2,7 @@
 //! others go out.
 
 mod leaders;
+mod partition;
 mod trouble;
 
 use {
@@ -15,8 +16,13 @@ use {
         topology::{ChainInput, GossipCommand, GossipOut, RoleInput, Shared},
     },
     agave_feature_set::enforce_correct_proof_size,
+    partition::PartitionWatch,
     rayon::prelude::*,
-    std::{net::SocketAddr, sync::Arc, time::Duration},
+    std::{
+        net::SocketAddr,
+        sync::{Arc, atomic::Ordering::Relaxed},
+        time::Duration,
+    },
     tandem_entry::verify_signatures,
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_epoch::gate_ids::STRICTER_SHREDS,
@@ -47,6 +53,7 @@ pub struct GossipStage {
     expects_others: bool,
     silence: Trouble,
     clock: Trouble,
+    partition: PartitionWatch,
 }
 
 impl GossipStage {
@@ -76,6 +83,7 @@ impl GossipStage {
             expects_others,
             silence: Trouble::default(),
             clock: Trouble::default(),
+            partition: PartitionWatch::default(),
         }
     }
 
@@ -131,6 +139,8 @@ impl GossipStage {
         self.looks += 1;
         self.publish_contacts();
         self.say_what_is_wrong(now);
+        let (views, unreachable_percent) = (&self.shared.views, self.gossip.unreachable_stake_percent());
+        self.partition.update(now, views.root.load(Relaxed), unreachable_percent, &views.figures.problems);
     }
 
     /// Only under Alpenglow: voters of Tower BFT are believed an epoch longer, and vote where all can hear it.

@@ -9,6 +9,7 @@ use {
         sync::{Arc, Weak},
         time::Duration,
     },
+    tandem_admin::problem::ProblemKind,
     tandem_env::exit::{Failure, Status},
     tandem_rpc::{ClusterNode, Context, Files, Health, RpcServer, Scans, SubmitError},
     tandem_types::Keypair,
@@ -41,8 +42,9 @@ pub fn start(
         let views = views.clone();
         Arc::new(move || {
             let status = views.status.load();
+            let is_partitioned = || views.figures.problems.get(ProblemKind::StakeUnreachable).is_some();
             match status.slots_behind {
-                _ if status.caught_up && is_failing_as_owner(&views) => Health::Unhealthy,
+                _ if status.caught_up && (is_failing_as_owner(&views) || is_partitioned()) => Health::Unhealthy,
                 _ if status.caught_up => Health::Ok,
                 Some(slots) => Health::Behind { slots },
                 None => Health::Unknown,

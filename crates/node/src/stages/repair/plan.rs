@@ -119,7 +119,7 @@ pub(super) fn gaps(
     }
     if outlook.quiet_for >= QUIET_AFTER {
         let next = known.last_key_value().map_or(end, |(newest, _)| end.max(*newest));
-        for slot in feelers(next) {
+        for slot in feelers(next).chain(sweep(next, outlook.quiet_for)) {
             gaps.entry(slot).or_insert_with(|| nothing_of(slot));
         }
     }
@@ -141,6 +141,15 @@ pub(super) fn newest_upto(known: &BTreeMap<Slot, Known>, tip: Slot) -> Option<Sl
 fn feelers(from: Slot) -> impl Iterator<Item = Slot> {
     let far = (FEELERS_NEAR.ilog2() + 1..=FEELERS_FAR.ilog2()).map(|power| 1 << power);
     (1..=FEELERS_NEAR).chain(far).map(move |ahead| from.saturating_add(ahead))
+}
+
+/// Returns the slots whose turn it is, so that a short chain behind a run of skipped slots is found too.
+/// One page of slots goes round near `from`, and another as far as the feelers reach.
+fn sweep(from: Slot, quiet_for: Duration) -> impl Iterator<Item = Slot> {
+    let turn = (quiet_for.saturating_sub(QUIET_AFTER).as_millis() / SWEEP_PAGE_TIME.as_millis()) as u64;
+    let pages = turn.checked_sub(1).map(|turn| [turn % SWEEP_NEAR_PAGES, turn % (FEELERS_FAR / SWEEP_PAGE)]);
+    let distances = pages.into_iter().flatten().flat_map(|page| page * SWEEP_PAGE..(page + 1) * SWEEP_PAGE);
+    distances.map(move |distance| from.saturating_add(FEELERS_NEAR + 1 + distance))
 }
 
 fn nothing_of(slot: Slot) -> SlotGap {
@@ -166,6 +175,9 @@ const EAGER_QUIET_AFTER: Duration = Duration::from_millis(250);
 const FEELERS_NEAR: u64 = 8;
 /// A quarter of an hour of slots, or more. Who was away for longer hears of the cluster in other ways, or begins from a snapshot.
 const FEELERS_FAR: u64 = 4_096;
+const SWEEP_PAGE: u64 = 16;
+const SWEEP_PAGE_TIME: Duration = Duration::from_millis(500);
+const SWEEP_NEAR_PAGES: u64 = 4;
 
 #[cfg(test)]
 mod tests {
@@ -279,6 +291,23 @@ mod tests {
         assert_eq!(plan(&[], 0, 1), "1? 2? 3? 4? 5? 6? 7? 8? 16? 32? 64? 128?");
         assert_eq!(plan(&[1, 2], 2, 1), "3? 4? 5? 6? 7? 8? 9? 10? 18? 34? 66? 130?");
         assert_eq!(plan(&[1, 2], 2, 0), "");
+    }
+
+    /// The cluster stands at slots 20 to 23, after skipping 12 to 19. No feeler from slot 11 meets those four.
+    #[test]
+    fn every_slot_behind_a_run_of_skipped_ones_is_asked_for_in_time() {
+        let known = BTreeMap::from([(11, Known::complete(0, Duration::MAX))]);
+        let asked_within = |ms: u64| -> BTreeSet<Slot> {
+            let plan = |quiet_for| {
+                let outlook = Outlook { root: 0, tip: 11, behind_for: Duration::ZERO, quiet_for, wanted: &NOTHING };
+                gaps(&outlook, &known, |_| true)
+            };
+            let plans = (0..=ms).step_by(250).map(Duration::from_millis).map(plan);
+            plans.inspect(|plan| assert!(plan.len() <= 50)).flatten().map(|gap| gap.slot).collect()
+        };
+        assert!(asked_within(1_500).is_superset(&(12..=23).collect()));
+        assert!(asked_within(3_000).is_superset(&(12..=83).collect()));
+        assert!(asked_within(130_000).is_superset(&(12..=11 + FEELERS_FAR).collect()));
     }
 
     #[test]
