@@ -10,6 +10,8 @@
 //! A unit that meets a locked or full account is set aside in a group for that account. A scan looks only at the best
 //! unit of each group, so a contended account costs the same however many units wait for it. That best unit reserves
 //! its accounts against worse ones while it waits for a lock. A unit that only exceeds a limit reserves nothing.
+//! While a unit waits for a lock, worse ones are not lined up for the workers. They would take the worker that frees the
+//! lock, and the contended account, which pays best, would be idle for much of the block.
 
 mod limits;
 mod locks;
@@ -46,6 +48,8 @@ pub struct SchedulerConfig {
     pub bundled_transactions_max: usize,
     /// This many batches may be in flight at once.
     pub batches_in_flight_max: usize,
+    /// This many batches run at once. The others in flight wait for a worker, in the order in which they were made.
+    pub workers: usize,
     /// A batch has at most this many units.
     pub batch_units_max: usize,
     /// A batch costs at most this much, so that one worker does not hold much of the block while the others idle.

@@ -19,6 +19,10 @@ impl Rank {
     pub(super) fn of(unit: &Unit, arrival: u64) -> Self {
         Self { priority: Reverse(if unit.queue.is_atomic() { 0 } else { unit.priority() }), arrival, id: unit.id }
     }
+
+    pub(super) fn pays_more_than(self, other: Self) -> bool {
+        self.priority.0 > other.priority.0
+    }
 }
 
 /// Names units that are alike in what holds them up, so that the best of them can stand for all. A size class is the

@@ -2,7 +2,9 @@
 
 use {
     super::{
-        CostTracker, DropReason, Dropped, Entry, IS_HELD, Pause, Queue, Scheduler, locks::Reservations, queue::Group,
+        CostTracker, DropReason, Dropped, Entry, IS_HELD, Pause, Queue, Scheduler,
+        locks::Reservations,
+        queue::{Group, Rank},
     },
     tandem_types::Pubkey,
 };
@@ -24,6 +26,7 @@ impl Scheduler {
     ) -> (Vec<u64>, Pause) {
         let units_max = if queue.is_atomic() { 1 } else { self.config.batch_units_max };
         let (mut ids, mut batch_cost, mut cursor, mut moves) = (Vec::new(), 0_u64, None, 0);
+        let (has_free_worker, mut best_locked) = (self.in_flight.len() < self.config.workers, None::<Rank>);
         while let Some(rank) = self.queues[queue as usize].next_visible(cursor).filter(|_| ids.len() < units_max) {
             cursor = Some(rank);
             let (costs, entry) = (self.costs.as_ref().expect(IS_OPEN), &self.units[&rank.id]);
@@ -42,8 +45,10 @@ impl Scheduler {
                 Some(Obstacle::Limit(group)) => group,
                 Some(Obstacle::Lock(group)) => {
                     reservations.reserve(&entry.unit, group);
+                    best_locked.get_or_insert(rank);
                     group
                 }
+                None if !has_free_worker && best_locked.is_some_and(|best| best.pays_more_than(rank)) => break,
                 // A unit that alone is too large for a batch gets a batch of its own.
                 None if !ids.is_empty() && batch_cost.saturating_add(entry.unit.cost) > self.config.batch_cost_max => {
                     break;

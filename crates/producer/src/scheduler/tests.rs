@@ -8,6 +8,7 @@ const CONFIG: SchedulerConfig = SchedulerConfig {
     transactions_max: 50,
     votes_max: 10,
     batches_in_flight_max: 4,
+    workers: usize::MAX,
     batch_units_max: 3,
     batch_cost_max: 300,
     bundled_transactions_max: 6,

@@ -86,7 +86,7 @@ impl BlockBuilder {
         let crew = execute::crew();
         let tip_payment_program = shared.leading.tips.map(|programs| programs.config.payment_program);
         Ok(Self {
-            pool: TransactionPool::new(crew.room, tip_payment_program, shared.views.clone()),
+            pool: TransactionPool::new(crew, tip_payment_program, shared.views.clone()),
             shared,
             out,
             workers: Workers::start(crew, bell, Job::run)?,

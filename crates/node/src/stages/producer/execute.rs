@@ -126,7 +126,7 @@ mod tests {
     fn what_did_not_get_into_a_block_is_there_for_the_next() {
         let (world, _readers, _ledger) = world();
         let (root, payer, mut pool) =
-            (&world.root, leader(), TransactionPool::new(1, None, world.shared.views.clone()));
+            (&world.root, leader(), TransactionPool::new(crew(), None, world.shared.views.clone()));
         let call = |number| {
             let call = Instruction::new_with_bytes(Pubkey::new_from_array([7; 32]), &[number], Vec::new());
             let blockhash = root.last_blockhash();

@@ -3,6 +3,7 @@
 mod admission;
 
 use {
+    crate::workers::Crew,
     ahash::AHashMap,
     std::{collections::hash_map::Entry, sync::Arc},
     tandem_bank::{Bank, PreparedBy, PreparedTx, RequestedCost},
@@ -53,13 +54,14 @@ pub struct Completion {
 }
 
 impl TransactionPool {
-    /// Creates an empty pool that has at most `batches_in_flight_max` batches out at a time.
-    pub fn new(batches_in_flight_max: usize, tip_payment_program: Option<Pubkey>, views: Arc<Views>) -> Self {
+    /// Creates an empty pool that hands its batches to `crew`.
+    pub fn new(crew: Crew, tip_payment_program: Option<Pubkey>, views: Arc<Views>) -> Self {
         let scheduler = Scheduler::new(SchedulerConfig {
             transactions_max: 100_000,
             votes_max: 4_000,
             bundled_transactions_max: 2_000,
-            batches_in_flight_max,
+            batches_in_flight_max: crew.room,
+            workers: crew.threads,
             batch_units_max: 64,
             batch_cost_max: BATCH_COST_MAX,
             tip_payment_program,

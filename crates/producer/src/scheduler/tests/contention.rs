@@ -58,6 +58,21 @@ fn a_chain_of_conflicts_does_not_stall_the_queue() {
     run.next(&[66, 67, 68]);
 }
 
+#[test]
+fn cheap_transactions_do_not_take_the_worker_that_a_contended_account_needs_next() {
+    let mut run = Run::new(SchedulerConfig { workers: 2, batch_units_max: 1, ..CONFIG });
+    run.add((0..2).map(|id| unit(id, 900, &[1], &[])));
+    run.add((2..6).map(|id| unit(id, 1, &[id as u8], &[])));
+    let dear = run.next(&[0]);
+    run.next(&[2]);
+    run.none();
+    run.done(dear, &ALL_DONE);
+    // Once nothing better waits for a lock, batches are lined up for the workers again.
+    for id in [1, 3, 4] {
+        run.next(&[id]);
+    }
+}
+
 impl SchedulerConfig {
     fn with_capacity(self, transactions_max: usize) -> Self {
         Self { transactions_max, ..self }

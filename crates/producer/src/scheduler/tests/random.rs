@@ -51,7 +51,7 @@ proptest! {
 
     #[test]
     fn no_conflict_no_exceeded_limit_and_no_forgotten_unit(steps in proptest::collection::vec(step(), 1..120)) {
-        let mut run = Run::new(SchedulerConfig { batches_in_flight_max: 3, ..CONFIG });
+        let mut run = Run::new(SchedulerConfig { batches_in_flight_max: 3, workers: 2, ..CONFIG });
         let mut all: AHashMap<u64, Unit> = AHashMap::new();
         let (mut waiting, mut refused) = (HashSet::new(), HashSet::new());
         let mut flying: Vec<Batch> = Vec::new();
