@@ -18,10 +18,12 @@ mod pages;
 mod params;
 mod protocol;
 mod pubsub;
+mod responses;
 mod scans;
 mod server;
 mod table;
 mod whole;
+mod write_timeout;
 
 pub use {
     account_index::{AccountIndex, IndexedBy},

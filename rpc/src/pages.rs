@@ -4,16 +4,21 @@ use {
     crate::{
         context::{Context, Health},
         methods::{self, supply},
-        protocol,
+        protocol::Calls,
         pubsub::{Hub, socket},
+        responses::ResponseText,
         scans,
         table::Table,
     },
-    futures_util::future::poll_immediate,
-    http_body_util::{BodyExt, LengthLimitError, Limited},
-    hyper::{Method, StatusCode, body::Incoming, header},
+    futures_util::{StreamExt, future::poll_immediate, stream},
+    http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody},
+    hyper::{
+        Method, StatusCode,
+        body::{Frame, Incoming},
+        header,
+    },
     jsonrpsee::server::{HttpBody, HttpResponse, StopHandle},
-    std::{pin::pin, sync::Arc, time::Duration},
+    std::{convert::Infallible, pin::pin, sync::Arc, time::Duration},
     tokio::time::timeout,
 };
 
@@ -104,16 +109,26 @@ impl Site {
                 return plain(StatusCode::BAD_REQUEST, format!("utf-8 encoding error at byte {at} in request body"));
             }
         };
-        written(StatusCode::OK, JSON, self.said(text).await)
+        let mut calls = Calls::parse(text);
+        let first = self.next_part(&mut calls).await;
+        let length = calls.is_done().then(|| first.size());
+        let later = stream::unfold((self.clone(), calls), |(site, mut calls)| async move {
+            if calls.is_done() { None } else { Some((site.next_part(&mut calls).await, (site, calls))) }
+        });
+        let pieces = stream::iter([first]).chain(later).flat_map(|part| stream::iter(part.into_pieces()));
+        let body = StreamBody::new(pieces.map(|piece| Ok::<_, Infallible>(Frame::data(piece))));
+        let mut response = written(StatusCode::OK, JSON, HttpBody::new(body));
+        response.headers_mut().extend(length.map(|length| (header::CONTENT_LENGTH, length.into())));
+        response
     }
 
-    /// What answers a text in JSON-RPC.
-    pub async fn said(&self, text: &str) -> Vec<u8> {
-        let mut answer = protocol::answer(text, &mut &*self.methods).await.unwrap_or_default();
-        if !answer.is_empty() {
-            answer.push(b'\n');
+    /// Returns the next part of the response to `calls`. The last one ends with a line break.
+    pub async fn next_part(&self, calls: &mut Calls) -> ResponseText {
+        let mut part = calls.next_part(&mut &*self.methods).await;
+        if calls.is_done() && calls.has_answered() {
+            part.push(b"\n");
         }
-        answer
+        part
     }
 }
 

@@ -2,7 +2,10 @@
 //! types/request.rs), which tries one form after the other: that decides what is a call, what a notification, and whose error has no name.
 
 use {
-    crate::error::{self, Reply},
+    crate::{
+        error::{self, Reply},
+        responses::{PIECE_BYTES, ResponseMemory, ResponseText},
+    },
     serde::{Deserialize, Serialize},
     serde_json::{Map, Value},
     std::future::Future,
@@ -13,55 +16,88 @@ pub trait Callee {
     fn call(&mut self, method: &str, params: Params) -> impl Future<Output = Reply<Answer>> + Send;
 }
 
-/// What a method found, written out up to the name of its call: an answer is built in one piece of memory.
-pub struct Answer(Vec<u8>);
+/// Holds the response to a call, up to its id.
+pub struct Answer(ResponseText);
 
 impl Answer {
-    /// Of a call that found `result`. Fails if that cannot be written as JSON.
-    pub fn with(result: &impl Serialize) -> Reply<Self> {
-        let mut text = Vec::with_capacity(ANSWER_BYTES);
-        text.extend_from_slice(br#"{"jsonrpc":"2.0","result":"#);
-        serde_json::to_writer(&mut text, result).map_err(error::internal)?;
+    /// Writes `result` as JSON. Fails if `memory` has no room for it.
+    pub fn with(result: &impl Serialize, memory: &ResponseMemory) -> Reply<Self> {
+        let mut text = ResponseText::from(Vec::with_capacity(ANSWER_BYTES));
+        text.push(br#"{"jsonrpc":"2.0","result":"#);
+        serde_json::to_writer(text.writer(memory), result).map_err(error::internal)?;
         Ok(Self(text))
     }
 }
 
-/// Text in UTF-8. `None`: nobody asked anything.
-pub async fn answer(text: &str, callee: &mut (impl Callee + Send)) -> Option<Vec<u8>> {
-    // Nearly every text is one call, or several, and that is what the forms begin with; trying them all takes three times as long.
-    if let Ok(call) = serde_json::from_str(text) {
-        return answer_one(Said::Call(call), callee).await;
-    }
-    if let Ok(calls) = serde_json::from_str::<Vec<Call>>(text) {
-        return answer_all(calls.into_iter().map(Said::Call), callee).await;
-    }
-    match serde_json::from_str(text) {
-        Err(_) => Some(refusal(Some(Version::V2), &error::unreadable(), &Id::Null)),
-        Ok(Request::One(said)) => answer_one(said, callee).await,
-        Ok(Request::Several(all)) => answer_all(all.into_iter(), callee).await,
-    }
+/// Holds the calls of a request that are not answered yet. A batch is answered in parts, each after the client has
+/// taken the one before, because 50 kB of calls can ask for gigabytes.
+pub struct Calls {
+    left: std::vec::IntoIter<Said>,
+    is_batch: bool,
+    has_answered: bool,
 }
 
-async fn answer_all(all: impl Iterator<Item = Said> + Send, callee: &mut (impl Callee + Send)) -> Option<Vec<u8>> {
-    let mut answers = Vec::new();
-    for said in all {
-        let answer = match answers.len() < BATCH_ANSWER_BYTES_MAX {
-            true => answer_one(said, callee).await,
-            false => answer_one(said, &mut Exhausted).await,
+impl Calls {
+    /// Parses a request.
+    pub fn parse(text: &str) -> Self {
+        // Nearly every request has only well-formed calls, and trying all forms takes three times as long.
+        let (calls, is_batch) = if let Ok(call) = serde_json::from_str(text) {
+            (vec![Said::Call(call)], false)
+        } else if let Ok(calls) = serde_json::from_str::<Vec<Call>>(text) {
+            (calls.into_iter().map(Said::Call).collect(), true)
+        } else {
+            match serde_json::from_str(text) {
+                Ok(Request::One(said)) => (vec![said], false),
+                Ok(Request::Several(all)) => (all, true),
+                Err(_) => (vec![Said::Unreadable], false),
+            }
         };
-        if let Some(answer) = answer {
-            answers.push(if answers.is_empty() { b'[' } else { b',' });
-            answers.extend(answer);
-        }
+        Self { left: calls.into_iter(), is_batch, has_answered: false }
     }
-    (!answers.is_empty()).then(|| {
-        answers.push(b']');
-        answers
-    })
+
+    /// Returns whether the last part of the response was returned.
+    pub fn is_done(&self) -> bool {
+        self.left.len() == 0
+    }
+
+    /// Returns whether there is a response so far. Notifications get none.
+    pub fn has_answered(&self) -> bool {
+        self.has_answered
+    }
+
+    /// Answers calls until their responses fill a piece, and returns that part of the response.
+    pub async fn next_part(&mut self, callee: &mut (impl Callee + Send)) -> ResponseText {
+        let mut part = ResponseText::default();
+        while part.size() < PIECE_BYTES
+            && let Some(said) = self.left.next()
+        {
+            let Some(answer) = answer_one(said, callee).await else { continue };
+            let is_first = !std::mem::replace(&mut self.has_answered, true);
+            if !self.is_batch {
+                return answer;
+            }
+            part.push(if is_first { b"[" } else { b"," });
+            part.append(answer);
+        }
+        if self.is_done() && self.has_answered {
+            part.push(b"]");
+        }
+        part
+    }
 }
 
-async fn answer_one(said: Said, callee: &mut (impl Callee + Send)) -> Option<Vec<u8>> {
+/// Returns the whole response to a request whose methods have short results, or `None` if it needs no response.
+pub async fn answer(text: &str, callee: &mut (impl Callee + Send)) -> Option<Vec<u8>> {
+    let (mut calls, mut whole) = (Calls::parse(text), Vec::new());
+    while !calls.is_done() {
+        calls.next_part(callee).await.into_pieces().for_each(|piece| whole.extend_from_slice(&piece));
+    }
+    calls.has_answered().then_some(whole)
+}
+
+async fn answer_one(said: Said, callee: &mut (impl Callee + Send)) -> Option<ResponseText> {
     match said {
+        Said::Unreadable => Some(refusal(Some(Version::V2), &error::unreadable(), &Id::Null)),
         Said::Call(Call { jsonrpc: None, id, .. }) => {
             Some(refusal(None, &error::refused("Unsupported JSON-RPC protocol version"), &id))
         }
@@ -77,31 +113,22 @@ async fn answer_one(said: Said, callee: &mut (impl Callee + Send)) -> Option<Vec
     }
 }
 
-fn refusal(jsonrpc: Option<Version>, error: &error::Error, id: &Id) -> Vec<u8> {
+fn refusal(jsonrpc: Option<Version>, error: &error::Error, id: &Id) -> ResponseText {
     let jsonrpc = jsonrpc.map_or("", |Version::V2| r#""jsonrpc":"2.0","#);
-    let mut text = format!(r#"{{{jsonrpc}"error":"#).into_bytes();
+    let mut text = ResponseText::from(format!(r#"{{{jsonrpc}"error":"#).into_bytes());
     append(&mut text, error);
     ended(text, id)
 }
 
-fn ended(mut text: Vec<u8>, id: &Id) -> Vec<u8> {
-    text.extend_from_slice(br#","id":"#);
+fn ended(mut text: ResponseText, id: &Id) -> ResponseText {
+    text.push(br#","id":"#);
     append(&mut text, id);
-    text.push(b'}');
+    text.push(b"}");
     text
 }
 
-fn append(text: &mut Vec<u8>, value: &impl Serialize) {
-    serde_json::to_writer(text, value).expect("invariant: numbers and texts can be written");
-}
-
-/// Answers the rest of a batch whose answers fill the memory they may have.
-struct Exhausted;
-
-impl Callee for Exhausted {
-    async fn call(&mut self, _: &str, _: Params) -> Reply<Answer> {
-        Err(error::internal("the answers to this batch are too long; ask for less at a time"))
-    }
+fn append(text: &mut ResponseText, value: &impl Serialize) {
+    text.push(&serde_json::to_vec(value).expect("invariant: numbers and texts can be written"));
 }
 
 #[derive(Deserialize)]
@@ -120,6 +147,8 @@ enum Said {
         #[serde(default)]
         id: Id,
     },
+    #[serde(skip)]
+    Unreadable,
 }
 
 #[derive(Deserialize)]
@@ -192,8 +221,6 @@ impl TryFrom<Value> for Params {
     }
 }
 
-/// 50 kB of questions can have any length of answers.
-const BATCH_ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Room for most answers, so that they are not moved while they grow.
 const ANSWER_BYTES: usize = 512;
 
@@ -206,7 +233,7 @@ mod tests {
 
     impl Callee for Echo {
         async fn call(&mut self, method: &str, params: Params) -> Reply<Answer> {
-            Answer::with(&format!("{method} {params:?}"))
+            Answer::with(&format!("{method} {params:?}"), &ResponseMemory::new(0))
         }
     }
 

@@ -6,6 +6,7 @@ use {
         context::Context,
         pages::Site,
         whole,
+        write_timeout::WriteTimeout,
     },
     hyper::{Method, Request, body::Incoming, header, server::conn::http1, service::service_fn},
     hyper_util::rt::TokioIo,
@@ -71,7 +72,7 @@ async fn accept(listener: TcpListener, places: Places, site: Arc<Site>, stop: St
 
 /// HTTP/1.1, as agave; what is in work when the server stops is answered.
 async fn serve(stream: Seated<TcpStream>, site: Arc<Site>, stop: StopHandle) {
-    let Some(stream) = whole::serve(stream, &site, stop.clone()).await else { return };
+    let Some(stream) = whole::serve(WriteTimeout::new(stream), &site, stop.clone()).await else { return };
     let service = service_fn(move |request| {
         let site = site.clone();
         async move { Ok::<_, Infallible>(answer(site, request).await) }

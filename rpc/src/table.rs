@@ -5,6 +5,7 @@ use {
         context::Context,
         error::{self, Reply},
         protocol::{Answer, Callee, Params},
+        responses::ResponseMemory,
         scans::{self, Scan},
     },
     serde::Serialize,
@@ -14,6 +15,9 @@ use {
 pub struct Table {
     context: Arc<Context>,
     methods: HashMap<&'static str, Method>,
+    responses: ResponseMemory,
+    /// The responses of scans are far larger than others, and must not keep those from being answered.
+    scan_responses: ResponseMemory,
 }
 
 type Run = dyn Fn(Params, &Context) -> Reply<Work<Answer>> + Send + Sync;
@@ -43,7 +47,8 @@ impl<T> Work<T> {
 impl Table {
     /// Without any method yet; all will read `context`.
     pub fn new(context: Arc<Context>) -> Self {
-        Self { context, methods: HashMap::new() }
+        let [responses, scan_responses] = [RESPONSE_BYTES_MAX, SCAN_RESPONSE_BYTES_MAX].map(ResponseMemory::new);
+        Self { context, methods: HashMap::new(), responses, scan_responses }
     }
 
     /// A method that answers from what is at hand.
@@ -79,9 +84,10 @@ impl Table {
         name: &'static str,
         run: impl Fn(Params, &Context, &Scan<'_>) -> Reply<T> + Send + Sync + 'static,
     ) {
+        let memory = self.scan_responses.clone();
         self.insert(
             name,
-            Method::Scan(Arc::new(move |params, context, scan| Answer::with(&run(params, context, scan)?))),
+            Method::Scan(Arc::new(move |params, context, scan| Answer::with(&run(params, context, scan)?, &memory))),
         );
     }
 
@@ -91,10 +97,14 @@ impl Table {
         run: impl Fn(Params, &Context) -> Reply<Work<T>> + Send + Sync + 'static,
         takes_long: bool,
     ) {
+        let memory = self.responses.clone();
         let run = move |params, context: &Context| {
             Ok(match run(params, context)? {
-                Work::Done(found) => Work::Done(Answer::with(&found)?),
-                Work::Long(rest) => Work::Long(Box::new(move |context| Answer::with(&rest(context)?))),
+                Work::Done(found) => Work::Done(Answer::with(&found, &memory)?),
+                Work::Long(rest) => {
+                    let memory = memory.clone();
+                    Work::Long(Box::new(move |context| Answer::with(&rest(context)?, &memory)))
+                }
             })
         };
         self.insert(name, Method::Plain { run: Arc::new(run), takes_long });
@@ -135,5 +145,8 @@ impl Callee for &Table {
     }
 }
 
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+/// Scans may find 256 MiB of accounts, which take up to three times as much as JSON.
+const SCAN_RESPONSE_BYTES_MAX: usize = 1 << 30;
 /// Some microseconds of encoding.
 const QUICK_BYTES_MAX: usize = 16 << 10;

@@ -2,11 +2,16 @@
 //! whatever is not plainly such a call goes to the library as it came, and with it the rest of the connection.
 
 use {
-    crate::pages::{JSON, REQUEST_BYTES_MAX, Site, is_json},
+    crate::{
+        pages::{JSON, REQUEST_BYTES_MAX, Site, is_json},
+        protocol::Calls,
+        responses::ResponseText,
+    },
     httparse::{EMPTY_HEADER, Header, Status},
     jsonrpsee::server::StopHandle,
     std::{
         cell::RefCell,
+        fmt::Display,
         future::pending,
         io,
         pin::{Pin, pin},
@@ -37,19 +42,23 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
         }
         while !unread.is_empty() {
             let Some(call) = Call::first_of(&unread) else { return Some(Unread { first: unread, read: 0, stream }) };
-            let mut more = Vec::new();
-            let answer = select! {
-                biased;
-                answer = site.said(call.text) => answer,
-                // Nobody waits for it any more, or the connection has to make room.
-                () = ended(&mut stream, &mut more) => return None,
-            };
-            let length = call.length;
+            let (mut calls, length, mut more) = (Calls::parse(call.text), call.length, Vec::new());
+            for is_first in std::iter::once(true).chain(std::iter::repeat(false)) {
+                let part = select! {
+                    biased;
+                    part = site.next_part(&mut calls) => part,
+                    // Nobody waits for it any more, or the connection has to make room.
+                    () = ended(&mut stream, &mut more) => return None,
+                };
+                // Who asks is woken by an answer, and that costs more than to find one. When several answers go out together, only the first of them wakes anybody.
+                yield_now().await;
+                write(&mut stream, part, is_first, calls.is_done()).await.ok()?;
+                if calls.is_done() {
+                    break;
+                }
+            }
             unread.drain(..length);
             unread.append(&mut more);
-            // Who asks is woken by an answer, and that costs more than to find one. When several answers go out together, only the first of them wakes anybody.
-            yield_now().await;
-            write(&mut stream, answer).await.ok()?;
         }
     }
 }
@@ -64,21 +73,35 @@ async fn ended(stream: &mut (impl AsyncRead + Unpin), more: &mut Vec<u8>) {
     pending().await
 }
 
-async fn write(stream: &mut (impl AsyncWrite + Unpin), answer: Vec<u8>) -> io::Result<()> {
-    let head = DATE.with_borrow_mut(|date| {
-        format!(
-            "HTTP/1.1 200 OK\r\ncontent-type: {JSON}\r\ncontent-length: {}\r\ndate: {}\r\n\r\n",
-            answer.len(),
-            date.now()
-        )
+/// Writes a part of a response. A response of several parts has no known length, and is sent in chunks.
+async fn write(
+    stream: &mut (impl AsyncWrite + Unpin),
+    mut part: ResponseText,
+    is_first: bool,
+    is_last: bool,
+) -> io::Result<()> {
+    let head = |name: &str, value: &dyn Display| {
+        let start = "HTTP/1.1 200 OK\r\ncontent-type:";
+        DATE.with_borrow_mut(|date| format!("{start} {JSON}\r\n{name}: {value}\r\ndate: {}\r\n\r\n", date.now()))
+    };
+    let size = part.size();
+    let before = match (is_first, is_last) {
+        (true, true) => head("content-length", &size),
+        (true, false) => format!("{}{size:x}\r\n", head("transfer-encoding", &"chunked")),
+        (false, _) => format!("{size:x}\r\n"),
+    };
+    part.push(match (is_first, is_last) {
+        (true, true) => b"",
+        (false, true) => b"\r\n0\r\n\r\n",
+        (_, false) => b"\r\n",
     });
-    let mut whole = head.into_bytes();
-    if answer.len() > COPIED_BYTES_MAX {
-        stream.write_all(&whole).await?;
-        return stream.write_all(&answer).await;
+    // A short response goes out with its head in one write.
+    let mut text = ResponseText::from(before.into_bytes());
+    text.append(part);
+    for piece in text.into_pieces() {
+        stream.write_all(&piece).await?;
     }
-    whole.extend(answer);
-    stream.write_all(&whole).await
+    Ok(())
 }
 
 struct Call<'a> {
@@ -186,8 +209,6 @@ const CHANGES_MUCH: [&str; 7] =
 const HEADERS_MAX: usize = 32;
 /// As much as the library reads at first.
 const READ_BYTES: usize = 8 * 1024;
-/// One write for both is faster than two, unless there is much to copy.
-const COPIED_BYTES_MAX: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {

@@ -30,7 +30,6 @@ use {
     std::{
         env,
         ffi::OsString,
-        fs,
         path::{Path, PathBuf},
     },
     tandem_env::exit::Failure,
@@ -107,8 +106,8 @@ fn read(file: &Path, home: Option<&str>, command: &Command) -> Result<Vec<Settin
 }
 
 fn text_of(file: &Path) -> Result<String, Failure> {
-    let text =
-        fs::read_to_string(file).map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
+    let text = tandem_limits::read_text(file)
+        .map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
     Ok(text.strip_prefix('\u{feff}').unwrap_or(&text).to_owned())
 }
 

@@ -115,8 +115,14 @@ impl Fetcher<'_> {
         in_pieces: &mut Vec<PathBuf>,
     ) -> Result<(), DownloadError> {
         let target = folder.join(&name);
-        let download =
-            Download { from: &offer.from, name: &name, speed_min, may_go_on: true, observer: self.here.observer };
+        let download = Download {
+            from: &offer.from,
+            name: &name,
+            speed_min,
+            bytes_max: ARCHIVE_BYTES_MAX,
+            may_go_on: true,
+            observer: self.here.observer,
+        };
         let whole = self.runtime.block_on(get(&download, &target))?;
         place(&whole.path, &target).map_err(|source| DownloadError::Write { name, source })?;
         in_pieces.extend(whole.in_pieces.then_some(target));
@@ -137,4 +143,6 @@ pub(crate) fn names(offer: &Offer) -> Vec<[String; 2]> {
 const TRIES_MAX: usize = 10;
 /// A machine that restarts is back after a while.
 const FAILURES_MAX: u32 = 5;
+/// This is several times the size of mainnet's full snapshot.
+const ARCHIVE_BYTES_MAX: u64 = 1 << 40;
 const AGAIN_AFTER: Duration = Duration::from_secs(3);

@@ -59,6 +59,8 @@ pub struct Download<'a> {
     pub name: &'a str,
     /// Bytes a second over `MEASURED_OVER`; slower ones are given up. 0: however long it takes.
     pub speed_min: u64,
+    /// A larger file is refused, whether or not the server announces its size.
+    pub bytes_max: u64,
     /// With what has come before, from whomever.
     pub may_go_on: bool,
     pub observer: &'a dyn Observer,
@@ -74,6 +76,8 @@ pub enum DownloadError {
     Broken { name: String, bytes: u64, reason: String },
     #[error("{name} comes with {speed} bytes a second only")]
     Slow { name: String, bytes: u64, speed: u64 },
+    #[error("its {name} has more than {bytes_max} bytes")]
+    TooLarge { name: String, bytes_max: u64 },
     #[error("writing {name}: {source}; check free space")]
     Write {
         name: String,
@@ -87,7 +91,7 @@ impl DownloadError {
     pub fn has_gained(&self) -> bool {
         match self {
             Self::Broken { bytes, .. } | Self::Slow { bytes, .. } => *bytes >= GAIN_MIN,
-            Self::Unreachable(_) | Self::Refused { .. } | Self::Write { .. } => false,
+            Self::Unreachable(_) | Self::Refused { .. } | Self::TooLarge { .. } | Self::Write { .. } => false,
         }
     }
 }
@@ -134,7 +138,7 @@ pub async fn get(download: &Download<'_>, target: &Path) -> Result<Whole, Downlo
 }
 
 async fn receive(
-    &Download { name, speed_min, observer, .. }: &Download<'_>,
+    &Download { name, speed_min, bytes_max, observer, .. }: &Download<'_>,
     target: &Path,
     response: &mut Response<Incoming>,
     (part, mut file): (&Part, &File),
@@ -142,6 +146,10 @@ async fn receive(
     let mut bytes = 0u64;
     let (mut measured_at, mut measured_bytes) = (Instant::now(), 0u64);
     loop {
+        if part.of.unwrap_or(0).max(part.bytes + bytes) > bytes_max {
+            Part::forget(target);
+            return Err(DownloadError::TooLarge { name: name.to_owned(), bytes_max });
+        }
         observer.downloading((&part.path, target), part.bytes + bytes, part.of);
         let broken = |reason: &dyn fmt::Display| DownloadError::Broken {
             name: name.to_owned(),
@@ -265,7 +273,8 @@ mod tests {
         let (address, asked) = server(answers.iter().map(|answer| answer.as_bytes().to_vec()).collect());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let from = &Server::node(address);
-        let download = Download { from, name: "snapshot", speed_min: 0, may_go_on: true, observer: &Unobserved };
+        let download =
+            Download { from, name: "snapshot", speed_min: 0, bytes_max: 500, may_go_on: true, observer: &Unobserved };
         let done = runtime.block_on(get(&download, to));
         let done = done.map(|Whole { path, in_pieces }| (std::fs::read(path).unwrap(), in_pieces));
         (done, asked.join().unwrap())
@@ -283,6 +292,17 @@ mod tests {
         assert!(matches!(&done, Err(DownloadError::Refused { status, .. }) if status.as_u16() == 404), "{done:?}");
         let (done, _) = fetch(&to("d"), &["no HTTP at all\r\n\r\n"]);
         assert!(matches!(done, Err(DownloadError::Unreachable(_))), "{done:?}");
+    }
+
+    #[test]
+    fn a_file_past_the_limit_is_refused_and_nothing_of_it_stays() {
+        let folder = tempfile::tempdir().unwrap();
+        let unannounced = format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(501));
+        for answer in ["HTTP/1.1 200 OK\r\ncontent-length: 501\r\n\r\n", &unannounced] {
+            let (done, _) = fetch(&folder.path().join("file"), &[answer]);
+            assert!(matches!(done, Err(DownloadError::TooLarge { bytes_max: 500, .. })), "{done:?}");
+            assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
+        }
     }
 
     #[test]

@@ -274,7 +274,8 @@ impl Fetcher<'_> {
         };
         // Its name does not say which genesis it is: what another has begun with may be another's.
         let observer = self.here.observer;
-        let download = Download { from: peer, name: ARCHIVE_FILE, speed_min: 0, may_go_on: false, observer };
+        let (speed_min, bytes_max) = (GENESIS_SPEED_MIN, tandem_genesis::GENESIS_BYTES_MAX);
+        let download = Download { from: peer, name: ARCHIVE_FILE, speed_min, bytes_max, may_go_on: false, observer };
         let target = self.here.folder.join(ARCHIVE_FILE);
         let fetched = self.runtime.block_on(get(&download, &target)).map_err(|error| error.to_string());
         let placed = fetched.and_then(|whole| {
@@ -301,6 +302,8 @@ const NONE_AFTER: Duration = Duration::from_secs(8);
 const PATIENCE: Duration = Duration::from_secs(300);
 const SAY_EVERY: Duration = Duration::from_secs(10);
 const TRIES_MAX: usize = 10;
+/// A server that sends the genesis at fewer bytes a second would hold up the start without an end.
+const GENESIS_SPEED_MIN: u64 = 1_000;
 /// In slots. Others have made a full snapshot within the last 100,000.
 const AHEAD_MAX: u64 = 200_000;
 /// Only to say how old something is in slots.

@@ -3,10 +3,7 @@
 use {
     rustls::{RootCertStore, crypto::ring::sign::any_supported_type},
     rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    std::{
-        fs,
-        path::{Path, PathBuf},
-    },
+    std::path::{Path, PathBuf},
     x509_parser::prelude::{FromDer, X509Certificate, X509Version},
 };
 
@@ -23,7 +20,7 @@ pub struct FileError {
 pub(crate) type Content<'a> = (&'a Path, &'a [u8]);
 
 pub(crate) fn read_one(path: &Path, flag: &str) -> Result<Vec<u8>, FileError> {
-    let content = fs::read(path).map_err(|error| FileError {
+    let content = tandem_limits::read_file(path, tandem_limits::TEXT_BYTES_MAX).map_err(|error| FileError {
         path: path.to_owned(),
         reason: format!("cannot be read ({error})"),
         remedy: format!("check the path given with {flag}, and that this user may read the file"),

@@ -10,8 +10,10 @@ use {
         ffi::OsStr,
         io::{self, Read, Write},
         path::{Component, Path},
+        sync::Arc,
     },
-    tar::{Archive, Builder, EntryType, Header},
+    tandem_limits::{Counted, Expansion, HeaderLimit},
+    tar::{Builder, EntryType, Header},
 };
 
 /// The bytes of the archive's genesis.bin. The blockstore that solana-genesis puts beside it is passed over, as agave does
@@ -20,8 +22,11 @@ pub(crate) fn read(path: &Path, file: impl Read, bytes_max: u64) -> Result<Vec<u
     let broken = |source| GenesisError::Archive { path: path.to_owned(), source };
     let too_large = || GenesisError::TooLarge { path: path.to_owned(), max: bytes_max };
     // Everything in the archive counts, so that a small file cannot keep us unpacking for hours.
-    let mut archive =
-        Archive::new(BzDecoder::new(file).take(bytes_max.saturating_mul(2).saturating_add(OVERHEAD_BYTES_MAX)));
+    let compressed = Arc::default();
+    let unpacked =
+        EXPANSION.limit(BzDecoder::new(Counted { source: file, bytes: Arc::clone(&compressed) }), compressed.clone());
+    let (mut archive, header_limit) =
+        HeaderLimit::open(unpacked.take(bytes_max.saturating_mul(2).saturating_add(OVERHEAD_BYTES_MAX)));
     let mut genesis = None;
     for (index, entry) in archive.entries().map_err(broken)?.enumerate() {
         let entry = entry.map_err(broken)?;
@@ -31,9 +36,13 @@ pub(crate) fn read(path: &Path, file: impl Read, bytes_max: u64) -> Result<Vec<u
         if index >= ENTRIES_MAX {
             return Err(refused());
         }
+        header_limit.admit(&entry).map_err(broken)?;
         match content(&name, entry.header().entry_type()) {
             Some(Content::Blockstore) => {}
+            Some(Content::Genesis) if entry.size() > bytes_max => return Err(too_large()),
             Some(Content::Genesis) if genesis.is_none() => {
+                // The holes of a sparse member do not pass through the decompressor.
+                let entry = EXPANSION.limit(entry, compressed.clone());
                 genesis = Some(read_at_most(entry, bytes_max).map_err(broken)?.ok_or_else(too_large)?);
             }
             Some(Content::Genesis) | None => return Err(refused()),
@@ -78,6 +87,8 @@ fn is_blockstore(folder: &OsStr) -> bool {
     folder == "rocksdb" || folder == "rocksdb_fifo"
 }
 
+/// By default agave unpacks at most 10 MiB.
+const EXPANSION: Expansion = Expansion { free_bytes: 64 << 20, ratio: 1_000 };
 /// hardened_unpack.rs: MAX_GENESIS_ARCHIVE_UNPACKED_COUNT.
 const ENTRIES_MAX: usize = 100;
 /// Headers, names and padding of that many entries.
@@ -138,6 +149,28 @@ mod tests {
         assert!(matches!(unpack(&[]), Err(GenesisError::ArchiveEmpty { .. })));
         let large = [("genesis.bin", EntryType::Regular, &[7; 101][..])];
         assert!(matches!(unpack(&large), Err(GenesisError::TooLarge { max: 100, .. })));
+    }
+
+    #[test]
+    fn refuses_a_tiny_archive_that_unpacks_to_a_huge_member() {
+        let start = |kind, size| {
+            let mut header = Header::new_gnu();
+            header.set_path(GENESIS_FILE).unwrap();
+            header.set_entry_type(kind);
+            header.set_size(size);
+            header.set_cksum();
+            header
+        };
+        for (header, zeros, cause) in [
+            (start(EntryType::Regular, 3 << 30), 0, "TooLarge"),
+            (start(EntryType::GNULongName, 3 << 30), 2 << 20, "name and headers"),
+            (start(EntryType::Regular, 1 << 30), 70 << 20, "times its compressed size"),
+        ] {
+            let mut archive = BzEncoder::new(Vec::new(), Compression::best());
+            io::copy(&mut header.as_bytes().chain(io::repeat(0).take(zeros)), &mut archive).unwrap();
+            let error = read(Path::new("a.tar.bz2"), &archive.finish().unwrap()[..], 1 << 30).unwrap_err();
+            assert!(format!("{error:?}").contains(cause), "{error:?}");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod announce;
 mod chain;
+mod connection_limit;
 mod contacts;
 mod dashboard;
 mod disks;

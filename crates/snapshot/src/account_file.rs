@@ -5,7 +5,10 @@
 //! ```
 //! The write version and the hash are remains of older versions and mean nothing.
 
-use {solana_account::ReadableAccount, std::io, tandem_accounts::AccountRef, tandem_types::Pubkey};
+use {
+    crate::decode::DATA_BYTES_MAX, solana_account::ReadableAccount, std::io, tandem_accounts::AccountRef,
+    tandem_types::Pubkey,
+};
 
 /// Describes the whole records at the start of a buffer.
 pub(crate) struct Scanned {
@@ -108,8 +111,6 @@ fn invalid(what: String) -> io::Error {
 
 const HEAD_BYTES: usize = 136;
 const ALIGNMENT: usize = 8;
-/// solana_system_interface::MAX_PERMITTED_DATA_LENGTH.
-const DATA_BYTES_MAX: usize = 10 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {

@@ -6,13 +6,11 @@ use {
     std::{
         io::{self, BufRead, BufReader, Read},
         path::{Path, PathBuf},
-        sync::{
-            Arc,
-            atomic::{AtomicU64, Ordering::Relaxed},
-        },
+        sync::{Arc, atomic::AtomicU64},
     },
+    tandem_limits::{Counted, Expansion, HeaderLimit},
     tandem_types::Slot,
-    tar::{Archive, EntryType},
+    tar::EntryType,
 };
 
 /// What a member is, by its name (agave-snapshots-4.4.0/src/hardened_unpack.rs: is_valid_snapshot_archive_entry).
@@ -25,6 +23,19 @@ pub(crate) enum Content {
     Folder,
 }
 
+impl Content {
+    /// Returns the member's name for errors, and its largest size.
+    fn limit(self) -> (Member, u64) {
+        match self {
+            Self::Version => (Member::Version, 64),
+            Self::BankFields { .. } => (Member::BankFields, 32 << 30),
+            Self::StatusCache => (Member::StatusCache, 4 << 30),
+            Self::Accounts { slot, id } => (Member::Accounts { slot, id }, 16 << 30),
+            Self::Folder => (Member::Archive, 0),
+        }
+    }
+}
+
 /// Hands over each member with its bytes, in the archive's order. `bytes_read` follows how much of the file is behind us.
 pub(crate) fn for_each_member(
     path: &Path,
@@ -35,30 +46,45 @@ pub(crate) fn for_each_member(
     let name = ArchiveName::of(path)?;
     let damaged = |member, source| SnapshotError::Damaged { path: path.to_owned(), member, source };
     let list = |source| damaged(Member::Archive, source);
-    let mut archive = Archive::new(decompress(path, name.compression, Counted { file, bytes_read })?);
+    let file = Counted { source: file, bytes: bytes_read.clone() };
+    let (mut archive, header_limit) = HeaderLimit::open(decompress(path, name.compression, file)?);
     let mut total_bytes = 0u64;
     for (index, entry) in archive.entries().map_err(list)?.enumerate() {
         let entry = entry.map_err(list)?;
         let refused = |reason: String| SnapshotError::Refused { path: path.to_owned(), reason };
         let content = {
             let name = entry.path_bytes();
+            let shown = &name[..name.len().min(NAME_BYTES_SHOWN)];
             content_of(&name, entry.header().entry_type())
-                .ok_or_else(|| refused(format!("no snapshot has a member {:?}", String::from_utf8_lossy(&name))))?
+                .ok_or_else(|| refused(format!("no snapshot has a member {:?}", String::from_utf8_lossy(shown))))?
         };
         total_bytes = total_bytes.saturating_add(entry.size());
         if index >= MEMBERS_MAX || total_bytes > BYTES_MAX {
             return Err(refused(format!("more than {MEMBERS_MAX} members or {BYTES_MAX} bytes")));
         }
-        let bytes = entry.size();
+        let (bytes, (member, bytes_max)) = (entry.size(), content.limit());
+        if bytes > bytes_max {
+            return Err(refused(format!("{member}: {bytes} bytes, and the limit is {bytes_max}")));
+        }
+        header_limit.admit(&entry).map_err(list)?;
+        // Accounts may be all zeros, and are not kept in memory.
+        let entry: Box<dyn Read> = match content {
+            Content::BankFields { .. } | Content::StatusCache => Box::new(EXPANSION.limit(entry, bytes_read.clone())),
+            Content::Version | Content::Accounts { .. } | Content::Folder => Box::new(entry),
+        };
         visit(content, bytes, &mut BufReader::with_capacity(BUFFER_BYTES, entry))
             .map_err(|(member, source)| damaged(member, source))?;
     }
     // The archive's own checksum stands behind its last member: reading to the end is what compares it.
-    io::copy(&mut archive.into_inner().take(TRAILER_BYTES_MAX), &mut io::sink()).map_err(list)?;
+    io::copy(&mut archive.into_inner().into_inner().take(TRAILER_BYTES_MAX), &mut io::sink()).map_err(list)?;
     Ok(())
 }
 
-fn decompress(path: &Path, compression: Compression, file: Counted) -> Result<Box<dyn Read>, SnapshotError> {
+fn decompress(
+    path: &Path,
+    compression: Compression,
+    file: impl Read + 'static,
+) -> Result<Box<dyn Read>, SnapshotError> {
     let failed = |source| SnapshotError::Read { path: PathBuf::from(path), source };
     Ok(match compression {
         Compression::Zstd => {
@@ -101,19 +127,10 @@ fn number(text: &str) -> Option<u64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
-struct Counted {
-    file: Box<dyn Read>,
-    bytes_read: Arc<AtomicU64>,
-}
-
-impl Read for Counted {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read(buffer)?;
-        self.bytes_read.fetch_add(count as u64, Relaxed);
-        Ok(count)
-    }
-}
-
+/// The bank's fields and the status cache are full of keys and hashes. Even new vote accounts, which are mostly zeros,
+/// shrink by less than 250 times.
+const EXPANSION: Expansion = Expansion { free_bytes: 16 << 20, ratio: 250 };
+const NAME_BYTES_SHOWN: usize = 200;
 const BUFFER_BYTES: usize = 1 << 17;
 /// zstd's own bound for decoders: 128 MiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;

@@ -9,6 +9,7 @@
 mod account_file;
 mod archive;
 mod chunks;
+mod decode;
 mod encode;
 mod error;
 mod load;

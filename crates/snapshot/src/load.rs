@@ -240,7 +240,7 @@ impl Reading<'_> {
                     version_seen = true;
                 }
                 Content::BankFields { slot } => {
-                    let read = Manifest::read(file, bytes).map_err(|error| (Member::BankFields, error))?;
+                    let read = Manifest::read(file).map_err(|error| (Member::BankFields, error))?;
                     if slot != name.slot || read.bank.slot != slot || manifest.is_some() {
                         return Err((Member::BankFields, invalid("fields of another slot than the name's")));
                     }

@@ -4,6 +4,7 @@
 //! Field names are agave's, so that the two can be held side by side. `unused…` are remains of older versions.
 
 use {
+    crate::decode::{at_most, decode},
     serde::{Deserialize, de::DeserializeOwned},
     solana_account::Account,
     solana_epoch_schedule::EpochSchedule,
@@ -72,6 +73,7 @@ pub(crate) struct BankFields {
 pub(crate) struct BlockhashQueueFields {
     pub(crate) last_hash_index: u64,
     pub(crate) last_hash: Option<Hash>,
+    #[serde(deserialize_with = "at_most::<BLOCKHASHES_MAX, _, _>")]
     pub(crate) hashes: Vec<(Hash, HashInfo)>,
     _max_age: usize,
 }
@@ -96,8 +98,10 @@ struct UnusedRentCollector {
 #[derive(Deserialize)]
 pub(crate) struct StakesFields<T> {
     /// Stake and account by vote account.
+    #[serde(deserialize_with = "at_most::<VOTE_ACCOUNTS_MAX, _, _>")]
     pub(crate) vote_accounts: Vec<(Pubkey, (u64, Account))>,
     /// There are a million of these, and serde reads words much faster than the bytes of a key.
+    #[serde(deserialize_with = "at_most::<DELEGATIONS_MAX, _, _>", bound = "T: Deserialize<'de>")]
     stake_delegations: Vec<([u64; 4], T)>,
     _unused: u64,
     _epoch: Epoch,
@@ -129,13 +133,16 @@ enum VersionedEpochStakes {
 pub(crate) struct EpochStakesFields {
     pub(crate) stakes: StakesFields<solana_stake_interface::state::Stake>,
     pub(crate) total_stake: u64,
+    #[serde(deserialize_with = "at_most::<VOTE_ACCOUNTS_MAX, _, _>")]
     _node_id_to_vote_accounts: Vec<(Pubkey, (Vec<Pubkey>, u64))>,
+    #[serde(deserialize_with = "at_most::<VOTE_ACCOUNTS_MAX, _, _>")]
     pub(crate) epoch_authorized_voters: Vec<(Pubkey, Pubkey)>,
 }
 
 /// `AccountsDbFields`.
 #[derive(Deserialize)]
 struct AccountsFields {
+    #[serde(deserialize_with = "at_most::<SLOTS_MAX, _, _>")]
     storages: Vec<(Slot, Vec<Storage>)>,
     _unused_write_version: u64,
     slot: Slot,
@@ -176,23 +183,23 @@ impl Manifest {
         self.storages.get(&slot)?.iter().find(|storage| storage.id == id).copied()
     }
 
-    /// Reads the member `snapshots/SLOT/SLOT`, of `bytes` bytes. No length in it can ask for more memory than that.
-    pub(crate) fn read(mut file: impl BufRead, bytes: u64) -> io::Result<Self> {
+    /// Reads the member `snapshots/SLOT/SLOT`.
+    pub(crate) fn read(mut file: impl BufRead) -> io::Result<Self> {
         let file = &mut file;
-        let bank: BankFields = decode(file, bytes)?;
+        let bank: BankFields = decode(file)?;
         if !bank.unused_epoch_stakes.is_empty() {
             return Err(invalid("epoch stakes of a version before 4.2"));
         }
-        let accounts: AccountsFields = decode(file, bytes)?;
+        let accounts: AccountsFields = decode(file)?;
         if accounts.slot != bank.slot {
             return Err(invalid("accounts of another slot than the bank"));
         }
-        let lamports_per_signature = decode_or_default(file, bytes)?;
-        let _persistence: Option<UnusedIncrementalPersistence> = decode_or_default(file, bytes)?;
-        let _epoch_accounts_hash: Option<Hash> = decode_or_default(file, bytes)?;
-        let epoch_stakes: Vec<(Epoch, VersionedEpochStakes)> = decode_or_default(file, bytes)?;
+        let lamports_per_signature = decode_or_default(file)?;
+        let _persistence: Option<UnusedIncrementalPersistence> = decode_or_default(file)?;
+        let _epoch_accounts_hash: Option<Hash> = decode_or_default(file)?;
+        let epoch_stakes: Vec<(Epoch, VersionedEpochStakes)> = decode_or_default(file)?;
         let lt_hash = read_lt_hash(file)?;
-        let block_id = decode_or_default(file, bytes)?;
+        let block_id = decode_or_default(file)?;
         Ok(Self {
             storages: unique(accounts.storages, "a slot that is listed twice")?,
             epoch_stakes: unique(
@@ -217,22 +224,9 @@ fn unique<V>(entries: impl IntoIterator<Item = (u64, V)>, otherwise: &str) -> io
     Ok(map)
 }
 
-fn decode<T: DeserializeOwned>(file: &mut impl BufRead, bytes_max: u64) -> io::Result<T> {
-    use bincode::Options;
-    bincode::options()
-        .with_limit(bytes_max)
-        .with_fixint_encoding()
-        .allow_trailing_bytes()
-        .deserialize_from(file)
-        .map_err(|error| match *error {
-            bincode::ErrorKind::Io(error) => error,
-            other => io::Error::new(io::ErrorKind::InvalidData, other),
-        })
-}
-
 /// Fields at the end were added by later versions; an older writer's file ends before them.
-fn decode_or_default<T: DeserializeOwned + Default>(file: &mut impl BufRead, bytes_max: u64) -> io::Result<T> {
-    if file.fill_buf()?.is_empty() { Ok(T::default()) } else { decode(file, bytes_max) }
+fn decode_or_default<T: DeserializeOwned + Default>(file: &mut impl BufRead) -> io::Result<T> {
+    if file.fill_buf()?.is_empty() { Ok(T::default()) } else { decode(file) }
 }
 
 /// An `Option` that must not be `None`.
@@ -250,3 +244,10 @@ fn read_lt_hash(file: &mut impl BufRead) -> io::Result<LtHash> {
 fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
+
+/// A bank keeps 301 blockhashes.
+const BLOCKHASHES_MAX: usize = 10_000;
+const VOTE_ACCOUNTS_MAX: usize = 1_000_000;
+const DELEGATIONS_MAX: usize = 50_000_000;
+/// An archive has no more members than this.
+const SLOTS_MAX: usize = 5_000_000;

@@ -19,10 +19,7 @@ use {
 
 /// Reads the member `snapshots/status_cache` to its end.
 pub(crate) fn read(mut file: impl BufRead) -> io::Result<SnapshotStatuses> {
-    let slots_count = u64_from(&mut file)?;
-    if slots_count > SLOTS_MAX {
-        return Err(invalid(format!("{slots_count} slots, more than {SLOTS_MAX}")));
-    }
+    let slots_count = count_from(&mut file, "slots", SLOTS_MAX)?;
     let mut slots = BTreeSet::new();
     let mut statuses = SnapshotStatuses::default();
     for _ in 0..slots_count {
@@ -33,13 +30,13 @@ pub(crate) fn read(mut file: impl BufRead) -> io::Result<SnapshotStatuses> {
         if !slots.insert(slot) {
             return Err(invalid(format!("slot {slot} twice")));
         }
-        for _ in 0..u64_from(&mut file)? {
+        for _ in 0..count_from(&mut file, "blockhashes in one slot", KEYS_MAX)? {
             let blockhash = Hash::new_from_array(array(&mut file)?);
             // A slice must lie within a message hash, or it could never be compared with one.
             let begin = u64_from(&mut file)?;
             let begin = usize::try_from(begin).ok().filter(|begin| *begin <= SLICE_BEGIN_MAX);
             let begin = begin.ok_or_else(|| invalid(format!("a key slice of slot {slot} out of bounds")))?;
-            for _ in 0..u64_from(&mut file)? {
+            for _ in 0..count_from(&mut file, "keys of one blockhash", KEYS_MAX)? {
                 statuses.insert(slot, blockhash, begin, array(&mut file)?, read_result(&mut file)?);
             }
         }
@@ -60,7 +57,7 @@ fn read_result(file: &mut impl BufRead) -> io::Result<TransactionResult<()>> {
         other => io::Error::new(io::ErrorKind::InvalidData, other),
     })?;
     if has_text(&result) {
-        let bytes = u64_from(file)?;
+        let bytes = count_from(file, "bytes of an error text", TEXT_BYTES_MAX)?;
         if io::copy(&mut io::Read::take(file, bytes), &mut io::sink())? != bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -101,12 +98,20 @@ fn u64_from(file: &mut impl BufRead) -> io::Result<u64> {
     array(file).map(u64::from_le_bytes)
 }
 
+fn count_from(file: &mut impl BufRead, what: &str, max: u64) -> io::Result<u64> {
+    let count = u64_from(file)?;
+    if count <= max { Ok(count) } else { Err(invalid(format!("{count} {what}, more than {max}"))) }
+}
+
 fn invalid(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
 /// status_cache.rs: MAX_ROOT_ENTRIES.
 const SLOTS_MAX: u64 = 300;
+/// A full block has fewer than 100,000 transactions, each with two keys.
+const KEYS_MAX: u64 = 2_000_000;
+const TEXT_BYTES_MAX: u64 = 1 << 16;
 /// A hash is 32 bytes, a slice of it 20.
 const SLICE_BEGIN_MAX: usize = 12;
 

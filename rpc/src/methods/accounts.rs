@@ -10,6 +10,7 @@ use {
         scans::Scan,
         table::{Table, Work},
     },
+    serde::{Serialize, Serializer},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_account_decoder::{
         MAX_BASE58_BYTES, UiAccount, UiAccountData, UiAccountEncoding, UiDataSliceConfig, encode_ui_account,
@@ -21,6 +22,7 @@ use {
         response::{OptionalContext, Response, RpcKeyedAccount},
     },
     solana_sdk_ids::bpf_loader_upgradeable,
+    std::sync::Arc,
     tandem_bank::Bank,
     tandem_epoch::VoteAccount,
     tandem_types::Pubkey,
@@ -57,11 +59,10 @@ pub fn register(table: &mut Table) {
         let slice = config.data_slice;
         // Each may have to come from the disk.
         if keys.len() > FEW_ACCOUNTS {
-            return Ok(Work::Long(Box::new(move |_| several(&bank, found(&bank, keys), encoding, slice))));
+            return Ok(Work::Long(Box::new(move |_| several(bank, keys, encoding, slice))));
         }
-        let found = found(&bank, keys);
-        let bytes = found.iter().map(|(_, account)| bytes(account)).sum();
-        Work::of(bytes, context, move |_| several(&bank, found, encoding, slice))
+        let bytes = keys.iter().map(|key| bytes(&bank.account(key))).sum();
+        Work::of(bytes, context, move |_| several(bank, keys, encoding, slice))
     });
     table.scan("getProgramAccounts", |params, context, scan| {
         let (program, config): (String, Option<RpcProgramAccountsConfig>) = params.read(1..=2)?;
@@ -80,22 +81,32 @@ fn bytes(account: &Option<AccountSharedData>) -> usize {
     account.as_ref().map_or(0, |account| account.data().len())
 }
 
-type Found = Vec<(Pubkey, Option<AccountSharedData>)>;
+/// Loads and encodes one account at a time while the response is written, because a hundred may have a gigabyte.
+struct Several {
+    bank: Arc<Bank>,
+    keys: Vec<Pubkey>,
+    encoding: UiAccountEncoding,
+    slice: Option<UiDataSliceConfig>,
+}
 
-fn found(bank: &Bank, keys: Vec<Pubkey>) -> Found {
-    keys.into_iter().map(|key| (key, bank.account(&key))).collect()
+impl Serialize for Several {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { bank, keys, encoding, slice } = self;
+        let shown = |key| bank.account(key).map(|account| show(bank, key, &account, *encoding, *slice));
+        serializer.collect_seq(keys.iter().map(shown))
+    }
 }
 
 fn several(
-    bank: &Bank,
-    found: Found,
+    bank: Arc<Bank>,
+    keys: Vec<Pubkey>,
     encoding: UiAccountEncoding,
     slice: Option<UiDataSliceConfig>,
-) -> Reply<Response<Vec<Option<UiAccount>>>> {
-    let show = |(key, account): (Pubkey, Option<AccountSharedData>)| {
-        account.map(|account| encode(bank, &key, &account, encoding, slice)).transpose()
-    };
-    Ok(with_context(bank, found.into_iter().map(show).collect::<Reply<_>>()?))
+) -> Reply<Response<Several>> {
+    if is_base58(encoding) {
+        keys.iter().filter_map(|key| bank.account(key)).try_for_each(|account| check_base58(&account, slice))?;
+    }
+    Ok(with_context(&bank.clone(), Several { bank, keys, encoding, slice }))
 }
 
 fn program_accounts(
@@ -171,14 +182,24 @@ pub fn encode(
     encoding: UiAccountEncoding,
     slice: Option<UiDataSliceConfig>,
 ) -> Reply<UiAccount> {
+    if is_base58(encoding) {
+        check_base58(account, slice)?;
+    }
+    Ok(show(bank, key, account, encoding, slice))
+}
+
+fn is_base58(encoding: UiAccountEncoding) -> bool {
+    matches!(encoding, UiAccountEncoding::Binary | UiAccountEncoding::Base58)
+}
+
+fn check_base58(account: &AccountSharedData, slice: Option<UiDataSliceConfig>) -> Reply<()> {
     let bytes = account.data().len();
-    let shown = slice.map_or(bytes, |slice| slice.length.min(bytes.saturating_sub(slice.offset)));
-    if matches!(encoding, UiAccountEncoding::Binary | UiAccountEncoding::Base58) && shown > MAX_BASE58_BYTES {
+    if slice.map_or(bytes, |slice| slice.length.min(bytes.saturating_sub(slice.offset))) > MAX_BASE58_BYTES {
         return Err(refused(format!(
             "Encoded binary (base 58) data should be less than {MAX_BASE58_BYTES} bytes, please use Base64 encoding."
         )));
     }
-    Ok(show(bank, key, account, encoding, slice))
+    Ok(())
 }
 
 /// As `encode`, with an error's text where base58 data is too long: for subscriptions, as agave's.

@@ -6,6 +6,7 @@ use {
         error::{self, Reply, invalid},
         methods::cluster,
         protocol::{self, Answer, Callee, Params},
+        responses::ResponseMemory,
     },
     futures_util::{SinkExt, StreamExt, future::poll_immediate},
     hyper::{StatusCode, body::Incoming, header},
@@ -84,6 +85,11 @@ async fn serve(mut socket: Socket, mut subscriber: Subscriber, stop: StopHandle)
     }
 }
 
+/// Returns the response to a subscription call, which is too short to count against a limit.
+fn short(result: &impl serde::Serialize) -> Reply<Answer> {
+    Answer::with(result, &ResponseMemory::new(0))
+}
+
 struct Subscriber {
     hub: Hub,
     line: Line,
@@ -119,17 +125,17 @@ impl Callee for Subscriber {
         let context = self.hub.0.context.clone();
         if method == "getVersion" {
             params.none()?;
-            return Answer::with(&cluster::version(&context));
+            return short(&cluster::version(&context));
         }
         if let Some(kind) = method.strip_suffix("Unsubscribe").filter(|kind| Wanted::KINDS.contains(kind)) {
             let (id,): (u64,) = params.read(1..=1)?;
             if !Wanted::is_offered(kind, &context) {
                 return Err(error::no_method());
             }
-            return Answer::with(&self.unsubscribe(id)?);
+            return short(&self.unsubscribe(id)?);
         }
         let kind = method.strip_suffix("Subscribe").ok_or_else(error::no_method)?;
-        Answer::with(&self.subscribe(Wanted::read(kind, params, &context)?)?)
+        short(&self.subscribe(Wanted::read(kind, params, &context)?)?)
     }
 }
 

@@ -4,6 +4,7 @@
 mod epochs;
 mod files;
 mod http;
+mod large_responses;
 mod messages;
 mod node;
 mod prices;

@@ -14,7 +14,7 @@ use {
     tandem_etcd::authority::Issued,
 };
 
-pub use init::{https, make};
+pub use init::{CLIENT_NAME, https, make};
 
 pub fn certs(command: &CertsCommand) -> Result<(), Failure> {
     match command {

@@ -5,7 +5,7 @@ use {
         args::{ConfigCommand, ConvertArgs},
         flags_file::{Origin, flags_in, provenance, to_toml},
     },
-    std::{env, fs, path::Path},
+    std::{env, path::Path},
     tandem_env::exit::Failure,
 };
 
@@ -40,7 +40,7 @@ fn convert(args: &ConvertArgs) -> Result<(), Failure> {
     let flags = match args.from.as_slice() {
         [file] if !file.as_encoded_bytes().starts_with(b"-") => {
             let file = Path::new(file);
-            let text = fs::read_to_string(file)
+            let text = tandem_limits::read_text(file)
                 .map_err(|error| Failure::usage(format!("reading {}: {error}", file.display())))?;
             flags_in(file, &text)?
         }

@@ -5,9 +5,10 @@ use {
     base64::{Engine, prelude::BASE64_STANDARD},
     serde::Deserialize,
     solana_account::Account,
-    std::{collections::BTreeMap, fmt::Display, fs, path::Path},
+    std::{collections::BTreeMap, fmt::Display, io, path::Path},
     tandem_env::exit::Failure,
-    tandem_genesis::{DevelopmentGenesis, Program},
+    tandem_genesis::{DevelopmentGenesis, GENESIS_BYTES_MAX, Program},
+    tandem_limits::read_file,
     tandem_types::Pubkey,
 };
 
@@ -27,7 +28,8 @@ pub(super) fn add_to(genesis: &mut DevelopmentGenesis, args: &GenesisArgs) -> Re
     for [address, loader, file] in args.bpf_program.as_chunks().0 {
         let refused = |cause: &dyn Display| Failure::usage(format!("--bpf-program {address} {loader} {file}: {cause}"));
         let key = |text: &str| text.parse::<Pubkey>().map_err(|_| refused(&format!("{text} is no address")));
-        let (address, owner, data) = (key(address)?, key(loader)?, fs::read(file).map_err(|error| refused(&error))?);
+        let (address, owner) = (key(address)?, key(loader)?);
+        let data = read_file(file, GENESIS_BYTES_MAX).map_err(|error| refused(&error))?;
         if !data.starts_with(b"\x7fELF") {
             return Err(refused(&"the file is no compiled program"));
         }
@@ -43,7 +45,9 @@ pub(super) fn add_to(genesis: &mut DevelopmentGenesis, args: &GenesisArgs) -> Re
 }
 
 fn read_accounts(file: &Path) -> Result<Vec<(Pubkey, Account)>, String> {
-    let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
+    let text = read_file(file, GENESIS_BYTES_MAX)
+        .and_then(|bytes| String::from_utf8(bytes).map_err(io::Error::other))
+        .map_err(|error| error.to_string())?;
     let entries: BTreeMap<String, Entry> =
         serde_norway::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
     let key = |text: &str| text.parse::<Pubkey>().map_err(|_| format!("{text:?} is no address"));

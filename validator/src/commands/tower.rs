@@ -63,7 +63,8 @@ fn read_file(path: &Path, identity: Option<Pubkey>) -> Result<FileTower, Failure
     if size > FILE_BYTES_MAX {
         return Err(refused(format!("{size} bytes are more than any tower has")));
     }
-    let bytes = fs::read(&path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
+    let bytes = tandem_limits::read_file(&path, FILE_BYTES_MAX)
+        .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
     if bytes.trim_ascii_start().first() == Some(&b'{') {
         return Interchange::read(&bytes, identity).map_err(|reason| {
             refused(reason)

@@ -8,6 +8,7 @@ use {
     },
     crate::args::StoreArgs,
     clap::{Args, Parser},
+    std::fs,
     tandem_types::{Keypair, Pubkey},
     tempfile::TempDir,
 };

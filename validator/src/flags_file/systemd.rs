@@ -25,7 +25,7 @@ pub fn check_environment_file() -> Result<(), Failure> {
 
 /// `taken`: what systemd has made of the file.
 pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
-    let text = fs::read_to_string(file).unwrap_or_else(|error| {
+    let text = tandem_limits::read_text(file).unwrap_or_else(|error| {
         if error.kind() == ErrorKind::PermissionDenied {
             let file = file.display();
             eprintln!("warning: {file}: {error}, so lines that systemd has dropped go unnoticed; chgrp sol {file} && chmod g+r {file}");

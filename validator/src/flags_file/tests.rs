@@ -2,7 +2,7 @@ use {
     super::*,
     crate::args::{RunArgs, TowerStorageKind},
     clap::Parser,
-    std::path::PathBuf,
+    std::{fs, path::PathBuf},
     tandem_env::exit::Status,
     tempfile::TempDir,
 };

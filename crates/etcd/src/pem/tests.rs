@@ -7,6 +7,7 @@ use {
         tls::TlsFiles,
     },
     rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair},
+    std::fs,
 };
 
 /// Made by `openssl x509 -req` without extensions; good for a hundred years.

@@ -1,6 +1,7 @@
 //! The page of --dashboard-port: the pair in a browser. It shows and changes nothing, and asks no other address for anything.
 
 use {
+    super::connection_limit::ConnectionLimit,
     crate::config::Config,
     hyper::{
         Method, Request, Response, StatusCode,
@@ -20,7 +21,7 @@ use {
     },
     tandem_admin::{pair::PairView, startup::Startup},
     tandem_env::exit::Failure,
-    tokio::{net::TcpListener, runtime::Runtime, sync::Semaphore, task::spawn_blocking, time::timeout},
+    tokio::{net::TcpListener, runtime::Runtime, task::spawn_blocking, time::timeout},
 };
 
 /// Holds what the page shows: the progress of the start, and the pair once the node runs.
@@ -41,10 +42,9 @@ pub fn serve(config: &Config, content: Arc<Content>, runtime: &Runtime) -> Resul
 }
 
 async fn accept(listener: TcpListener, content: Arc<Content>, bound: IpAddr) {
-    let places = Arc::new(Semaphore::new(VIEWERS_MAX));
+    let mut viewers = ConnectionLimit::new(VIEWERS_MAX);
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, from)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
@@ -53,13 +53,13 @@ async fn accept(listener: TcpListener, content: Arc<Content>, bound: IpAddr) {
             let content = content.clone();
             async move { Ok::<_, Infallible>(answer(&request, &content, bound).await) }
         });
-        tokio::spawn(async move {
+        let serve = async move {
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10)).max_buf_size(16 << 10);
             // Browsers come again when a connection has ended.
             let _ended = timeout(CONNECTION_MAX, server.serve_connection(TokioIo::new(stream), service)).await;
-            drop(place);
-        });
+        };
+        viewers.spawn(from.ip(), serve).await;
     }
 }
 
@@ -126,6 +126,26 @@ const CONNECTION_MAX: Duration = Duration::from_secs(600);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_page_is_served_beside_any_number_of_idle_connections() {
+        use tokio::{
+            io::{AsyncReadExt, AsyncWriteExt},
+            net::TcpStream,
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let content = Content { startup: Startup::default(), pair: OnceLock::new() };
+        tokio::spawn(accept(listener, Arc::new(content), address.ip()));
+        let mut connections = Vec::new();
+        for _ in 0..=100 {
+            connections.push(TcpStream::connect(address).await.unwrap());
+        }
+        let (client, mut status) = (&mut connections[100], [0; 12]);
+        client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+        timeout(Duration::from_secs(5), client.read_exact(&mut status)).await.unwrap().unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    }
 
     #[test]
     fn a_strange_name_for_this_machine_is_no_way_in() {

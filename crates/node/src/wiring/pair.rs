@@ -5,6 +5,7 @@
 
 use {
     super::{
+        connection_limit::ConnectionLimit,
         relay::{self, Connections, Lookup},
         store::{CALL_DEADLINE, Store},
     },
@@ -30,10 +31,10 @@ use {
     tokio::{
         net::{TcpListener, TcpStream},
         runtime::Runtime,
-        sync::{OwnedSemaphorePermit, Semaphore},
+        sync::Mutex,
         time::{sleep, timeout},
     },
-    tokio_rustls::TlsAcceptor,
+    tokio_rustls::{TlsAcceptor, server::TlsStream},
 };
 
 /// What a machine of a pair needs: a store that the other one sees too, and a certificate.
@@ -176,38 +177,45 @@ async fn listen(config: &Config) -> Result<TcpListener, Failure> {
 }
 
 async fn accept(listener: TcpListener, tls: PairTls, archives: Files, relay: Option<Arc<Connections>>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    while let Ok(place) = places.clone().acquire_owned().await {
+    // Strangers never get past the handshake, so they cannot displace a download or the relay.
+    let mut handshakes = ConnectionLimit::new(HANDSHAKES_MAX);
+    let downloads = Arc::new(Mutex::new(ConnectionLimit::new(DOWNLOADS_MAX)));
+    loop {
         let Ok((stream, from)) = listener.accept().await else {
             sleep(ACCEPT_AGAIN_AFTER).await;
             continue;
         };
-        let (tls, archives, relay) = (tls.clone(), archives.clone(), relay.clone());
-        tokio::spawn(async move {
-            if let Err(reason) = answer((stream, place), &tls, archives, relay).await {
-                tracing::debug!(%from, "a connection to the pair's port ended: {reason}");
+        let (tls, archives, relay, downloads) = (tls.clone(), archives.clone(), relay.clone(), downloads.clone());
+        let ended = move |reason: String| tracing::debug!(%from, "a connection to the pair's port ended: {reason}");
+        let greet = async move {
+            let stream = shake_hands(stream, &tls, relay.is_some()).await?;
+            match relay.filter(|_| stream.get_ref().1.alpn_protocol() == Some(relay::ALPN)) {
+                Some(relay) => relay.accept(stream).await.map_err(|error| error.to_string())?,
+                None => {
+                    let download = async move { send_file(stream, archives).await.unwrap_or_else(ended) };
+                    downloads.lock().await.spawn(from.ip(), download).await;
+                }
             }
-        });
+            Ok(())
+        };
+        let greet = async move {
+            timeout(HANDSHAKE_WITHIN, greet).await.unwrap_or_else(|late| Err(late.to_string())).unwrap_or_else(ended);
+        };
+        handshakes.spawn(from.ip(), greet).await;
     }
 }
 
-/// Serves one file request or one relay subscription to a client with a certificate of the pair's authority.
-async fn answer(
-    (stream, place): (TcpStream, OwnedSemaphorePermit),
-    tls: &PairTls,
-    archives: Files,
-    relay: Option<Arc<Connections>>,
-) -> Result<(), String> {
+/// Admits a client that has a certificate of the pair's authority.
+async fn shake_hands(stream: TcpStream, tls: &PairTls, offers_relay: bool) -> Result<TlsStream<TcpStream>, String> {
     let mut config = Arc::unwrap_or_clone(tls.server().map_err(|error| error.to_string())?);
-    if relay.is_some() {
+    if offers_relay {
         config.alpn_protocols = vec![relay::ALPN.to_vec(), b"http/1.1".to_vec()];
     }
-    let acceptor = TlsAcceptor::from(Arc::new(config));
-    let stream = timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await;
-    let stream = stream.map_err(|late| late.to_string())?.map_err(|error| error.to_string())?;
-    if let Some(relay) = relay.filter(|_| stream.get_ref().1.alpn_protocol() == Some(relay::ALPN)) {
-        return relay.serve(stream, place).await.map_err(|error| error.to_string());
-    }
+    TlsAcceptor::from(Arc::new(config)).accept(stream).await.map_err(|error| error.to_string())
+}
+
+/// Answers one request for a file.
+async fn send_file(stream: TlsStream<TcpStream>, archives: Files) -> Result<(), String> {
     let service = service_fn(move |request: Request<Incoming>| {
         let (parts, archives) = (request.into_parts().0, archives.clone());
         async move { Ok::<_, Infallible>(archives.respond(parts.method, parts.uri.path(), parts.headers).await) }
@@ -223,9 +231,10 @@ async fn answer(
 
 /// Of which two should run.
 const MACHINES_MAX: u32 = 32;
-/// The other machine fetches one file at a time; the other place is for who has no certificate, until that shows. Both are among the files that
-/// `files.rs` sets aside.
-const CONNECTIONS_MAX: usize = 2;
+/// These connections and the downloads are among the open files that `files.rs` sets aside.
+const HANDSHAKES_MAX: usize = 4;
+/// The other machine fetches a full snapshot, and meanwhile asks about incremental ones.
+const DOWNLOADS_MAX: usize = 4;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// When the process has no file left, others need time to close some.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);

@@ -20,7 +20,7 @@ use {
     tandem_etcd::PairTls,
     tokio::{
         net::TcpStream,
-        sync::{Notify, OwnedSemaphorePermit, oneshot},
+        sync::{Notify, oneshot},
         task::JoinHandle,
         time::{sleep, timeout},
     },
@@ -45,14 +45,17 @@ impl Connections {
         Arc::new(Self { link, tls, subscribed: AtomicUsize::new(0), peer_seen: Notify::new() })
     }
 
-    /// Serves a machine that has connected and selected [`ALPN`], until the connection fails. The listener's `place`
-    /// is freed after the handshake, because subscribers have a limit of their own.
-    pub async fn serve(&self, mut stream: server::TlsStream<TcpStream>, place: OwnedSemaphorePermit) -> io::Result<()> {
+    /// Greets a machine that has connected and selected [`ALPN`], and serves it on a task of its own until the
+    /// connection fails. Subscribers have a limit of their own.
+    pub async fn accept(self: Arc<Self>, mut stream: server::TlsStream<TcpStream>) -> io::Result<()> {
         stream.get_ref().0.set_nodelay(true)?;
         self.link.handshake(&mut stream).await?;
-        drop(place);
         self.peer_seen.notify_one();
-        Err(self.link.serve(stream).await)
+        tokio::spawn(async move {
+            let reason = self.link.serve(stream).await;
+            tracing::debug!("a relay subscription has ended: {reason}");
+        });
+        Ok(())
     }
 
     /// Keeps a subscription to the other machine until the runtime ends. etcd is read only while there is no

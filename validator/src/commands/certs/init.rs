@@ -14,6 +14,9 @@ pub fn init(args: &CertsInitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Only the validators' certificates have this name, so etcd can refuse its members' certificates as clients.
+pub const CLIENT_NAME: &str = "validator.tandem.invalid";
+
 /// A name, and the hosts that its certificate is for.
 type Member = (String, Vec<String>);
 
@@ -42,7 +45,7 @@ pub fn make(args: &CertsInitArgs) -> Result<(Vec<Member>, Vec<String>), Failure>
         write_pair(&args.dir, name, &authority.issue(&leaf).map_err(|error| failed(name, error))?)?;
     }
     for name in &machines {
-        let leaf = Leaf { common_name: name.clone(), names: Vec::new(), server: false, valid };
+        let leaf = Leaf { common_name: name.clone(), names: vec![CLIENT_NAME.to_owned()], server: false, valid };
         write_pair(&args.dir, name, &authority.issue(&leaf).map_err(|error| failed(name, error))?)?;
     }
     Ok((members, machines))

@@ -59,7 +59,7 @@ pub fn renew(args: &CertsRenewArgs) -> Result<(), Failure> {
 fn load(dir: &Path) -> Result<(Authority, Certificate), Failure> {
     let [certificate, key] = files(dir, AUTHORITY);
     let read = |path: &PathBuf| {
-        fs::read_to_string(path).map_err(|error| {
+        tandem_limits::read_text(path).map_err(|error| {
             Failure::usage(format!("{}: {error}", path.display())).remedy(
                 "name the folder that `validator certs init` wrote with --dir; renewing needs the authority's key",
             )

@@ -3,7 +3,7 @@
 use {
     crate::args::CertsShowArgs,
     serde_json::json,
-    std::{fs, path::Path},
+    std::path::Path,
     tandem_env::exit::{Failure, Status},
     tandem_etcd::Certificate,
 };
@@ -62,7 +62,7 @@ pub fn show(args: &CertsShowArgs) -> Result<(), Failure> {
 
 /// Alone in its file.
 fn is_key(file: &Path) -> bool {
-    let text = fs::read_to_string(file).unwrap_or_default();
+    let text = tandem_limits::read_text(file).unwrap_or_default();
     text.contains("PRIVATE KEY-----") && !text.contains("-----BEGIN CERTIFICATE")
 }
 
@@ -79,7 +79,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let file = folder.path().join(name);
-            fs::write(&file, text).unwrap();
+            std::fs::write(&file, text).unwrap();
             file
         };
         let (key, certificate) = ("-----BEGIN PRIVATE KEY-----\n", "-----BEGIN CERTIFICATE-----\n");

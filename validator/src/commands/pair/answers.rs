@@ -36,6 +36,10 @@ pub enum Etcd {
 impl Answers {
     /// Whoever sits at the terminal is asked for what the flags do not say.
     pub fn of(args: &PairInitArgs) -> Result<Self, Failure> {
+        if !is_user(&args.user) {
+            return Err(Failure::usage(format!("--user: {:?} is no user name", args.user))
+                .remedy("name the user as whom ssh logs in, such as root or ubuntu"));
+        }
         let asker = Asker { is_there: io::stdin().is_terminal() };
         let host = |flag: &str, given: &Option<String>, question: &str| {
             let host = asker.answer(flag, given.clone(), question)?;
@@ -77,6 +81,10 @@ impl Answers {
             }
             given => given.to_vec(),
         };
+        if let Some(wrong) = entrypoints.iter().find(|entrypoint| !is_host_and_port(entrypoint)) {
+            return Err(Failure::usage(format!("--entrypoint: {wrong:?} is not HOST:PORT"))
+                .remedy("write it as entrypoint.testnet.solana.com:8001 or 10.0.0.9:8001"));
+        }
         Ok(Self {
             vote_account: address(&account)?,
             identity: there(Path::new(&identity))?,
@@ -131,6 +139,17 @@ fn no_host(flag: &str, host: &str) -> Failure {
 fn is_host(host: &str) -> bool {
     let is_name = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-');
     host.parse::<IpAddr>().is_ok() || !host.is_empty() && !host.starts_with(['-', '.']) && is_name(host)
+}
+
+/// The name goes to ssh as an argument, where a leading dash would make it an option.
+fn is_user(user: &str) -> bool {
+    !user.is_empty() && !user.starts_with('-') && user.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
+}
+
+fn is_host_and_port(text: &str) -> bool {
+    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port != 0);
+    let is_bare_host = |host: &str| is_host(&host.trim_matches(['[', ']']).replace('_', "x"));
+    text.rsplit_once(':').is_some_and(|(host, port)| is_bare_host(host) && is_port(port))
 }
 
 fn address(text: &str) -> Result<Pubkey, Failure> {

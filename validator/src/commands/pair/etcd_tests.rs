@@ -2,15 +2,20 @@
 
 use {
     super::machine::etcd_defaults,
+    crate::{
+        args::{CertsCommand, CertsInitArgs, CertsRenewArgs},
+        commands::certs,
+    },
     arc_swap::ArcSwap,
     serde_json::Value,
-    std::{sync::Arc, time::Duration},
+    std::{process::Command, sync::Arc, time::Duration},
     tandem_admin::{etcd_leader::follow_owner, status::NodeStatus},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_identity::Vault,
     tandem_lab::harness::{
-        Signal,
+        Ports, Signal,
         etcd::{self, Etcd},
+        pki::{Pair, Pki},
         until,
     },
     tandem_types::Keypair,
@@ -18,12 +23,12 @@ use {
 
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// Returns the settings for elections as flags.
-fn election_flags() -> Vec<String> {
+/// Returns the settings that begin with one of `names`, as flags.
+fn flags_of(names: &[&str]) -> Vec<String> {
     let defaults = etcd_defaults("primary", &[("primary", "10.0.0.1")], "token");
-    let flags = defaults.lines().filter_map(|line| line.strip_prefix("ETCD_"));
-    let flags = flags.map(|setting| format!("--{}", setting.to_lowercase().replace('_', "-")));
-    flags.filter(|flag| ["--pre-vote", "--heartbeat", "--election"].iter().any(|name| flag.starts_with(name))).collect()
+    let settings = defaults.lines().filter_map(|line| line.strip_prefix("ETCD_"));
+    let flags = settings.map(|setting| format!("--{}", setting.to_lowercase().replace('_', "-")));
+    flags.filter(|flag| names.iter().any(|name| flag.starts_with(name))).collect()
 }
 
 fn status(cluster: &Etcd, member: usize) -> Result<Value, String> {
@@ -47,7 +52,7 @@ fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election(
         return;
     }
     let mut cluster = Etcd::alone(3).unwrap();
-    cluster.restart_with(&election_flags()).unwrap();
+    cluster.restart_with(&flags_of(&["--pre-vote", "--heartbeat", "--election"])).unwrap();
     let own = (cluster.leader().unwrap() + 1) % 3;
     let mut options = EtcdOptions { leader_follows_owner: true, ..cluster.options() };
     options.endpoints.swap(0, own);
@@ -72,4 +77,30 @@ fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election(
     [own, other].into_iter().for_each(|member| cluster.signal(member, Signal::CONT));
     alone.unwrap();
     assert_eq!(current_term(&cluster, third), term);
+}
+
+#[test]
+fn the_certificate_of_an_etcd_member_cannot_write_keys() {
+    if !etcd::is_installed("the_certificate_of_an_etcd_member_cannot_write_keys") {
+        return;
+    }
+    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::take(1).unwrap());
+    let (dir, members, machines) = (folder.path().join("certs"), vec!["127.0.0.1".into()], vec!["primary".into()]);
+    certs::make(&CertsInitArgs { dir: dir.clone(), members, machines, days: 1, ca_days: 9, force: false }).unwrap();
+    // A renewed certificate must be admitted too.
+    certs::certs(&CertsCommand::Renew(CertsRenewArgs { dir: dir.clone(), names: Vec::new(), days: 2 })).unwrap();
+    let files = |name: &str| Pair { cert: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}-key.pem")) };
+    let mut pki = Pki::create(folder.path()).unwrap();
+    (pki.ca, pki.server, pki.client) = (files("etcd-ca").cert, files("etcd"), files("primary"));
+    let more = flags_of(&["--client-cert-allowed", "--enable-grpc-gateway"]);
+    let plan = etcd::Plan { more, ..etcd::Plan::new(folder.path(), ports.first(), Some(Arc::new(pki))) };
+    let cluster = Etcd::start(plan).unwrap();
+    let can_write = |name: &str| {
+        let mut put = Command::new("etcdctl");
+        put.args(["put", "/tandem/k", "1", "--endpoints", &cluster.endpoints[0], "--cacert"])
+            .arg(files("etcd-ca").cert);
+        put.arg("--cert").arg(files(name).cert).arg("--key").arg(files(name).key);
+        put.output().unwrap().status.success()
+    };
+    assert_eq!([can_write("primary"), can_write("etcd")], [true, false]);
 }

@@ -165,7 +165,8 @@ fn certificate(name: &str) -> PathBuf {
 
 /// The lines of the operator's own flags that the pair does not decide.
 fn own_flags(file: &Path) -> Result<String, Failure> {
-    let text = fs::read_to_string(file).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
+    let text =
+        tandem_limits::read_text(file).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
     let is_toml = file.extension().is_some_and(|extension| extension == "toml");
     let text = if is_toml { text } else { to_toml(flags_in(file, &text)?)? };
     let table: toml::Table = text.parse().map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;

@@ -2,7 +2,7 @@
 
 use {
     super::answers::{Answers, Etcd},
-    crate::commands::certs::https,
+    crate::commands::certs::{CLIENT_NAME, https},
     std::fmt::Write,
 };
 
@@ -22,6 +22,9 @@ pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str) -> String 
         ("INITIAL_CLUSTER", all.join(",")),
         ("INITIAL_CLUSTER_TOKEN", token.to_owned()),
         ("CLIENT_CERT_AUTH", "true".to_owned()),
+        // A member's certificate gives no access to the keys. The JSON gateway would connect with it, so it is off.
+        ("CLIENT_CERT_ALLOWED_HOSTNAME", CLIENT_NAME.to_owned()),
+        ("ENABLE_GRPC_GATEWAY", "false".to_owned()),
         ("TRUSTED_CA_FILE", "/etc/etcd/etcd-ca.pem".to_owned()),
         ("CERT_FILE", "/etc/etcd/member.pem".to_owned()),
         ("KEY_FILE", "/etc/etcd/member-key.pem".to_owned()),

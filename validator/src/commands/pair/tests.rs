@@ -94,6 +94,10 @@ fn what_cannot_be_is_refused_before_anything_is_written() {
         (ALL.replace("@/identity.json", "@/none.json"), "none.json"),
         (ALL.replace("--third 10.0.0.3", ""), "--third is missing"),
         (format!("{ALL} --flags @/none.toml"), "none.toml"),
+        (format!("{ALL} --flags /dev/zero"), "more than 4194304 bytes"),
+        (format!("{ALL} --user=-v"), "is no user name"),
+        (format!("{ALL} --entrypoint nonsense"), "is not HOST:PORT"),
+        (format!("{ALL} --entrypoint a.example:99999"), "is not HOST:PORT"),
     ] {
         let refused = init::init(&desk.args(&wrong)).expect_err(why);
         assert!(refused.to_string().contains(why), "{refused}");

@@ -29,7 +29,7 @@ pub fn read(path: &Path, identity: Option<Pubkey>) -> Result<Option<VoteHistory>
     if size > BYTES_MAX {
         return Err(Failure::refused(format!("{}: {size} bytes are more than this command reads", path.display())));
     }
-    let Ok(bytes) = fs::read(&path) else { return Ok(None) };
+    let Ok(bytes) = tandem_limits::read_file(&path, BYTES_MAX) else { return Ok(None) };
     let Some(identity) = identity.or_else(|| VoteHistory::node_of(&bytes)) else { return Ok(None) };
     match VoteHistory::read(&bytes, &identity) {
         Ok(history) => Ok(Some(history)),

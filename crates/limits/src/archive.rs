@@ -1,0 +1,113 @@
+//! Keeps a small compressed tar archive from costing much memory or time.
+
+use {
+    std::{
+        cell::Cell,
+        io::{self, Read},
+        rc::Rc,
+        sync::{
+            Arc,
+            atomic::{AtomicU64, Ordering::Relaxed},
+        },
+    },
+    tar::{Archive, Entry},
+};
+
+/// Limits what the tar library reads between two members. It keeps long names, pax headers and the maps of sparse
+/// files in memory, at whatever size their headers claim.
+pub struct HeaderLimit {
+    bytes_left: Rc<Cell<u64>>,
+}
+
+/// Reads an archive under a [`HeaderLimit`].
+pub struct HeaderLimited<R> {
+    source: R,
+    bytes_left: Rc<Cell<u64>>,
+}
+
+impl HeaderLimit {
+    /// Opens an archive. The caller passes each of its members to [`Self::admit`] before it reads on.
+    pub fn open<R: Read>(source: R) -> (Archive<HeaderLimited<R>>, Self) {
+        let bytes_left = Rc::new(Cell::new(HEADER_BYTES_MAX));
+        (Archive::new(HeaderLimited { source, bytes_left: bytes_left.clone() }), Self { bytes_left })
+    }
+
+    /// Allows the content of `member`, and the headers of the next one.
+    pub fn admit(&self, member: &Entry<'_, impl Read>) -> io::Result<()> {
+        // The size of a sparse member includes its holes, which take no room in the archive.
+        let is_sparse = member.header().entry_type().is_gnu_sparse();
+        let stored = if is_sparse { member.header().entry_size()?.min(member.size()) } else { member.size() };
+        self.bytes_left.set(stored.saturating_add(HEADER_BYTES_MAX));
+        Ok(())
+    }
+}
+
+impl<R> HeaderLimited<R> {
+    /// Returns the stream, without the limit.
+    pub fn into_inner(self) -> R {
+        self.source
+    }
+}
+
+impl<R: Read> Read for HeaderLimited<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.source.read(buffer)?;
+        let too_long = || invalid(format!("a member's name and headers have more than {HEADER_BYTES_MAX} bytes"));
+        self.bytes_left.set(self.bytes_left.get().checked_sub(count as u64).ok_or_else(too_long)?);
+        Ok(count)
+    }
+}
+
+/// Adds the bytes that are read from `source` to `bytes`.
+pub struct Counted<R> {
+    pub source: R,
+    pub bytes: Arc<AtomicU64>,
+}
+
+impl<R: Read> Read for Counted<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.source.read(buffer)?;
+        self.bytes.fetch_add(count as u64, Relaxed);
+        Ok(count)
+    }
+}
+
+/// Says how much may be unpacked: `free_bytes`, and `ratio` bytes for each compressed byte that was read.
+#[derive(Clone, Copy)]
+pub struct Expansion {
+    pub free_bytes: u64,
+    pub ratio: u64,
+}
+
+/// Reads unpacked bytes under an [`Expansion`].
+pub struct ExpansionLimited<R> {
+    source: R,
+    limit: Expansion,
+    compressed: Arc<AtomicU64>,
+    unpacked: u64,
+}
+
+impl Expansion {
+    /// Limits `source`, which is unpacked from a stream of which `compressed` counts the bytes.
+    pub fn limit<R: Read>(self, source: R, compressed: Arc<AtomicU64>) -> ExpansionLimited<R> {
+        ExpansionLimited { source, limit: self, compressed, unpacked: 0 }
+    }
+}
+
+impl<R: Read> Read for ExpansionLimited<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let (count, Expansion { free_bytes, ratio }) = (self.source.read(buffer)?, self.limit);
+        self.unpacked += count as u64;
+        if self.unpacked > free_bytes.saturating_add(self.compressed.load(Relaxed).saturating_mul(ratio)) {
+            return Err(invalid(format!("it unpacks to more than {ratio} times its compressed size")));
+        }
+        Ok(count)
+    }
+}
+
+fn invalid(what: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}
+
+/// This is enough for the map of a sparse file with 40,000 holes.
+const HEADER_BYTES_MAX: u64 = 1 << 20;

@@ -1,0 +1,126 @@
+//! Holds responses until their clients have taken them, within a memory limit that all connections share.
+
+use {
+    hyper::body::Bytes,
+    std::{
+        io::{self, Write},
+        mem::take,
+        sync::Arc,
+    },
+    tokio::sync::{OwnedSemaphorePermit, Semaphore},
+};
+
+/// Counts the bytes of the responses that wait. Clones share the count.
+#[derive(Clone)]
+pub struct ResponseMemory(Arc<Semaphore>);
+
+impl ResponseMemory {
+    /// Lets waiting responses take `bytes_max` together.
+    pub fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS))))
+    }
+}
+
+/// Holds the text of a response in pieces, so that it is never copied, and each piece is freed once it is sent.
+#[derive(Default)]
+pub struct ResponseText {
+    pieces: Vec<Bytes>,
+    /// The last piece does not count against the limit, so a small response is never refused.
+    last: Vec<u8>,
+}
+
+impl ResponseText {
+    /// Returns the length in bytes.
+    pub fn size(&self) -> usize {
+        self.pieces.iter().map(Bytes::len).sum::<usize>() + self.last.len()
+    }
+
+    /// Adds a few bytes, whatever the limit says.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.last.extend_from_slice(bytes);
+    }
+
+    /// Adds another text without copying its pieces.
+    pub fn append(&mut self, mut other: Self) {
+        if !other.pieces.is_empty() {
+            self.pieces.push(take(&mut self.last).into());
+            self.pieces.append(&mut other.pieces);
+        }
+        self.push(&other.last);
+    }
+
+    /// Returns a writer that fails when `memory` is used up.
+    pub fn writer<'a>(&'a mut self, memory: &'a ResponseMemory) -> impl Write {
+        Writer { text: self, memory }
+    }
+
+    /// Returns the pieces in their order. None is empty.
+    pub fn into_pieces(self) -> impl Iterator<Item = Bytes> + Send {
+        self.pieces.into_iter().chain([self.last.into()]).filter(|piece: &Bytes| !piece.is_empty())
+    }
+}
+
+impl From<Vec<u8>> for ResponseText {
+    fn from(last: Vec<u8>) -> Self {
+        Self { pieces: Vec::new(), last }
+    }
+}
+
+struct Writer<'a> {
+    text: &'a mut ResponseText,
+    memory: &'a ResponseMemory,
+}
+
+impl Write for Writer<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let ResponseText { pieces, last } = &mut *self.text;
+        if last.len() >= PIECE_BYTES {
+            let permit = self.memory.0.clone().try_acquire_many_owned(PIECE_BYTES as u32);
+            let _permit = permit.map_err(|_| io::Error::other(FULL))?;
+            pieces.push(Bytes::from_owner(Piece { bytes: take(last), _permit }));
+            last.reserve_exact(PIECE_BYTES);
+        }
+        let count = bytes.len().min(PIECE_BYTES - last.len());
+        last.extend_from_slice(&bytes[..count]);
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct Piece {
+    bytes: Vec<u8>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+pub const PIECE_BYTES: usize = 64 << 10;
+const FULL: &str = "the node's memory for responses is full; ask for less at a time, or try again later";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn responses_share_the_limit_until_they_are_sent_and_small_ones_always_fit() {
+        let memory = ResponseMemory::new(3 * PIECE_BYTES);
+        let written = |size: usize| {
+            let mut text = ResponseText::default();
+            let result = text.writer(&memory).write_all(&vec![7; size]);
+            result.map(|()| text)
+        };
+        let waiting = written(4 * PIECE_BYTES).unwrap();
+        assert_eq!(written(PIECE_BYTES + 1).err().unwrap().to_string(), FULL);
+        assert_eq!(written(PIECE_BYTES).unwrap().size(), PIECE_BYTES);
+        let mut unsent = waiting.into_pieces();
+        drop(unsent.next());
+        assert!(written(2 * PIECE_BYTES).is_ok() && written(2 * PIECE_BYTES + 1).is_err());
+    }
+}

@@ -1,0 +1,63 @@
+//! Large responses reach a client that reads them, and take bounded memory while a client does not.
+
+use {
+    crate::node::{Node, SOL, agent, key},
+    serde_json::{Value, json},
+    solana_account::Account,
+    std::{
+        fs,
+        io::{Read, Write},
+        net::TcpStream,
+    },
+};
+
+/// Starts a node on which `key(90)` has `bytes` of data.
+fn node_with_account(bytes: usize) -> Node {
+    let account = Account { lamports: 1_000 * SOL, data: vec![1; bytes], owner: key(91), ..Account::default() };
+    Node::start_alpenglow(|genesis| _ = genesis.accounts.insert(key(90), account))
+}
+
+fn call(id: usize, copies: usize) -> Value {
+    json!({ "jsonrpc": "2.0", "id": id, "method": "getMultipleAccounts", "params": [vec![key(90).to_string(); copies]] })
+}
+
+fn peak_kilobytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse().ok()).unwrap()
+}
+
+#[test]
+fn a_large_batch_arrives_whole_with_and_without_the_fast_path() {
+    let (node, agent) = (node_with_account(30_000), agent());
+    let notification = json!({ "jsonrpc": "2.0", "method": "getSlot" });
+    let batch = json!([call(0, 1), call(1, 9), call(2, 0), call(3, 20), notification]).to_string();
+    for header in ["x-other", "x-other", "origin", "origin"] {
+        let request = agent.post(format!("http://{}/", node.address)).header("content-type", "application/json");
+        let text = request.header(header, "x").send(&batch).unwrap().body_mut().read_to_string().unwrap();
+        let responses: Vec<Value> = serde_json::from_str(&text).unwrap();
+        let values = responses.iter().map(|response| response["result"]["value"].as_array().unwrap());
+        assert!(values.clone().map(Vec::len).eq([1, 9, 0, 20]) && text.ends_with("]\n"));
+        assert!(values.flatten().all(|account| account["data"][0] == "AQEB".repeat(10_000)));
+    }
+}
+
+#[test]
+fn unread_responses_take_bounded_memory_and_others_get_a_clear_error() {
+    let node = node_with_account(131_097);
+    let (before, batch) = (peak_kilobytes(), Value::from_iter((0..10).map(|id| call(id, 100))).to_string());
+    let ask_and_stop_reading = |header: &str| {
+        let mut stream = TcpStream::connect(node.address).unwrap();
+        let head = format!("POST / HTTP/1.1\r\n{header}: x\r\ncontent-type: application/json\r\ncontent-length");
+        write!(stream, "{head}: {}\r\n\r\n{batch}", batch.len()).unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    };
+    let unread = ["x-other", "origin"].repeat(6).into_iter().map(ask_and_stop_reading).collect::<Vec<_>>();
+    let large = call(0, 100)["params"].clone();
+    let error = node.error("getMultipleAccounts", large);
+    assert!(error["message"].as_str().unwrap().contains("memory for responses is full"), "{error}");
+    assert_eq!(node.result("getSlot", json!([])), 0);
+    let grown = peak_kilobytes() - before;
+    assert!(grown < 200_000, "{grown} kB");
+    drop(unread);
+}
