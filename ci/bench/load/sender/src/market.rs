@@ -91,8 +91,9 @@ impl Market {
         let cheap =
             Offer { work: Work::Transfer, units_asked: 600, price: 0, pools: Vec::new(), fails: false, flaw: None };
         match self.profile {
+            // The price must outweigh the signature fee of a transfer, which is over a lamport for each compute unit.
             Profile::Contended if !number.is_multiple_of(4) => {
-                Offer { work: Work::Memo(200), units_asked: 110_000, price: 1_000_000, pools: vec![0], ..cheap }
+                Offer { work: Work::Memo(200), units_asked: 110_000, price: 10_000_000, pools: vec![0], ..cheap }
             }
             Profile::Unpayable if !number.is_multiple_of(21) => {
                 Offer { price: 1_000_000_000, flaw: Some(Flaw::Unpayable), ..cheap }
