@@ -23,9 +23,9 @@ pub struct SnapshotArgs {
     #[arg(long, value_name = "NUMBER", default_value = "100000")]
     pub full_snapshot_interval_slots: NonZeroU64,
 
-    /// Blocks from one incremental snapshot to the next: what changed since the full one
+    /// Blocks from one incremental snapshot to the next: what changed since the full one. 0 means no snapshots
     #[arg(long, value_name = "NUMBER", default_value = "200", alias = "incremental-snapshot-interval-slots")]
-    pub snapshot_interval_slots: NonZeroU64,
+    pub snapshot_interval_slots: u64,
 
     /// Keep so many full snapshots
     #[arg(long, value_name = "NUMBER", default_value = "2", alias = "maximum-snapshots-to-retain")]

@@ -8,10 +8,11 @@ use {
 
 /// `None`: never.
 pub fn read(args: &SnapshotArgs) -> Result<Option<WriteSnapshots>, Failure> {
-    let (full, often) = (args.full_snapshot_interval_slots, args.snapshot_interval_slots);
-    if args.no_snapshots {
+    let full = args.full_snapshot_interval_slots;
+    // Start scripts for older versions of agave turn snapshots off with an interval of 0.
+    let Some(often) = std::num::NonZero::new(args.snapshot_interval_slots).filter(|_| !args.no_snapshots) else {
         return Ok(None);
-    }
+    };
     if !args.no_incremental_snapshots && full <= often {
         return Err(Failure::usage(format!(
             "--full-snapshot-interval-slots {full} is not more than --snapshot-interval-slots {often}: no incremental snapshot fits between"
@@ -34,4 +35,18 @@ pub fn read(args: &SnapshotArgs) -> Result<Option<WriteSnapshots>, Failure> {
         niceness: args.snapshot_packager_niceness_adjustment,
         on_standby: args.snapshots_on_standby,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::args::Cli, clap::Parser};
+
+    #[test]
+    fn an_interval_of_zero_turns_snapshots_off() {
+        let writes = |slots| {
+            let cli = Cli::parse_from(["validator", "--incremental-snapshot-interval-slots", slots]);
+            read(&cli.run.snapshot).unwrap().is_some()
+        };
+        assert_eq!([writes("0"), writes("1")], [false, true]);
+    }
 }

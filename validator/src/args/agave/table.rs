@@ -98,6 +98,7 @@ pub const GROUPS: &[Group] = &[
         why: "whoever keeps transactions (--enable-rpc-transaction-history) keeps their logs and inner instructions too",
         flags: "enable-cpi-and-log-storage enable-extended-tx-metadata-storage",
     },
+    Group { fate: Fate::Unneeded, why: "transactions are received over QUIC only", flags: "tpu-enable-udp" },
     Group {
         fate: Fate::Unneeded,
         why: "no relayer is used, because Jito has ended that service",
@@ -171,7 +172,7 @@ pub const GROUPS: &[Group] = &[
     Group {
         fate: Fate::Refused { remedy: "leave it out" },
         why: "transactions come and go by QUIC only",
-        flags: "disable-quic-servers tpu-disable-quic tpu-enable-udp",
+        flags: "disable-quic-servers tpu-disable-quic",
     },
     Group {
         fate: Fate::Refused { remedy: "give the faucet's keypair with --faucet-keypair" },
