@@ -1,25 +1,173 @@
-//! The 32:32 Reed-Solomon code over GF(2^8) that every set uses.
+//! Encodes and recovers FEC sets with Solana's 32:32 Reed-Solomon code over GF(2^8).
+//!
+//! At each byte position, shard `i` holds `P(i)` for one polynomial `P` of a degree below 32. The points 0 to 31 are a
+//! subspace of the field, and 32 to 63 are a coset of it. So the additive FFT of Lin, Chung and Han (2014) finds the
+//! code shards with fewer than 160 multiplications of shards, where the generator matrix needs 1,024. The field
+//! arithmetic and its SIMD code are those of the library that agave uses.
 
 use {
-    crate::layout::{CODE_SHREDS_PER_SET, DATA_SHREDS_PER_SET},
-    reed_solomon_erasure::galois_8::ReedSolomon,
-    std::sync::OnceLock,
+    crate::layout::{DATA_SHREDS_PER_SET as HALF, SHREDS_PER_SET},
+    reed_solomon_erasure::galois_8::{div, mul, mul_slice_xor},
+    std::{array, sync::OnceLock},
 };
 
-/// Built once: the matrix takes longer to make than a set to encode. It also keeps the inverses of recent losses.
-fn codec() -> &'static ReedSolomon {
-    static CODEC: OnceLock<ReedSolomon> = OnceLock::new();
-    CODEC.get_or_init(|| {
-        ReedSolomon::new(DATA_SHREDS_PER_SET, CODE_SHREDS_PER_SET).expect("invariant: 32:32 fits GF(2^8)")
-    })
+/// Fills the 32 code shards from the 32 data shards. All have the same length.
+pub fn encode(data: &[&[u8]], code: &mut [&mut [u8]]) {
+    assert!(data.len() == HALF && code.len() == HALF, "a set has 32 data shards and 32 code shards");
+    let mut rows = Rows::of(data.iter().copied(), data[0].len());
+    rows.extend_to_code();
+    code.iter_mut().enumerate().for_each(|(index, shard)| shard.copy_from_slice(rows.shard(index)));
 }
 
-/// Fills the code shards from the data shards, all of one length.
-pub(crate) fn encode(data: &[&[u8]], code: &mut [&mut [u8]]) {
-    codec().encode_sep(data, code).expect("invariant: 32 data and 32 code shards of one length");
+/// Fills the shards marked false from the first 32 marked true. Returns false if there are too few, or if their number
+/// or lengths are not those of a set.
+pub fn reconstruct(shards: &mut [(&mut [u8], bool)]) -> bool {
+    let known: Vec<usize> = (0..shards.len()).filter(|index| shards[*index].1).take(HALF).collect();
+    let length = shards.first().map_or(0, |(shard, _)| shard.len());
+    let is_set = shards.len() == SHREDS_PER_SET && length > 0 && shards.iter().all(|(shard, _)| shard.len() == length);
+    if !is_set || known.len() < HALF {
+        return false;
+    }
+    let needs_fft = shards[HALF..].iter().filter(|(_, is_present)| !is_present).count() > INTERPOLATED_CODE_MAX;
+    interpolate(shards, &known, if needs_fft { HALF } else { SHREDS_PER_SET });
+    if needs_fft {
+        let (data, code) = shards.split_at_mut(HALF);
+        let mut rows = Rows::of(data.iter().map(|(shard, _)| &**shard), length);
+        rows.extend_to_code();
+        for (index, (shard, _)) in code.iter_mut().enumerate().filter(|(_, (_, is_present))| !is_present) {
+            shard.copy_from_slice(rows.shard(index));
+        }
+    }
+    true
 }
 
-/// Fills the shards marked false from those marked true. False if there are too few.
-pub(crate) fn reconstruct(shards: &mut [(&mut [u8], bool)]) -> bool {
-    codec().reconstruct(shards).is_ok()
+/// Finds the missing shards before `end` by Lagrange's formula, which needs no matrix inversion.
+fn interpolate(shards: &mut [(&mut [u8], bool)], known: &[usize], end: usize) {
+    if shards[..end].iter().all(|(_, is_present)| *is_present) {
+        return;
+    }
+    let length = shards[0].0.len();
+    let rows = Rows::of(known.iter().map(|index| &*shards[*index].0), length);
+    let distances = |point: usize| {
+        known.iter().filter(|other| **other != point).fold(1, |product, other| mul(product, (point ^ other) as u8))
+    };
+    let weights: [u8; HALF] = array::from_fn(|at| distances(known[at]));
+    let mut sum = vec![0; rows.stride];
+    for (point, (shard, _)) in shards[..end].iter_mut().enumerate().filter(|(_, (_, is_present))| !is_present) {
+        let numerator = distances(point);
+        sum.fill(0);
+        for ((other, weight), row) in known.iter().zip(weights).zip(rows.bytes.chunks_exact(rows.stride)) {
+            mul_slice_xor(div(numerator, mul(weight, (point ^ other) as u8)), row, &mut sum);
+        }
+        shard.copy_from_slice(&sum[..length]);
+    }
+}
+
+/// Holds 32 shards, each padded to whole vectors, because the library multiplies a remainder byte by byte.
+struct Rows {
+    bytes: Vec<u8>,
+    length: usize,
+    stride: usize,
+}
+
+impl Rows {
+    fn of<'a>(shards: impl Iterator<Item = &'a [u8]>, length: usize) -> Self {
+        let stride = length.next_multiple_of(VECTOR_BYTES);
+        let mut bytes = Vec::with_capacity(HALF * stride);
+        for shard in shards {
+            assert_eq!(shard.len(), length, "all shards of a set have one length");
+            bytes.extend_from_slice(shard);
+            bytes.resize(bytes.len() + stride - length, 0);
+        }
+        Self { bytes, length, stride }
+    }
+
+    fn shard(&self, index: usize) -> &[u8] {
+        &self.bytes[index * self.stride..][..self.length]
+    }
+
+    /// Replaces the values at 0 to 31 by the polynomial's coefficients, and those by its values at 32 to 63.
+    fn extend_to_code(&mut self) {
+        for level in 0..LEVELS {
+            for (factor, low, high) in self.butterflies(level, 0) {
+                xor(low, high);
+                if factor != 0 {
+                    mul_slice_xor(factor, high, low);
+                }
+            }
+        }
+        for level in (0..LEVELS).rev() {
+            for (factor, low, high) in self.butterflies(level, HALF) {
+                mul_slice_xor(factor, high, low);
+                xor(low, high);
+            }
+        }
+    }
+
+    /// Returns the factor and both halves of each block of one level, for the points from `first` on.
+    fn butterflies(&mut self, level: usize, first: usize) -> impl Iterator<Item = (u8, &mut [u8], &mut [u8])> {
+        let half_bytes = self.stride << level;
+        self.bytes.chunks_exact_mut(2 * half_bytes).enumerate().map(move |(block, rows)| {
+            let (low, high) = rows.split_at_mut(half_bytes);
+            (factors()[level][first + (block << (level + 1))], low, high)
+        })
+    }
+}
+
+fn xor(source: &[u8], target: &mut [u8]) {
+    target.iter_mut().zip(source).for_each(|(target, source)| *target ^= source);
+}
+
+/// For each level, this holds the values of the polynomial that is 0 at the points below 2^level, and 1 at 2^level.
+fn factors() -> &'static [[u8; SHREDS_PER_SET]; LEVELS] {
+    static FACTORS: OnceLock<[[u8; SHREDS_PER_SET]; LEVELS]> = OnceLock::new();
+    let vanishing = |level: usize, point: usize| (0..1 << level).fold(1, |all, root| mul(all, (point ^ root) as u8));
+    let of_level = |level| array::from_fn(|point| div(vanishing(level, point), vanishing(level, 1 << level)));
+    FACTORS.get_or_init(|| array::from_fn(of_level))
+}
+
+/// The FFT costs as much as interpolating about this many shards.
+const INTERPOLATED_CODE_MAX: usize = 7;
+const LEVELS: usize = HALF.ilog2() as usize;
+const VECTOR_BYTES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        rand::{Rng, SeedableRng, seq::SliceRandom},
+        rand_chacha::ChaCha8Rng,
+        reed_solomon_erasure::galois_8::ReedSolomon,
+    };
+
+    fn marked<'a>(shards: &'a mut [Vec<u8>], is_present: &[bool]) -> Vec<(&'a mut [u8], bool)> {
+        shards.iter_mut().map(Vec::as_mut_slice).zip(is_present.iter().copied()).collect()
+    }
+
+    /// The shards are random, and so are no codeword. A leader may sign such a set, and all clients must agree on it.
+    #[test]
+    fn encoding_and_recovery_give_the_bytes_of_agaves_library() {
+        let (library, mut rng) = (ReedSolomon::new(32, 32).unwrap(), ChaCha8Rng::seed_from_u64(58));
+        for round in 0..390 {
+            let (length, missing) = ([1, 63, 64, 923, 987, 1_019][round / 65], round % 65);
+            let mut ours = vec![vec![0; length]; 64];
+            ours.iter_mut().for_each(|shard| rng.fill(&mut shard[..]));
+            let mut is_present: Vec<bool> = (0..64).map(|index| index >= missing).collect();
+            if round % 2 == 1 {
+                is_present.shuffle(&mut rng);
+            }
+            let mut theirs = ours.clone();
+            let is_recovered = library.reconstruct(&mut marked(&mut theirs, &is_present)).is_ok();
+            assert_eq!(
+                (reconstruct(&mut marked(&mut ours, &is_present)), is_recovered),
+                (missing <= 32, missing <= 32)
+            );
+            assert_eq!(ours, theirs, "recovery in round {round}");
+
+            let (data, code) = ours.split_at_mut(32);
+            let mut code = Vec::from_iter(code.iter_mut().map(Vec::as_mut_slice));
+            encode(&Vec::from_iter(data.iter().map(Vec::as_slice)), &mut code);
+            assert!(library.verify(&ours).unwrap(), "encoding in round {round}");
+        }
+    }
 }

@@ -8,7 +8,7 @@
 mod block_tree;
 mod dedup;
 mod deshred;
-mod erasure;
+pub mod erasure;
 #[doc(hidden)]
 pub mod faults;
 mod header;
