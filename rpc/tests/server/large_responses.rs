@@ -42,7 +42,7 @@ fn a_large_batch_arrives_whole_with_and_without_the_fast_path() {
 }
 
 #[test]
-fn unread_responses_take_bounded_memory_and_others_get_a_clear_error() {
+fn unread_batches_hold_one_response_each() {
     let node = node_with_account(131_097);
     let (before, batch) = (peak_kilobytes(), Value::from_iter((0..10).map(|id| call(id, 100))).to_string());
     let ask_and_stop_reading = |header: &str| {
@@ -52,12 +52,21 @@ fn unread_responses_take_bounded_memory_and_others_get_a_clear_error() {
         stream.read_exact(&mut [0]).unwrap();
         stream
     };
-    let unread = ["x-other", "origin"].repeat(6).into_iter().map(ask_and_stop_reading).collect::<Vec<_>>();
-    let large = call(0, 100)["params"].clone();
-    let error = node.error("getMultipleAccounts", large);
-    assert!(error["message"].as_str().unwrap().contains("memory for responses is full"), "{error}");
+    let unread = ["x-other", "origin", "x-other", "origin"].map(ask_and_stop_reading);
     assert_eq!(node.result("getSlot", json!([])), 0);
+    // Each whole batch has 175 MB.
+    let grown = peak_kilobytes() - before;
+    assert!(grown < 120_000, "{grown} kB");
+    drop(unread);
+}
+
+#[test]
+fn a_response_past_the_memory_limit_is_a_clear_error() {
+    let (node, params) = (node_with_account(4 << 20), call(0, 100)["params"].clone());
+    let before = peak_kilobytes();
+    let error = node.error("getMultipleAccounts", params);
+    assert!(error["message"].as_str().unwrap().contains("memory for responses is full"), "{error}");
     let grown = peak_kilobytes() - before;
     assert!(grown < 200_000, "{grown} kB");
-    drop(unread);
+    assert!(node.result("getMultipleAccounts", call(0, 1)["params"].clone())["value"][0].is_object());
 }
