@@ -118,7 +118,8 @@ fn xor(source: &[u8], target: &mut [u8]) {
     target.iter_mut().zip(source).for_each(|(target, source)| *target ^= source);
 }
 
-/// For each level, this holds the values of the polynomial that is 0 at the points below 2^level, and 1 at 2^level.
+/// Returns the FFT's twiddle factors for Reed-Solomon coding, by FFT level and by a shred's index in its FEC set. They
+/// are the values of the polynomial that is 0 at the indexes below 2^level, and 1 at 2^level.
 fn factors() -> &'static [[u8; SHREDS_PER_SET]; LEVELS] {
     static FACTORS: OnceLock<[[u8; SHREDS_PER_SET]; LEVELS]> = OnceLock::new();
     let vanishing = |level: usize, point: usize| (0..1 << level).fold(1, |all, root| mul(all, (point ^ root) as u8));
