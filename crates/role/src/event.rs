@@ -177,6 +177,8 @@ pub struct ChainStatus {
     pub root_advancing: bool,
     /// Neither has moved for a while, and this node was there to see it.
     pub stands_still: bool,
+    /// An Alpenglow cluster stands still although this node has peers, so it needs every voter, however small.
+    pub is_halted: bool,
     /// The cluster cannot root anything without this identity's votes (it holds a third of the stake or more), so that
     /// the root will not move before we vote; and we follow the cluster closely enough to vote on its fork.
     pub root_needs_us: bool,

@@ -14,7 +14,10 @@
 //! *Knowing nothing* is not *knowing that there is nothing*. A cluster that stands still for want of this node's votes is as silent as one that has
 //! not begun. But it has blocks, and gives them to whoever asks: a cluster begins only where others were asked, and have none that is final.
 
+mod since;
+
 use {
+    since::Since,
     std::{collections::VecDeque, time::Duration},
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
 };
@@ -95,6 +98,8 @@ pub struct Judgement {
     pub root_advancing: bool,
     /// Nothing has become final for a while, and this node was there to see it. Before that, every cluster seems to stand still.
     pub stands_still: bool,
+    /// An Alpenglow cluster stands still although this node has peers. They may all be waiting for each other's votes.
+    pub is_halted: bool,
     /// Nothing becomes final without this node's votes, or nothing ever was, and it is close enough to the others to cast them.
     pub root_needs_us: bool,
 }
@@ -128,6 +133,8 @@ pub struct Joining {
     near: Since,
     /// Since when it would see that something becomes final.
     watches: Since,
+    /// Since when gossip has had peers without a break.
+    connected: Since,
     looked_at: Option<Tick>,
     /// This process stood still until then, and has had no news since that can be trusted to be of now.
     woke_at: Option<Tick>,
@@ -143,20 +150,6 @@ enum News {
     /// Nothing, and it has listened for long enough.
     Silence,
     Tip,
-}
-
-/// Since when something has held without a break.
-#[derive(Default, Debug)]
-struct Since(Option<Tick>);
-
-impl Since {
-    fn note(&mut self, now: Tick, holds: bool) {
-        self.0 = if holds { self.0.or(Some(now)) } else { None };
-    }
-
-    fn lasts(&self, now: Tick, span: Duration) -> bool {
-        self.0.is_some_and(|since| now.since(since) >= span)
-    }
 }
 
 impl Joining {
@@ -179,6 +172,7 @@ impl Joining {
             on_time: Since::default(),
             near: Since::default(),
             watches: Since::default(),
+            connected: Since::default(),
             looked_at: None,
             woke_at: None,
             awake_since: Tick::ZERO,
@@ -204,6 +198,9 @@ impl Joining {
         self.has_arrived |= is_known && (behind <= ARRIVED_WITHIN || self.near.lasts(now, ON_TIME_FOR) || is_stuck);
         self.watches.note(now, is_silent || is_known && self.has_arrived);
         let root_advancing = self.finality_moved_at.is_some_and(|at| now.since(at) < FINALITY_STALE);
+        let stands_still = !root_advancing && self.watches.lasts(now, FINALITY_STALE);
+        self.connected.note(now, sight.has_peers);
+        let is_informed = self.connected.lasts(now, ALONE_AFTER) && !self.is_outrun(now);
         Judgement {
             slots_behind: match news {
                 News::None => u64::MAX,
@@ -217,7 +214,8 @@ impl Joining {
             arrives: !self.has_arrived,
             begins,
             root_advancing,
-            stands_still: !root_advancing && self.watches.lasts(now, FINALITY_STALE),
+            stands_still,
+            is_halted: sight.under_alpenglow && stands_still && is_near && is_informed,
             root_needs_us: begins || sight.holds_third && is_known && (is_stuck || self.follows(now)),
         }
     }
@@ -298,7 +296,7 @@ impl Joining {
             return News::Tip;
         }
         let listens_for = self.awake_for(now, self.peers_since.unwrap_or(Tick::ZERO));
-        let is_outrun = self.outrun.0.is_some() && !self.outrun.lasts(now, OUTRUN_MAX);
+        let is_outrun = self.is_outrun(now);
         let is_enough = listens_for >= if self.seen.others_asked { ASKED_FOR } else { ALONE_AFTER };
         match self.seen.others_heard {
             _ if is_outrun => News::None,
@@ -308,6 +306,10 @@ impl Joining {
             false if is_enough => News::Silence,
             true | false => News::None,
         }
+    }
+
+    fn is_outrun(&self, now: Tick) -> bool {
+        self.outrun.0.is_some() && !self.outrun.lasts(now, OUTRUN_MAX)
     }
 
     /// Whoever is there was asked for what comes after the genesis, or the restart, and has nothing. All look for a cluster's first voter where it was: while the cluster

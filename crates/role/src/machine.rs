@@ -348,7 +348,8 @@ impl Machine {
         let near = self.config.caught_up_slots_max;
         // That nothing becomes final without this identity's votes is no reason to vote where the owner's votes do make blocks final
         // elsewhere: then it is this node that is cut off.
-        let is_needed = self.chain.root_needs_us && owner.is_none_or(|owner| !owner.finalizes);
+        let is_needed =
+            (self.chain.root_needs_us || self.chain.is_halted) && owner.is_none_or(|owner| !owner.finalizes);
         (self.chain.slots_behind <= near && !self.chain.arrives || self.chain.is_silent && is_needed)
             && (self.chain.root_advancing || is_needed)
             && owner.is_none_or(|owner| owner.tip <= self.chain.tip.saturating_add(near))

@@ -326,12 +326,12 @@ impl World {
 
 /// Or nobody says where the cluster is, and it is waited for this identity.
 fn is_near(look: &ChainStatus, near: Slot) -> bool {
-    look.slots_behind <= near || look.is_silent && look.root_needs_us
+    look.slots_behind <= near || look.is_silent && (look.root_needs_us || look.is_halted)
 }
 
 /// Blocks become final, or need the identity's votes for it.
 fn is_final(look: &ChainStatus) -> bool {
-    look.root_advancing || look.root_needs_us
+    look.root_advancing || look.root_needs_us || look.is_halted
 }
 
 /// What a look at a store shows that can be believed.

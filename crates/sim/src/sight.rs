@@ -121,6 +121,7 @@ impl Sight {
             is_indispensable: false,
             root_advancing: judgement.root_advancing,
             stands_still: judgement.stands_still,
+            is_halted: judgement.is_halted,
             root_needs_us: judgement.root_needs_us,
             owner,
             own_vote_on_chain: chain.own_landed(self.processed).last_voted_slot(),

@@ -61,3 +61,31 @@ fn after_a_pause_nobody_knows_where_the_cluster_is() {
     assert_eq!(known_again(20_000, |ms| if ms < 400 { 50 + ms.min(40) / 20 } else { 100 }), Some((400, 50)));
     assert_eq!(known_again(20_000, |_| 50), Some((1_500, 0)), "the cluster may have stood still as well");
 }
+
+/// Returns the first time in a minute, in milliseconds, at which a restarted node takes the cluster for halted.
+fn halted_from(cluster: Cluster, change: fn(u64, &mut Sight)) -> Option<u64> {
+    let mut joining = Joining::new(Start { cluster, replay_until: 50, near_slots_max: 8 });
+    (0..60_000).step_by(20).find(|ms| {
+        let mut sight = Sight { tip: 50, root: 49, has_peers: true, under_alpenglow: true, ..Sight::default() };
+        change(*ms, &mut sight);
+        joining.look(Tick::from_millis(*ms), &sight).is_halted
+    })
+}
+
+#[test]
+fn a_cluster_is_halted_once_peers_have_finalized_nothing_for_15_seconds() {
+    assert_eq!(halted_from(Cluster::Joined, |_, _| {}), Some(21_000));
+    assert_eq!(halted_from(Cluster::Joined, |_, sight| sight.others_asked = true), Some(18_000));
+    assert_eq!(halted_from(Cluster::Unsaid, |_, _| {}), Some(15_000));
+    assert_eq!(halted_from(Cluster::Unsaid, |ms, sight| sight.has_peers = ms >= 30_000), Some(36_000));
+    assert_eq!(halted_from(Cluster::Unsaid, |ms, sight| sight.newest_shred = ms.min(20) * 10), Some(20_020));
+}
+
+#[test]
+fn a_cluster_is_not_halted_for_a_node_that_is_alone_or_behind_or_under_tower_bft() {
+    for cluster in [Cluster::Joined, Cluster::Unsaid] {
+        assert_eq!(halted_from(cluster, |_, sight| sight.has_peers = false), None);
+        assert_eq!(halted_from(cluster, |_, sight| (sight.cluster_tip, sight.others_heard) = (900, true)), None);
+        assert_eq!(halted_from(cluster, |_, sight| sight.under_alpenglow = false), None);
+    }
+}

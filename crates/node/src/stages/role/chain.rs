@@ -98,6 +98,7 @@ impl ChainWatch {
             is_indispensable: bank.is_alpenglow() && holds(2, 5),
             root_advancing: judgement.root_advancing,
             stands_still: judgement.stands_still,
+            is_halted: judgement.is_halted,
             root_needs_us: judgement.root_needs_us,
             own_vote_on_chain: views
                 .vote_account

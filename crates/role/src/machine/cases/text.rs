@@ -237,6 +237,7 @@ impl Harness {
                 is_indispensable: words.has("indispensable"),
                 root_advancing: !words.has("stuck") && !words.has("needs-us"),
                 stands_still: (words.has("stuck") || words.has("needs-us")) && !words.has("arrives"),
+                is_halted: words.has("halted"),
                 root_needs_us: words.has("needs-us"),
                 own_vote_on_chain: words.number("vote"),
                 own_vote_in_gossip: words.number("gossip"),
