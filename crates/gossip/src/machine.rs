@@ -50,6 +50,7 @@ pub struct Gossip {
     former: BTreeMap<Pubkey, u64>,
     stakes: Arc<HashMap<Pubkey, u64>>,
     any_stake: bool,
+    carries_duplicate_proofs: bool,
     rng: ChaChaRng,
     table: Table,
     pings: PingCache,
@@ -119,6 +120,7 @@ impl Gossip {
             former: BTreeMap::new(),
             stakes: Arc::default(),
             any_stake: false,
+            carries_duplicate_proofs: true,
             rng: ChaChaRng::from_seed(seed),
             table: Table::default(),
             pings: PingCache::default(),
@@ -163,6 +165,7 @@ impl Gossip {
             Event::Announce { leaders } => self.handle_announce(&mut step, &leaders),
             Event::PublishVote { slot, transaction } => self.handle_vote(&mut step, slot, transaction),
             Event::Publish(publication) => self.handle_publication(&mut step, publication),
+            Event::FullAlpenglowEpoch => self.carries_duplicate_proofs = false,
             Event::Stakes(stakes) => {
                 self.any_stake = stakes.values().any(|stake| *stake > 0);
                 self.stakes = stakes;

@@ -37,6 +37,9 @@ pub enum Event {
     Publish(Publication),
     /// Stakes of the current epoch by node identity.
     Stakes(Arc<HashMap<Pubkey, u64>>),
+    /// The root has left the epoch in which Alpenglow began. From then on agave neither publishes, keeps nor forwards
+    /// duplicate-block proofs (crds_filter.rs, v4.4.0), and neither do we.
+    FullAlpenglowEpoch,
 }
 
 /// What else we originate.

@@ -72,6 +72,7 @@ impl Gossip {
         match publication {
             Publication::LowestSlot(lowest) => self.publish_lowest_slot(step, lowest),
             Publication::EpochSlots(slots) => self.publish_epoch_slots(step, slots),
+            Publication::DuplicateShred { .. } if !self.carries_duplicate_proofs => {}
             Publication::DuplicateShred { slot, proof } => self.publish_duplicate(step, slot, &proof),
             Publication::SnapshotHashes { full, incremental } => {
                 let wallclock = self.next_wallclock(step.wall, &self.own(Kind::SnapshotHashes));

@@ -81,10 +81,10 @@ impl Gossip {
             CrdsData::ContactInfo(_) | CrdsData::SnapshotHashes(_) => true,
             CrdsData::EpochSlots(..) => direction == Direction::In || staked(),
             CrdsData::Vote(..) => direction != Direction::PullResponse || staked(),
-            CrdsData::DuplicateShred(..)
-            | CrdsData::LowestSlot(_)
-            | CrdsData::RestartLastVotedForkSlots(_)
-            | CrdsData::RestartHeaviestFork(_) => staked(),
+            CrdsData::DuplicateShred(..) => self.carries_duplicate_proofs && staked(),
+            CrdsData::LowestSlot(_) | CrdsData::RestartLastVotedForkSlots(_) | CrdsData::RestartHeaviestFork(_) => {
+                staked()
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Several machines on a wire without sockets, with virtual time.
 
 mod clocks;
+mod duplicate_proofs;
 mod partitions;
 mod push_set;
 mod starting;

@@ -2,6 +2,7 @@
 //! others go out.
 
 mod leaders;
+mod migration;
 mod partition;
 mod trouble;
 
@@ -102,6 +103,7 @@ impl GossipStage {
                 Event::Announce { leaders: leaders::next_leaders(&self.shared.views.chain.load().processed) }
             }
             GossipCommand::PublishVote { slot, transaction } => Event::PublishVote { slot, transaction },
+            GossipCommand::Publish(publication) if migration::is_retired(&self.shared.views, &publication) => return,
             GossipCommand::Publish(publication) => Event::Publish(publication),
         };
         self.handle(now, wall, event);
@@ -117,9 +119,11 @@ impl GossipStage {
             let stakes = stakes.staked_nodes().iter().map(|(node, stake)| (*node, *stake)).collect();
             self.handle(now, wall, Event::Stakes(Arc::new(stakes)));
         }
+        if migration::is_over(&self.shared.views.chain.load().finalized) {
+            self.handle(now, wall, Event::FullAlpenglowEpoch);
+        }
         if self.looks.is_multiple_of(2) {
-            let mut complete = Vec::new();
-            let mut next = Some(bank);
+            let (mut complete, mut next) = (Vec::new(), Some(bank));
             while let Some(bank) = next.filter(|bank| bank.slot() > self.published && complete.len() < SLOTS_A_TIME) {
                 complete.push(bank.slot());
                 next = bank.parent();
@@ -145,10 +149,9 @@ impl GossipStage {
 
     /// Only under Alpenglow: voters of Tower BFT are believed an epoch longer, and vote where all can hear it.
     fn look_for_distance(&self, now: Tick) {
-        let views = &self.shared.views;
-        let bank = views.chain.load().processed.clone();
+        let bank = self.shared.views.chain.load().processed.clone();
         if bank.is_alpenglow() {
-            views.saw_votes(now, &bank, &far_ahead(&bank, |node| self.gossip.newest_slot(node)));
+            self.shared.views.saw_votes(now, &bank, &far_ahead(&bank, |node| self.gossip.newest_slot(node)));
         }
     }
 

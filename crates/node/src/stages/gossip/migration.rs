@@ -1,0 +1,13 @@
+//! Decides when gossip stops carrying duplicate-block proofs, which only Tower BFT needs.
+
+use {tandem_bank::Bank, tandem_gossip::Publication, tandem_views::Views};
+
+/// Returns true if `root` is in a later epoch than the last block of Tower BFT, or than an Alpenglow genesis.
+pub(super) fn is_over(root: &Bank) -> bool {
+    root.alpenglow_certificate().is_some_and(|last| root.epoch_schedule().get_epoch(last.slot) < root.epoch())
+}
+
+/// Returns true for a proof about an Alpenglow block. agave publishes none (window_service.rs, v4.4.0).
+pub(super) fn is_retired(views: &Views, publication: &Publication) -> bool {
+    matches!(publication, Publication::DuplicateShred { .. }) && views.chain.load().processed.is_alpenglow()
+}
