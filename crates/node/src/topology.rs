@@ -175,6 +175,8 @@ outs! {
         shreds: Waits<ShredInput> => shreds,
         /// Fetched again as long as it is wanted.
         versions: Drops<ReplayInput> => replay,
+        /// What finds no room is offered again.
+        votor: Drops<VotorInput> => ballots,
     }
     replay writes ReplayOut {
         shreds: Waits<ShredInput> => shreds,

@@ -1,7 +1,9 @@
 //! The repair stage: the shell of both repair machines. It looks at the ledger for what is missing, asks, takes the answers to the
 //! shred stage, and answers others from the ledger.
 
+mod candidates;
 mod plan;
+mod source;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -10,9 +12,11 @@ use {
     super::{relay::Ownership, signer::NodeSigner},
     crate::{
         stage::{Progress, Stage},
-        topology::{RepairInput, RepairOut, ReplayInput, Shared, ShredInput},
+        topology::{RepairInput, RepairOut, ReplayInput, Shared, ShredInput, VotorInput},
     },
+    candidates::Candidates,
     plan::{Known, Outlook},
+    source::Source,
     std::{
         collections::{BTreeMap, BTreeSet},
         net::SocketAddr,
@@ -23,11 +27,8 @@ use {
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_ledger::LedgerReader,
     tandem_net::{Packet, UdpPort},
-    tandem_repair::{
-        BlockFetcher, ClientEvent, Effect, Reason, RepairClient, RepairPeer, RepairServer, ServerEvent, ShredSource,
-    },
-    tandem_shred::{BlockTree, DATA_SHREDS_PER_SET, Shred},
-    tandem_state::block_tree,
+    tandem_repair::{BlockFetcher, ClientEvent, Effect, Reason, RepairClient, RepairPeer, RepairServer, ServerEvent},
+    tandem_shred::{DATA_SHREDS_PER_SET, Shred},
     tandem_types::{Epoch, Pubkey, Slot, Tick, UnixMillis},
     tandem_votor::Block,
     tandem_wire::{contact_info::SocketTag, repair::PING_RESPONSE_BYTES},
@@ -48,6 +49,7 @@ pub struct RepairStage {
     /// For blocks of Alpenglow of which there are two.
     fetcher: BlockFetcher,
     versions: Versions,
+    candidates: Candidates,
     server: RepairServer,
     asked: Vec<Effect>,
     answered: Vec<Effect>,
@@ -100,6 +102,7 @@ impl RepairStage {
             client: RepairClient::new(client_seed),
             fetcher: BlockFetcher::new(fetcher_seed),
             versions: Versions::default(),
+            candidates: Candidates::new(fetcher_seed.map(|byte| !byte)),
             server: RepairServer::new(server_seed),
             asked: Vec::new(),
             answered: Vec::new(),
@@ -140,6 +143,7 @@ impl RepairStage {
         });
         let peers: Vec<RepairPeer> = peers.collect();
         self.fetcher.set_peers(peers.clone());
+        self.candidates.fetcher.set_peers(peers.clone());
         self.ask(now, wall, ClientEvent::Peers(peers), signer);
         if self.epoch != Some(bank.epoch())
             && let Some(stakes) = &stakes
@@ -210,8 +214,14 @@ impl RepairStage {
         views.counters.add("repair_plans_with_gaps", u64::from(!gaps.is_empty()));
         self.fetcher.forget(root);
         for block in self.versions.look(now, root, bank.slot(), &views.ledger) {
-            self.fetcher.want(now, block.slot, block.id);
+            match self.candidates.take_shreds(block) {
+                Some(shreds) => self.asked.push(Effect::Block { slot: block.slot, id: block.id, shreds }),
+                None => self.fetcher.want(now, block.slot, block.id),
+            }
         }
+        let report = |block, parent| self.out.votor.offer(VotorInput::Received { block, parent });
+        self.candidates.forget(root.max(self.versions.finalized()));
+        self.candidates.look(now, bank.slot(), &views.ledger, &self.versions, report);
         if let Some(block) = self.versions.disagreed(now, root, &views.ledger) {
             self.out.versions.offer(ReplayInput::Disagreed(block));
         }
@@ -272,6 +282,10 @@ impl Stage for RepairStage {
         while let Some(input) = self.inbox.pop() {
             let slot = match input {
                 RepairInput::Wanted(slot) => slot,
+                RepairInput::Candidate(block) => {
+                    self.candidates.add(now, block);
+                    block.slot
+                }
                 RepairInput::Certified { block, is_final } => {
                     self.versions.agree(now, block, if is_final { Why::Final } else { Why::Certified });
                     block.slot
@@ -287,9 +301,12 @@ impl Stage for RepairStage {
             let packet = tandem_repair::Packet { from, bytes };
             if self.fetcher.is_answer(&packet) {
                 self.fetcher.take_answer(packet, &mut self.asked);
+            } else if self.candidates.fetcher.is_answer(&packet) {
+                self.candidates.take_answer(packet, &mut self.asked);
             } else {
                 if packet.bytes.len() == PING_RESPONSE_BYTES {
                     self.fetcher.pinged(from);
+                    self.candidates.fetcher.pinged(from);
                 }
                 self.ask(now, wall, ClientEvent::Packet(packet), &signer);
             }
@@ -311,12 +328,13 @@ impl Stage for RepairStage {
             self.ask(now, wall, ClientEvent::Timer { unwritten }, &signer);
         }
         self.fetcher.ask(now, wall, &signer, &mut self.asked);
+        self.candidates.fetcher.ask(now, wall, &signer, &mut self.asked);
         self.perform(now)?;
         if taken > 0 {
             return Ok(Progress::Busy);
         }
         let asks = self.client.next_deadline().into_iter().chain(self.fetcher.next_deadline());
-        Ok(Progress::Idle(asks.chain([self.next_plan]).min()))
+        Ok(Progress::Idle(asks.chain(self.candidates.fetcher.next_deadline()).chain([self.next_plan]).min()))
     }
 }
 
@@ -325,28 +343,6 @@ fn is_third<'a>(bank: &Bank, nodes: impl Iterator<Item = &'a Pubkey>) -> bool {
     let Some(stakes) = bank.epoch_stakes(bank.epoch()) else { return false };
     let stake: u128 = nodes.filter_map(|node| stakes.staked_nodes().get(node)).map(|stake| u128::from(*stake)).sum();
     stake > 0 && stake * 3 >= u128::from(stakes.total_stake())
-}
-
-/// The ledger as the machine asks it.
-struct Source<'a>(&'a LedgerReader);
-
-impl ShredSource for Source<'_> {
-    fn shred(&mut self, slot: Slot, index: u64) -> Option<Vec<u8>> {
-        let shred = self.0.shred(slot, u32::try_from(index).ok()?)?;
-        Some(shred.payload().to_vec())
-    }
-
-    fn highest(&mut self, slot: Slot) -> Option<Vec<u8>> {
-        Some(self.0.highest_shred(slot)?.payload().to_vec())
-    }
-
-    fn parent(&mut self, slot: Slot) -> Option<Slot> {
-        self.0.slot_meta(slot)?.parent
-    }
-
-    fn tree(&mut self, slot: Slot) -> Option<BlockTree> {
-        block_tree(self.0, slot)
-    }
 }
 
 /// A block's id says everything about its shreds but how they are signed.

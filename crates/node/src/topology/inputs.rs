@@ -72,6 +72,8 @@ pub struct RelayedMessage {
 pub enum RepairInput {
     /// Replay wants this slot, or its parent, and it is not here.
     Wanted(Slot),
+    /// Votor lacks this block, which is safe to notarize or certified.
+    Candidate(Block),
     /// Under Alpenglow: there is a certificate for this block.
     Certified { block: Block, is_final: bool },
 }
@@ -135,6 +137,8 @@ pub enum ChainInput {
 pub enum VotorInput {
     /// Replay names the parent, because a bank forgets it once it is rooted.
     Frozen { block: Block, parent: Block, at: Tick },
+    /// Repair has all shreds of this block, which replay may never execute.
+    Received { block: Block, parent: Block },
     /// From a block's footer; checked.
     Certificates(Vec<Certificate<AggregateSignature>>),
     /// Our producer has begun this block, and wants to know what to say of votes at its end.

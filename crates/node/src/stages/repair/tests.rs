@@ -8,6 +8,7 @@ use {
     tandem_entry::Header,
     tandem_ledger::{Ledger, Source as From},
     tandem_shred::{Cursor, Shredder},
+    tandem_state::block_tree,
     tandem_types::{BlockId, BlockKey, Hash, Keypair, Pubkey, Signature, Signer},
     tandem_votor::Block,
     tandem_wire::contact_info::{ContactInfo, Version},
@@ -19,6 +20,7 @@ struct Node {
     ledger: Ledger,
     shreds: Rx<ShredInput>,
     replay: Rx<ReplayInput>,
+    votor: Rx<VotorInput>,
     client: UdpPort,
     server: UdpPort,
 }
@@ -27,7 +29,7 @@ impl Node {
     fn new(key: Keypair) -> Self {
         let (world, readers, ledger) = world();
         world.vault.stand_by_as(key);
-        let Readers { repair_packets, serve_repair_packets, repair, shreds, replay, .. } = readers;
+        let Readers { repair_packets, serve_repair_packets, repair, shreds, replay, ballots: votor, .. } = readers;
         let links = RepairLinks { answers: repair_packets, requests: serve_repair_packets, inbox: repair };
         let (client, server) = (port(), port());
         let ports = RepairPorts { client: client.clone(), server: server.clone() };
@@ -38,7 +40,7 @@ impl Node {
             ports,
             [[1; 32], [2; 32], [3; 32]],
         );
-        Self { stage, world, ledger, shreds, replay, client, server }
+        Self { stage, world, ledger, shreds, replay, votor, client, server }
     }
 
     fn identity(&self) -> Pubkey {
@@ -243,4 +245,31 @@ fn a_block_that_the_cluster_agreed_on_and_that_stays_dead_here_is_told_once_it_w
         assert_eq!(versions.look(now, 0, 0, ledger), []);
         assert_eq!(versions.disagreed(now, 0, ledger), told(true));
     }
+}
+
+#[test]
+fn a_block_that_is_safe_to_notarize_is_fetched_and_replaces_ours_only_when_certified() {
+    let (mut has, mut lacks) = (Node::new(leader()), Node::new(Keypair::new_from_array([51; 32])));
+    has.knows(&lacks);
+    lacks.knows(&has);
+    let [theirs, ours] = [1, 2].map(|fill| version(&has, fill));
+    has.ledger.insert(theirs.clone(), From::Turbine, wall_clock()).expect("a disk");
+    lacks.ledger.insert(ours, From::Turbine, wall_clock()).expect("a disk");
+    let block = Block { slot: 1, id: block_tree(&has.world.shared.views.ledger, 1).expect("a whole block").id() };
+    for node in [&has, &lacks] {
+        assert!(node.world.writers.repair.drops().offer(RepairInput::Candidate(block)));
+    }
+    for now in (1_000..3_000).step_by(10).map(Tick::from_millis) {
+        lacks.step(now);
+        has.step(now);
+    }
+    for node in [&has, &lacks] {
+        let Some(VotorInput::Received { block: received, parent }) = node.votor.pop() else { panic!("no parent") };
+        assert_eq!((received, parent), (block, Block { slot: 0, id: has.world.root_id() }));
+        assert!(node.votor.pop().is_none() && node.replay.pop().is_none());
+    }
+    // The other node no longer answers, so the shreds must be those of the first fetch.
+    assert!(lacks.world.writers.repair.drops().offer(RepairInput::Certified { block, is_final: false }));
+    lacks.step(Tick::from_millis(3_100));
+    assert!(matches!(lacks.replay.pop(), Some(ReplayInput::Version { shreds, .. }) if shreds == theirs));
 }

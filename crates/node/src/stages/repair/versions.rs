@@ -36,7 +36,7 @@ pub(super) enum Why {
 }
 
 /// How a block that was agreed on stands with the ledger.
-enum Standing {
+pub(super) enum Standing {
     Here {
         parent: Block,
     },
@@ -55,6 +55,16 @@ impl Versions {
         } else if why > known.why {
             *known = new();
         }
+    }
+
+    /// Returns true if this is the version of its slot that the blockstore has or will get.
+    pub fn is_agreed(&self, block: Block) -> bool {
+        self.0.get(&block.slot).is_some_and(|agreed| agreed.id == block.id)
+    }
+
+    /// Returns the newest finalized slot above the root, or 0.
+    pub fn finalized(&self) -> Slot {
+        self.0.iter().rfind(|(_, agreed)| agreed.why == Why::Final).map_or(0, |(slot, _)| *slot)
     }
 
     /// What is to be fetched by its id. `replayed`: the newest slot that was executed.
@@ -122,7 +132,7 @@ impl Versions {
     }
 }
 
-fn standing(ledger: &LedgerReader, block: Block, replayed: Slot, is_late: bool) -> Standing {
+pub(super) fn standing(ledger: &LedgerReader, block: Block, replayed: Slot, is_late: bool) -> Standing {
     let Some(tree) = block_tree(ledger, block.slot) else {
         // While a node catches up much is late. This is what it would execute next.
         let is_next = || {
@@ -136,7 +146,7 @@ fn standing(ledger: &LedgerReader, block: Block, replayed: Slot, is_late: bool) 
 }
 
 /// Shreds that are missing are here a second later. Where they are not, those that are here may be of another version than those that others have.
-const TURBINE_AND_REPAIR: Duration = Duration::from_secs(2);
+pub(super) const TURBINE_AND_REPAIR: Duration = Duration::from_secs(2);
 /// Its id fixes every byte of a block, and its parent. So what replay has found dead twice stays dead.
 const FETCHES_ENOUGH: u32 = 2;
 /// As often as replay fetches a block under Tower BFT that does not give what the cluster confirmed.

@@ -83,13 +83,15 @@ impl VotorPort for Wires {
     }
 
     fn fetch(&mut self, block: Block) -> Result<(), Failure> {
-        self.out.repair.offer(RepairInput::Wanted(block.slot));
+        self.out.repair.offer(RepairInput::Candidate(block));
         Ok(())
     }
 
     fn ignored(&mut self, what: &Ignored) {
         tracing::trace!(?what, "the voter ignored");
         self.shared.views.counters.add("voter_ignored", 1);
+        let is_conflicting = matches!(what, Ignored::Contradiction { .. });
+        self.shared.views.counters.add("conflicting_votes_received", is_conflicting.into());
     }
 }
 

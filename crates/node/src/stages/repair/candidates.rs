@@ -1,0 +1,118 @@
+//! Fetches blocks that are safe to notarize (SafeToNotar) and have no certificate yet.
+//!
+//! Inside a leader window, Votor casts NotarizeFallback only for a block whose parent it knows. If the leader sent us
+//! another version, replay never reports that parent, and without our vote the slot may get no certificate at all. A
+//! candidate therefore stays in memory, and replaces the blockstore's version only once it is certified.
+
+use {
+    super::versions::{Standing, TURBINE_AND_REPAIR, Versions, standing},
+    std::collections::BTreeMap,
+    tandem_entry::Header,
+    tandem_ledger::LedgerReader,
+    tandem_repair::{BlockFetcher, Effect, Packet},
+    tandem_shred::{DATA_SHREDS_PER_SET, Shred, marked_block_id},
+    tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Tick},
+};
+
+pub(super) struct Candidates {
+    /// Candidates have their own fetcher, so that one which nobody serves cannot hold up a certified block.
+    pub fetcher: BlockFetcher,
+    wanted: BTreeMap<Block, State>,
+    /// The fetched blocks, which are kept to save a second fetch when their certificate arrives.
+    fetched: BTreeMap<Block, Vec<Shred>>,
+}
+
+enum State {
+    Missing {
+        since: Tick,
+    },
+    Received {
+        parent: Block,
+    },
+    /// Votor knows the parent, or the block does not name a valid one.
+    Done,
+}
+
+impl Candidates {
+    pub(super) fn new(seed: [u8; 32]) -> Self {
+        Self { fetcher: BlockFetcher::new(seed), wanted: BTreeMap::new(), fetched: BTreeMap::new() }
+    }
+
+    /// Notes a block that Votor lacks. Votor needs no parent in the first slot of a window.
+    pub(super) fn add(&mut self, now: Tick, block: Block) {
+        if !block.slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) {
+            self.wanted.entry(block).or_insert(State::Missing { since: now });
+        }
+        if self.wanted.len() > WANTED_MAX {
+            self.wanted.pop_first();
+        }
+    }
+
+    /// Drops the candidates up to a finalized slot.
+    pub(super) fn forget(&mut self, finalized: Slot) {
+        self.fetcher.forget(finalized);
+        self.wanted.retain(|block, _| block.slot > finalized);
+        self.fetched.retain(|block, _| block.slot > finalized);
+    }
+
+    /// Starts to fetch the candidates that ordinary repair cannot bring. Calls `report` with each received block and
+    /// its parent, and again next time if that returns false.
+    pub(super) fn look(
+        &mut self,
+        now: Tick,
+        replayed: Slot,
+        ledger: &LedgerReader,
+        versions: &Versions,
+        mut report: impl FnMut(Block, Block) -> bool,
+    ) {
+        for (block, state) in self.wanted.iter_mut().filter(|(block, _)| !versions.is_agreed(**block)) {
+            if let State::Missing { since } = *state {
+                match standing(ledger, *block, replayed, now.since(since) >= TURBINE_AND_REPAIR) {
+                    Standing::Here { parent } => *state = State::Received { parent },
+                    Standing::Other => self.fetcher.want(now, block.slot, block.id),
+                    Standing::Underway => {}
+                }
+            }
+            if matches!(*state, State::Received { parent } if report(*block, parent)) {
+                *state = State::Done;
+            }
+        }
+    }
+
+    /// Handles an answer to a request of `fetcher`.
+    pub(super) fn take_answer(&mut self, packet: Packet, out: &mut Vec<Effect>) {
+        let mut effects = Vec::new();
+        self.fetcher.take_answer(packet, &mut effects);
+        for effect in effects {
+            let Effect::Block { slot, id, shreds } = effect else {
+                out.push(effect);
+                continue;
+            };
+            tracing::info!(slot, block = %id, "fetched another version of the block, which is safe to notarize");
+            let block = Block { slot, id };
+            let received = parent_of(block, &shreds).map_or(State::Done, |parent| State::Received { parent });
+            self.wanted.entry(block).and_modify(|state| *state = received);
+            self.fetched.insert(block, shreds);
+            if self.fetched.len() > FETCHED_MAX {
+                self.fetched.pop_first();
+            }
+        }
+    }
+
+    /// Hands over the data shreds of a block that was fetched as a candidate.
+    pub(super) fn take_shreds(&mut self, block: Block) -> Option<Vec<Shred>> {
+        self.fetched.remove(&block)
+    }
+}
+
+/// Returns the parent in the block's header, if the block id commits to it.
+fn parent_of(block: Block, shreds: &[Shred]) -> Option<Block> {
+    let Header { parent: slot, parent_id: id } = Header::find(shreds.first()?.data())?;
+    let roots: Vec<Hash> = shreds.iter().step_by(DATA_SHREDS_PER_SET).map(Shred::merkle_root).collect();
+    (marked_block_id(&roots, slot, id) == block.id).then_some(Block { slot, id })
+}
+
+/// A candidate needs votes of 20 % of the stake, so a slot has five at most. The oldest is dropped first.
+const WANTED_MAX: usize = 64;
+/// A window has three slots after its first, and the largest block takes 40 MB.
+const FETCHED_MAX: usize = 3;
