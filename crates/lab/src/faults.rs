@@ -1,6 +1,7 @@
 //! `validator fault-tests`: failover.md's section 7 on real processes. Each scenario breaks something, again and again; then what
 //! was released is judged, and what it cost is measured.
 
+mod consensus;
 mod lab;
 mod round;
 mod scenarios;
@@ -26,8 +27,9 @@ use {
 
 pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
     if args.list {
-        for scenario in SCENARIOS {
-            println!("{:<24} {}", scenario.name, scenario.what);
+        let of_pair = SCENARIOS.iter().map(|scenario| (scenario.name, scenario.what));
+        for (name, what) in of_pair.chain(consensus::SCENARIOS.iter().map(|scenario| (scenario.name, scenario.what))) {
+            println!("{name:<24} {what}");
         }
         return Ok(());
     }
@@ -38,18 +40,20 @@ pub fn run(args: &FaultTestsArgs) -> Result<(), Failure> {
     let mut labs = Labs { folder: &folder.path, args, made: 0, current: None };
     let mut rows = Vec::new();
     let mut ended = Ok(());
-    for (number, scenario) in chosen.iter().enumerate() {
+    for scenario in chosen {
         let mut row = Row::new(scenario, store_round_trip(args));
         ended = play(scenario, &mut row, &mut labs, started);
         if row.rounds > 0 || row.skipped.is_some() {
             rows.push(row);
         }
-        report(&rows, ended.is_ok() && number + 1 == chosen.len(), args)?;
+        report(&rows, false, args)?;
         if ended.is_err() {
             break;
         }
     }
     drop(labs);
+    let ended = ended.and_then(|()| consensus::play(args, &folder.path, &mut rows, started));
+    report(&rows, ended.is_ok(), args)?;
     print!("\n{}", table::text(&rows));
     // Whoever stops a long run wants to see what it had found.
     ended?;
@@ -93,6 +97,7 @@ fn chosen(only: &[String]) -> Result<Vec<&'static Scenario>, Failure> {
         return Ok(SCENARIOS.iter().collect());
     }
     only.iter()
+        .filter(|name| consensus::SCENARIOS.iter().all(|scenario| scenario.name != *name))
         .map(|name| {
             SCENARIOS.iter().find(|scenario| scenario.name == name).ok_or_else(|| {
                 Failure::usage(format!("--only {name}: there is no such scenario"))

@@ -4,6 +4,7 @@
 pub mod agave;
 mod bench;
 pub mod cities;
+pub mod client;
 pub mod cluster;
 pub mod etcd;
 mod etcdctl;

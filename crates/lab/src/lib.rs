@@ -22,6 +22,7 @@ mod kills;
 mod kills_report;
 pub mod load;
 mod measure;
+pub mod peer;
 mod program;
 mod report;
 mod sampler;

@@ -20,14 +20,10 @@
 
 #[path = "update_parent_agave/blocks.rs"]
 mod blocks;
-#[path = "update_parent_agave/chain.rs"]
-mod chain;
 #[path = "update_parent_agave/cluster.rs"]
 mod cluster;
 #[path = "update_parent_agave/driver.rs"]
 mod driver;
-#[path = "update_parent_agave/network.rs"]
-mod network;
 #[path = "update_parent_agave/report.rs"]
 mod report;
 
@@ -58,8 +54,9 @@ fn run(inactive_gates: &[Pubkey], kinds: &[Kind], wanted: usize) {
         return println!("skipped: the agave binaries are missing (../shared/peer, or $TANDEM_SHARED/peer)");
     };
     let cases = Delivery::ALL.into_iter().flat_map(|delivery| kinds.iter().map(move |&kind| Case { kind, delivery }));
-    let mut driver = Driver::join(Cluster::start(&agave, inactive_gates), cases.collect());
-    let stopped = driver.run(wanted).err();
+    let (_cluster, peer) = Cluster::start(&agave, inactive_gates);
+    let mut driver = Driver::new(peer, cases.collect());
+    let stopped = driver.run(wanted).err().map(|failure| failure.to_string());
     let mut failures = report::check(&driver, wanted);
     failures.extend(stopped);
     assert!(failures.is_empty(), "{} checks failed:\n{}", failures.len(), failures.join("\n"));

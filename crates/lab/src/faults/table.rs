@@ -29,6 +29,10 @@ pub struct Row {
     pub slots_missed: u64,
     pub votes_checked: u64,
     pub shreds_checked: u64,
+    /// The finalized blocks that were compared between all nodes, in the scenarios without a pair.
+    pub blocks_compared: u64,
+    /// One line for each round of those scenarios, which shows that the fault reached the nodes.
+    pub evidence: Vec<String>,
     pub failures: Vec<String>,
     pub skipped: Option<String>,
 }
@@ -36,10 +40,15 @@ pub struct Row {
 impl Row {
     /// Returns an empty row, with the target for an etcd whose members are `round_trip` apart.
     pub fn new(scenario: &Scenario, round_trip: Duration) -> Self {
+        Self::named(scenario.name, scenario.what, scenario.target.describe(round_trip))
+    }
+
+    /// Returns an empty row.
+    pub fn named(scenario: &'static str, what: &'static str, target: String) -> Self {
         Self {
-            scenario: scenario.name,
-            what: scenario.what,
-            target: scenario.target.describe(round_trip),
+            scenario,
+            what,
+            target,
             rounds: 0,
             safe: true,
             wire: true,
@@ -53,6 +62,8 @@ impl Row {
             slots_missed: 0,
             votes_checked: 0,
             shreds_checked: 0,
+            blocks_compared: 0,
+            evidence: Vec::new(),
             failures: Vec::new(),
             skipped: None,
         }
@@ -114,22 +125,18 @@ pub fn text(rows: &[Row]) -> String {
             continue;
         }
         let safe = match (row.safe, row.wire) {
+            (true, _) if row.blocks_compared > 0 => &format!("yes (logs, {} blocks)", row.blocks_compared),
             (true, true) => "yes (logs, wire)",
             (true, false) => "yes (logs)",
             (false, _) => "NO",
         };
+        let of_pair = match row.blocks_compared {
+            0 => format!("{} / {} | {}", row.first_vote_p50_ms, row.first_vote_p99_ms, row.slots_missed),
+            _ => "- | -".to_owned(),
+        };
         line(format!(
-            "| {} | {} | {safe} | {}/{} | {} / {} | {} / {} | {} | {} |",
-            row.scenario,
-            row.rounds,
-            row.live,
-            row.rounds,
-            row.p50_ms,
-            row.p99_ms,
-            row.first_vote_p50_ms,
-            row.first_vote_p99_ms,
-            row.slots_missed,
-            row.target
+            "| {} | {} | {safe} | {}/{} | {} / {} | {of_pair} | {} |",
+            row.scenario, row.rounds, row.live, row.rounds, row.p50_ms, row.p99_ms, row.target
         ));
     }
     for row in rows {

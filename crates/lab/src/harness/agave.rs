@@ -50,6 +50,19 @@ impl Agave {
         self.run_genesis(self.command("solana-genesis"), plan, keys, ledger)
     }
 
+    /// Works like `make_genesis`, with epochs of `slots` slots.
+    pub fn make_genesis_with_epoch_slots(
+        &self,
+        slots: u64,
+        plan: &GenesisPlan<'_>,
+        keys: &Path,
+        ledger: &Path,
+    ) -> Result<(), Failure> {
+        let mut command = self.command("solana-genesis");
+        command.args(["--slots-per-epoch", &slots.to_string()]);
+        self.run_genesis(command, plan, keys, ledger)
+    }
+
     /// Works like `make_genesis`, but the first epoch has only 32 slots and each later one doubles in length. The gates
     /// that shorten slots take effect in the second epoch, so this cluster reaches slots of 200 ms in seconds.
     pub fn make_genesis_with_warmup(&self, plan: &GenesisPlan<'_>, keys: &Path, ledger: &Path) -> Result<(), Failure> {
@@ -77,7 +90,10 @@ impl Agave {
         ledger: &Path,
     ) -> Result<(), Failure> {
         command.args(["--cluster-type", "development", "--alpenglow", "--hashes-per-tick", "sleep"]);
-        command.args(["--slots-per-epoch", "8192", "--faucet-lamports", "500000000000000000"]);
+        if command.get_args().all(|flag| flag != "--slots-per-epoch") {
+            command.args(["--slots-per-epoch", "8192"]);
+        }
+        command.args(["--faucet-lamports", "500000000000000000"]);
         command.arg("--faucet-pubkey").arg(new_key(keys, "faucet")?.to_string()).arg("--ledger").arg(ledger);
         command.args(["--upgradeable-program", STAKE_PROGRAM, UPGRADEABLE_LOADER]);
         command.arg(self.dir.join("programs/core_bpf_stake-5.1.0.so")).arg("none");

@@ -2,17 +2,14 @@
 //! transactions, clock and bank hash are right for the parent that its last marker names.
 
 use {
-    crate::{
-        chain::{Chain, Replayed, write_marker},
-        cluster::{Cluster, transfer},
-    },
     sha2::{Digest, Sha256},
-    tandem_bank::Bank,
-    tandem_entry::{Entry, Footer, Header, encode_entries},
-    tandem_env::wall_clock,
-    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, SET_DATA_BYTES, Shred, Shredded, Shredder, marked_block_id},
-    tandem_state::signatures_of,
-    tandem_types::{Block, BlockId, Hash, Keypair, Signer, Slot},
+    tandem_entry::{Entry, Footer},
+    tandem_lab::peer::{
+        blocks::{Builder, Built, encode, header, transfer},
+        chain::{MARKER_START, Replayed},
+    },
+    tandem_shred::{DATA_SHREDS_PER_SET, SET_DATA_BYTES, Shred, Shredded},
+    tandem_types::{Block, BlockId, Hash, Keypair, Signer},
 };
 
 /// The shape of a block with a marker. The prefix is everything between the header and the marker.
@@ -115,155 +112,70 @@ pub struct Parents<'a> {
     pub below_root: &'a Replayed,
 }
 
-pub struct Built {
-    pub replayed: Replayed,
-    /// The data shreds of each FEC set. Coding shreds are left out, so that recovery does not change the order.
-    sets: Vec<Vec<Vec<u8>>>,
-    marker_set: usize,
+/// Returns the shreds to send before the pause and those to send after it.
+pub fn split(built: &Built, marker_set: usize, delivery: Delivery) -> [Vec<Vec<u8>>; 2] {
+    let (before, rest) = built.sets.split_at(marker_set);
+    match delivery {
+        Delivery::InOrder => [before.concat(), rest.concat()],
+        Delivery::MarkerFirst => [rest.concat(), before.concat()],
+        Delivery::MarkerLast => [[before, &rest[1..]].concat().concat(), rest[0].clone()],
+    }
 }
 
-impl Built {
-    /// Returns the shreds to send before the pause and those to send after it.
-    pub fn split(&self, delivery: Delivery) -> [Vec<Vec<u8>>; 2] {
-        let (before, rest) = self.sets.split_at(self.marker_set);
-        match delivery {
-            Delivery::InOrder => [before.concat(), rest.concat()],
-            Delivery::MarkerFirst => [rest.concat(), before.concat()],
-            Delivery::MarkerLast => [[before, &rest[1..]].concat().concat(), rest[0].clone()],
+/// Returns the block and the index of the FEC set that has the marker.
+pub fn with_marker(
+    builder: &Builder<'_>,
+    kind: Kind,
+    Parents { ready, skipped, below_root }: &Parents<'_>,
+) -> (Built, usize) {
+    use Kind::*;
+    let unknown = |slot| Block { slot, id: BlockId(Hash::new_from_array(Keypair::new().pubkey().to_bytes())) };
+    let (old, old_block) = match kind {
+        UnknownOldParent => (skipped, unknown(skipped.block.slot)),
+        OldParentInSameSlot | NotFirstSlotOfWindow => (ready, unknown(ready.block.slot)),
+        MarkerInFirstSet | SameParentAsHeader | NewParentAboveHeader => (ready, ready.block),
+        _ => (skipped, skipped.block),
+    };
+    let new = match kind {
+        NewParentAboveHeader => skipped,
+        NewParentBelowRoot => below_root,
+        _ => ready,
+    };
+    let mut body = builder.execute(new).unwrap();
+
+    // One transaction of the prefix comes again after the marker, which fails if the status cache remembers it.
+    // The other one is only in the prefix, and changes the bank hash if its effects remain.
+    let payer = if kind == PrefixFails { Keypair::new() } else { builder.payer.insecure_clone() };
+    let repeated = Entry::after(&old.bank.last_blockhash(), 1, body.entries[0].transactions.clone());
+    let dropped = Entry::after(&repeated.hash, 1, vec![transfer(&payer, old.bank.last_blockhash())]);
+    let prefix = encode(&[repeated, dropped]);
+    body.replayed.discarded = Some(if matches!(kind, EmptyPrefix | PrefixDoesNotDecode) { 0 } else { 2 });
+
+    let (header, marker) = (header(old_block), write_marker(new.block));
+    let (entries, footer) = (encode(&body.entries), body.footer.to_component());
+    let marker_at = |offset: usize| [&prefix[..], &vec![0; offset - prefix.len()], &marker].concat();
+    let (components, marker_set) = match kind {
+        EmptyPrefix => (vec![header, marker, entries, footer], 1),
+        PrefixDoesNotDecode => (vec![header, prefix[..prefix.len() / 2].to_vec(), marker, entries, footer], 2),
+        FooterInPrefix => {
+            let first_footer = Footer { time_ns: old.time_ns + 1, ..Footer::default() }.to_component();
+            (vec![header, prefix, first_footer, marker, entries, footer], 3)
         }
-    }
-}
-
-pub struct Builder<'a> {
-    pub cluster: &'a Cluster,
-    pub chain: &'a Chain,
-    pub slot: Slot,
-}
-
-/// The part of a block that counts, and its frozen bank.
-struct Body {
-    replayed: Replayed,
-    entries: Vec<Entry>,
-    footer: Footer,
-    tick: Entry,
-}
-
-impl Builder<'_> {
-    /// Builds a block without a marker.
-    pub fn plain(&self, parent: &Replayed) -> Built {
-        let body = self.execute(parent);
-        let components = [header(parent.block), encode(&body.entries), body.footer.to_component()];
-        self.shred(body, &components, (parent.block.slot, parent.last_root), 0, None)
-    }
-
-    pub fn with_marker(&self, kind: Kind, Parents { ready, skipped, below_root }: &Parents<'_>) -> Built {
-        use Kind::*;
-        let unknown = |slot| Block { slot, id: BlockId(Hash::new_from_array(Keypair::new().pubkey().to_bytes())) };
-        let (old, old_block) = match kind {
-            UnknownOldParent => (skipped, unknown(skipped.block.slot)),
-            OldParentInSameSlot | NotFirstSlotOfWindow => (ready, unknown(ready.block.slot)),
-            MarkerInFirstSet | SameParentAsHeader | NewParentAboveHeader => (ready, ready.block),
-            _ => (skipped, skipped.block),
-        };
-        let new = match kind {
-            NewParentAboveHeader => skipped,
-            NewParentBelowRoot => below_root,
-            _ => ready,
-        };
-        let mut body = self.execute(new);
-
-        // One transaction of the prefix comes again after the marker, which fails if the status cache remembers it.
-        // The other one is only in the prefix, and changes the bank hash if its effects remain.
-        let payer = if kind == PrefixFails { Keypair::new() } else { self.cluster.faucet.insecure_clone() };
-        let repeated = Entry::after(&old.bank.last_blockhash(), 1, body.entries[0].transactions.clone());
-        let dropped = Entry::after(&repeated.hash, 1, vec![transfer(&payer, old.bank.last_blockhash())]);
-        let prefix = encode(&[repeated, dropped]);
-        body.replayed.discarded = Some(if matches!(kind, EmptyPrefix | PrefixDoesNotDecode) { 0 } else { 2 });
-
-        let (header, marker) = (header(old_block), write_marker(new.block));
-        let (entries, footer) = (encode(&body.entries), body.footer.to_component());
-        let marker_at = |offset: usize| [&prefix[..], &vec![0; offset - prefix.len()], &marker].concat();
-        let (components, marker_set) = match kind {
-            EmptyPrefix => (vec![header, marker, entries, footer], 1),
-            PrefixDoesNotDecode => (vec![header, prefix[..prefix.len() / 2].to_vec(), marker, entries, footer], 2),
-            FooterInPrefix => {
-                let first_footer = Footer { time_ns: old.time_ns + 1, ..Footer::default() }.to_component();
-                (vec![header, prefix, first_footer, marker, entries, footer], 3)
-            }
-            MarkerInsideSet => (vec![header, marker_at(SET_DATA_BYTES / DATA_SHREDS_PER_SET), entries, footer], 1),
-            MarkerInFirstSet => (vec![marker, entries, footer], 0),
-            NoDataCompleteBefore => (vec![header, marker_at(SET_DATA_BYTES), entries, footer], 2),
-            TwoMarkers => (vec![header, prefix, write_marker(unknown(new.block.slot)), marker, entries, footer], 3),
-            SameMarkerTwice => (vec![header, prefix, marker.clone(), marker, entries, footer], 3),
-            MarkerAfterFooter => {
-                // The tick follows from the new parent, so the block lacks only a footer after the marker.
-                body.tick = Entry::after(&new.bank.last_blockhash(), 1, Vec::new());
-                (vec![header, prefix, footer, marker], 3)
-            }
-            _ => (vec![header, prefix, marker, entries, footer], 2),
-        };
-        let flagged = (kind == MarkerInsideSet).then_some(1);
-        self.shred(body, &components, (old_block.slot, old.last_root), marker_set, flagged)
-    }
-
-    /// Executes two transfers on `parent`. The block id and the last root are filled in by `shred`.
-    fn execute(&self, parent: &Replayed) -> Body {
-        let blockhash = parent.bank.last_blockhash();
-        let first = Entry::after(&blockhash, 1, vec![transfer(&self.cluster.faucet, blockhash)]);
-        let second = Entry::after(&first.hash, 1, vec![transfer(&self.cluster.faucet, blockhash)]);
-        let entries = vec![first, second];
-        let bank = Bank::child(&parent.bank, self.slot);
-        let time_ns = bank.nearest_time(wall_clock().0 * 1_000_000);
-        let mut footer = Footer { time_ns, agent: b"tandem-lab".to_vec(), ..Footer::default() };
-        let tick = self.chain.execute(&bank, entries.clone(), &footer);
-        footer.bank_hash = bank.hash();
-        let replayed = Replayed {
-            block: Block { slot: self.slot, id: BlockId(Hash::default()) },
-            bank,
-            parent: parent.block,
-            last_root: Hash::default(),
-            time_ns,
-            signatures: signatures_of(&entries),
-            discarded: None,
-        };
-        Body { replayed, entries, footer, tick }
-    }
-
-    /// Shreds `components` and the tick. The component at index `flagged` gets the data-complete flag on its first
-    /// shred as well.
-    fn shred(
-        &self,
-        Body { mut replayed, tick, .. }: Body,
-        components: &[Vec<u8>],
-        (shred_parent, chained_root): (Slot, Hash),
-        marker_set: usize,
-        flagged: Option<usize>,
-    ) -> Built {
-        let leader = &self.cluster.lab_identity;
-        let sign = |root: &Hash| Ok::<_, ()>(leader.sign_message(root.as_ref()));
-        let shredder = Shredder::new(self.slot, shred_parent, self.chain.shred_version, 0).unwrap();
-        let mut cursor = Cursor::start(BlockId(chained_root));
-        let (mut sets, mut roots) = (Vec::new(), Vec::new());
-        for (index, component) in components.iter().chain([&encode(&[tick])]).enumerate() {
-            let shredded = shredder.make(sign, cursor, component, index == components.len()).unwrap();
-            cursor = shredded.next;
-            if flagged == Some(index) {
-                let (set, root) = flag_first_shred(&shredded, leader);
-                cursor.chained_root = root;
-                sets.push(set);
-                roots.push(root);
-                continue;
-            }
-            for set in shredded.data.chunks(DATA_SHREDS_PER_SET) {
-                sets.push(set.iter().map(|shred| shred.payload().to_vec()).collect());
-                roots.push(set[0].merkle_root());
-            }
+        MarkerInsideSet => (vec![header, marker_at(SET_DATA_BYTES / DATA_SHREDS_PER_SET), entries, footer], 1),
+        MarkerInFirstSet => (vec![marker, entries, footer], 0),
+        NoDataCompleteBefore => (vec![header, marker_at(SET_DATA_BYTES), entries, footer], 2),
+        TwoMarkers => (vec![header, prefix, write_marker(unknown(new.block.slot)), marker, entries, footer], 3),
+        SameMarkerTwice => (vec![header, prefix, marker.clone(), marker, entries, footer], 3),
+        MarkerAfterFooter => {
+            // The tick follows from the new parent, so the block lacks only a footer after the marker.
+            body.tick = Entry::after(&new.bank.last_blockhash(), 1, Vec::new());
+            (vec![header, prefix, footer, marker], 3)
         }
-        replayed.block.id = marked_block_id(&roots, replayed.parent.slot, replayed.parent.id);
-        replayed.last_root = cursor.chained_root;
-        replayed.bank.set_block_id(replayed.block.id);
-        Built { replayed, sets, marker_set }
-    }
+        _ => (vec![header, prefix, marker, entries, footer], 2),
+    };
+    let flag =
+        |index, set: &Shredded| (kind == MarkerInsideSet && index == 1).then(|| flag_first_shred(set, builder.leader));
+    (builder.shred(body, &components, (old_block.slot, old.last_root), flag).unwrap(), marker_set)
 }
 
 /// Sets the data-complete flag on the first shred of a single FEC set, which the shredder never does, and signs the
@@ -297,10 +209,7 @@ fn flag_first_shred(set: &Shredded, leader: &Keypair) -> (Vec<Vec<u8>>, Hash) {
     (payloads, Hash::new_from_array(level[0]))
 }
 
-fn header(parent: Block) -> Vec<u8> {
-    Header { parent: parent.slot, parent_id: parent.id }.to_component()
-}
-
-fn encode(entries: &[Entry]) -> Vec<u8> {
-    encode_entries(entries).unwrap()
+/// Returns the UpdateParent marker that names `parent`.
+fn write_marker(parent: Block) -> Vec<u8> {
+    [&MARKER_START[..], &parent.slot.to_le_bytes(), parent.id.0.as_ref()].concat()
 }

@@ -2,10 +2,8 @@
 
 use {
     crate::{
-        blocks::{Builder, Case, Delivery, Kind, Parents},
-        chain::{Chain, Replayed},
-        cluster::Cluster,
-        network::{FirstVote, Network},
+        blocks::{Case, Delivery, Kind, Parents, split, with_marker},
+        cluster::send_transfers,
     },
     std::{
         collections::VecDeque,
@@ -14,6 +12,8 @@ use {
         time::{Duration, Instant},
     },
     tandem_bls::{Certified, Vote},
+    tandem_env::exit::Failure,
+    tandem_lab::peer::{Peer, chain::Replayed, network::FirstVote},
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
@@ -33,9 +33,7 @@ impl Attempt {
 }
 
 pub struct Driver {
-    pub cluster: Cluster,
-    pub network: Network,
-    pub chain: Chain,
+    pub peer: Peer<2>,
     /// The blocks that have a notarization certificate, in order. Each is the parent of the next.
     pub notarized: Vec<Arc<Replayed>>,
     pub attempts: Vec<Attempt>,
@@ -45,19 +43,18 @@ pub struct Driver {
 }
 
 impl Driver {
-    pub fn join(mut cluster: Cluster, cases: VecDeque<Case>) -> Self {
-        let chain = Chain::new(&cluster.genesis);
-        let genesis = chain.blocks[&0].clone();
-        let network = Network::join(&mut cluster, genesis.bank.clone(), chain.shred_version);
+    pub fn new(peer: Peer<2>, cases: VecDeque<Case>) -> Self {
+        let genesis = peer.chain.blocks[&0].clone();
         let blockhash = Arc::new(Mutex::new(genesis.bank.last_blockhash()));
-        cluster.send_transfers(&blockhash);
-        Self { cluster, network, chain, notarized: vec![genesis], attempts: Vec::new(), cases, blockhash }
+        send_transfers(&peer, &blockhash);
+        Self { peer, notarized: vec![genesis], attempts: Vec::new(), cases, blockhash }
     }
 
     /// Runs until all cases are sent and each client has made `wanted` finalized blocks with a marker.
-    pub fn run(&mut self, wanted: usize) -> Result<(), String> {
+    pub fn run(&mut self, wanted: usize) -> Result<(), Failure> {
         let mut windows = (0..WINDOWS_MAX).map(|window| window * WINDOW);
-        let mut next_window = || windows.next().ok_or(format!("the test is not done after {WINDOWS_MAX} windows"));
+        let mut next_window =
+            || windows.next().ok_or(Failure::failed(format!("the test is not done after {WINDOWS_MAX} windows")));
         while !self.join_window(next_window()?)? {}
         loop {
             let first = next_window()?;
@@ -75,36 +72,36 @@ impl Driver {
 
     /// Returns the blocks with a marker that the client made and that have a fast finalization certificate.
     pub fn finalized_with_marker(&self, client: usize) -> Vec<&Replayed> {
-        let is_leader = |slot| self.chain.leader(slot) == self.cluster.clients[client].identity;
+        let is_leader = |slot| self.peer.chain.leader(slot) == Some(self.peer.clients[client].identity);
         let blocks = self.notarized.iter().map(Arc::as_ref).filter(|replayed| replayed.discarded.is_some());
         blocks.filter(|replayed| is_leader(replayed.block.slot) && self.is_fast_finalized(replayed.block)).collect()
     }
 
     pub fn is_fast_finalized(&self, Block { slot, id }: Block) -> bool {
-        self.network.certificates.contains(&Certified::FinalizedFast { slot, block: id })
+        self.peer.network.certificates.contains(&Certified::FinalizedFast { slot, block: id })
     }
 
     /// Finalizes agave's blocks with agave alone, because Tandem starts to vote only when it sees the root advance.
     /// Returns whether Tandem has voted in the window.
-    fn join_window(&mut self, first: Slot) -> Result<bool, String> {
+    fn join_window(&mut self, first: Slot) -> Result<bool, Failure> {
         let mut is_skipping = false;
         for slot in first.max(1)..first + WINDOW {
-            self.wait(VOTE_TIMEOUT, |driver| is_skipping || driver.network.votes(slot)[0].is_some())?;
-            let is_voted = !is_skipping && matches!(self.network.votes(slot)[0], Some(FirstVote::Notarize(_)));
-            is_skipping = !is_voted || !self.wait(REPLAY_TIMEOUT, |driver| driver.chain.replay(slot).is_some())?;
-            self.certify(slot, self.chain.blocks.get(&slot).cloned())?;
+            self.wait(VOTE_TIMEOUT, |peer| is_skipping || peer.network.votes(slot)[0].is_some())?;
+            let is_voted = !is_skipping && matches!(self.peer.network.votes(slot)[0], Some(FirstVote::Notarize(_)));
+            is_skipping = !is_voted || !self.wait_for_replay(slot)?;
+            self.certify(slot, self.peer.chain.blocks.get(&slot).cloned())?;
             if !is_skipping {
-                self.network.send_vote(Vote::Finalize { slot });
+                self.peer.network.send_vote(Vote::Finalize { slot });
             }
         }
-        let has_voted = (first..first + WINDOW).any(|slot| self.network.votes(slot)[1].is_some());
+        let has_voted = (first..first + WINDOW).any(|slot| self.peer.network.votes(slot)[1].is_some());
         Ok(has_voted && self.notarized.len() > 1)
     }
 
     /// `provoke` says whether to make the next leader send a marker, if that is another client.
-    fn run_window(&mut self, first: Slot, provoke: bool) -> Result<(), String> {
-        let lab = self.cluster.lab_identity.pubkey();
-        let (leader, next_leader) = (self.chain.leader(first), self.chain.leader(first + WINDOW));
+    fn run_window(&mut self, first: Slot, provoke: bool) -> Result<(), Failure> {
+        let lab = Some(self.peer.identity.pubkey());
+        let (leader, next_leader) = (self.peer.chain.leader(first), self.peer.chain.leader(first + WINDOW));
         let mut is_skipping = false;
         for slot in first.max(1)..first + WINDOW {
             let mut block = match (is_skipping, leader == lab) {
@@ -127,39 +124,40 @@ impl Driver {
     }
 
     /// Returns a client's block in `slot`, if both clients vote for it and the lab validator has replayed it.
-    fn follow(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, String> {
+    fn follow(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
         let [Some(FirstVote::Notarize(agave)), Some(FirstVote::Notarize(tandem))] =
             self.wait_for_votes(slot, VOTE_TIMEOUT)?
         else {
-            println!("slot {slot}: skipped, the votes of agave and tandem are {:?}", self.network.votes(slot));
+            println!("slot {slot}: skipped, the votes of agave and tandem are {:?}", self.peer.network.votes(slot));
             return Ok(None);
         };
         if agave != tandem {
-            return Err(format!("slot {slot}: agave votes for block {agave}, tandem for {tandem}"));
+            return Err(Failure::failed(format!("slot {slot}: agave votes for block {agave}, tandem for {tandem}")));
         }
-        self.wait(REPLAY_TIMEOUT, |driver| driver.chain.replay(slot).is_some())?;
-        match self.chain.replay(slot) {
-            Some(replayed) if replayed.block.id != agave => {
-                Err(format!("slot {slot}: the clients vote for block {agave}, not for {}", replayed.block.id))
-            }
+        self.wait_for_replay(slot)?;
+        match replay_slot(&mut self.peer, slot)? {
+            Some(replayed) if replayed.block.id != agave => Err(Failure::failed(format!(
+                "slot {slot}: the clients vote for block {agave}, not for {}",
+                replayed.block.id
+            ))),
             replayed => Ok(replayed),
         }
     }
 
     /// Sends the lab validator's block for `slot`. Returns it if it is valid and both clients vote for it.
-    fn lead(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, String> {
+    fn lead(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
         let ready = self.notarized.last().unwrap().clone();
-        let builder = Builder { cluster: &self.cluster, chain: &self.chain, slot };
-        let (case, built) = match self.case_for(slot, &ready) {
-            Some((case, parents)) => (Some(case), builder.with_marker(case.kind, &parents)),
-            None => (None, builder.plain(&ready)),
+        let builder = self.peer.builder(slot);
+        let (case, (built, marker_set)) = match self.case_for(slot, &ready) {
+            Some((case, parents)) => (Some(case), with_marker(&builder, case.kind, &parents)),
+            None => (None, (builder.plain(&ready)?, 0)),
         };
-        let [early, late] = built.split(case.map_or(Delivery::InOrder, |case| case.delivery));
-        self.network.send_shreds(&early);
+        let [early, late] = split(&built, marker_set, case.map_or(Delivery::InOrder, |case| case.delivery));
+        self.peer.network.send_shreds(&early)?;
         if case.is_some() {
             thread::sleep(DELIVERY_PAUSE);
         }
-        self.network.send_shreds(&late);
+        self.peer.network.send_shreds(&late)?;
 
         let replayed = Arc::new(built.replayed);
         let votes = self.wait_for_votes(slot, if case.is_some() { CERTIFICATE_TIMEOUT } else { VOTE_TIMEOUT })?;
@@ -170,7 +168,7 @@ impl Driver {
         if !is_valid || votes != [Some(FirstVote::Notarize(replayed.block.id)); 2] {
             return Ok(None);
         }
-        self.chain.blocks.insert(slot, replayed.clone());
+        self.peer.chain.blocks.insert(slot, replayed.clone());
         Ok(Some(replayed))
     }
 
@@ -181,7 +179,7 @@ impl Driver {
         let skipped = match (case.kind, slot % WINDOW) {
             (Kind::NotFirstSlotOfWindow, 1) => ready,
             (Kind::NotFirstSlotOfWindow, _) | (_, 1..) => return None,
-            (_, 0) => self.chain.blocks.get(&(slot - 1)).filter(|block| block.parent == ready.block)?,
+            (_, 0) => self.peer.chain.blocks.get(&(slot - 1)).filter(|block| block.parent == ready.block)?,
         };
         Some((case, Parents { ready, skipped, below_root }))
     }
@@ -198,11 +196,11 @@ impl Driver {
     }
 
     /// Returns whether the leader of `slot` starts its block although no parent is ready for it.
-    fn wait_for_optimistic_start(&mut self, slot: Slot) -> Result<bool, String> {
-        let has_started = self.wait(Duration::from_secs(2), |driver| driver.chain.sets_started(slot) > 0)?;
+    fn wait_for_optimistic_start(&mut self, slot: Slot) -> Result<bool, Failure> {
+        let has_started = self.wait(Duration::from_secs(2), |peer| sets_started(peer, slot) > 0)?;
         if has_started {
             // A second FEC set has transactions, which the marker will discard.
-            self.wait(Duration::from_millis(200), |driver| driver.chain.sets_started(slot) > 1)?;
+            self.wait(Duration::from_millis(200), |peer| sets_started(peer, slot) > 1)?;
         } else {
             println!("slot {slot}: the leader did not start before ParentReady");
         }
@@ -210,7 +208,7 @@ impl Driver {
     }
 
     /// Votes for `block`, or to skip the slot, until a client sends the certificate.
-    fn certify(&mut self, slot: Slot, block: Option<Arc<Replayed>>) -> Result<(), String> {
+    fn certify(&mut self, slot: Slot, block: Option<Arc<Replayed>>) -> Result<(), Failure> {
         let (vote, certificates) = match block.as_ref().map(|replayed| replayed.block.id) {
             Some(block) => (
                 Vote::Notarize { slot, block },
@@ -218,15 +216,18 @@ impl Driver {
             ),
             None => (Vote::Skip { slot }, vec![Certified::Skipped { slot }]),
         };
-        let is_certified = |driver: &mut Self| certificates.iter().any(|it| driver.network.certificates.contains(it));
+        let is_certified = |peer: &Peer<2>| certificates.iter().any(|it| peer.network.certificates.contains(it));
         let started = Instant::now();
         loop {
-            self.network.send_vote(vote);
+            self.peer.network.send_vote(vote);
             if self.wait(Duration::from_secs(1), is_certified)? {
                 break;
             }
             if started.elapsed() > CERTIFICATE_TIMEOUT {
-                return Err(format!("no certificate for {vote:?}; the clients voted {:?}", self.network.votes(slot)));
+                return Err(Failure::failed(format!(
+                    "no certificate for {vote:?}; the clients voted {:?}",
+                    self.peer.network.votes(slot)
+                )));
             }
         }
         if let Some(block) = block {
@@ -236,31 +237,29 @@ impl Driver {
         Ok(())
     }
 
-    fn wait_for_votes(&mut self, slot: Slot, timeout: Duration) -> Result<[Option<FirstVote>; 2], String> {
-        self.wait(timeout, |driver| driver.network.votes(slot).iter().all(Option::is_some))?;
-        Ok(self.network.votes(slot))
+    fn wait_for_votes(&mut self, slot: Slot, timeout: Duration) -> Result<[Option<FirstVote>; 2], Failure> {
+        self.wait(timeout, |peer| peer.network.votes(slot).iter().all(Option::is_some))?;
+        Ok(self.peer.network.votes(slot))
     }
 
-    /// Receives shreds and votes until `is_done` holds, and returns whether it did in time. Fails if a client exits.
-    fn wait(&mut self, timeout: Duration, is_done: impl Fn(&mut Self) -> bool) -> Result<bool, String> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            self.network.receive_votes();
-            self.network.shreds.try_iter().for_each(|shred| self.chain.insert(shred));
-            if is_done(self) {
-                return Ok(true);
-            }
-            for client in &mut self.cluster.clients {
-                if let Some(status) = client.process.try_wait() {
-                    return Err(format!("{} exited with {status}; {}", client.name, client.process.log_tail(20)));
-                }
-            }
-            if Instant::now() > deadline {
-                return Ok(false);
-            }
-            thread::sleep(Duration::from_millis(5));
-        }
+    fn wait_for_replay(&mut self, slot: Slot) -> Result<bool, Failure> {
+        self.peer.wait(REPLAY_TIMEOUT, |peer| Ok(replay_slot(peer, slot)?.is_some()))
     }
+
+    fn wait(&mut self, timeout: Duration, is_done: impl Fn(&Peer<2>) -> bool) -> Result<bool, Failure> {
+        self.peer.wait(timeout, |peer| Ok(is_done(peer)))
+    }
+}
+
+/// Replays the one block that a client has made in `slot`, once it is complete.
+fn replay_slot(peer: &mut Peer<2>, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
+    let block = peer.chain.complete.keys().rfind(|block| block.slot == slot).copied();
+    block.map_or(Ok(None), |block| peer.chain.replay(block))
+}
+
+/// Returns the number of FEC sets of which a shred has arrived, for a slot that is not replayed yet.
+fn sets_started(peer: &Peer<2>, slot: Slot) -> usize {
+    peer.chain.pending.get(&slot).map_or(0, |sets| sets.len())
 }
 
 const WINDOWS_MAX: u64 = 600;

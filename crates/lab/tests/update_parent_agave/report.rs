@@ -1,22 +1,20 @@
 //! Judges a run by the votes, the certificates, the frozen banks and `getBlock`, and prints the counts.
 
 use {
-    crate::{
-        chain::Replayed,
-        cluster::Client,
-        driver::{Attempt, Driver},
-        network::FirstVote,
-    },
+    crate::driver::{Attempt, Driver},
     serde_json::{Value, json},
     std::{collections::BTreeMap, time::Duration},
-    tandem_lab::harness::until,
+    tandem_lab::{
+        harness::{client::Client, until},
+        peer::{chain::Replayed, network::FirstVote},
+    },
     tandem_types::{Hash, Slot},
 };
 
 /// Returns a line for each check that failed.
 pub fn check(driver: &Driver, wanted: usize) -> Vec<String> {
     let mut failures = Vec::new();
-    let clients = &driver.cluster.clients;
+    let clients = &driver.peer.clients;
     let finalized = driver.notarized.iter().rposition(|replayed| driver.is_fast_finalized(replayed.block));
     let finalized = &driver.notarized[1..=finalized.unwrap_or(0)];
     for client in clients {
@@ -79,12 +77,12 @@ fn check_split_votes(driver: &Driver, logs: &[Log; 2]) -> Vec<String> {
     let mut failures = Vec::new();
     let last = driver.notarized.last().map_or(0, |replayed| replayed.block.slot);
     for slot in (1..=last).filter(|slot| driver.attempts.iter().all(|attempt| attempt.block.slot != *slot)) {
-        let skipper = match driver.network.votes(slot) {
+        let skipper = match driver.peer.network.votes(slot) {
             [Some(FirstVote::Skip), Some(FirstVote::Notarize(_))] => 0,
             [Some(FirstVote::Notarize(_)), Some(FirstVote::Skip)] => 1,
             _ => continue,
         };
-        let (name, log) = (driver.cluster.clients[skipper].name, &logs[skipper]);
+        let (name, log) = (driver.peer.clients[skipper].name, &logs[skipper]);
         let dead = log.warnings(slot).find(|line| DEAD_SLOT_WORDS.iter().any(|words| line.contains(words)));
         match (dead, log.frozen.get(&slot)) {
             (Some(line), _) => failures.push(format!("slot {slot}: only {name} refused the block: {line}")),
@@ -137,14 +135,7 @@ struct Log {
 
 impl Log {
     fn read(client: &Client) -> Self {
-        let text = client.process.log();
-        // agave logs `bank frozen: SLOT hash: HASH`, and Tandem logs `bank frozen slot=SLOT hash=HASH`.
-        let parse = |line: &str| {
-            let words = line.split_once("bank frozen")?.1.split([' ', ':', '=']);
-            let mut values = words.filter(|word| !["", "slot", "hash"].contains(word));
-            Some((values.next()?.parse().ok()?, values.next()?.parse().ok()?))
-        };
-        Self { frozen: text.lines().filter_map(parse).collect(), text }
+        Self { text: client.process.log(), frozen: client.bank_hashes() }
     }
 
     /// Returns the warnings and errors whose first slot number is `slot`, without their time.

@@ -1,0 +1,114 @@
+//! Decides SAFE: all nodes have finalized the same chain, and no Tandem node has contradicted itself.
+
+use {
+    crate::{
+        faults::{lab::Audit, table::Row},
+        harness::{client::Client, until},
+    },
+    serde_json::{Value, json},
+    std::{collections::BTreeMap, time::Duration},
+    tandem_env::exit::Failure,
+    tandem_types::{Hash, Slot},
+    tandem_witness::{Judge, Verdict, read_log},
+};
+
+/// The finalized blocks on which all nodes have agreed so far, and those that single nodes finalized before a stop.
+#[derive(Default)]
+pub(super) struct Agreement {
+    compared_until: Slot,
+    promised: Vec<(Slot, Hash)>,
+}
+
+/// One node's finalized chain: the bank hash of each block, and its parent slot, blockhash and signatures.
+type Finalized = BTreeMap<Slot, (Hash, Value)>;
+
+impl Agreement {
+    /// Notes a node's newest finalized block, which has to stay in the chain.
+    pub(super) fn remember(&mut self, client: &Client) -> Result<(), Failure> {
+        let slot = client.slot("getSlot")?;
+        self.promised.extend(client.bank_hashes().get(&slot).map(|hash| (slot, *hash)));
+        Ok(())
+    }
+
+    /// Judges what was finalized since the last call. An error means that a node could not be asked.
+    pub(super) fn judge(&mut self, clients: &[Client], row: &mut Row) -> Result<(), Failure> {
+        let mut verdict = Verdict::default();
+        for path in clients.iter().filter_map(|client| client.release_log.as_ref()).filter(|path| path.exists()) {
+            let mut judge = Judge::default();
+            judge.add_machine(read_log(path).map_err(Failure::failed)?);
+            verdict.join(judge.verdict());
+        }
+        row.judge(&Audit { verdict, voter: None, wire: None });
+
+        let last = lowest_finalized(clients)?;
+        let read = |client: &Client| Ok((client.name, finalized(client, self.compared_until.max(1), last)?));
+        let chains = clients.iter().map(read).collect::<Result<Vec<_>, Failure>>()?;
+        if let Some(difference) = self.difference(&chains, last) {
+            row.safe = false;
+            row.failures.push(difference);
+        }
+        if let Some((_, chain)) = chains.first() {
+            row.blocks_compared += chain.range(self.compared_until + 1..).count() as u64;
+            self.promised.retain(|(slot, _)| *slot > last);
+            self.promised.extend(chain.get(&last).map(|(hash, _)| (last, *hash)));
+        }
+        self.compared_until = last;
+        Ok(())
+    }
+
+    fn difference(&self, chains: &[(&str, Finalized)], last: Slot) -> Option<String> {
+        let ((first_name, first), others) = chains.split_first()?;
+        for (name, chain) in others {
+            if let Some(slot) = first.keys().chain(chain.keys()).find(|slot| first.get(slot) != chain.get(slot)) {
+                let (one, other) = (first.get(slot), chain.get(slot));
+                return Some(format!("slot {slot}: {first_name} finalized {one:?}, but {name} {other:?}"));
+            }
+        }
+        let is_lost = |(slot, hash): &&(Slot, Hash)| *slot <= last && first.get(slot).is_none_or(|it| it.0 != *hash);
+        let (slot, hash) = self.promised.iter().find(is_lost)?;
+        Some(format!("slot {slot} was finalized with bank hash {hash}, and is no longer in the chain"))
+    }
+}
+
+/// Returns the newest slot that every node has finalized.
+pub(super) fn lowest_finalized(clients: &[Client]) -> Result<Slot, Failure> {
+    clients.iter().try_fold(Slot::MAX, |lowest, client| Ok(lowest.min(client.slot("getSlot")?)))
+}
+
+/// Reads a node's chain by following the parents from its root, so that no block can be left out.
+fn finalized(client: &Client, first: Slot, last: Slot) -> Result<Finalized, Failure> {
+    let options = json!({ "commitment": "finalized", "transactionDetails": "signatures", "rewards": false });
+    let (mut slot, mut chain) = (client.slot("getSlot")?, Finalized::new());
+    let hashes = client.bank_hashes();
+    while slot >= first {
+        let block = until(&format!("{} serves block {slot}", client.name), Duration::from_secs(10), &mut [], || {
+            client.rpc.call::<Value>("getBlock", json!([slot, options])).map_err(|error| error.to_string())
+        })?;
+        let (Some(hash), Some(parent)) = (hashes.get(&slot), block["parentSlot"].as_u64()) else {
+            return Err(Failure::failed(format!("{} has no bank hash or no parent for slot {slot}", client.name)));
+        };
+        if slot <= last {
+            chain.insert(slot, (*hash, json!([parent, block["blockhash"], block["signatures"]])));
+        }
+        slot = parent;
+    }
+    Ok(chain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_bank_hash_another_slot_and_a_lost_block_are_differences() {
+        let hash = |byte| Hash::new_from_array([byte; 32]);
+        let chain = |blocks: &[(Slot, u8)]| blocks.iter().map(|(slot, it)| (*slot, (hash(*it), Value::Null))).collect();
+        let agreement = Agreement { compared_until: 4, promised: vec![(4, hash(1)), (10, hash(9))] };
+        let differ = |one, other| agreement.difference(&[("a", chain(one)), ("b", chain(other))], 9).is_some();
+        assert!(!differ(&[(4, 1), (9, 2)], &[(4, 1), (9, 2)]));
+        assert!(differ(&[(4, 1), (9, 2)], &[(4, 1), (9, 3)]));
+        assert!(differ(&[(4, 1), (9, 2)], &[(4, 1), (5, 5), (9, 2)]));
+        assert!(differ(&[(4, 7), (9, 2)], &[(4, 7), (9, 2)]));
+        assert!(differ(&[(9, 2)], &[(9, 2)]));
+    }
+}

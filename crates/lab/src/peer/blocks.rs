@@ -1,0 +1,116 @@
+//! Builds and signs the lab validator's blocks.
+
+use {
+    super::chain::{Chain, Replayed},
+    std::convert::Infallible,
+    tandem_bank::Bank,
+    tandem_entry::{Entry, Footer, Header, encode_entries},
+    tandem_env::{exit::Failure, wall_clock},
+    tandem_shred::{Cursor, DATA_SHREDS_PER_SET, Shredded, Shredder, marked_block_id},
+    tandem_state::signatures_of,
+    tandem_types::{Block, BlockId, Hash, Keypair, Signer, Slot, VersionedTransaction},
+};
+
+pub struct Builder<'a> {
+    pub chain: &'a Chain,
+    pub leader: &'a Keypair,
+    pub payer: &'a Keypair,
+    pub slot: Slot,
+}
+
+/// The part of a block that counts, and its frozen bank.
+pub struct Body {
+    pub replayed: Replayed,
+    pub entries: Vec<Entry>,
+    pub footer: Footer,
+    pub tick: Entry,
+}
+
+pub struct Built {
+    pub replayed: Replayed,
+    /// The data shreds of each FEC set. Coding shreds are left out, so that recovery does not change the order.
+    pub sets: Vec<Vec<Vec<u8>>>,
+}
+
+impl Builder<'_> {
+    /// Builds a valid block of four FEC sets: header, entries, footer and tick. Each call gives another bank hash.
+    pub fn plain(&self, parent: &Replayed) -> Result<Built, Failure> {
+        let body = self.execute(parent)?;
+        let components = [header(parent.block), encode(&body.entries), body.footer.to_component()];
+        self.shred(body, &components, (parent.block.slot, parent.last_root), |_, _| None)
+    }
+
+    /// Executes two transfers on `parent`. The block id and the last root are filled in by `shred`.
+    pub fn execute(&self, parent: &Replayed) -> Result<Body, Failure> {
+        let blockhash = parent.bank.last_blockhash();
+        let first = Entry::after(&blockhash, 1, vec![transfer(self.payer, blockhash)]);
+        let second = Entry::after(&first.hash, 1, vec![transfer(self.payer, blockhash)]);
+        let entries = vec![first, second];
+        let bank = Bank::child(&parent.bank, self.slot);
+        let time_ns = bank.nearest_time(wall_clock().0 * 1_000_000);
+        let mut footer = Footer { time_ns, agent: b"tandem-lab".to_vec(), ..Footer::default() };
+        let tick = self.chain.execute(&bank, entries.clone(), &footer)?;
+        footer.bank_hash = bank.hash();
+        let replayed = Replayed {
+            block: Block { slot: self.slot, id: BlockId(Hash::default()) },
+            bank,
+            parent: parent.block,
+            last_root: Hash::default(),
+            time_ns,
+            signatures: signatures_of(&entries),
+            discarded: None,
+        };
+        Ok(Body { replayed, entries, footer, tick })
+    }
+
+    /// Shreds `components` and the tick. `rewrite` gets the index and the shreds of each component, and may return
+    /// one FEC set and its Merkle root to take their place.
+    pub fn shred(
+        &self,
+        Body { mut replayed, tick, .. }: Body,
+        components: &[Vec<u8>],
+        (shred_parent, chained_root): (Slot, Hash),
+        rewrite: impl Fn(usize, &Shredded) -> Option<(Vec<Vec<u8>>, Hash)>,
+    ) -> Result<Built, Failure> {
+        let sign = |root: &Hash| Ok::<_, Infallible>(self.leader.sign_message(root.as_ref()));
+        let shredder = Shredder::new(self.slot, shred_parent, self.chain.shred_version, 0).map_err(Failure::failed)?;
+        let mut cursor = Cursor::start(BlockId(chained_root));
+        let (mut sets, mut roots) = (Vec::new(), Vec::new());
+        for (index, component) in components.iter().chain([&encode(&[tick])]).enumerate() {
+            let shredded =
+                shredder.make(sign, cursor, component, index == components.len()).map_err(Failure::failed)?;
+            cursor = shredded.next;
+            if let Some((set, root)) = rewrite(index, &shredded) {
+                cursor.chained_root = root;
+                sets.push(set);
+                roots.push(root);
+                continue;
+            }
+            for set in shredded.data.chunks(DATA_SHREDS_PER_SET) {
+                sets.push(set.iter().map(|shred| shred.payload().to_vec()).collect());
+                roots.push(set[0].merkle_root());
+            }
+        }
+        replayed.block.id = marked_block_id(&roots, replayed.parent.slot, replayed.parent.id);
+        replayed.last_root = cursor.chained_root;
+        replayed.bank.set_block_id(replayed.block.id);
+        Ok(Built { replayed, sets })
+    }
+}
+
+/// Returns the block header that names `parent`.
+pub fn header(parent: Block) -> Vec<u8> {
+    Header { parent: parent.slot, parent_id: parent.id }.to_component()
+}
+
+/// Returns the block component that holds `entries`.
+pub fn encode(entries: &[Entry]) -> Vec<u8> {
+    encode_entries(entries).expect("invariant: the lab's entries hold only well-formed transfers")
+}
+
+/// Returns a transfer of one SOL to a new account.
+pub fn transfer(payer: &Keypair, blockhash: Hash) -> VersionedTransaction {
+    solana_system_transaction::transfer(payer, &Keypair::new().pubkey(), SOL, blockhash).into()
+}
+
+pub const SOL: u64 = 1_000_000_000;
