@@ -14,7 +14,7 @@ mod sum;
 mod wide;
 
 pub use running::RunningSum;
-pub(crate) use sum::LatticeSum;
+pub use sum::LatticeSum;
 
 /// 1024 wrapping 16-bit counters (solana-lattice-hash-4.4.0/src/lt_hash.rs). The empty set of accounts is all zero.
 #[derive(Clone, PartialEq, Eq)]

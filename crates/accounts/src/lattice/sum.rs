@@ -6,7 +6,9 @@ use {
     tandem_types::Pubkey,
 };
 
-pub(crate) enum LatticeSum {
+/// A sum of lattice hashes, which hashes small accounts in batches where the processor has AVX2.
+#[allow(private_interfaces, reason = "other crates use only the methods")]
+pub enum LatticeSum {
     OneByOne(Box<LtHash>),
     #[cfg(target_arch = "x86_64")]
     Batched(Box<super::wide::Batch>),
@@ -24,7 +26,7 @@ impl Default for LatticeSum {
 
 impl LatticeSum {
     /// Adds an account. An account without lamports adds nothing.
-    pub(crate) fn add(&mut self, key: &Pubkey, account: &impl ReadableAccount) {
+    pub fn add(&mut self, key: &Pubkey, account: &impl ReadableAccount) {
         if account.lamports() == 0 {
             return;
         }
@@ -36,7 +38,8 @@ impl LatticeSum {
         }
     }
 
-    pub(crate) fn finish(self) -> LtHash {
+    /// Returns the sum of all accounts that were added.
+    pub fn finish(self) -> LtHash {
         match self {
             Self::OneByOne(sum) => *sum,
             #[cfg(target_arch = "x86_64")]
