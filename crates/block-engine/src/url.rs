@@ -28,7 +28,15 @@ impl FromStr for EngineUrl {
         if !matches!(uri.scheme_str(), Some("http" | "https")) {
             return Err("it does not begin with https:// or http://");
         }
-        if uri.host().is_none_or(str::is_empty) { Err("it names no host") } else { Ok(Self(uri)) }
+        // `Uri` accepts stray brackets and ports that are out of range, and then reports another host or no port.
+        let address = uri.authority().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default();
+        let (host, port) = address.rsplit_once(':').filter(|_| !address.ends_with(']')).unwrap_or((address, ""));
+        let is_ipv6 =
+            host.strip_prefix('[').and_then(|ip| ip.strip_suffix(']')).is_some_and(|ip| !ip.contains(['[', ']']));
+        if host.is_empty() || (host.contains(['[', ']', ':']) && !is_ipv6) {
+            return Err("it names no host");
+        }
+        if port.is_empty() || port.parse::<u16>().is_ok() { Ok(Self(uri)) } else { Err("its port is not valid") }
     }
 }
 
@@ -50,6 +58,12 @@ mod tests {
         assert_eq!([url.to_string(), url.host_and_port()], ["https://engine.example", "engine.example:443"]);
         for text in ["", "engine.example", "engine.example:443", "ftp://engine.example", "https://", "https://a b"] {
             assert!(text.parse::<EngineUrl>().is_err(), "{text}");
+        }
+        for text in ["http://a[::1]:1", "http://[::1]a", "http://[a@b]", "http://a:65536", "http://a:x"] {
+            assert!(text.parse::<EngineUrl>().is_err(), "{text}");
+        }
+        for text in ["http://[::1]", "http://[::1]:1003", "http://127.0.0.1:1003"] {
+            assert_eq!(text.parse::<EngineUrl>().unwrap().to_string(), text);
         }
     }
 }
