@@ -27,6 +27,8 @@ pub enum FormatError {
     Trailing(usize),
     #[error("an entry in it is newer than the store itself")]
     Revision,
+    #[error("its revision {0} is larger than any store can reach")]
+    RevisionTooLarge(u64),
 }
 
 pub fn encode(store: &Memory) -> Vec<u8> {
@@ -58,6 +60,10 @@ pub fn decode(bytes: &[u8]) -> Result<Memory, FormatError> {
     }
     let store_id = input.u64()?;
     let revision = input.u64()?;
+    // Revisions have the same range as in etcd, which leaves room for all later writes.
+    if i64::try_from(revision).is_err() {
+        return Err(FormatError::RevisionTooLarge(revision));
+    }
     let count = input.u32()?;
     let mut entries = BTreeMap::new();
     for _ in 0..count {
