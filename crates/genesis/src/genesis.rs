@@ -120,6 +120,17 @@ fn check_usable(config: &GenesisConfig) -> Result<(), GenesisError> {
     if epoch_schedule.slots_per_epoch < SLOTS_PER_EPOCH_MIN {
         return refuse("an epoch must have at least 32 slots");
     }
+    let EpochSchedule { slots_per_epoch, leader_schedule_slot_offset, warmup, .. } = *epoch_schedule;
+    // The first bank computes the leader schedule of every epoch up to the offset.
+    if slots_per_epoch > SLOTS_PER_EPOCH_MAX {
+        return refuse("an epoch must have at most 100,000,000 slots");
+    }
+    if leader_schedule_slot_offset > slots_per_epoch * LEADER_SCHEDULE_EPOCHS_MAX {
+        return refuse("the leader schedule offset must be at most 4 epochs");
+    }
+    if *epoch_schedule != EpochSchedule::custom(slots_per_epoch, leader_schedule_slot_offset, warmup) {
+        return refuse("the first normal epoch and slot do not follow from the epoch length and the warmup");
+    }
     if poh_config.target_tick_duration.is_zero() {
         return refuse("the tick duration is zero");
     }
@@ -146,6 +157,8 @@ const ARCHIVE_MAGIC: &[u8; 3] = b"BZh";
 const TICKS_PER_SLOT_MAX: u64 = 1 << 16;
 /// solana-epoch-schedule: MINIMUM_SLOTS_PER_EPOCH.
 const SLOTS_PER_EPOCH_MIN: u64 = 32;
+const SLOTS_PER_EPOCH_MAX: u64 = 100_000_000;
+const LEADER_SCHEDULE_EPOCHS_MAX: u64 = 4;
 const HASHES_PER_TICK_MAX: u64 = 10_000_000;
 
 #[cfg(test)]
