@@ -174,6 +174,9 @@ struct UnusedIncrementalPersistence {
     _incremental_capitalization: u64,
 }
 
+#[derive(Default, Deserialize)]
+struct EpochStakesList(#[serde(deserialize_with = "at_most::<EPOCHS_MAX, _, _>")] Vec<(Epoch, VersionedEpochStakes)>);
+
 impl Manifest {
     /// What counts of the file `accounts/SLOT.ID` of so many bytes; `None` if it does not belong to the bank.
     pub(crate) fn storage(&self, slot: Slot, id: u64, bytes: u64) -> Option<Storage> {
@@ -197,7 +200,7 @@ impl Manifest {
         let lamports_per_signature = decode_or_default(file)?;
         let _persistence: Option<UnusedIncrementalPersistence> = decode_or_default(file)?;
         let _epoch_accounts_hash: Option<Hash> = decode_or_default(file)?;
-        let epoch_stakes: Vec<(Epoch, VersionedEpochStakes)> = decode_or_default(file)?;
+        let EpochStakesList(epoch_stakes) = decode_or_default(file)?;
         let lt_hash = read_lt_hash(file)?;
         let block_id = decode_or_default(file)?;
         Ok(Self {
@@ -251,3 +254,5 @@ const VOTE_ACCOUNTS_MAX: usize = 1_000_000;
 const DELEGATIONS_MAX: usize = 50_000_000;
 /// An archive has no more members than this.
 const SLOTS_MAX: usize = 5_000_000;
+/// A bank keeps the stakes of 5 epochs. Loading computes a leader schedule of several megabytes for each.
+const EPOCHS_MAX: usize = 16;

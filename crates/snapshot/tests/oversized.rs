@@ -66,6 +66,7 @@ fn huge_counts_in_the_fields_of_the_bank_are_refused() {
     assert_refused(FIELDS, &[before_stakes, &HUGE], [member, "at most 1000000 entries"]);
     assert_refused(FIELDS, &[before_stakes, &word(1), &[0; 48], &word(2 << 30)], [member, "bytes of account data"]);
     assert_refused(FIELDS, &[before_stakes, &word(0), &HUGE], [member, "at most 50000000 entries"]);
+    assert_refused(FIELDS, &[&[0; EPOCH_STAKES_AT], &word(17)], [member, "at most 16 entries"]);
     assert_refused(FIELDS, &[before_stakes, &word(0), &word(30_000_000)], [member, "times its compressed size"]);
 }
 
@@ -80,3 +81,5 @@ fn huge_counts_in_the_status_cache_are_refused() {
 
 /// The list of vote accounts begins at this byte of a bank whose other fields are all zeros.
 const VOTE_ACCOUNTS_AT: usize = 113 + 41 + 8 + 16 + 48 + 32 + 16 + 33 + 8 + 66 + 33 + 48;
+/// The list of epoch stakes follows the rest of the bank, the fields of the accounts, and three more fields.
+const EPOCH_STAKES_AT: usize = VOTE_ACCOUNTS_AT + 73 + 144 + 10;
