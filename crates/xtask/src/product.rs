@@ -7,7 +7,7 @@ use {
 };
 
 const PRODUCT: &str = "validator";
-const NEVER: [&str; 4] = ["crates/conformance", "crates/sim", "crates/lab", "crates/xtask"];
+const NEVER: [&str; 5] = ["crates/conformance", "crates/fuzz", "crates/sim", "crates/lab", "crates/xtask"];
 
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let folders = layers::folders(root)?;

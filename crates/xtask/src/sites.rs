@@ -8,10 +8,11 @@ const MADE_ONCE: [&str; 5] =
     ["PromisedTowerVote", "PromisedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
 
 /// Where the node's keys sign. The others sign with keys of their own making: a rehearsal's, a local cluster's.
-const SIGNERS: [&str; 6] = [
+const SIGNERS: [&str; 7] = [
     "crates/identity/src/",
     "crates/admin/src/desk/rehearse.rs",
     "crates/conformance/src/",
+    "crates/fuzz/src/",
     "crates/lab/src/",
     "crates/genesis/src/slot_zero.rs",
     "crates/xtask/src/",

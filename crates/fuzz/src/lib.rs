@@ -1,0 +1,65 @@
+//! The checks, seeds and mutator that the fuzz targets in `fuzz/` and the property tests share.
+//! Owns: what must hold for any input of each parser.   Never knows: libFuzzer.
+//! In: bytes.  Out: a panic for each finding.  Invariant: a check reaches only its own files and servers.
+//! Read first: `targets/gossip.rs`, then `mutate.rs`; docs/fuzzing.md explains how to run them.
+
+#![allow(clippy::unwrap_used, reason = "a check reports a finding by panicking")]
+
+mod fixtures;
+mod limits;
+pub mod mutate;
+pub mod targets;
+
+/// The validator is a binary, so the source of its configuration parser is compiled here a second time.
+#[path = "../../../validator/src"]
+#[allow(dead_code, unused_imports, reason = "the validator's commands use the rest")]
+mod validator {
+    pub mod args;
+    pub mod flags_file;
+}
+
+pub use limits::CountingAllocator;
+use {
+    std::{fs, path::Path},
+    validator::args,
+};
+
+/// A parser or a piece of SIMD code, with the properties that it must have for any input.
+pub struct Target {
+    pub name: &'static str,
+    /// Panics if a property does not hold. Returns whether the input was valid.
+    pub check: fn(&[u8]) -> bool,
+    /// Returns valid inputs, from which all others are mutated.
+    pub seeds: fn() -> Vec<Vec<u8>>,
+    /// The most heap memory that one check may reserve, whether or not it is written to.
+    pub heap_bytes_max: usize,
+}
+
+impl Target {
+    /// Checks that every seed is valid. This also starts the target's servers, so that `run` does not measure them.
+    pub fn prepare(&self) {
+        for (index, seed) in (self.seeds)().iter().enumerate() {
+            assert!(
+                (self.check)(seed),
+                "seed {index} of {} is refused: {:.300}",
+                self.name,
+                seed.escape_ascii().to_string()
+            );
+        }
+    }
+
+    /// Checks one input within the limits on memory and processor time, and returns whether it was valid. The limits
+    /// apply to the whole process, whose global allocator must be `CountingAllocator`.
+    pub fn run(&self, input: &[u8]) -> bool {
+        let _deadline = limits::ProcessorDeadline::start();
+        let (is_valid, heap_bytes) = limits::measure_heap(|| (self.check)(input));
+        assert!(heap_bytes <= self.heap_bytes_max, "{} bytes of input reserved {heap_bytes} bytes", input.len());
+        is_valid
+    }
+
+    /// Returns the inputs in `findings/`, each of which once failed this target's check.
+    pub fn findings(&self) -> Vec<Vec<u8>> {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("findings").join(self.name);
+        fs::read_dir(folder).into_iter().flatten().map(|file| fs::read(file.unwrap().path()).unwrap()).collect()
+    }
+}

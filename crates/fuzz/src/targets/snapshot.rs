@@ -1,0 +1,99 @@
+//! Snapshot members, from the tar header to the restored bank.
+//!
+//! The first two bytes of an input choose a valid snapshot and one of its members. The rest replaces that member.
+
+use {
+    crate::{
+        Target,
+        fixtures::{CHAIN, repository_path, take, tar_member, with_tar_checksums},
+    },
+    std::{
+        fs::File,
+        io::{Cursor, Read},
+        ops::ControlFlow,
+        path::PathBuf,
+        sync::{LazyLock, OnceLock},
+    },
+    tandem_accounts::Accounts,
+    tandem_bank::RootView,
+    tandem_genesis::Genesis,
+    tandem_snapshot::{Compression, Snapshot, find_newest, load_stream, write},
+    tandem_types::{Hash, Slot},
+};
+
+pub static TARGET: Target = Target { name: "snapshot", check, seeds, heap_bytes_max: 200_000_000 };
+
+struct Archive {
+    path: PathBuf,
+    genesis: Genesis,
+    members: Vec<Member>,
+    /// The slot, bank hash and capitalization of the first bank that was loaded, which comes from a seed.
+    expected: OnceLock<(Slot, Hash, u64)>,
+}
+
+struct Member {
+    name: String,
+    content: Vec<u8>,
+    /// The member with its tar header, as a zstd frame of its own.
+    frame: Vec<u8>,
+}
+
+/// Our own small snapshot, which loads quickly, and one that agave wrote.
+static ARCHIVES: LazyLock<[Archive; 2]> = LazyLock::new(|| {
+    let (folder, testdata) = (tempfile::tempdir().unwrap(), repository_path("crates/snapshot/testdata"));
+    let snapshot = Snapshot { root: RootView::of(&CHAIN.root), base: None, compression: Compression::Zstd };
+    let ours = write(folder.path(), snapshot, &mut |_| ControlFlow::Continue(())).unwrap().path;
+    let (agaves, _incremental) = find_newest(&testdata).unwrap().unwrap();
+    [unpack(ours, CHAIN.genesis.clone()), unpack(agaves, Genesis::load(&testdata).unwrap())]
+});
+
+fn check(mut input: &[u8]) -> bool {
+    let [flags, index] = take(&mut input);
+    let Archive { path, genesis, members, expected } = &ARCHIVES[usize::from(flags & FROM_AGAVE)];
+    let index = usize::from(index) % members.len();
+    let member =
+        if flags & WITH_HEADER == 0 { tar_member(&members[index].name, input) } else { with_tar_checksums(input) };
+    let (frame, mut frames) = (compress(&member), Vec::from_iter(members.iter().map(|member| &member.frame[..])));
+    frames[index] = &frame;
+    let file = frames.concat();
+    let bytes = file.len() as u64;
+    let loaded =
+        load_stream((path, Box::new(Cursor::new(file)), bytes), &genesis.config, genesis.hash, Accounts::new());
+    let Ok(loaded) = loaded else { return false };
+    let state = (loaded.bank.slot(), loaded.bank.hash(), loaded.bank.capitalization());
+    assert_eq!(state, *expected.get_or_init(|| state), "a snapshot with another state was accepted");
+    true
+}
+
+fn unpack(path: PathBuf, genesis: Genesis) -> Archive {
+    let mut archive = tar::Archive::new(zstd::Decoder::new(File::open(&path).unwrap()).unwrap());
+    let files = archive.entries().unwrap().map(Result::unwrap).filter(|entry| !entry.header().entry_type().is_dir());
+    let members = files.map(|mut entry| {
+        let (name, mut content) = (entry.path().unwrap().display().to_string(), Vec::new());
+        entry.read_to_end(&mut content).unwrap();
+        Member { frame: compress(&tar_member(&name, &content)), name, content }
+    });
+    Archive { path, genesis, members: members.collect(), expected: OnceLock::new() }
+}
+
+fn compress(bytes: &[u8]) -> Vec<u8> {
+    zstd::bulk::compress(bytes, 1).unwrap()
+}
+
+/// Returns the version, the status cache, the bank's fields and an account file of each snapshot.
+fn seeds() -> Vec<Vec<u8>> {
+    let mut seeds = Vec::new();
+    for (flags, archive) in [0, FROM_AGAVE].into_iter().zip(&*ARCHIVES) {
+        let small = (0..=u8::MAX).zip(&archive.members).filter(|(_, member)| member.content.len() < 60_000);
+        for (index, Member { name, content, .. }) in small.take(4) {
+            seeds.push([&[flags, index][..], content].concat());
+            if content.len() < 2_000 {
+                seeds.push([vec![flags | WITH_HEADER, index], tar_member(name, content)].concat());
+            }
+        }
+    }
+    seeds
+}
+
+const FROM_AGAVE: u8 = 1;
+const WITH_HEADER: u8 = 2;

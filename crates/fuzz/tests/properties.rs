@@ -1,0 +1,134 @@
+//! Runs each fuzz target's check on its seeds, on its past findings, and on a fixed series of mutations.
+
+#![allow(clippy::unwrap_used)]
+
+use {
+    rand::{Rng, SeedableRng, seq::IndexedRandom},
+    rand_chacha::ChaCha8Rng,
+    std::{
+        fs, panic,
+        path::Path,
+        sync::{
+            Mutex, MutexGuard, Once, PoisonError,
+            atomic::{AtomicBool, Ordering::Relaxed},
+        },
+    },
+    tandem_fuzz::{
+        CountingAllocator, Target,
+        mutate::{count_fields, mutate, write_number},
+        targets,
+    },
+};
+
+#[global_allocator]
+static ALLOCATOR: CountingAllocator = CountingAllocator;
+
+/// Is set by any panic, also by one that a server's runtime catches.
+static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+
+macro_rules! properties {
+    ($($name:ident: $cases:literal,)*) => {
+        const TESTED: &[&str] = &[$(stringify!($name)),*];
+        $(#[test]
+        fn $name() {
+            let _alone = run_alone();
+            check(&targets::$name::TARGET, $cases);
+        })*
+    };
+}
+
+// Each target gets as many cases as it checks in a fraction of a second.
+properties! {
+    admin: 2_000,
+    block_engine: 10_000,
+    config: 30,
+    ed25519: 150,
+    entries: 10_000,
+    genesis: 500,
+    gossip: 10_000,
+    json_rpc: 2_000,
+    lattice_hash: 500,
+    quic_streams: 500,
+    reed_solomon: 1_000,
+    repair: 10_000,
+    shreds: 500,
+    snapshot: 80,
+    store_records: 3_000,
+    turbine: 300,
+    vote_files: 1_000,
+    votes: 10_000,
+}
+
+#[test]
+fn every_target_has_a_property_test_and_a_fuzzer() {
+    let _alone = run_alone();
+    assert_eq!(Vec::from_iter(targets::ALL.iter().map(|target| target.name)), TESTED);
+    let read = |file: &str| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz").join(file));
+    for name in TESTED {
+        let source = format!("fuzz_targets/{name}.rs");
+        assert!(read("Cargo.toml").unwrap().contains(&source), "{name}");
+        assert!(read(&source).unwrap().contains(&format!("::{name}::TARGET")), "{name}");
+    }
+}
+
+#[test]
+#[should_panic(expected = "credulous failed")]
+fn a_parser_that_believes_a_count_is_found() {
+    let _alone = run_alone();
+    let reserve = |input: &[u8]| {
+        let count = input.first_chunk().map_or(0, |count| u16::from_le_bytes(*count));
+        std::hint::black_box(Vec::<[u8; 64]>::with_capacity(count.into())).capacity() == 1
+    };
+    check(&Target { name: "credulous", check: reserve, seeds: || vec![vec![1, 0, 7]], heap_bytes_max: 1 << 20 }, 100);
+}
+
+fn check(target: &Target, cases: usize) {
+    target.prepare();
+    let (seeds, rng) = ((target.seeds)(), &mut ChaCha8Rng::seed_from_u64(1));
+    target.findings().iter().for_each(|input| _ = run(target, input));
+    let mut valid = 0;
+    for seed in seeds.iter().cycle().take(cases) {
+        let mut input = seed.clone();
+        (0..rng.random_range(1..=3)).for_each(|_| mutate(&mut input, rng.random()));
+        input.truncate(INPUT_BYTES_MAX);
+        valid += usize::from(run(target, &input));
+    }
+    assert!(valid > 0, "no mutation got past the parser");
+    for (seed, width) in seeds.iter().flat_map(|seed| [(seed, 2), (seed, 4), (seed, 8)]) {
+        for field in count_fields(seed, width).choose_multiple(rng, cases / seeds.len() / 6) {
+            let mut input = seed.clone();
+            write_number(&mut input[field.clone()], *[0xff_ffff, (1 << 40) - 1, u64::MAX].choose(rng).unwrap());
+            run(target, &input);
+        }
+    }
+}
+
+/// Checks one input, and saves it if it fails.
+fn run(target: &Target, input: &[u8]) -> bool {
+    let result = panic::catch_unwind(|| target.run(input));
+    if HAS_PANICKED.load(Relaxed) {
+        let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("finding-{}", target.name));
+        fs::write(&path, input).unwrap();
+        panic!("{} failed on the input in {}", target.name, path.display());
+    }
+    result.unwrap()
+}
+
+/// Keeps the other tests of this process waiting, because memory and panics are counted for all threads.
+fn run_alone() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let report = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            HAS_PANICKED.store(true, Relaxed);
+            report(panic);
+        }));
+    });
+    let guard = LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    HAS_PANICKED.store(false, Relaxed);
+    guard
+}
+
+/// The same limit as in ci/fuzz.
+const INPUT_BYTES_MAX: usize = 1 << 16;
