@@ -51,7 +51,9 @@ impl ResponseText {
 
     /// Returns a writer that fails when `memory` is used up.
     pub fn writer<'a>(&'a mut self, memory: &'a ResponseMemory) -> impl Write {
-        Writer { text: self, memory }
+        // Without this, each refused call would first encode as much as still fits, only to throw it away.
+        let pieces_max = if memory.0.available_permits() < SCARCE_BYTES { SCARCE_PIECES_MAX } else { usize::MAX };
+        Writer { text: self, memory, pieces_max }
     }
 
     /// Returns the pieces in their order. None is empty.
@@ -69,6 +71,7 @@ impl From<Vec<u8>> for ResponseText {
 struct Writer<'a> {
     text: &'a mut ResponseText,
     memory: &'a ResponseMemory,
+    pieces_max: usize,
 }
 
 impl Write for Writer<'_> {
@@ -76,7 +79,8 @@ impl Write for Writer<'_> {
         let ResponseText { pieces, last } = &mut *self.text;
         if last.len() >= PIECE_BYTES {
             let permit = self.memory.0.clone().try_acquire_many_owned(PIECE_BYTES as u32);
-            let _permit = permit.map_err(|_| io::Error::other(FULL))?;
+            let _permit =
+                permit.ok().filter(|_| pieces.len() < self.pieces_max).ok_or_else(|| io::Error::other(FULL))?;
             pieces.push(Bytes::from_owner(Piece { bytes: take(last), _permit }));
             last.reserve_exact(PIECE_BYTES);
         }
@@ -102,6 +106,9 @@ impl AsRef<[u8]> for Piece {
 }
 
 pub const PIECE_BYTES: usize = 64 << 10;
+/// A response that begins with less free memory than this may take only 1 MiB of it.
+const SCARCE_BYTES: usize = 32 << 20;
+const SCARCE_PIECES_MAX: usize = (1 << 20) / PIECE_BYTES;
 const FULL: &str = "the node's memory for responses is full; ask for less at a time, or try again later";
 
 #[cfg(test)]
@@ -122,5 +129,16 @@ mod tests {
         let mut unsent = waiting.into_pieces();
         drop(unsent.next());
         assert!(written(2 * PIECE_BYTES).is_ok() && written(2 * PIECE_BYTES + 1).is_err());
+    }
+
+    #[test]
+    fn a_large_response_is_refused_early_while_memory_is_scarce() {
+        let memory = ResponseMemory::new(SCARCE_BYTES);
+        let write = |text: &mut ResponseText, size: usize| text.writer(&memory).write_all(&vec![7; size]).is_ok();
+        let mut waiting = ResponseText::default();
+        assert!(write(&mut waiting, 2 << 20));
+        assert!(write(&mut ResponseText::default(), 1 << 20) && !write(&mut ResponseText::default(), 2 << 20));
+        drop(waiting);
+        assert!(write(&mut ResponseText::default(), 2 << 20));
     }
 }

@@ -77,7 +77,7 @@ pub fn register(table: &mut Table) {
     });
 }
 
-fn bytes(account: &Option<AccountSharedData>) -> usize {
+pub(super) fn bytes(account: &Option<AccountSharedData>) -> usize {
     account.as_ref().map_or(0, |account| account.data().len())
 }
 

@@ -224,14 +224,24 @@ fn post_accounts(
     if simulation.err.is_some() {
         return Ok(vec![None; wanted.addresses.len()]);
     }
-    let account = |text: &String| {
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for text in &wanted.addresses {
         let key: Pubkey = parse(text)?;
         let after = simulation.post_accounts.iter().find(|(post, _)| *post == key).map(|(_, account)| account.clone());
         let account = after.or_else(|| bank.account(&key));
-        account.map(|account| accounts::encode(bank, &key, &account, encoding, None)).transpose()
-    };
-    wanted.addresses.iter().map(account).collect()
+        bytes += accounts::bytes(&account);
+        if bytes > SIMULATED_ACCOUNT_BYTES_MAX {
+            return Err(invalid(format!("Too much account data requested; max {SIMULATED_ACCOUNT_BYTES_MAX} bytes")));
+        }
+        found.push(account.map(|account| (key, account)));
+    }
+    let encode = |(key, account)| accounts::encode(bank, &key, &account, encoding, None);
+    found.into_iter().map(|account| account.map(encode).transpose()).collect()
 }
+
+/// A simulation returns as much account data as a transaction can load. All of it is encoded before the limit on
+/// responses applies.
+const SIMULATED_ACCOUNT_BYTES_MAX: usize = 64 << 20;
 
 fn simulated(
     simulation: SimulationResult,

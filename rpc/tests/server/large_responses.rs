@@ -2,8 +2,10 @@
 
 use {
     crate::node::{Node, SOL, agent, key},
+    base64::{Engine, prelude::BASE64_STANDARD},
     serde_json::{Value, json},
     solana_account::Account,
+    solana_message::VersionedMessage,
     std::{
         fs,
         io::{Read, Write},
@@ -69,4 +71,18 @@ fn a_response_past_the_memory_limit_is_a_clear_error() {
     let grown = peak_kilobytes() - before;
     assert!(grown < 200_000, "{grown} kB");
     assert!(node.result("getMultipleAccounts", call(0, 1)["params"].clone())["value"][0].is_object());
+}
+
+#[test]
+fn a_simulation_returns_no_more_account_data_than_a_transaction_can_load() {
+    let node = node_with_account(4 << 20);
+    let mut transaction = node.transfer(key(50), SOL);
+    let VersionedMessage::Legacy(message) = &mut transaction.message else { panic!("not a legacy message") };
+    message.account_keys.extend((60..80).map(key));
+    let text = BASE64_STANDARD.encode(wincode::serialize(&transaction).unwrap());
+    let addresses = |copies| json!({ "addresses": vec![key(90).to_string(); copies] });
+    let params = |copies| json!([text, { "encoding": "base64", "accounts": addresses(copies) }]);
+    assert_eq!(node.result("simulateTransaction", params(1))["value"]["accounts"][0]["space"], 4 << 20);
+    let error = node.error("simulateTransaction", params(17));
+    assert!(error["message"].as_str().unwrap().contains("Too much account data"), "{error}");
 }
