@@ -82,3 +82,19 @@ fn slot_zero_is_made_of_ticks_alone() {
     let again = genesis.slot_zero();
     assert!(zero.data_shreds.iter().zip(&again.data_shreds).all(|(one, other)| one.payload() == other.payload()));
 }
+
+#[test]
+fn the_epoch_schedule_must_be_consistent_and_within_its_limits() {
+    let with = |epoch_schedule| Genesis::new(GenesisConfig { epoch_schedule, ..genesis().config });
+    let mainnet = EpochSchedule::without_warmup();
+    let testnet = EpochSchedule { warmup: true, first_normal_epoch: 14, first_normal_slot: 524_256, ..mainnet };
+    for (schedule, cause) in [
+        (EpochSchedule { slots_per_epoch: SLOTS_PER_EPOCH_MAX + 1, ..mainnet }, "at most 100,000,000 slots"),
+        (EpochSchedule { leader_schedule_slot_offset: 4 * 432_000 + 1, ..mainnet }, "at most 4 epochs"),
+        (EpochSchedule { first_normal_epoch: 1, ..mainnet }, "first normal epoch"),
+        (EpochSchedule { first_normal_slot: 7, ..testnet }, "first normal epoch"),
+    ] {
+        assert!(with(schedule).unwrap_err().to_string().contains(cause), "{cause}");
+    }
+    assert!(with(mainnet).is_ok() && with(testnet).is_ok());
+}
