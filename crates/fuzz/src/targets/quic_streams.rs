@@ -70,10 +70,13 @@ impl Tpu {
             yield_now().await;
         }
         if !(1..=TRANSACTION_BYTES_MAX).contains(&sent.len()) {
-            let Some(ConnectionError::ApplicationClosed(close)) = connection.close_reason() else {
-                panic!("a stream of {} bytes did not close its connection", sent.len());
-            };
-            assert_eq!(close.reason, "invalid_stream");
+            assert!(self.received.is_empty(), "a stream of {} bytes was delivered", sent.len());
+            match connection.close_reason().unwrap() {
+                ConnectionError::ApplicationClosed(close) => assert_eq!(close.reason, "invalid_stream"),
+                // If the process is paused right after the close, the server forgets the connection before it has
+                // sent the reason, and answers the client's next packet with a stateless reset.
+                other => assert_eq!(other, ConnectionError::Reset),
+            }
             return false;
         }
         let packet = self.received.try_recv().unwrap_or_else(|_| panic!("{:?}", connection.close_reason()));
@@ -122,7 +125,7 @@ fn client_config() -> ClientConfig {
         .unwrap();
     crypto.alpn_protocols = vec![tls::ALPN_TPU.to_vec()];
     let mut transport = TransportConfig::default();
-    transport.max_idle_timeout(None);
+    transport.max_idle_timeout(None).keep_alive_interval(Some(Duration::from_secs(1)));
     let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(crypto).unwrap()));
     config.transport_config(Arc::new(transport));
     config
