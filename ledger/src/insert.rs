@@ -44,7 +44,7 @@ enum Refusal {
     /// The shred shows that its set breaks SIMD-0504.
     Invalid(Violation),
     /// With a shred that the ledger holds, if it can still be found.
-    Conflict(ConflictKind, Option<Shred>),
+    Conflict(ConflictKind, Option<Box<Shred>>),
 }
 
 impl SlotInsert<'_> {
@@ -74,7 +74,7 @@ impl SlotInsert<'_> {
     fn check_set(&self, shred: &Shred) -> Result<(), Refusal> {
         let first = shred.fec_set_index();
         if self.state.sets.get(&first).is_some_and(|set| set.root != shred.merkle_root()) {
-            return Err(Refusal::Conflict(ConflictKind::Root, self.any_of_set(first)));
+            return Err(Refusal::Conflict(ConflictKind::Root, self.any_of_set(first).map(Box::new)));
         }
         Ok(())
     }
@@ -98,10 +98,10 @@ impl SlotInsert<'_> {
             return Err(Refusal::Duplicate);
         }
         if let Some(last) = state.last_index.filter(|last| index > *last) {
-            return Err(Refusal::Conflict(ConflictKind::LastIndex, self.find(last)));
+            return Err(Refusal::Conflict(ConflictKind::LastIndex, self.find(last).map(Box::new)));
         }
         if shred.last_in_slot() && index + 1 < state.received() {
-            return Err(Refusal::Conflict(ConflictKind::LastIndex, self.find(state.received() - 1)));
+            return Err(Refusal::Conflict(ConflictKind::LastIndex, self.find(state.received() - 1).map(Box::new)));
         }
         let Some(parent) = shred.parent_slot() else { return Err(Refusal::Reject(Rejection::Parent)) };
         let genesis = shred.slot() == 0 && parent == 0 && self.root == 0;
@@ -167,7 +167,7 @@ impl SlotInsert<'_> {
                     && self.told.insert((shred.slot(), kind))
                 {
                     let slot = shred.slot();
-                    self.report.conflicts.push(DuplicateEvidence { slot, kind, shred1: held, shred2: shred });
+                    self.report.conflicts.push(DuplicateEvidence { slot, kind, shred1: *held, shred2: shred });
                 }
             }
         }

@@ -3,11 +3,14 @@
 //! At each byte position, shard `i` holds `P(i)` for one polynomial `P` of a degree below 32. The points 0 to 31 are a
 //! subspace of the field, and 32 to 63 are a coset of it. So the additive FFT of Lin, Chung and Han (2014) finds the
 //! code shards with fewer than 160 multiplications of shards, where the generator matrix needs 1,024. The field
-//! arithmetic and its SIMD code are those of the library that agave uses.
+//! arithmetic is that of the library that agave uses.
+
+#[cfg(target_arch = "x86_64")]
+mod avx2;
 
 use {
     crate::layout::{DATA_SHREDS_PER_SET as HALF, SHREDS_PER_SET},
-    reed_solomon_erasure::galois_8::{div, mul, mul_slice_xor},
+    reed_solomon_erasure::galois_8::{EXP_TABLE, LOG_TABLE, div, mul, mul_slice_xor},
     std::{array, sync::OnceLock},
 };
 
@@ -48,22 +51,21 @@ fn interpolate(shards: &mut [(&mut [u8], bool)], known: &[usize], end: usize) {
     }
     let length = shards[0].0.len();
     let rows = Rows::of(known.iter().map(|index| &*shards[*index].0), length);
-    let distances = |point: usize| {
-        known.iter().filter(|other| **other != point).fold(1, |product, other| mul(product, (point ^ other) as u8))
-    };
-    let weights: [u8; HALF] = array::from_fn(|at| distances(known[at]));
-    let mut sum = vec![0; rows.stride];
-    for (point, (shard, _)) in shards[..end].iter_mut().enumerate().filter(|(_, (_, is_present))| !is_present) {
-        let numerator = distances(point);
-        sum.fill(0);
-        for ((other, weight), row) in known.iter().zip(weights).zip(rows.bytes.chunks_exact(rows.stride)) {
-            mul_slice_xor(div(numerator, mul(weight, (point ^ other) as u8)), row, &mut sum);
-        }
-        shard.copy_from_slice(&sum[..length]);
+    // Products of field elements are sums of their logarithms, modulo 255.
+    let log = |value: usize| u32::from(LOG_TABLE[value % SHREDS_PER_SET]);
+    let distances = |point: usize| known.iter().map(|other| log((point ^ other).max(1))).sum::<u32>() % 255;
+    let weights: [u32; HALF] = array::from_fn(|at| distances(known[at]));
+    let missing = Vec::from_iter((0..end).filter(|point| !shards[*point].1));
+    let matrix = Vec::from_iter(missing.iter().map(|point| {
+        let numerator = 2 * 255 + distances(*point);
+        array::from_fn(|at| EXP_TABLE[((numerator - weights[at] - log(point ^ known[at])) % 255) as usize])
+    }));
+    for (point, product) in missing.into_iter().zip(rows.multiply(&matrix).chunks_exact(rows.stride)) {
+        shards[point].0.copy_from_slice(&product[..length]);
     }
 }
 
-/// Holds 32 shards, each padded to whole vectors, because the library multiplies a remainder byte by byte.
+/// Holds 32 shards, each padded to whole blocks, because the library multiplies a remainder byte by byte.
 struct Rows {
     bytes: Vec<u8>,
     length: usize,
@@ -72,7 +74,7 @@ struct Rows {
 
 impl Rows {
     fn of<'a>(shards: impl Iterator<Item = &'a [u8]>, length: usize) -> Self {
-        let stride = length.next_multiple_of(VECTOR_BYTES);
+        let stride = length.next_multiple_of(BLOCK_BYTES);
         let mut bytes = Vec::with_capacity(HALF * stride);
         for shard in shards {
             assert_eq!(shard.len(), length, "all shards of a set have one length");
@@ -84,6 +86,27 @@ impl Rows {
 
     fn shard(&self, index: usize) -> &[u8] {
         &self.bytes[index * self.stride..][..self.length]
+    }
+
+    /// Returns one padded shard for each row of `matrix`: the sum of all shards, each times its factor in that row.
+    fn multiply(&self, matrix: &[[u8; HALF]]) -> Vec<u8> {
+        #[cfg(target_arch = "x86_64")]
+        if !tandem_types::is_portable_crypto()
+            && let Some(products) = avx2::multiply(self, matrix)
+        {
+            return products;
+        }
+        self.multiply_portably(matrix)
+    }
+
+    fn multiply_portably(&self, matrix: &[[u8; HALF]]) -> Vec<u8> {
+        let mut products = vec![0; matrix.len() * self.stride];
+        for (factors, product) in matrix.iter().zip(products.chunks_exact_mut(self.stride)) {
+            for (factor, row) in factors.iter().zip(self.bytes.chunks_exact(self.stride)) {
+                mul_slice_xor(*factor, row, product);
+            }
+        }
+        products
     }
 
     /// Replaces the values at 0 to 31 by the polynomial's coefficients, and those by its values at 32 to 63.
@@ -128,9 +151,9 @@ fn factors() -> &'static [[u8; SHREDS_PER_SET]; LEVELS] {
 }
 
 /// The FFT costs as much as interpolating about this many shards.
-const INTERPOLATED_CODE_MAX: usize = 7;
+const INTERPOLATED_CODE_MAX: usize = 16;
 const LEVELS: usize = HALF.ilog2() as usize;
-const VECTOR_BYTES: usize = 64;
+const BLOCK_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {

@@ -54,6 +54,11 @@ impl Tree {
         Self { nodes }
     }
 
+    /// Returns the hash of the shred at `index` in the set.
+    pub fn leaf(&self, index: usize) -> Node {
+        self.nodes[index]
+    }
+
     pub fn root(&self) -> Hash {
         Hash::new_from_array(*self.nodes.last().expect("invariant: a tree has 127 nodes"))
     }

@@ -40,13 +40,14 @@ pub enum RecoverError {
 pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
     let set = Set::of(present)?;
     let mut payloads = vec![0; SET_BYTES];
-    let mut have = [false; SHREDS_PER_SET];
+    let mut hashes = [None; SHREDS_PER_SET];
     let mut places: Vec<&mut [u8]> = split(&mut payloads).collect();
     for shred in present {
         let leaf = shred.header().leaf();
         places[leaf].copy_from_slice(shred.payload());
-        have[leaf] = true;
+        hashes[leaf] = Some(shred.leaf);
     }
+    let have = hashes.map(|hash| hash.is_some());
     let count = have.iter().filter(|have| **have).count();
     if count < DATA_SHREDS_PER_SET {
         return Err(RecoverError::TooFew(count));
@@ -66,7 +67,9 @@ pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
         }
         headers.push(set.expect_header(leaf, payload)?);
     }
-    let tree = Tree::new(split(&mut payloads).enumerate().map(|(leaf, p)| merkle::leaf(p, layout(leaf).proof_at())));
+    let hash =
+        |leaf: usize, payload: &[u8]| hashes[leaf].unwrap_or_else(|| merkle::leaf(payload, layout(leaf).proof_at()));
+    let tree = Tree::new(split(&mut payloads).enumerate().map(|(leaf, payload)| hash(leaf, payload)));
     if tree.root() != set.root {
         return Err(RecoverError::Inconsistent);
     }
@@ -79,7 +82,7 @@ pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
     for (header, have) in headers.into_iter().zip(have) {
         let payload = rest.split_to(header.layout.payload_bytes());
         if !have {
-            missing.push(Shred::assemble(payload, header, set.root));
+            missing.push(Shred::assemble(payload, header, set.root, tree.leaf(header.leaf())));
         }
     }
     Ok(missing)

@@ -19,6 +19,8 @@ pub struct Shred {
     payload: Bytes,
     header: ShredHeader,
     merkle_root: Hash,
+    /// Holds the hash of this shred in the Merkle tree of its set, so that recovery need not compute it again.
+    pub(crate) leaf: merkle::Node,
 }
 
 impl Shred {
@@ -31,7 +33,7 @@ impl Shred {
         let leaf = merkle::leaf(&payload, layout.proof_at());
         let proof = &payload[layout.proof_at()..layout.retransmitter_at()];
         let merkle_root = merkle::root_of(header.leaf(), leaf, proof).ok_or(Reject::Proof)?;
-        Ok(Self { payload, header, merkle_root })
+        Ok(Self { payload, header, merkle_root, leaf })
     }
 
     pub fn parse_slice(packet: &[u8]) -> Result<Self, Reject> {
@@ -40,9 +42,9 @@ impl Shred {
     }
 
     /// From parts that were made together: our own shreds and recovered ones.
-    pub(crate) fn assemble(payload: Bytes, header: ShredHeader, merkle_root: Hash) -> Self {
+    pub(crate) fn assemble(payload: Bytes, header: ShredHeader, merkle_root: Hash, leaf: merkle::Node) -> Self {
         debug_assert_eq!(payload.len(), header.layout.payload_bytes());
-        Self { payload, header, merkle_root }
+        Self { payload, header, merkle_root, leaf }
     }
 
     /// With bytes of its own.

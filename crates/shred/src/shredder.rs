@@ -226,7 +226,7 @@ impl Prepared {
         let mut rest = Bytes::from(payloads);
         let shreds = headers.into_iter().map(|header| {
             let payload = rest.split_to(header.layout.payload_bytes());
-            Shred::assemble(payload, header, root)
+            Shred::assemble(payload, header, root, tree.leaf(header.leaf()))
         });
         Ok(shreds.collect())
     }

@@ -3,7 +3,7 @@
 use {
     crate::{
         rng::{Cipher, TurbineRng},
-        shuffle::{Order, WeightedShuffle},
+        shuffle::{IN_STEP, Order, WeightedShuffle},
         tree,
     },
     std::{
@@ -37,7 +37,7 @@ pub enum AddressRule {
 
 /// Room to draw orders in: whoever keeps it does not ask for a hundred kilobytes for each shred.
 #[derive(Default)]
-pub struct Room([Order; 3]);
+pub struct Room([[Order; IN_STEP]; 2]);
 
 /// A shred of our own came back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -105,7 +105,7 @@ impl ClusterNodes {
     }
 
     /// Returns whether this node is the root of the tree of a shred of `leader`'s.
-    pub fn is_root(&self, Room([order, ..]): &mut Room, seed: [u8; 32], leader: &Pubkey) -> bool {
+    pub fn is_root(&self, Room([[order, ..], _]): &mut Room, seed: [u8; 32], leader: &Pubkey) -> bool {
         self.begin(order, seed, leader);
         order.draw_to(1);
         order.drawn.first().is_some_and(|root| self.nodes[*root].pubkey == self.me)
@@ -116,7 +116,7 @@ impl ClusterNodes {
     /// Each place that is looked at is a draw, and most nodes have no child: nothing is drawn behind the last node that has one, unless it is for children of ours.
     pub fn retransmit_children(
         &self,
-        Room([waiting, one, other]): &mut Room,
+        Room([waiting, fresh]): &mut Room,
         seeds: &[[u8; 32]],
         leader: &Pubkey,
         fanout: usize,
@@ -136,29 +136,29 @@ impl ClusterNodes {
         let addresses = |order: &Order, place| {
             children(place).filter_map(|child| self.nodes[order.drawn[child]].tvu.filter(SocketAddr::is_ipv4)).collect()
         };
-        let mut waits = None;
-        for (first, seeds) in (0..).step_by(2).zip(seeds.chunks(2)) {
-            let orders = &mut [&mut *one, &mut *other][..seeds.len()];
-            orders.iter_mut().zip(seeds).for_each(|(order, seed)| self.begin(order, *seed, leader));
-            match &mut *orders {
-                [one, other] => Order::draw_both_to([one, other], [parents; 2]),
-                last => last[0].draw_to(parents),
+        // The orders in which this node has children are gathered, so that their long rest is drawn in step too.
+        let mut waits: Vec<(usize, usize)> = Vec::new();
+        let mut finish = |waiting: &mut [Order], waits: &mut Vec<(usize, usize)>| {
+            let lens = Vec::from_iter(waits.iter().map(|(_, place)| len(*place)));
+            Order::draw_all_to(&mut waiting[..lens.len()], &lens);
+            for ((shred, place), order) in waits.drain(..).zip(waiting) {
+                all[shred] = addresses(order, place);
             }
+        };
+        for (first, seeds) in (0..).step_by(IN_STEP).zip(seeds.chunks(IN_STEP)) {
+            let orders = &mut fresh[..seeds.len()];
+            orders.iter_mut().zip(seeds).for_each(|(order, seed)| self.begin(order, *seed, leader));
+            Order::draw_all_to(orders, &[parents; IN_STEP]);
             for (shred, order) in (first..).zip(orders) {
                 let Some(place) = order.drawn.iter().position(|drawn| drawn == me) else { continue };
-                if let Some((before, its_place)) = waits.take() {
-                    Order::draw_both_to([waiting, order], [len(its_place), len(place)]);
-                    (all[before], all[shred]) = (addresses(waiting, its_place), addresses(order, place));
-                } else {
-                    std::mem::swap(waiting, order);
-                    waits = Some((shred, place));
+                std::mem::swap(&mut waiting[waits.len()], order);
+                waits.push((shred, place));
+                if waits.len() == IN_STEP {
+                    finish(waiting, &mut waits);
                 }
             }
         }
-        if let Some((shred, place)) = waits {
-            waiting.draw_to(len(place));
-            all[shred] = addresses(waiting, place);
-        }
+        finish(waiting, &mut waits);
         Ok(all)
     }
 

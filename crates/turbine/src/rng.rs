@@ -13,13 +13,18 @@ pub enum Cipher {
     ChaCha8,
 }
 
-/// A stream, eight bytes at a time: the protocol draws nothing else.
+/// A random stream of 64-bit words, which is all that the protocol draws.
 pub trait Words {
-    /// The next eight, lowest first.
+    /// Returns the next eight bytes as a little-endian word.
     fn next_word(&mut self) -> u64;
+
+    /// Passes words to `take` until it returns false.
+    fn take_while(&mut self, mut take: impl FnMut(u64) -> bool) {
+        while take(self.next_word()) {}
+    }
 }
 
-/// The cipher's. Through a buffer of its own a word takes no call into the library.
+/// Buffers the cipher's stream, so that a word needs no call into the library.
 pub struct TurbineRng {
     stream: Stream,
     words: [[u8; 8]; WORDS],
@@ -31,8 +36,7 @@ enum Stream {
     ChaCha8(ChaCha8Rng),
 }
 
-/// What the library makes at once.
-const WORDS: usize = 32;
+const WORDS: usize = 128;
 
 impl TurbineRng {
     pub fn new(cipher: Cipher, seed: [u8; 32]) -> Self {
@@ -41,6 +45,19 @@ impl TurbineRng {
             Cipher::ChaCha8 => Stream::ChaCha8(ChaCha8Rng::from_seed(seed)),
         };
         Self { stream, words: [[0; 8]; WORDS], taken: WORDS }
+    }
+
+    /// Returns the same as `uniform`. Up to half of all words are rejected, which no branch predictor can guess, so this
+    /// tries three words without a branch.
+    #[cfg(target_arch = "x86_64")]
+    #[inline(always)]
+    pub(crate) fn uniform_unpredictable(&mut self, end: NonZero<u64>) -> u64 {
+        if let Some(words) = self.words.get(self.taken..).and_then(<[_]>::first_chunk::<3>) {
+            let zone = (end.get() << end.leading_zeros()).wrapping_sub(1);
+            let is_rejected = |at: usize| usize::from(u64::from_le_bytes(words[at]).wrapping_mul(end.get()) > zone);
+            self.taken += is_rejected(0) << is_rejected(1);
+        }
+        uniform(self, end)
     }
 
     #[cold]
@@ -62,6 +79,16 @@ impl Words for TurbineRng {
         self.taken += 1;
         u64::from_le_bytes(self.words[(self.taken - 1) % WORDS])
     }
+
+    #[inline(always)]
+    fn take_while(&mut self, mut take: impl FnMut(u64) -> bool) {
+        loop {
+            match self.words[self.taken..].iter().position(|word| !take(u64::from_le_bytes(*word))) {
+                Some(last) => return self.taken += last + 1,
+                None => self.refill(),
+            }
+        }
+    }
 }
 
 /// A number below `end`, drawn as rand 0.8's `sample_single` did: the protocol froze that way of throwing the uneven
@@ -77,10 +104,27 @@ pub fn uniform(rng: &mut impl Words, end: NonZero<u64>) -> u64 {
 
 /// One try of that, and whether it counts.
 #[inline(always)]
-pub(crate) fn uniform_once(rng: &mut impl Words, end: NonZero<u64>) -> (u64, bool) {
+fn uniform_once(rng: &mut impl Words, end: NonZero<u64>) -> (u64, bool) {
     let zone = (end.get() << end.leading_zeros()).wrapping_sub(1);
     let wide = u128::from(rng.next_word()) * u128::from(end.get());
     ((wide >> 64) as u64, wide as u64 <= zone)
+}
+
+/// Fills `numbers` as calls of `uniform` would for the ends `first_end`, `first_end - 1` and so on.
+pub(crate) fn uniform_descending(rng: &mut impl Words, first_end: usize, numbers: &mut [usize]) {
+    let (mut end, last_end) = (first_end as u64, (first_end - numbers.len()) as u64);
+    while end > last_end {
+        // The shift stays the same down to the next power of two.
+        let shift = end.leading_zeros();
+        let stop = last_end.max((u64::MAX >> 1) >> shift);
+        rng.take_while(|word| {
+            let wide = u128::from(word) * u128::from(end);
+            // The next word overwrites a rejected number, which needs no branch.
+            numbers[first_end - end as usize] = (wide >> 64) as usize;
+            end -= u64::from((wide as u64) < end << shift);
+            end > stop
+        });
+    }
 }
 
 #[cfg(test)]

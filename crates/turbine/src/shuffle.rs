@@ -1,11 +1,13 @@
 //! A shuffle in which heavier items tend to come earlier (gossip/src/weighted_shuffle.rs).
 
 #[cfg(target_arch = "x86_64")]
+mod avx2;
+#[cfg(target_arch = "x86_64")]
 mod pair;
 
 use {
-    crate::rng::{Cipher, TurbineRng, Words, uniform, uniform_once},
-    std::{hint::select_unpredictable, num::NonZero},
+    crate::rng::{Cipher, TurbineRng, Words, uniform, uniform_descending},
+    std::num::NonZero,
 };
 
 /// Items are drawn by weight without replacement; those without weight come last, drawn evenly.
@@ -56,14 +58,21 @@ impl Order {
         self.shuffle.draw_to(&mut self.rng, &mut self.drawn, len);
     }
 
-    /// The same for two of one cluster, in less time.
-    pub(crate) fn draw_both_to([one, other]: [&mut Self; 2], lens: [usize; 2]) {
+    /// Draws each order of one cluster to its length. With SIMD, `IN_STEP` orders take less time than one by one.
+    pub(crate) fn draw_all_to(orders: &mut [Self], lens: &[usize]) {
         #[cfg(target_arch = "x86_64")]
-        if pair::is_selected() {
-            pair::draw([one, other], lens);
+        if !tandem_types::is_portable_crypto() {
+            if let Some((orders, lens)) = orders.first_chunk_mut::<IN_STEP>().zip(lens.first_chunk())
+                && !pair::is_selected()
+            {
+                avx2::draw(orders.each_mut(), *lens);
+            }
+            let draw_two = if pair::is_selected() { pair::draw } else { avx2::draw::<2> };
+            for (orders, lens) in orders.as_chunks_mut().0.iter_mut().zip(lens.as_chunks().0) {
+                draw_two(orders.each_mut(), *lens);
+            }
         }
-        one.draw_to(lens[0]);
-        other.draw_to(lens[1]);
+        orders.iter_mut().zip(lens).for_each(|(order, len)| order.draw_to(*len));
     }
 }
 
@@ -133,16 +142,14 @@ impl WeightedShuffle {
             self.remove(index);
             drawn.push(index);
         }
-        let (mut next, mut left) = (drawn.len(), self.zeros.len());
+        let (next, mut left) = (drawn.len(), self.zeros.len());
         drawn.resize(len.clamp(next, next + left), 0);
-        // Up to half of the numbers are thrown away, which no processor can guess: then a step is made that changes nothing.
-        while next < drawn.len()
-            && let Some(count) = NonZero::new(left as u64)
-        {
-            let (at, counts) = uniform_once(rng, count);
-            let (at, last) = (select_unpredictable(counts, at as usize, left - 1), self.zeros[left - 1]);
-            drawn[next] = std::mem::replace(&mut self.zeros[at], last);
-            (next, left) = (next + usize::from(counts), left - usize::from(counts));
+        uniform_descending(rng, left, &mut drawn[next..]);
+        let zeros = &mut self.zeros[..];
+        for item in &mut drawn[next..] {
+            left -= 1;
+            let last = zeros[left];
+            *item = std::mem::replace(&mut zeros[*item], last);
         }
         self.zeros.truncate(left);
     }
@@ -169,6 +176,7 @@ fn way_up(mut at: usize, levels: u32) -> impl Iterator<Item = (usize, usize)> {
     })
 }
 
+pub(crate) const IN_STEP: usize = 4;
 const BRANCHES: usize = 8;
 /// For each branch all bits of those behind it.
 const BEHIND: [[u64; BRANCHES]; BRANCHES] = {
@@ -329,7 +337,7 @@ mod tests {
                     order
                 };
                 let (mut both, mut alone) = ([0, 1].map(begun), [0, 1].map(begun));
-                Order::draw_both_to(both.each_mut(), lens);
+                Order::draw_all_to(&mut both, &lens);
                 for which in [0, 1] {
                     alone[which].draw_to(lens[which]);
                     assert!(both[which].drawn == alone[which].drawn, "{count} items, {lens:?}");

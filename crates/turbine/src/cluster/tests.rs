@@ -89,7 +89,7 @@ fn nothing_is_drawn_behind_the_last_child() {
         let mut room = Room::default();
         cluster.retransmit_children(&mut room, &[seed], &leader, 3).unwrap();
         let place = cluster.whole_order(seed, &leader).iter().position(|at| cluster.nodes[*at].pubkey == key(0));
-        let drawn: usize = room.0.iter().map(|order| order.drawn.len()).sum();
+        let drawn: usize = room.0.iter().flatten().map(|order| order.drawn.len()).sum();
         lasts.insert(place.unwrap(), drawn - 1);
     }
     // The tenth place is the first without a child.
