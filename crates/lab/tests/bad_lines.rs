@@ -3,6 +3,8 @@
 
 #[path = "bad_lines/catching_up.rs"]
 mod catching_up;
+#[path = "bad_lines/filler.rs"]
+mod filler;
 #[path = "bad_lines/partition.rs"]
 mod partition;
 

@@ -71,6 +71,11 @@ impl Asked {
         self.0.values_mut().filter(|asking| asking.peer == *peer).for_each(|asking| asking.until = None);
     }
 
+    /// Forgets the requests that were sent before `time`, so that they are repeated at once.
+    pub(crate) fn forget_before(&mut self, time: Tick) {
+        self.0.retain(|_, asking| asking.asked_at >= time);
+    }
+
     /// Forgets what is neither on its way nor missing any more.
     pub(crate) fn retain(&mut self, is_missing: impl Fn(Slot) -> bool) {
         self.0.retain(|kind, asking| asking.until.is_some() || is_missing(kind.slot()));

@@ -147,7 +147,7 @@ impl Run {
 
     /// As the repair stage finds it in the ledger.
     fn gaps(&self) -> Vec<SlotGap> {
-        let mut holes_left = 1_024;
+        let mut holes_left = 2_048;
         let mut gap = |(slot, has): (&Slot, &BTreeSet<u32>)| {
             let received = has.last().map_or(0, |last| last + 1);
             let missing = (0..received).filter(|index| !has.contains(index) && !self.client.has_taken(*slot, *index));
@@ -229,8 +229,8 @@ fn a_line_that_loses_one_in_ten() {
 #[test]
 fn a_distant_peer_on_a_line_with_heavy_steady_loss() {
     let distant = World { delay: 150, dead: 3, ..GOOD };
-    check(World { lost: 28, ..distant }, 1.5, 9_000);
-    check(World { lost: 44, ..distant }, 2.0, 14_000);
+    check(World { lost: 28, ..distant }, 1.5, 4_000);
+    check(World { lost: 44, ..distant }, 2.0, 6_000);
 }
 
 /// These lines lose because they are full, with a long queue and with nearly none.

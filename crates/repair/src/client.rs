@@ -38,6 +38,7 @@ pub struct RepairClient {
     pongs: Tokens,
     next_pass: Option<Tick>,
     is_eager: bool,
+    last_response_at: Tick,
 }
 
 impl RepairClient {
@@ -56,6 +57,7 @@ impl RepairClient {
             pongs: Tokens::per_second(PONGS_PER_SECOND),
             next_pass: None,
             is_eager: false,
+            last_response_at: Tick::ZERO,
         }
     }
 
@@ -114,6 +116,11 @@ impl RepairClient {
         match self.outstanding.take(now, nonce, shred) {
             Match::Answer { slot, index, to } => {
                 self.note_answer(now, nonce, &to);
+                // Turbine has brought nothing of a block that repair finds first, so its shreds are due at once.
+                let begun = self.begun.entry(slot).or_default();
+                if begun.is_empty() && self.gaps.contains_key(&slot) {
+                    begun.resize((index as usize / FEC_SET + 1).min(FEC_SETS_MAX), Tick::ZERO);
+                }
                 // The ledger will say so too, but its next word may come after our next question.
                 self.taken.insert(shred_at(slot, index));
                 bytes.truncate(bytes.len() - size_of_val(&nonce));
@@ -127,6 +134,11 @@ impl RepairClient {
     /// A late answer is as good a shred, and says better than any other how long to wait.
     fn note_answer(&mut self, now: Tick, nonce: Nonce, question: &Question) {
         let Question { kind, peer, asked_at } = question;
+        if asked_at.since(std::mem::replace(&mut self.last_response_at, now)) >= OUTAGE_MIN {
+            // What went unanswered during an outage says nothing about the slots or about the line.
+            self.asked.forget_before(*asked_at);
+            self.window = Window::default();
+        }
         self.answer_time.measure(now.since(*asked_at));
         self.peers.answered_request(peer, *asked_at, now);
         if self.asked.answered(kind, nonce) {
@@ -198,7 +210,17 @@ impl RepairClient {
             out.push(Effect::Counted(Reason::NoPeer));
         }
         questions.truncate(room);
+        // Replay waits for the last shred of a block. So while the window has room to spare, a request that was lost
+        // twice is sent two times.
+        let mut spare = left.shreds.saturating_sub(self.asked.shreds_waiting());
         for kind in questions {
+            if spare > 0
+                && matches!(kind, RequestKind::WindowIndex { .. })
+                && (2..=QUICK_RETRIES).contains(&self.asked.last(&kind).1)
+            {
+                spare -= 1;
+                self.put(now, wall, kind, signer, out);
+            }
             self.put(now, wall, kind, signer, out);
         }
     }
@@ -209,7 +231,8 @@ impl RepairClient {
         let Some(peer) = self.peers.choose(&mut self.rng, now, kind.slot(), &me, last) else { return };
         let nonce = self.outstanding.add(&mut self.rng, Question { kind, peer: peer.pubkey, asked_at: now });
         // A shred that was lost twice is wanted no less. Whether a slot has a block at all we may ask in vain for ever.
-        let doublings = if matches!(kind, RequestKind::WindowIndex { .. }) { times.min(1) } else { times };
+        let backoff = times.saturating_sub(if self.peers.is_responsive(&peer.pubkey, now) { QUICK_RETRIES } else { 0 });
+        let doublings = if matches!(kind, RequestKind::WindowIndex { .. }) { backoff.min(1) } else { backoff };
         let until = Some(now + self.answer_time.patience(doublings));
         self.asked.insert(kind, Asking { nonce, peer: peer.pubkey, asked_at: now, until, times });
         let header = RequestHeader { sender: me, recipient: peer.pubkey, timestamp: wall, nonce };
@@ -262,6 +285,11 @@ struct Left {
 }
 
 const FEC_SET: usize = 32;
+/// A block has at most 32,768 data shreds, but the index in a response is not verified yet.
+const FEC_SETS_MAX: usize = 1_024;
+/// On a line with steady loss, a request is repeated this often before its timeout grows.
+const QUICK_RETRIES: u32 = 5;
+const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// repair_service.rs: FEC_REPAIR_DELAY, MAX_ORPHANS, MAX_UNKNOWN_LAST_INDEX_REPAIRS. Where agave asks for 512 shreds each time it
 /// looks, the window says how many.
 const FEC_REPAIR_DELAY: Duration = Duration::from_millis(250);

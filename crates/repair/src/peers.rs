@@ -129,6 +129,14 @@ impl Peers {
         }
     }
 
+    /// Returns true if the peer has responded within the last second and without queueing.
+    pub(crate) fn is_responsive(&self, peer: &Pubkey, now: Tick) -> bool {
+        self.standing.get(peer).is_some_and(|standing| {
+            let is_recent = standing.answered_up_to.is_some_and(|at| now.since(at) < Duration::from_secs(1));
+            is_recent && standing.round_trips.loss() == Loss::Steady
+        })
+    }
+
     /// Notes that a request has timed out, and returns why. A silent peer says nothing about the line.
     pub(crate) fn timed_out(&mut self, peer: &Pubkey, asked_at: Tick) -> Option<Loss> {
         let standing = self.standing.get(peer)?;
@@ -168,8 +176,8 @@ impl RepairClient {
 }
 
 const DRAWS: usize = 8;
-/// Fewer than our own server answers anybody (`server.rs`), and a third of what agave's answers all.
-const QUESTIONS_PER_SECOND: u64 = 3_000;
+/// Fewer than our own server answers anybody (`server.rs`), and less than half of what agave's answers all.
+const QUESTIONS_PER_SECOND: u64 = 3_900;
 /// Even of a line that loses a third, nobody loses so many in a row.
 const MISSED_MAX: u32 = 16;
 const SILENT_EVERY: Duration = Duration::from_millis(50);

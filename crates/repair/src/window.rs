@@ -8,6 +8,8 @@ pub(crate) struct Window {
     size: usize,
     /// The window doubles until it has been too wide once.
     is_starting: bool,
+    /// Until a queue has filled, heavy loss may be chance or a busy leader, so the window regrows fast.
+    has_filled_a_queue: bool,
     round: Round,
 }
 
@@ -24,7 +26,7 @@ struct Round {
 
 impl Default for Window {
     fn default() -> Self {
-        Self { size: SIZE_AT_FIRST, is_starting: true, round: Round::default() }
+        Self { size: SIZE_AT_FIRST, is_starting: true, has_filled_a_queue: false, round: Round::default() }
     }
 }
 
@@ -55,11 +57,14 @@ impl Window {
         if known < self.size.max(ROUND_MIN) {
             return;
         }
-        if 100 * congested > CONGESTED_PERCENT_MAX * known || 100 * lost > LOST_PERCENT_MAX * known {
+        let is_congested = 100 * congested > CONGESTED_PERCENT_MAX * known;
+        self.has_filled_a_queue |= is_congested;
+        if is_congested || 100 * lost > LOST_PERCENT_MAX * known {
             self.size = (self.size / 2).max(SIZE_MIN);
             self.is_starting = false;
         } else if was_full {
-            let more = if self.is_starting { self.size } else { WIDER_BY };
+            let step = if self.has_filled_a_queue { WIDER_BY } else { WIDER_BY.max(self.size / 4) };
+            let more = if self.is_starting { self.size } else { step };
             self.size = (self.size + more).min(SIZE_MAX);
         }
         self.round = Round::default();
@@ -72,9 +77,9 @@ const CONGESTED_PERCENT_MAX: usize = 16;
 const LOST_PERCENT_MAX: usize = 55;
 /// In a shorter round, chance would decide the share of losses.
 const ROUND_MIN: usize = 64;
-const SIZE_AT_FIRST: usize = 128;
+const SIZE_AT_FIRST: usize = 256;
 const SIZE_MIN: usize = 16;
-const SIZE_MAX: usize = 1_024;
+const SIZE_MAX: usize = 2_048;
 const WIDER_BY: usize = 32;
 
 #[cfg(test)]
@@ -96,17 +101,17 @@ mod tests {
     #[test]
     fn it_doubles_until_it_is_too_wide_and_then_goes_in_steps() {
         let mut window = Window::default();
-        assert_eq!(play(&mut window, 2, 0, Loss::Congestion), [256, 512]);
+        assert_eq!(play(&mut window, 1, 0, Loss::Congestion), [512]);
         assert_eq!(play(&mut window, 1, 30, Loss::Congestion), [256]);
         assert_eq!(play(&mut window, 2, 10, Loss::Congestion), [288, 320]);
         assert_eq!(play(&mut window, 9, 100, Loss::Congestion).last(), Some(&SIZE_MIN));
-        assert_eq!(play(&mut window, 40, 0, Loss::Congestion).last(), Some(&SIZE_MAX));
+        assert_eq!(play(&mut window, 64, 0, Loss::Congestion).last(), Some(&SIZE_MAX));
     }
 
     #[test]
     fn steady_loss_narrows_it_only_when_most_requests_are_lost() {
         let mut window = Window::default();
-        assert_eq!(play(&mut window, 3, 44, Loss::Steady), [256, 512, 1_024]);
+        assert_eq!(play(&mut window, 2, 44, Loss::Steady), [512, 1_024]);
         assert_eq!(play(&mut window, 2, 60, Loss::Steady), [512, 256]);
     }
 

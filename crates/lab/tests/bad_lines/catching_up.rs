@@ -1,10 +1,16 @@
-//! Measures how soon Tandem and agave 4.4.0 catch up with an agave leader over the same lossy line, in the same run.
+//! Measures how soon Tandem and agave 4.4.0 catch up with the same cluster over the same lossy lines.
+//!
+//! One validator of each client has nearly half of the stake, and both serve repair. The followers that are measured
+//! run one after the other, so that they compete neither for these peers nor for the processor.
+//! `TANDEM_TEST_CASES=empty:0,full:15` chooses the missed blocks and the loss in percent; later blocks are empty.
+//! `TANDEM_TEST_CLIENTS=tandem` measures one client only.
 
 use {
-    super::{network_of, validator},
+    super::{filler::fill_blocks, network_of, validator},
     serde_json::json,
     std::{
-        fs,
+        env, fs,
+        path::PathBuf,
         process::Command,
         thread,
         time::{Duration, Instant},
@@ -13,87 +19,149 @@ use {
     tandem_lab::harness::{
         Ports, Process,
         agave::{Agave, GenesisPlan},
-        network::{Cut, Line},
+        network::{Cut, Line, Network},
         ports::NodePorts,
         process, until,
     },
+    tempfile::TempDir,
 };
 
 const LIMIT: Duration = Duration::from_secs(240);
-const HOSTS: [&str; 3] = ["leader", "agave", "tandem"];
+const CASES: &str = "empty:0,empty:5,empty:10,empty:15,full:0,full:5,full:10,full:15";
+const HOSTS: [&str; 3] = ["agave", "tandem", "follower"];
+const FOLLOWER: usize = 2;
 const SLOTS_BEHIND: u64 = 80;
-/// A node has caught up when it is at most this many slots behind the leader.
+/// A node has caught up when it is at most this many slots behind the cluster.
 const SLOTS_NEAR: u64 = 8;
 
-fn slot_of(rpc: &RpcClient) -> Option<u64> {
-    rpc.call("getSlot", json!([{ "commitment": "processed" }])).ok()
-}
-
 #[test]
-#[ignore = "a measurement of several minutes; docs/performance.md has the command"]
+#[ignore = "it takes ten minutes; `ci/beside-agave catching-up` runs it"]
 fn tandem_catches_up_beside_agave() {
     let Some(agave) = Agave::unpack().unwrap() else { return println!("skipped: there is no ../shared/peer") };
-    let Some(network) = network_of(&HOSTS) else { return };
-    let (folder, reserved) = (tempfile::tempdir().unwrap(), Ports::take(2).unwrap());
-    let (path, ports) = (|name: &str| folder.path().join(name), NodePorts::of(reserved.first(), 0));
-    let validators = &[("leader", 96_000_000_000_000), ("agave", 2_000_000_000_000), ("tandem", 2_000_000_000_000)];
-    let plan = GenesisPlan { validators, inactive_gates: &[agave_feature_set::alpenglow_fast_leader_handover::ID] };
-    agave.make_genesis_with_warmup(&plan, &path("keys"), &path("leader")).unwrap();
-    let mut copy = Command::new("cp");
-    copy.arg("-r").arg(path("leader")).arg(path("agave"));
-    process::output(copy, LIMIT).unwrap();
-    fs::create_dir(path("tandem")).unwrap();
-    fs::copy(path("leader/genesis.bin"), path("tandem/genesis.bin")).unwrap();
-
-    let rpc = [0, 1, 2].map(|host| RpcClient::new((network.place(host).ip, ports.rpc).into()));
-    let spawn = |host: usize, command| Process::spawn(HOSTS[host], command, &path(&format!("{}.log", HOSTS[host])));
-    let agave_at = |host| agave.validator(&network.place(host), HOSTS[host], &path("keys"), &path(HOSTS[host]), ports);
-    let mut leader = spawn(0, agave_at(0)).unwrap();
-    until("the leader answers", LIMIT, &mut [&mut leader], || slot_of(&rpc[0]).ok_or_else(String::new)).unwrap();
-    let (mut theirs, mut ours) = (agave_at(1), network.place(2).command(validator()));
-    let flags = format!(
-        "--ledger tandem --identity keys/tandem-identity.json --vote-account keys/tandem-vote.json --no-snapshot-fetch \
-         --allow-private-addr --bind-address {} --gossip-port {} --rpc-port {}",
-        network.place(2).ip,
-        ports.gossip,
-        ports.rpc
-    );
-    ours.current_dir(folder.path()).args(flags.split(' '));
-    for command in [&mut theirs, &mut ours] {
-        command.arg("--entrypoint").arg(format!("{}:{}", network.place(0).ip, ports.gossip));
+    println!("| client | transactions in a missed block | loss each way | caught up after |");
+    for client in env::var("TANDEM_TEST_CLIENTS").as_deref().unwrap_or("tandem,agave").split(',') {
+        let Some(network) = network_of(&HOSTS) else { return };
+        let mut cluster = Cluster::start(&agave, network, client);
+        for case in env::var("TANDEM_TEST_CASES").as_deref().unwrap_or(CASES).split(',') {
+            let (blocks, percent) = case.split_once(':').unwrap();
+            let transactions = cluster.leave_behind(blocks == "full");
+            let took = cluster.catch_up(percent.parse::<f64>().unwrap() / 100.0);
+            let time = took.map_or("over 60 s".to_owned(), |took| format!("{took:.1?}"));
+            println!("| {client} | {} | {percent} % | {time} |", transactions / SLOTS_BEHIND);
+            assert!(took.is_some() || client == "agave");
+        }
     }
-    let (mut theirs, mut ours) = (spawn(1, theirs).unwrap(), spawn(2, ours).unwrap());
-    let mut watched = [&mut leader, &mut theirs, &mut ours];
-    let is_near = |host: usize, tip: u64| slot_of(&rpc[host]).is_some_and(|slot| slot + SLOTS_NEAR >= tip);
+}
 
-    println!("| loss each way | agave | Tandem |");
-    for percent in [0, 5, 10, 15] {
-        let set_lines = |loss| {
-            for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
-                network.set_line(from, to, Line { delay: Duration::from_millis(75), loss, ..Line::default() }).unwrap();
+struct Cluster {
+    processes: Vec<Process>,
+    network: Network,
+    folder: TempDir,
+    ports: NodePorts,
+    _reserved: Ports,
+}
+
+impl Cluster {
+    fn start(agave: &Agave, network: Network, client: &str) -> Self {
+        let (folder, _reserved) = (tempfile::tempdir().unwrap(), Ports::take(2).unwrap());
+        let ports = NodePorts::of(_reserved.first(), 0);
+        let mut cluster = Self { processes: Vec::new(), network, folder, ports, _reserved };
+        let stakes = Vec::from_iter(HOSTS.into_iter().zip([495, 495, 10].map(|share| share * 100_000_000_000)));
+        let inactive_gates = &[agave_feature_set::alpenglow_fast_leader_handover::ID];
+        let plan = GenesisPlan { validators: &stakes, inactive_gates };
+        agave.make_genesis_with_warmup(&plan, &cluster.path("keys"), &cluster.path("genesis")).unwrap();
+        for (host, client) in ["agave", "tandem", client].into_iter().enumerate() {
+            let mut command = if client == "agave" { cluster.agave(agave, host) } else { cluster.tandem(host) };
+            if host > 0 {
+                command.arg("--entrypoint").arg(format!("{}:{}", cluster.network.place(0).ip, ports.gossip));
             }
+            let mut process = Process::spawn(HOSTS[host], command, &cluster.path(&format!("{host}.log"))).unwrap();
+            until("the node answers", LIMIT, &mut [&mut process], || cluster.slot(host).ok_or_else(String::new))
+                .unwrap();
+            cluster.processes.push(process);
+        }
+        cluster
+    }
+
+    fn agave(&self, agave: &Agave, host: usize) -> Command {
+        let (mut copy, ledger) = (Command::new("cp"), self.path(HOSTS[host]));
+        copy.arg("-r").arg(self.path("genesis")).arg(&ledger);
+        process::output(copy, LIMIT).unwrap();
+        agave.validator(&self.network.place(host), HOSTS[host], &self.path("keys"), &ledger, self.ports)
+    }
+
+    fn tandem(&self, host: usize) -> Command {
+        let (name, place) = (HOSTS[host], self.network.place(host));
+        fs::create_dir(self.path(name)).unwrap();
+        fs::copy(self.path("genesis/genesis.bin"), self.path(name).join("genesis.bin")).unwrap();
+        let flags = format!(
+            "--ledger {name} --identity keys/{name}-identity.json --vote-account keys/{name}-vote.json \
+             --no-snapshot-fetch --allow-private-addr --bind-address {} --gossip-port {} --rpc-port {}",
+            place.ip, self.ports.gossip, self.ports.rpc
+        );
+        let mut command = place.command(validator());
+        command.current_dir(self.folder.path()).args(flags.split(' '));
+        command
+    }
+
+    /// Cuts the follower off for 80 slots, and returns how many transactions it has missed.
+    fn leave_behind(&mut self, has_full_blocks: bool) -> u64 {
+        self.set_loss(0.0);
+        let mut processes = std::mem::take(&mut self.processes);
+        // Slots take 200 ms from slot 32 on.
+        let tip = || self.slot(1).filter(|tip| *tip > 40 && self.is_near()).ok_or_else(String::new);
+        let from = until("the follower follows", LIMIT, &mut Vec::from_iter(&mut processes), tip).unwrap();
+        self.processes = processes;
+        (0..FOLLOWER).for_each(|host| self.network.cut(FOLLOWER, host, Cut::Dropped).unwrap());
+        let transactions = || self.rpc(1).call::<u64>("getTransactionCount", json!([])).unwrap();
+        let (before, began) = (transactions(), Instant::now());
+        let is_ahead = || {
+            assert!(began.elapsed() < LIMIT, "the cluster has stalled");
+            self.slot(1).unwrap() >= from + SLOTS_BEHIND
         };
-        set_lines(0.0);
-        let both_follow = || slot_of(&rpc[0]).filter(|tip| *tip > 100 && is_near(1, *tip) && is_near(2, *tip));
-        let from = until("both follow", LIMIT, &mut watched, || both_follow().ok_or_else(String::new)).unwrap();
-        for host in [1, 2] {
-            network.cut(0, host, Cut::Dropped).unwrap();
+        if has_full_blocks {
+            fill_blocks(&self.rpc(1), &self.path("keys/tandem-identity.json"), is_ahead);
         }
-        set_lines(f64::from(percent) / 100.0);
-        while slot_of(&rpc[0]).unwrap() < from + SLOTS_BEHIND {
+        while !is_ahead() {
             thread::sleep(Duration::from_millis(100));
         }
-        network.heal().unwrap();
-        let (healed_at, mut took) = (Instant::now(), [None, None]);
-        while took.contains(&None) && healed_at.elapsed() < Duration::from_secs(60) {
+        transactions() - before
+    }
+
+    fn catch_up(&self, loss: f64) -> Option<Duration> {
+        self.set_loss(loss);
+        self.network.heal().unwrap();
+        let healed_at = Instant::now();
+        while healed_at.elapsed() < Duration::from_secs(60) {
             thread::sleep(Duration::from_millis(100));
-            let tip = slot_of(&rpc[0]).unwrap();
-            for (host, took) in (1..).zip(&mut took) {
-                *took = took.or_else(|| is_near(host, tip).then(|| healed_at.elapsed()));
+            if self.is_near() {
+                return Some(healed_at.elapsed());
             }
         }
-        let [theirs, ours] = took.map(|took| took.map_or("over 60 s".to_owned(), |took| format!("{took:.1?}")));
-        println!("| {percent} % | {theirs} | {ours} |");
-        assert!(took[1].is_some());
+        None
+    }
+
+    fn set_loss(&self, loss: f64) {
+        for (from, to) in (0..FOLLOWER).flat_map(|host| [(FOLLOWER, host), (host, FOLLOWER)]) {
+            self.network
+                .set_line(from, to, Line { delay: Duration::from_millis(75), loss, ..Line::default() })
+                .unwrap();
+        }
+    }
+
+    fn is_near(&self) -> bool {
+        self.slot(FOLLOWER).zip(self.slot(1)).is_some_and(|(slot, tip)| slot + SLOTS_NEAR >= tip)
+    }
+
+    fn slot(&self, host: usize) -> Option<u64> {
+        self.rpc(host).call("getSlot", json!([{ "commitment": "processed" }])).ok()
+    }
+
+    fn rpc(&self, host: usize) -> RpcClient {
+        RpcClient::new((self.network.place(host).ip, self.ports.rpc).into())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
     }
 }

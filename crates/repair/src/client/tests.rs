@@ -220,3 +220,18 @@ fn an_eager_client_asks_early_and_again_right_after_a_ping() {
     case.out.clear();
     assert_eq!(kinds(&case.run(20)), [window(9, 3)]);
 }
+
+#[test]
+fn the_first_response_after_an_outage_ends_all_waiting() {
+    let mut case = Case::new();
+    let unknown = |slot| SlotGap { slot, unknown_last: true, ..SlotGap::default() };
+    case.handle(ClientEvent::Missing(vec![unknown(8)]));
+    case.run(15_000);
+    while case.run(10).is_empty() {}
+    case.handle(ClientEvent::Missing(vec![unknown(8), unknown(9)]));
+    let [(_, nonce)] = case.run(10)[..] else { panic!("only slot 9 is requested") };
+    case.answer(shred(9, 40), nonce);
+    case.handle(ClientEvent::Missing(vec![unknown(8), gap(9, 41, &[3, 35])]));
+    let highest = RequestKind::HighestWindowIndex { slot: 8, shred_index: 0 };
+    assert_eq!(kinds(&case.run(10)), [highest, window(9, 3), window(9, 35)]);
+}

@@ -166,7 +166,7 @@ const TURBINE_TIME: Duration = Duration::from_millis(200);
 const AHEAD_MAX: u64 = 96;
 /// Holes asked for at a time, the lowest first. Peers answer some ten thousand a second; who asks for more is refused and has
 /// to ask again.
-pub(super) const HOLES_MAX: usize = 1_024;
+pub(super) const HOLES_MAX: usize = 2_048;
 const GAPS_MAX: usize = 1_024;
 /// A cluster that goes on brings something sooner, though two leaders in a row are absent.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
