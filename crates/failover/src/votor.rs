@@ -74,6 +74,11 @@ impl VotorShell {
         self.voter.admits(ranks, vote)
     }
 
+    /// Returns true if the voter has already cast a vote that forbids this one.
+    pub fn conflicts(&self, rank: usize, vote: Vote) -> bool {
+        self.voter.conflicts(rank, vote)
+    }
+
     /// Handles a vote, a certificate, a new epoch or a timeout.
     pub fn event(
         &mut self,

@@ -1,6 +1,7 @@
 //! Sends Alpenglow's votes: one connection to each voter, kept open, and every message goes to all of them. Nothing comes back this way: what others have
 //! to say they send over connections of their own (`datagram_server.rs`).
 
+mod pacer;
 mod recent;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use {
         tls::{self, TpuIdentity},
     },
     bytes::Bytes,
+    pacer::Pacer,
     quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, TokioRuntime, crypto::rustls::QuicClientConfig},
     recent::{Kind, Recent},
     std::{
@@ -97,7 +99,7 @@ impl DatagramSender {
         });
     }
 
-    /// To all that are connected now. Never waits; what finds no room is dropped and counted.
+    /// Sends a vote to all voters, at the rate that they accept. It never blocks: a full queue drops and counts.
     pub fn send(&self, message: impl Into<Bytes>) {
         self.enqueue(Kind::Vote, message.into());
     }
@@ -141,14 +143,16 @@ impl Sending {
         let mut identity = self.identity.changes();
         let mut look = time::interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut quick_looks = 0;
+        let (mut quick_looks, mut pacer) = (0, Pacer::new(Instant::now()));
         loop {
+            let delay = pacer.delay(Instant::now());
             tokio::select! {
                 // What comes after a change of identity is said under the new one.
                 biased;
                 Ok(()) = identity.changed() => {
                     // They know us by the old name.
                     self.recent = Recent::default();
+                    pacer = Pacer::new(Instant::now());
                     quick_looks = QUICK_LOOKS;
                     self.attempts.abort_all();
                     self.links.drain().for_each(|(_, link)| link.end(IDENTITY_CHANGED));
@@ -156,11 +160,17 @@ impl Sending {
                 Ok(()) = wanted.changed() => {}
                 message = messages.recv() => match message {
                     Some((kind, message)) => {
-                        self.send(kind, &message);
+                        let dropped = pacer.push(kind, message);
+                        self.counters.dropped_full.fetch_add(dropped.is_some().into(), Relaxed);
+                        self.send_due(&mut pacer);
                         continue;
                     }
                     None => break,
                 },
+                () = time::sleep(delay.unwrap_or_default()), if delay.is_some() => {
+                    self.send_due(&mut pacer);
+                    continue;
+                }
                 Some(attempt) = self.attempts.join_next() => {
                     // An attempt that was given up has no result.
                     attempt.into_iter().for_each(|attempt| self.opened(attempt));
@@ -177,6 +187,12 @@ impl Sending {
         }
         self.links.drain().for_each(|(_, link)| link.end(STOPPED));
         self.endpoint.close(STOPPED.code, STOPPED.reason);
+    }
+
+    fn send_due(&mut self, pacer: &mut Pacer) {
+        while let Some((kind, message)) = pacer.pop(Instant::now()) {
+            self.send(kind, &message);
+        }
     }
 
     fn send(&mut self, kind: Kind, message: &Bytes) {

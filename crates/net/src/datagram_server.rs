@@ -206,8 +206,9 @@ async fn serve(server: Arc<Server>, incoming: Incoming, room: OwnedSemaphorePerm
 async fn read(server: &Server, peer: Pubkey, connection: &Connection, admitted: &Admitted) {
     let counters = &server.counters;
     while let Ok(bytes) = connection.read_datagram().await {
-        match admitted.allowance.datagram(Instant::now()) {
-            Verdict::Taken => match server.out.offer(PeerDatagram { peer, bytes }) {
+        let datagram = PeerDatagram::new(peer, bytes);
+        match admitted.allowance.datagram(datagram.received_at) {
+            Verdict::Taken => match server.out.offer(datagram) {
                 Offered::Taken => {
                     bump(&counters.received);
                     server.out.wake();

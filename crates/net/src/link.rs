@@ -2,7 +2,7 @@
 
 use {
     crossbeam_channel::{Sender, TrySendError},
-    std::{net::SocketAddr, sync::Arc},
+    std::{net::SocketAddr, sync::Arc, time::Instant},
     tandem_types::Pubkey,
 };
 
@@ -28,6 +28,14 @@ pub struct PeerDatagram {
     /// The key of the peer's certificate, proven by the handshake.
     pub peer: Pubkey,
     pub bytes: bytes::Bytes,
+    pub received_at: Instant,
+}
+
+impl PeerDatagram {
+    /// Returns a datagram that has arrived just now.
+    pub fn new(peer: Pubkey, bytes: bytes::Bytes) -> Self {
+        Self { peer, bytes, received_at: Instant::now() }
+    }
 }
 
 /// The writing end of a link. Whoever has the other end says how it is written to.

@@ -20,4 +20,4 @@ pub mod topology;
 mod wiring;
 mod workers;
 
-pub use wiring::{run, run_with_probe, survey_cluster};
+pub use wiring::{QuicRuntimes, run, run_with_probe, survey_cluster};

@@ -24,7 +24,7 @@ mod start;
 mod store;
 mod watch;
 
-pub use chain::survey_cluster;
+pub use {chain::survey_cluster, runtime::QuicRuntimes};
 
 use {
     crate::{
@@ -80,6 +80,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     }
     let clock = MonotonicClock::start();
     let runtime = runtime::start()?;
+    let quic_runtimes = QuicRuntimes::start()?;
 
     // What can refuse comes first: nothing is announced and nothing claimed before all of it is good.
     let files = files::make_room()?;
@@ -220,13 +221,13 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         history,
         pair: pair_view.clone(),
     };
-    let stages = parts.start(&runtime, ledger, &reader, (root, archives), &ports)?;
+    let stages = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
     files::tell(&files);
 
     // The outside, once there is something behind it.
     let receivers = ports.receive(&writers, &views)?;
-    let quic = ports.serve_quic(runtime.handle(), &tls, &shared, &writers)?;
-    let ballots = ports.serve_votor(runtime.handle(), &tls, &views, &writers)?;
+    let quic = ports.serve_quic(quic_runtimes.transactions.handle(), &tls, &shared, &writers)?;
+    let ballots = ports.serve_votor(quic_runtimes.votes_in.handle(), &tls, &views, &writers)?;
     let echo = ports.serve_echo(runtime.handle(), (files.echo / 2).max(1), shred_version)?;
     startup.finish();
     drop(announcer);

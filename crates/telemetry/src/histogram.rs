@@ -32,6 +32,11 @@ impl Histogram {
         Self::new(&MICROSECONDS, 1_000_000.0)
     }
 
+    /// Returns a histogram of times that mostly lie below 20 ms, shown in seconds.
+    pub fn of_short_times() -> Self {
+        Self::new(&SHORT_MICROSECONDS, 1_000_000.0)
+    }
+
     /// Of numbers of things. `bounds`: ascending, no more than 16.
     pub fn of_numbers(bounds: &'static [u64]) -> Self {
         Self::new(bounds, 1.0)
@@ -74,6 +79,10 @@ const BOUNDS_MAX: usize = 16;
 const MICROSECONDS: [u64; 16] = [
     250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 150_000, 200_000, 300_000, 400_000, 800_000,
     2_000_000, 10_000_000,
+];
+const SHORT_MICROSECONDS: [u64; 16] = [
+    2_000, 4_000, 6_000, 8_000, 10_000, 12_000, 14_000, 16_000, 18_000, 20_000, 25_000, 35_000, 50_000, 100_000,
+    200_000, 1_000_000,
 ];
 
 #[cfg(test)]

@@ -39,6 +39,8 @@ pub struct Figures {
     /// Of Alpenglow, what other nodes sent: votes, and what certificates prove.
     pub alpenglow_received: Tally<10>,
     pub alpenglow_refused: Tally<12>,
+    /// Measures the time from the arrival of another voter's vote until the pool counts it.
+    pub vote_intake: Histogram,
     pub strip: Strip,
     /// Written by the replay stage with each root.
     pub production: ArcSwap<Production>,
@@ -116,6 +118,7 @@ impl Default for Figures {
                 "stake",
                 "version",
             ]),
+            vote_intake: Histogram::of_short_times(),
             strip: Strip::default(),
             production: Default::default(),
             problems: Problems::default(),

@@ -106,6 +106,8 @@ fn alpenglow(page: &mut Page, views: &Views) {
     page.counters_by("alpenglow_received", "Ballots and certificates of other nodes", "kind", &received);
     let refused = figures.alpenglow_refused.all();
     page.counters_by("alpenglow_refused", "Of these, what was not taken, by reason", "reason", &refused);
+    let help = "Time from the arrival of a vote until it is verified and counted";
+    page.histogram("alpenglow_vote_intake_seconds", help, &figures.vote_intake);
 }
 
 fn store(page: &mut Page, endpoints: &[EndpointFigures<'_>]) {

@@ -41,6 +41,12 @@ impl<S: Signatures> Pool<S> {
         self.tallies.get(&vote.slot()).unwrap_or(&Tally::default()).admits(ranks, vote).is_ok()
     }
 
+    /// Returns true if the voter has already cast a vote that forbids this one.
+    pub fn conflicts(&self, rank: usize, vote: Vote) -> bool {
+        let admitted = self.tallies.get(&vote.slot()).map(|tally| tally.admits(&[rank], vote));
+        matches!(admitted, Some(Err(Ignored::Contradiction { .. })))
+    }
+
     /// Counts the votes of all these voters or of none, and builds the certificate that they complete.
     pub fn add_votes(
         &mut self,

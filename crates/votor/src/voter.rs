@@ -131,6 +131,11 @@ impl<S: Signatures> Voter<S> {
         self.pool.admits(ranks, vote)
     }
 
+    /// Returns true if the voter has already cast a vote that forbids this one.
+    pub fn conflicts(&self, rank: usize, vote: Vote) -> bool {
+        self.pool.conflicts(rank, vote)
+    }
+
     /// The last final slot: what comes before it is decided.
     pub fn finalized(&self) -> Slot {
         self.pool.finalized()

@@ -44,7 +44,7 @@ impl Recent {
 /// A vote is rewarded by the block 8 slots later, which is 3.2 s with the longest slots.
 const REPEATED_FOR: Duration = Duration::from_millis(3_200);
 /// agave takes a burst of 50 datagrams from one identity, and new messages need some of that.
-const REPEATED_MAX: usize = 32;
+pub(super) const REPEATED_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {

@@ -113,5 +113,18 @@ fn who_is_not_the_voter_that_was_meant_hears_nothing() {
     assert!(stranger.inbox.recv_timeout(Duration::from_millis(200)).is_err());
 }
 
+#[test]
+fn a_burst_of_votes_after_catching_up_arrives_whole() {
+    let runtime = runtime();
+    let (voter, counters) = (Voter::new(&runtime, 1, &[50]), Arc::<DatagramSenderCounters>::default());
+    let sender =
+        DatagramSender::spawn(runtime.handle(), loopback(), &TpuIdentity::new(&key(50)), counters.clone()).unwrap();
+    sender.connect(Voters::from([(voter.key.pubkey(), voter.to)]));
+    wait_until("the voter is connected", || counters.open.load(Relaxed) == 1);
+    (0..80).for_each(|number| sender.send(vec![number]));
+    let heard: HashSet<u8> = (0..80).map(|_| voter.inbox.recv_timeout(PATIENCE).unwrap().bytes[0]).collect();
+    assert_eq!(heard.len(), 80);
+}
+
 /// A loaded machine is slow; nothing here waits that long otherwise.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,9 +1,10 @@
 //! The stages for shreds, votes and gossip in a cluster of 2,000 voters and 2,500 more nodes, each on its threads, fed through its link:
-//! `cargo run --release --ignore-rust-version -p tandem-node --example crowd [VOTERS [NODES]]`
+//! `cargo run --release --ignore-rust-version -p tandem-node --example crowd [VOTERS [NODES [PART...]]]`
 //!
-//! The n-th voter has an n-th of the first one's stake.
+//! The n-th voter has an n-th of the first one's stake. The parts are shreds, votes, quic and gossip.
 
 mod gossip;
+mod quic;
 mod shreds;
 mod votes;
 #[allow(dead_code)] // Its other users are tests.
@@ -12,8 +13,9 @@ mod world;
 
 use {
     rayon::prelude::*,
+    solana_bls_signatures::{PubkeyCompressed, PubkeyProjective},
     std::{error::Error, time::Duration},
-    tandem_genesis::{ValidatorSpec, bls_pubkey},
+    tandem_genesis::ValidatorSpec,
     tandem_ledger::Ledger,
     tandem_node::{
         release,
@@ -23,6 +25,10 @@ use {
     world::{VOTE, World, leader, world_of},
 };
 
+/// The validator uses the same allocator.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
 const SLOTS_AN_EPOCH: u64 = 128;
@@ -30,11 +36,22 @@ const SLOTS_AN_EPOCH: u64 = 128;
 fn main() -> Outcome {
     let mut given = std::env::args().skip(1).map(|count| count.parse::<usize>());
     let (voters, nodes) = (given.next().unwrap_or(Ok(2_000))?, given.next().unwrap_or(Ok(4_500))?);
-    for place in [10, 100, 1_000].into_iter().filter(|place| *place < voters) {
-        shreds::measure(Cluster::new(voters, place), nodes)?;
+    let parts = Vec::from_iter(std::env::args().skip(3));
+    let all = ["shreds", "votes", "quic", "gossip"].map(str::to_owned);
+    for part in if parts.is_empty() { &all[..] } else { &parts } {
+        match part.as_str() {
+            "shreds" => {
+                for place in [10, 100, 1_000].into_iter().filter(|place| *place < voters) {
+                    shreds::measure(Cluster::new(voters, place), nodes)?;
+                }
+            }
+            "votes" => votes::measure(Cluster::new(voters, voters / 2))?,
+            "quic" => quic::measure(Cluster::new(voters, voters / 2))?,
+            "gossip" => gossip::measure(Cluster::new(voters, voters / 2), nodes)?,
+            _ => return Err(format!("{part} is none of {all:?}").into()),
+        }
     }
-    votes::measure(Cluster::new(voters, voters / 2))?;
-    gossip::measure(Cluster::new(voters, voters / 2), nodes)
+    Ok(())
 }
 
 struct Cluster {
@@ -57,7 +74,7 @@ impl Cluster {
             stake: Pubkey::from(numbered(3, at)),
             lamports: 1 << 40,
             stake_lamports: (1 << 54) / (at as u64 + 1),
-            bls: bls_pubkey(key).ok(),
+            bls: Some(PubkeyCompressed::from(PubkeyProjective::from_secret(&votes::bls_key(at))).0),
         };
         let (world, readers, ledger) = world_of(|plan| {
             plan.validators = voters.par_iter().enumerate().map(spec).collect();

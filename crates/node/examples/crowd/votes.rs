@@ -3,11 +3,10 @@
 
 use {
     crate::{
-        Cluster, Outcome, processor_time, shuffle,
+        Cluster, Outcome, numbered, processor_time, shuffle,
         world::{leader, port},
     },
-    rayon::prelude::*,
-    solana_bls_signatures::{Keypair, Signature},
+    solana_bls_signatures::{SecretKey, Signature},
     std::{
         sync::{Arc, atomic::Ordering::Relaxed},
         thread::sleep,
@@ -24,13 +23,12 @@ use {
 };
 
 pub fn measure(cluster: Cluster) -> Outcome {
-    let Cluster { world, readers, voters, place, .. } = cluster;
-    let others = voters.par_iter().enumerate().filter(|(at, _)| *at != place);
-    let keys = others.filter_map(|(_, key)| Some((key.pubkey(), Keypair::derive_from_signer(key, b"alpenglow").ok()?)));
-    let others = Others { keys: keys.collect(), version: world.genesis.shred_version };
+    let others = Others::of(&cluster);
+    let Cluster { world, readers, voters, .. } = cluster;
     let slots: Vec<_> = (1..=SLOTS).map(|slot| others.say(slot)).collect();
     let ranks = world.root.ranks(1)?;
-    let ranks: Vec<usize> = others.keys.iter().filter_map(|(node, _)| ranks.rank_of(node)).collect();
+    let signers = others.voters.iter().filter(|node| **node != others.voters[others.own_place]);
+    let ranks: Vec<usize> = signers.filter_map(|node| ranks.rank_of(node)).collect();
     let (flood, certificate) = (others.say(SLOTS + 1), others.certify(SLOTS + 2, &ranks));
 
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -71,13 +69,28 @@ pub fn measure(cluster: Cluster) -> Outcome {
     Ok(())
 }
 
-struct Others {
-    keys: Vec<(Pubkey, Keypair)>,
+/// Returns the BLS key of the voter at `place`. Its secret is `place + 1`, so each voter's signature follows from the
+/// previous voter's by one addition. Signing all votes of the benchmark would otherwise take a minute.
+pub fn bls_key(place: usize) -> SecretKey {
+    SecretKey::try_from(&numbered(0, place + 1)[..]).expect("a small number is a secret key")
+}
+
+/// Signs for all voters but the node.
+pub struct Others {
+    voters: Vec<Pubkey>,
+    own_place: usize,
     version: u16,
 }
 
 impl Others {
-    fn say(&self, slot: Slot) -> Vec<PeerDatagram> {
+    /// Returns the other voters of `cluster`.
+    pub fn of(cluster: &Cluster) -> Self {
+        let voters = cluster.voters.iter().map(Signer::pubkey).collect();
+        Self { voters, own_place: cluster.place, version: cluster.world.genesis.shred_version }
+    }
+
+    /// Returns all Notarize votes for `slot` in a random order, and then all Finalize votes.
+    pub fn say(&self, slot: Slot) -> Vec<PeerDatagram> {
         let all_say = |vote| {
             let mut signed = self.sign(vote);
             shuffle(&mut signed, slot);
@@ -98,17 +111,24 @@ impl Others {
     }
 
     fn sign(&self, vote: Vote) -> Vec<(Pubkey, [u8; 192])> {
-        let bytes = vote.signed_bytes(self.version);
-        self.keys.par_iter().map(|(node, key)| (*node, Signature::from(key.sign(&bytes)).0)).collect()
+        let first = Signature::from(bls_key(0).sign(&vote.signed_bytes(self.version))).0;
+        let (first, mut sum) =
+            (AggregateSignature::of_verified(first).expect("a point"), AggregateSignature::default());
+        let mut signed = Vec::from_iter(self.voters.iter().map(|node| {
+            sum.add(&first);
+            (*node, sum.to_bytes())
+        }));
+        signed.remove(self.own_place);
+        signed
     }
 
     fn sent(&self, peer: Pubkey, message: &Message) -> PeerDatagram {
-        PeerDatagram { peer, bytes: message.write(self.version).into() }
+        PeerDatagram::new(peer, message.write(self.version).into())
     }
 }
 
 const BLOCK: BlockId = BlockId(Hash::new_from_array([7; 32]));
 const SLOTS: Slot = 10;
-const SLOT: Duration = Duration::from_millis(200);
+pub const SLOT: Duration = Duration::from_millis(200);
 /// In which a slot's votes come.
 const STEPS: usize = 200;

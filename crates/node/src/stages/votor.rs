@@ -1,11 +1,12 @@
 //! The Votor stage: a thread for the Votor shell (`crates/failover`), which votes under Alpenglow, and follows where it may not.
 //!
-//! What comes from other voters is read in `intake.rs`, and votes are checked in `checks.rs`; the shell's port is `wires.rs`; who the voters are: `voters.rs`.
+//! `intake.rs` reads the other voters' messages, and `sigverify.rs` verifies their votes. `wires.rs` is the shell's
+//! port, and `voters.rs` lists the voters.
 
-mod checks;
 mod footer;
 mod handover;
 mod intake;
+mod sigverify;
 #[cfg(test)]
 mod tests;
 mod voters;
@@ -18,9 +19,9 @@ use {
         stage::{Progress, Stage},
         topology::{ProducerInput, RelayedMessage, Shared, VotorInput, VotorOut},
     },
-    checks::{Checks, Stakes},
     footer::footer,
-    intake::Intake,
+    intake::{Counted, Intake},
+    sigverify::{Stakes, VoteVerifier},
     std::{collections::BTreeSet, io, sync::Arc, time::Duration},
     tandem_bank::Bank,
     tandem_bls::{AggregateSignature, Vote},
@@ -73,13 +74,13 @@ impl VotorStage {
         root: &Bank,
     ) -> io::Result<Self> {
         let VotorLinks { packets, blocks: inbox, voter } = links;
-        let checks = Checks::start(shared.views.shred_version, bell)?;
+        let verifier = VoteVerifier::start(shared.views.shred_version, bell)?;
         let start = Start { root: block_of(root), epochs: Vec::new() };
         Ok(Self {
             packets,
             inbox,
             voter,
-            intake: Intake::new(shared.clone(), ports.peers.clone(), checks),
+            intake: Intake::new(shared.clone(), ports.peers.clone(), verifier),
             shell: VotorShell::new(shared.clock.now(), start),
             pay: Pay::default(),
             wires: Wires::new(shared, out, ports.sender),
@@ -102,7 +103,7 @@ impl VotorStage {
         self.peers.admit(&senders);
         self.wires.connect(voters(&self.wires.shared, &senders));
         self.intake.forget(root.slot());
-        self.intake.checks.forget(now);
+        self.intake.verifier.prune(now);
         self.pay.forget(root.slot().saturating_sub(PAID_AFTER));
         let root_epoch = root.epoch();
         for epoch in [root_epoch, root_epoch + 1] {
@@ -149,7 +150,7 @@ impl VotorStage {
             let rank = ranks.voters().iter().position(|voter| Some(voter.vote) == own);
             if let Some((rank, signature)) = rank.zip(AggregateSignature::of_verified(*signature)) {
                 let stakes = Stakes { voter: ranks.voters()[rank].stake, total: ranks.total_stake() };
-                self.intake.checks.count_own(now, *vote, rank, stakes);
+                self.intake.verifier.count_own(now, *vote, rank, stakes);
                 self.hear(now, root, Event::Vote { rank, vote: *vote, signature })?;
             }
         }
@@ -191,8 +192,7 @@ impl Stage for VotorStage {
             self.take_voter_input(now, &root, input)?;
             return Ok(Progress::Busy);
         }
-        let admits = |ranks: &[usize], vote| self.shell.admits(ranks, vote) && self.pay.admits(ranks, vote);
-        let events = self.intake.read(now, &root, self.shell.finalized(), &self.packets, admits);
+        let events = self.intake.read(now, &root, Counted { pool: &self.shell, rewards: &self.pay }, &self.packets);
         let is_busy = events.is_some();
         self.intake.take_own().into_iter().for_each(|slot| self.wires.saw_own(slot));
         for event in events.into_iter().flatten() {
@@ -205,7 +205,7 @@ impl Stage for VotorStage {
             return Ok(Progress::Busy);
         }
         let next = self.shell.next_deadline().min(self.next_look);
-        Ok(Progress::Idle(Some(self.intake.checks.next_deadline().map_or(next, |due| due.min(next)))))
+        Ok(Progress::Idle(Some(self.intake.verifier.next_deadline().map_or(next, |due| due.min(next)))))
     }
 }
 

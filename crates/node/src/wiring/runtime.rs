@@ -1,15 +1,38 @@
 //! The threads of everything that waits on sockets.
 
 use {
-    crate::priority::{NICENESS, step_back},
-    std::{num::NonZero, thread::available_parallelism},
+    crate::{
+        priority::{NICENESS, step_back},
+        workers::cores,
+    },
     tandem_accounts::bypass_read_cache_on_this_thread,
     tandem_env::exit::Failure,
     tandem_rpc::SCANS_RUNNING_MAX,
     tokio::runtime::{Builder, Runtime},
 };
 
-/// For QUIC, the admin socket, the pair's files.
+/// Gives each kind of QUIC traffic its own threads. A flood of transactions then delays no vote and no admin command,
+/// and incoming votes do not wait while one of ours is sent to thousands of voters.
+pub struct QuicRuntimes {
+    pub votes_in: Runtime,
+    pub votes_out: Runtime,
+    pub transactions: Runtime,
+}
+
+impl QuicRuntimes {
+    /// Starts the threads: for each kind one for every four cores, and at most four.
+    pub fn start() -> Result<Self, Failure> {
+        let threads = cores().div_ceil(4).min(4);
+        let start = |name| build(Builder::new_multi_thread().thread_name(name).worker_threads(threads));
+        Ok(Self {
+            votes_in: start("quic-votes-in")?,
+            votes_out: start("quic-votes-out")?,
+            transactions: start("quic-tpu")?,
+        })
+    }
+}
+
+/// Starts the threads for the admin socket, etcd and the pair's port.
 pub fn start() -> Result<Runtime, Failure> {
     build(
         Builder::new_multi_thread()
@@ -22,9 +45,8 @@ pub fn start() -> Result<Runtime, Failure> {
 /// For JSON-RPC alone. However many ask, blocks are replayed and votes sent first: with the same priority for all, a block took several times as long while
 /// clients asked as much as they could. And one core is left to the others: a thread too many waits for its turn, and the requests in its hands with it.
 pub fn start_for_clients() -> Result<Runtime, Failure> {
-    let cores = available_parallelism().map_or(1, NonZero::get);
     let builder = &mut Builder::new_multi_thread();
-    builder.thread_name("tandem-rpc").worker_threads(cores.saturating_sub(1).max(1));
+    builder.thread_name("tandem-rpc").worker_threads(cores().saturating_sub(1).max(1));
     builder.max_blocking_threads(BLOCKING_THREADS_MAX + SCANS_RUNNING_MAX);
     build(builder.on_thread_start(|| {
         step_back(NICENESS, "JSON-RPC");

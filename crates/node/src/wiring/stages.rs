@@ -2,7 +2,7 @@
 
 use {
     super::{
-        contacts, failover,
+        QuicRuntimes, contacts, failover,
         roles::{Role, role_config_of},
         sockets::Ports,
         store,
@@ -79,7 +79,7 @@ impl Parts<'_> {
     /// Each in its thread, from the wire inwards.
     pub(super) fn start(
         self,
-        runtime: &tokio::runtime::Runtime,
+        quic: &QuicRuntimes,
         ledger: Ledger,
         reader: &LedgerReader,
         (root, archives): (Arc<Bank>, Option<Vouched>),
@@ -114,7 +114,7 @@ impl Parts<'_> {
             Ok(())
         };
         let vote_account = shared.views.vote_account;
-        let voters = ports.votor_sender(runtime.handle(), &tls, &shared.views)?;
+        let voters = ports.votor_sender(quic.votes_out.handle(), &tls, &shared.views)?;
 
         // The store is opened first, because it may refuse the start.
         let owner = OwnerInfo {
@@ -239,7 +239,7 @@ impl Parts<'_> {
         let tpu = TpuStage::new(shared.clone(), TpuOut::of(writers), readers.tpu_packets, readers.vote_packets)
             .map_err(|error| no_threads("tpu", &error))?;
         spawn("tpu", Box::new(tpu), &bells.tpu)?;
-        let sender = ports.quic_client(runtime.handle(), &tls)?;
+        let sender = ports.quic_client(quic.transactions.handle(), &tls)?;
         let courier = CourierStage::new(shared.clone(), CourierOut::of(writers), readers.courier, sender);
         spawn("courier", Box::new(courier), &bells.courier)?;
         let contact = (**shared.views.contact.load()).clone();

@@ -1,16 +1,24 @@
 //! What other voters say: votes and certificates, as they came over QUIC. What is not true ends here, and so does who sent it for a while.
 
+mod votes;
+
+pub use votes::Counted;
+
 use {
     super::{
-        checks::{Cast, Checked, Checks, Stakes},
         handover::HandoverWatch,
+        sigverify::{PendingVote, Stakes, VoteVerifier},
         voters::SLOTS_AHEAD_MAX,
     },
     crate::{
         stages::relay::is_own_leader,
         topology::{RelayedMessage, Shared},
     },
-    std::{collections::HashSet, sync::atomic::Ordering::Relaxed},
+    std::{
+        collections::{HashMap, HashSet},
+        sync::atomic::Ordering::Relaxed,
+        time::{Duration, Instant},
+    },
     tandem_bank::Bank,
     tandem_bls::{AggregateError, AggregateSignature, Certificate, Certified, Message, MessageError, Vote},
     tandem_env::Rx,
@@ -27,7 +35,9 @@ pub struct Intake {
     proven: HashSet<Certified>,
     /// The newest vote of our own account that came from another machine.
     own: Option<Slot>,
-    pub checks: Checks,
+    pub verifier: VoteVerifier,
+    /// Says when each peer was banned. Its datagrams that were already queued then are dropped.
+    banned_at: HashMap<Pubkey, Instant>,
     /// Messages from the other machine of the pair.
     pub relayed: Option<Rx<RelayedMessage>>,
     handover: HandoverWatch,
@@ -47,13 +57,14 @@ enum Refused {
 
 impl Intake {
     /// `peers`: who may send to this node.
-    pub fn new(shared: Shared, peers: DatagramPeers, checks: Checks) -> Self {
+    pub fn new(shared: Shared, peers: DatagramPeers, verifier: VoteVerifier) -> Self {
         Self {
             shared,
             peers,
             proven: HashSet::new(),
             own: None,
-            checks,
+            verifier,
+            banned_at: HashMap::new(),
             relayed: None,
             handover: HandoverWatch::default(),
         }
@@ -62,6 +73,7 @@ impl Intake {
     /// Drops what was proven of slots below the root.
     pub fn forget(&mut self, root: Slot) {
         self.proven.retain(|proven| proven.slot() >= root);
+        self.banned_at.retain(|_, at| at.elapsed() < QUEUED_FOR_MAX);
         self.shared.relay.forget(root);
     }
 
@@ -70,42 +82,46 @@ impl Intake {
         self.own.take()
     }
 
-    /// What has come since the last call, or a part of it. `None`: nothing. `finalized`: the last final slot. `admits`: whether these
-    /// voters can be counted as one, if that is done before anything else.
+    /// Reads a batch of messages, and returns the verified votes and certificates. Returns `None` if it had no work.
     pub fn read(
         &mut self,
         now: Tick,
         root: &Bank,
-        finalized: Slot,
+        counted: Counted<'_>,
         packets: &Rx<PeerDatagram>,
-        admits: impl Fn(&[usize], Vote) -> bool,
     ) -> Option<Vec<Event<AggregateSignature>>> {
         self.handover.update(now, &self.shared);
         let (mut events, mut has_read) = (Vec::new(), false);
         for _ in 0..DATAGRAMS_AT_ONCE {
-            let Some(datagram) = self.checks.has_room().then(|| packets.pop()).flatten() else { break };
+            let Some(datagram) = self.verifier.has_room().then(|| packets.pop()).flatten() else { break };
             has_read = true;
-            match self.take(now, (root, finalized), &datagram) {
+            if self.banned_at.get(&datagram.peer).is_some_and(|at| datagram.received_at < *at) {
+                self.shared.views.counters.add("votes_of_banned_peers", 1);
+                continue;
+            }
+            match self.take(now, (root, counted), &datagram) {
                 Ok(event) => events.extend(event),
                 Err(refused) => self.refuse(Some(datagram.peer), &refused),
             }
         }
         for _ in 0..DATAGRAMS_AT_ONCE {
-            let relayed = self.relayed.as_ref().filter(|_| self.checks.has_room());
+            let relayed = self.relayed.as_ref().filter(|_| self.verifier.has_room());
             let Some(message) = relayed.and_then(Rx::pop) else { break };
             has_read = true;
-            match self.take_relayed(now, (root, finalized), &message) {
+            match self.take_relayed(now, (root, counted), &message) {
                 Ok(event) => events.extend(event),
                 Err(refused) => self.refuse(None, &refused),
             }
         }
         // A certificate is counted first: it may save us the votes.
         if events.is_empty() {
-            if let Some(checked) = self.checks.take() {
+            if let Some(verified) = self.verifier.take() {
                 has_read = true;
-                self.take_checked(checked, admits, &mut events);
+                events = self.take_verified(now, counted, verified);
             }
-            self.checks.hand_out(now, finalized);
+            if let dropped @ 1.. = self.verifier.dispatch(now, counted.pool.finalized()) {
+                self.shared.views.counters.add("votes_dropped_unverified", dropped as u64);
+            }
         }
         has_read.then_some(events)
     }
@@ -113,7 +129,7 @@ impl Intake {
     fn take(
         &mut self,
         now: Tick,
-        (root, finalized): (&Bank, Slot),
+        (root, counted): (&Bank, Counted<'_>),
         datagram: &PeerDatagram,
     ) -> Result<Option<Event<AggregateSignature>>, Refused> {
         let message = Message::read(&datagram.bytes, self.shared.views.shred_version).map_err(Refused::Message)?;
@@ -121,15 +137,13 @@ impl Intake {
         match message {
             Message::Certificate(certificate) => self.take_certificate(now, root, certificate),
             Message::Vote { vote, signature } => {
-                let (cast, stakes) = self.attribute(root, &datagram.peer, vote, signature)?;
+                let pending = self.attribute(root, &datagram.peer, vote, signature)?;
                 // A vote of our own account that arrives directly is a twin's, so it is not relayed.
-                if !cast.is_own {
+                if !pending.is_own {
                     self.handover.direct_vote(now, &self.shared.views, &datagram.peer);
-                    self.shared.relay.vote(datagram.peer, &datagram.bytes, cast.is_paid);
+                    self.shared.relay.vote(datagram.peer, &datagram.bytes, pending.is_paid);
                 }
-                if cast.matters(vote, finalized) {
-                    self.checks.add(now, vote, cast, stakes);
-                }
+                self.queue(now, counted, vote, PendingVote { received_at: Some(datagram.received_at), ..pending });
                 Ok(None)
             }
         }
@@ -140,7 +154,7 @@ impl Intake {
     fn take_relayed(
         &mut self,
         now: Tick,
-        (root, finalized): (&Bank, Slot),
+        (root, counted): (&Bank, Counted<'_>),
         relayed: &RelayedMessage,
     ) -> Result<Option<Event<AggregateSignature>>, Refused> {
         let shred_version = self.shared.views.shred_version;
@@ -158,24 +172,15 @@ impl Intake {
             }
             Message::Vote { vote, signature } => {
                 let voter = relayed.voter.ok_or(Refused::NoVoter)?;
-                let (cast, stakes) = self.attribute(root, &voter, vote, signature)?;
-                let cast = Cast { sender: None, is_own: false, ..cast };
-                if cast.matters(vote, finalized) {
-                    self.checks.add(now, vote, cast, stakes);
-                }
+                let pending = self.attribute(root, &voter, vote, signature)?;
+                self.queue(now, counted, vote, PendingVote { is_own: false, ..pending });
                 Ok(None)
             }
         }
     }
 
     /// Looks up the rank, BLS key and stake of the identity `node`, against which its vote is verified.
-    fn attribute(
-        &self,
-        root: &Bank,
-        node: &Pubkey,
-        vote: Vote,
-        signature: [u8; 192],
-    ) -> Result<(Cast, Stakes), Refused> {
+    fn attribute(&self, root: &Bank, node: &Pubkey, vote: Vote, signature: [u8; 192]) -> Result<PendingVote, Refused> {
         let is_paid = self.pays(root, vote);
         if !is_paid || !is_late(root, vote) {
             is_near(root, vote.slot())?;
@@ -184,8 +189,8 @@ impl Intake {
         let rank = ranks.rank_of(node).ok_or(Refused::NoVoter)?;
         let voter = &ranks.voters()[rank];
         let is_own = Some(voter.vote) == self.shared.views.vote_account;
-        let cast = Cast { rank, sender: Some(*node), key: voter.key, signature, is_own, is_paid };
-        Ok((cast, Stakes { voter: voter.stake, total: ranks.total_stake() }))
+        let stakes = Stakes { voter: voter.stake, total: ranks.total_stake() };
+        Ok(PendingVote { rank, node: *node, key: voter.key, stakes, signature, received_at: None, is_own, is_paid })
     }
 
     /// Forwards a vote that this machine has sent, so that a block of the other machine can reward it after a handover.
@@ -232,49 +237,12 @@ impl Intake {
         Ok(event_of(certificate))
     }
 
-    fn take_checked(
-        &mut self,
-        checked: Checked,
-        admits: impl Fn(&[usize], Vote) -> bool,
-        events: &mut Vec<Event<AggregateSignature>>,
-    ) {
-        match checked {
-            Checked::Together(vote, cast, signature) => {
-                let ranks: Vec<usize> = cast.iter().map(|cast| cast.rank).collect();
-                if !admits(&ranks, vote) {
-                    return self.checks.check_apart(vote, cast);
-                }
-                cast.iter().for_each(|cast| self.note_own(cast, vote));
-                self.shared.views.counters.add("ballots_checked_together", ranks.len() as u64);
-                events.push(Event::Votes { ranks, vote, signature: *signature });
-            }
-            Checked::Apart(vote, cast) => {
-                self.shared.views.counters.add("ballots_checked_apart", cast.len() as u64);
-                for (cast, signature) in cast {
-                    let Some(signature) = signature else {
-                        self.refuse(cast.sender, &Refused::Untrue(AggregateError::Signature.into()));
-                        continue;
-                    };
-                    self.note_own(&cast, vote);
-                    events.push(Event::Vote { rank: cast.rank, vote, signature });
-                }
-            }
-        }
-    }
-
-    /// `cast` is true.
-    fn note_own(&mut self, cast: &Cast, vote: Vote) {
-        if cast.is_own {
-            self.shared.views.own_vote_seen.fetch_max(vote.slot(), Relaxed);
-            self.own = self.own.max(Some(vote.slot()));
-        }
-    }
-
-    fn refuse(&self, sender: Option<Pubkey>, refused: &Refused) {
+    fn refuse(&mut self, sender: Option<Pubkey>, refused: &Refused) {
         self.shared.views.figures.alpenglow_refused.add(reason(refused));
         if let (Refused::Untrue(error), Some(sender)) = (refused, sender) {
             tracing::info!(peer = %sender, "sent a vote or a certificate that is not true ({error}), and is not heard for a while");
             self.peers.ban(&sender);
+            self.banned_at.insert(sender, Instant::now());
         }
     }
 }
@@ -342,4 +310,5 @@ fn reason(refused: &Refused) -> &'static str {
     }
 }
 
+const QUEUED_FOR_MAX: Duration = Duration::from_secs(10);
 const DATAGRAMS_AT_ONCE: usize = 1_024;

@@ -73,7 +73,7 @@ impl Case {
     }
 
     fn sends(&mut self, bytes: Vec<u8>) {
-        let datagram = PeerDatagram { peer: leader().pubkey(), bytes: bytes.into() };
+        let datagram = PeerDatagram::new(leader().pubkey(), bytes.into());
         self.world.writers.ballot_packets.drops().offer(datagram);
         settle(&mut self.stage);
     }
@@ -128,7 +128,7 @@ impl Case {
 /// Steps until there is nothing to do, for its workers either.
 fn settle(stage: &mut VotorStage) {
     crate::stages::testing::settle(stage);
-    while stage.intake.checks.is_busy() {
+    while stage.intake.verifier.is_busy() {
         std::thread::yield_now();
         crate::stages::testing::settle(stage);
     }
@@ -205,7 +205,7 @@ fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
     let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
     let message = Message::Vote { vote, signature }.write(version);
-    let stranger = PeerDatagram { peer: Pubkey::new_from_array([99; 32]), bytes: message.clone().into() };
+    let stranger = PeerDatagram::new(Pubkey::new_from_array([99; 32]), message.clone().into());
     case.world.writers.ballot_packets.drops().offer(stranger);
     case.sends(Message::Vote { vote, signature: [0; 192] }.write(version));
     assert_eq!(case.refused(), [("no_voter", 1), ("signature", 1)]);
@@ -231,7 +231,7 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
     let version = case.world.shared.views.shred_version;
     let lies = |case: &mut Case, slot| {
         let bytes = Message::Vote { vote: Vote::Finalize { slot }, signature: [0; 192] }.write(version);
-        case.world.writers.ballot_packets.drops().offer(PeerDatagram { peer: other, bytes: bytes.into() });
+        case.world.writers.ballot_packets.drops().offer(PeerDatagram::new(other, bytes.into()));
         settle(&mut case.stage);
         // It decides nothing, and is gathered for a while.
         case.stage.step(Tick::from_millis(1_100)).expect("no failure");

@@ -23,13 +23,21 @@ fn voter(n: u8) -> tandem_types::Keypair {
 impl Case {
     /// All at once; each with who sends it, and whose signature it is.
     fn notarize(&mut self, slot: Slot, sent: &[(u8, u8)]) {
-        let (version, vote) = (self.world.shared.views.shred_version, Vote::Notarize { slot, block: BLOCK });
+        self.offer(Vote::Notarize { slot, block: BLOCK }, sent);
+        self.verify();
+    }
+
+    fn offer(&self, vote: Vote, sent: &[(u8, u8)]) {
+        let version = self.world.shared.views.shred_version;
         for (sender, signer) in sent {
             let pair = Keypair::derive_from_signer(&voter(*signer), b"alpenglow").unwrap();
             let signature = Signature::from(pair.sign(&vote.signed_bytes(version))).0;
             let bytes = Message::Vote { vote, signature }.write(version).into();
-            self.world.writers.ballot_packets.drops().offer(PeerDatagram { peer: voter(*sender).pubkey(), bytes });
+            self.world.writers.ballot_packets.drops().offer(PeerDatagram::new(voter(*sender).pubkey(), bytes));
         }
+    }
+
+    fn verify(&mut self) {
         settle(&mut self.stage);
         // What decides nothing new is gathered for a while.
         self.stage.step(Tick::from_millis(1_100)).expect("no failure");
@@ -91,12 +99,12 @@ fn a_false_one_costs_the_others_nothing() {
 
 /// Left out of the sum, the first one would take the other's signature with it.
 #[test]
-fn with_one_that_was_counted_before_each_is_checked_by_itself() {
+fn a_signature_that_only_fits_with_a_repeated_vote_is_refused() {
     let mut case = five();
     let slot = case.slot(false);
     case.notarize(slot, &[(1, 1)]);
     case.notarize(slot, &[(1, 2), (2, 1), (3, 3), (4, 4)]);
-    assert_eq!((case.finals(), case.refused()), (vec![], vec![("signature", 2)]));
+    assert_eq!((case.finals(), case.refused()), (vec![], vec![("signature", 1)]));
     case.notarize(slot, &[(2, 2)]);
     assert_eq!(case.footer_after(slot), (true, 0), "and nothing is kept for blocks of others");
 }
@@ -119,4 +127,59 @@ fn all_are_paid_who_come_late_with_one_that_is_paid_already() {
     assert_eq!(case.finals(), [slot + 1]);
     case.notarize(slot, &[(1, 1), (2, 2), (3, 3)]);
     assert_eq!(case.footer_after(slot), (true, 3));
+}
+
+#[test]
+fn repeated_and_conflicting_votes_stay_out_of_the_batch() {
+    let mut case = five();
+    case.notarize(5, &[(1, 1)]);
+    case.offer(Vote::Skip { slot: 5 }, &[(2, 2)]);
+    case.verify();
+    case.notarize(5, &[(1, 1), (2, 2), (3, 3), (3, 3), (4, 4)]);
+    assert_eq!((case.checked(), case.refused(), case.finals()), ([2, 2], vec![], vec![]));
+    assert_eq!(case.world.shared.views.counters.all()["conflicting_votes_received"], 1);
+}
+
+#[test]
+fn a_forger_spoils_one_batch_only_and_its_valid_votes_still_count() {
+    let mut case = five();
+    for slot in [5, 6] {
+        case.notarize(slot, &[(1, 1), (2, 1), (3, 3), (4, 4)]);
+    }
+    assert_eq!((case.checked(), case.refused()), ([3, 5], vec![("signature", 2)]));
+    case.notarize(7, &[(1, 1), (2, 2), (3, 3), (4, 4)]);
+    assert_eq!((case.checked(), case.finals()), ([6, 6], vec![7]));
+}
+
+#[test]
+fn a_voter_that_is_in_two_conflicting_batches_costs_the_others_no_reward() {
+    let mut case = five();
+    let slot = case.slot(true);
+    case.offer(Vote::Skip { slot }, &[(1, 1), (2, 2)]);
+    case.notarize(slot, &[(1, 1), (3, 3), (4, 4)]);
+    let skipped = case.footer(slot + PAID_AFTER).skipped.unwrap().votes.signers[3].count_ones();
+    assert_eq!((skipped + case.footer_after(slot).1, case.refused()), (4, vec![]));
+}
+
+#[test]
+fn a_twin_is_heard_when_it_conflicts_with_a_counted_vote_of_our_account() {
+    let mut case = five();
+    case.notarize(5, &[(31, 31)]);
+    case.world.shared.views.own_vote_seen.store(0, Relaxed);
+    case.offer(Vote::Skip { slot: 5 }, &[(31, 31)]);
+    case.verify();
+    assert_eq!(case.world.shared.views.own_vote_seen.load(Relaxed), 5);
+}
+
+#[test]
+fn only_the_first_of_a_burst_of_forged_certificates_is_verified() {
+    let mut case = five();
+    for slot in 1..=50 {
+        let (proves, signers) = (Certified::Skipped { slot }, tandem_bls::bitmap(&[0, 1, 2, 3], &[]));
+        let message = Message::Certificate(Certificate { proves, signature: [1; 192], signers });
+        let bytes = message.write(case.world.shared.views.shred_version).into();
+        case.world.writers.ballot_packets.drops().offer(PeerDatagram::new(voter(1).pubkey(), bytes));
+    }
+    case.verify();
+    assert_eq!(case.refused(), [("signature", 1)]);
 }

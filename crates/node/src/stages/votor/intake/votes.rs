@@ -1,0 +1,93 @@
+//! Passes votes to signature verification, and turns the results into events for the pool.
+
+use {
+    super::{Intake, Refused},
+    crate::stages::votor::sigverify::{PendingVote, Verified},
+    std::sync::atomic::Ordering::Relaxed,
+    tandem_bls::{AggregateError, AggregateSignature, Vote},
+    tandem_failover::VotorShell,
+    tandem_types::Tick,
+    tandem_votor::{Event, Pay},
+};
+
+/// The votes that were already counted, for certificates and for rewards.
+#[derive(Clone, Copy)]
+pub struct Counted<'a> {
+    pub pool: &'a VotorShell,
+    pub rewards: &'a Pay<AggregateSignature>,
+}
+
+impl Counted<'_> {
+    /// Returns true if none of these voters has already cast this vote or a conflicting one.
+    fn admits(self, ranks: &[usize], vote: Vote) -> bool {
+        self.pool.admits(ranks, vote) && self.rewards.admits(ranks, vote)
+    }
+}
+
+impl Intake {
+    /// Queues a vote for verification, unless it could change nothing.
+    pub(super) fn queue(&mut self, now: Tick, counted: Counted<'_>, vote: Vote, pending: PendingVote) {
+        let (rank, finalized) = ([pending.rank], counted.pool.finalized());
+        if !pending.matters(vote, finalized) {
+            return;
+        }
+        let is_new = counted.admits(&rank, vote);
+        // The rewards keep votes from further ahead than the pool does, so the pool may still lack this one.
+        let is_needed = is_new || pending.is_own || (vote.slot() > finalized && counted.pool.admits(&rank, vote));
+        if !is_needed || !self.verifier.add(now, vote, pending, is_new) {
+            self.shared.views.counters.add("voter_ignored", 1);
+            self.shared.views.counters.add("conflicting_votes_received", counted.pool.conflicts(rank[0], vote).into());
+        }
+    }
+
+    /// Returns the events for a verified batch. The caller must count them before any other vote.
+    pub(super) fn take_verified(
+        &mut self,
+        now: Tick,
+        counted: Counted<'_>,
+        verified: Verified,
+    ) -> Vec<Event<AggregateSignature>> {
+        let mut events = Vec::new();
+        match verified {
+            Verified::Aggregate(vote, votes, signature) => {
+                let ranks: Vec<usize> = votes.iter().map(|pending| pending.rank).collect();
+                if counted.admits(&ranks, vote) {
+                    votes.iter().for_each(|pending| self.note_valid(pending, vote));
+                    self.shared.views.counters.add("ballots_checked_together", ranks.len() as u64);
+                    return vec![Event::Votes { ranks, vote, signature: *signature }];
+                }
+                // A conflicting vote was counted meanwhile. An aggregate cannot be split, so the others need a new one.
+                for pending in votes {
+                    if !counted.admits(&[pending.rank], vote) {
+                        self.verifier.isolate(now, pending.node);
+                    }
+                    self.queue(now, counted, vote, pending);
+                }
+            }
+            Verified::Individual(vote, votes) => {
+                self.shared.views.counters.add("ballots_checked_apart", votes.len() as u64);
+                for (pending, signature) in votes {
+                    let Some(signature) = signature else {
+                        self.verifier.isolate(now, pending.node);
+                        let sender = pending.received_at.map(|_| pending.node);
+                        self.refuse(sender, &Refused::Untrue(AggregateError::Signature.into()));
+                        continue;
+                    };
+                    self.note_valid(&pending, vote);
+                    events.push(Event::Vote { rank: pending.rank, vote, signature });
+                }
+            }
+        }
+        events
+    }
+
+    fn note_valid(&mut self, pending: &PendingVote, vote: Vote) {
+        if let Some(received_at) = pending.received_at {
+            self.shared.views.figures.vote_intake.took(received_at.elapsed());
+        }
+        if pending.is_own {
+            self.shared.views.own_vote_seen.fetch_max(vote.slot(), Relaxed);
+            self.own = self.own.max(Some(vote.slot()));
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! Verifies the signatures of Alpenglow votes on worker threads.
+//!
+//! Equal votes form a batch, of which only the aggregate signature is verified. A batch waits for more votes as long
+//! as it decides nothing. Certificates and fallback votes need a fifth of the stake or a multiple of it, so a batch
+//! that reaches such a share is verified at once.
+//!
+//! One bad vote makes its whole batch many times as expensive. So repeated votes are dropped unverified, and a voter
+//! that has spoiled a batch is isolated in separate batches. These share one slow worker with the votes that hardly
+//! any stake supports, of which a voter can invent any number.
+
+#[cfg(test)]
+mod tests;
+
+use {
+    crate::workers::{Crew, Workers, cores},
+    std::{
+        collections::{BTreeSet, HashMap, HashSet},
+        io,
+        time::{Duration, Instant},
+    },
+    tandem_bls::{AggregateSignature, BlsPublicKey, Vote, verify_each, verify_sum},
+    tandem_env::{Doorbell, random_seed},
+    tandem_types::{Pubkey, Slot, Tick},
+};
+
+pub struct VoteVerifier {
+    shred_version: u16,
+    /// Holds the lanes `FAST` and `SLOW`.
+    lanes: [Lane; 2],
+    batches: HashMap<BatchKey, Batch>,
+    /// Maps a slot to the vote that all voters have cast so far, apart from Finalize, or to `None` if they differ.
+    agreed: HashMap<Slot, Option<Vote>>,
+    isolated_until: HashMap<Pubkey, Tick>,
+    waiting: usize,
+}
+
+/// One voter's signature of a vote, before it is verified.
+pub struct PendingVote {
+    pub rank: usize,
+    pub node: Pubkey,
+    pub key: BlsPublicKey,
+    pub stakes: Stakes,
+    pub signature: [u8; 192],
+    /// Says when the voter's datagram arrived. A vote that the pair's other machine relayed has no such time.
+    pub received_at: Option<Instant>,
+    /// The vote is of this node's own vote account.
+    pub is_own: bool,
+    /// A block of this pair will reward the vote.
+    pub is_paid: bool,
+}
+
+/// The voter's stake and the total stake in the epoch of a vote.
+#[derive(Clone, Copy)]
+pub struct Stakes {
+    pub voter: u64,
+    pub total: u64,
+}
+
+pub enum Verified {
+    /// The aggregate signature is valid, which proves nothing about any part of it. The votes are sorted by rank.
+    Aggregate(Vote, Vec<PendingVote>, Box<AggregateSignature>),
+    /// Each vote comes with its signature if that is valid.
+    Individual(Vote, Vec<(PendingVote, Option<AggregateSignature>)>),
+}
+
+struct Lane {
+    workers: Workers<Job, (BatchKey, Verified)>,
+    due: BTreeSet<(Tick, BatchKey)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct BatchKey {
+    vote: Vote,
+    is_isolated: bool,
+}
+
+#[derive(Default)]
+struct Batch {
+    waiting: Vec<PendingVote>,
+    /// Says in which lane and at what time the waiting votes are due.
+    due: Option<(usize, Tick)>,
+    /// Holds by rank the signatures that are waiting or with a worker.
+    unverified: HashMap<usize, [u8; 192]>,
+    /// Holds every voter that has sent this vote, verified or not. `stake` is their sum.
+    ranks: HashSet<usize>,
+    stake: u64,
+    has_own_vote: bool,
+    heard_at: Tick,
+}
+
+struct Job {
+    key: BatchKey,
+    shred_version: u16,
+    votes: Vec<PendingVote>,
+}
+
+impl PendingVote {
+    /// Returns false if the slot is finalized and the vote neither earns a reward here nor reveals a twin.
+    pub fn matters(&self, vote: Vote, finalized: Slot) -> bool {
+        vote.slot() > finalized || self.is_paid || self.is_own
+    }
+}
+
+impl VoteVerifier {
+    /// Starts the workers, which ring `bell` after each batch.
+    pub fn start(shred_version: u16, bell: &Doorbell) -> io::Result<Self> {
+        let lane = |name, threads| {
+            let workers = Workers::start(Crew { name, threads, room: threads }, bell, Job::run)?;
+            io::Result::Ok(Lane { workers, due: BTreeSet::new() })
+        };
+        Ok(Self {
+            shred_version,
+            lanes: [lane("ballots", cores().min(WORKERS_MAX))?, lane("ballots-slow", 1)?],
+            batches: HashMap::new(),
+            agreed: HashMap::new(),
+            isolated_until: HashMap::new(),
+            waiting: 0,
+        })
+    }
+
+    /// Returns true if one more vote may wait.
+    pub fn has_room(&self) -> bool {
+        self.waiting < WAITING_MAX
+    }
+
+    /// Returns true while a worker has a batch.
+    #[cfg(test)]
+    pub fn is_busy(&self) -> bool {
+        self.lanes.iter().any(|lane| lane.workers.out() > 0)
+    }
+
+    /// Returns when `dispatch` has work, unless the bell rings earlier.
+    pub fn next_deadline(&self) -> Option<Tick> {
+        self.lanes.iter().filter_map(Lane::next_deadline).min()
+    }
+
+    /// Queues a vote. Returns false if the same signature is already queued. With `may_aggregate` false, the vote is
+    /// verified individually.
+    pub fn add(&mut self, now: Tick, vote: Vote, pending: PendingVote, may_aggregate: bool) -> bool {
+        let PendingVote { rank, stakes, is_own, .. } = pending;
+        let queued = |is_isolated| self.batches.get(&BatchKey { vote, is_isolated })?.unverified.get(&rank);
+        let queued = [false, true].map(queued);
+        if !is_own && queued.contains(&Some(&pending.signature)) {
+            return false;
+        }
+        let is_isolated = !may_aggregate || queued != [None; 2] || self.isolated_until.contains_key(&pending.node);
+        let key = BatchKey { vote, is_isolated };
+        let batch = self.batches.entry(key).or_default();
+        batch.unverified.insert(rank, pending.signature);
+        batch.has_own_vote |= is_own;
+        batch.waiting.push(pending);
+        self.waiting += 1;
+        self.count(now, (key, rank), stakes, if is_own { now } else { now + GATHER_FOR });
+        true
+    }
+
+    /// Counts the stake of this node's own vote, because the waiting votes may complete a certificate with it.
+    pub fn count_own(&mut self, now: Tick, vote: Vote, rank: usize, stakes: Stakes) {
+        self.count(now, (BatchKey { vote, is_isolated: false }, rank), stakes, now + GATHER_FOR);
+    }
+
+    /// Keeps the votes of `node` out of the other voters' batches for an hour. They still count.
+    pub fn isolate(&mut self, now: Tick, node: Pubkey) {
+        self.isolated_until.insert(node, now + ISOLATED_FOR);
+    }
+
+    /// Gives the workers the batches that are due, the most urgent first. Returns how many votes it has dropped from
+    /// the slow lane, whose backlog must not use up the room of the other votes.
+    pub fn dispatch(&mut self, now: Tick, finalized: Slot) -> usize {
+        for lane in [FAST, SLOW] {
+            while self.lanes[lane].next_deadline().is_some_and(|due| due <= now)
+                && let Some((_, key)) = self.lanes[lane].due.pop_first()
+            {
+                let votes = self.take_waiting(key, |pending| pending.matters(key.vote, finalized));
+                if !votes.is_empty() {
+                    self.lanes[lane].workers.give(Job { key, shred_version: self.shred_version, votes });
+                }
+            }
+        }
+        let before = self.waiting;
+        while self.waiting > WAITING_MAX / 2
+            && let Some((_, key)) = self.lanes[SLOW].due.pop_first()
+        {
+            self.take_waiting(key, |_| false);
+        }
+        before - self.waiting
+    }
+
+    /// Returns a batch that a worker has finished.
+    pub fn take(&mut self) -> Option<Verified> {
+        let (key, verified) = self.lanes.iter_mut().find_map(|lane| lane.workers.take())?;
+        if let Some(batch) = self.batches.get_mut(&key) {
+            let remove = |pending: &PendingVote| _ = batch.unverified.remove(&pending.rank);
+            match &verified {
+                Verified::Aggregate(_, votes, _) => votes.iter().for_each(remove),
+                Verified::Individual(_, votes) => votes.iter().map(|(pending, _)| pending).for_each(remove),
+            }
+        }
+        Some(verified)
+    }
+
+    /// Drops the batches that have had no vote for a while, and ends isolations that have expired.
+    pub fn prune(&mut self, now: Tick) {
+        let is_busy = |batch: &Batch| batch.due.is_some() || !batch.unverified.is_empty();
+        self.batches.retain(|_, batch| is_busy(batch) || now < batch.heard_at + KEPT_FOR);
+        let slots: HashSet<Slot> = self.batches.keys().map(|key| key.vote.slot()).collect();
+        self.agreed.retain(|slot, _| slots.contains(slot));
+        self.isolated_until.retain(|_, until| now < *until);
+    }
+
+    /// Adds the voter's stake to the batch, and makes the batch due by `latest`.
+    fn count(&mut self, now: Tick, (key, rank): (BatchKey, usize), stakes: Stakes, latest: Tick) {
+        let is_disputed = !key.is_isolated && !matches!(key.vote, Vote::Finalize { .. }) && {
+            let agreed = self.agreed.entry(key.vote.slot()).or_insert(Some(key.vote));
+            agreed.take_if(|agreed| *agreed != key.vote);
+            agreed.is_none()
+        };
+        let batch = self.batches.entry(key).or_default();
+        let before = batch.stake;
+        if batch.ranks.insert(rank) {
+            batch.stake = before.saturating_add(stakes.voter);
+        }
+        batch.heard_at = now;
+        if batch.waiting.is_empty() {
+            return;
+        }
+        // Skip and Notarize votes also decide together, which neither batch shows. So a large voter does not wait.
+        let is_large = is_disputed && share(stakes.voter, LARGE_VOTER_PARTS, stakes.total) > 0;
+        let due = match share(batch.stake, 5, stakes.total) != share(before, 5, stakes.total) {
+            true => Tick::ZERO,
+            false if is_large => now,
+            false => latest,
+        };
+        let is_supported = !key.is_isolated && share(batch.stake, SUPPORT_PARTS, stakes.total) > 0;
+        let lane = if is_supported || batch.has_own_vote { FAST } else { SLOW };
+        let due = batch.due.map_or(due, |(_, known)| due.min(known));
+        if let Some((lane, known)) = batch.due.replace((lane, due)) {
+            self.lanes[lane].due.remove(&(known, key));
+        }
+        self.lanes[lane].due.insert((due, key));
+    }
+
+    /// Empties a batch that has left its lane's queue, and returns the votes that `keep` accepts.
+    fn take_waiting(&mut self, key: BatchKey, keep: impl Fn(&PendingVote) -> bool) -> Vec<PendingVote> {
+        let batch = self.batches.get_mut(&key).expect("invariant: a batch is kept while it is due");
+        let mut votes = std::mem::take(&mut batch.waiting);
+        (batch.due, self.waiting) = (None, self.waiting - votes.len());
+        for dropped in votes.extract_if(.., |pending| !keep(pending)) {
+            batch.unverified.remove(&dropped.rank);
+        }
+        votes
+    }
+}
+
+impl Lane {
+    fn next_deadline(&self) -> Option<Tick> {
+        self.due.first().filter(|_| self.workers.has_room()).map(|(due, _)| *due)
+    }
+}
+
+impl Job {
+    fn run(self) -> (BatchKey, Verified) {
+        let Self { key: key @ BatchKey { vote, is_isolated }, shred_version, mut votes } = self;
+        votes.sort_by_cached_key(|pending| pending.rank);
+        let signed: Vec<_> = votes.iter().map(|pending| (pending.key, pending.signature)).collect();
+        if !is_isolated
+            && votes.len() > 1
+            && let Some(aggregate) = verify_sum(vote, shred_version, &signed)
+        {
+            return (key, Verified::Aggregate(vote, votes, Box::new(aggregate)));
+        }
+        let results = votes.into_iter().zip(verify_each(vote, shred_version, &signed, random_seed));
+        let with_signature = |(pending, is_valid): (PendingVote, bool)| {
+            let signature = is_valid.then_some(pending.signature).and_then(AggregateSignature::of_verified);
+            (pending, signature)
+        };
+        (key, Verified::Individual(vote, results.map(with_signature).collect()))
+    }
+}
+
+/// Returns how many of `parts` equal parts of `total` the stake fills.
+fn share(stake: u64, parts: u128, total: u64) -> u128 {
+    (u128::from(stake) * parts).checked_div(total.into()).unwrap_or(0)
+}
+
+const FAST: usize = 0;
+const SLOW: usize = 1;
+const WORKERS_MAX: usize = 4;
+/// This many votes arrive from 2,000 voters in four slots.
+const WAITING_MAX: usize = 16_384;
+const LARGE_VOTER_PARTS: u128 = 32;
+/// A batch uses the fast lane once it has a twentieth of the stake.
+const SUPPORT_PARTS: u128 = 20;
+const GATHER_FOR: Duration = Duration::from_millis(8);
+const KEPT_FOR: Duration = Duration::from_secs(1);
+const ISOLATED_FOR: Duration = Duration::from_secs(3_600);
