@@ -6,7 +6,8 @@
   bench.py replay WHO LEDGER [unchecked]                 replays a stopped node's ledger (a folder in the work folder), with or without checking signatures
   bench.py table                                         medians and ratios of all that was measured
 
-WHO: ours or agave. LOAD: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (all to one account), token, memo:200 (real work).
+WHO: ours or agave. LOAD: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (all to one account), token, memo:200 (real work),
+mainnet (contended accounts and mixed programs).
 Each measurement is a line of JSON, on standard output and in results.jsonl of the work folder. With PROFILE=1 the twenty functions that took most processor time
 follow as text: of the leader, of the follower, or of our replay.
 """
@@ -21,12 +22,12 @@ import subprocess
 import sys
 import time
 from datetime import datetime
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, cast
 
 import parallel
-from node import KEYS, OURS, PEER, TICKS, WORK, Node, Who, frozen_banks
+from node import KEYS, OURS, PEER, TICKS, WORK, Frozen, Node, Who, frozen_banks
 from table import print_table
 
 RESULTS = WORK / "results.jsonl"
@@ -199,7 +200,9 @@ def replay_ours(ledger: str, signatures: bool) -> None:
     assert process.stdout
     blocks = [json.loads(said) for said in process.stdout]
     _, status, usage = os.wait4(process.pid, 0)
-    save(replayed("ours", ledger, signatures) | {
+    ends = accumulate(block["ms"] / 1e3 for block in blocks)
+    banks = {it["slot"]: Frozen(end, it["signature_count"], it["bank_hash"]) for it, end in zip(blocks, ends, strict=True)}
+    save(replayed("ours", ledger, signatures) | without_start_up(banks) | {
         "seconds": round(time.time() - began, 2), "cpu_s": round(usage.ru_utime + usage.ru_stime, 2), "rss_mb": round(usage.ru_maxrss / 1024),
         "blocks": len(blocks), "transactions": sum(block["signature_count"] for block in blocks),
         "status": status, "last_hash": blocks[-1]["bank_hash"],
@@ -218,13 +221,20 @@ def replay_agave(ledger: str, signatures: bool) -> None:
                 raise SystemExit(f"agave did not replay: see {node.log}")
             time.sleep(0.05)
         end, blocks = time.time(), frozen_banks(node.log)
-        save(replayed("agave", ledger, signatures) | {
+        save(replayed("agave", ledger, signatures) | without_start_up(blocks) | {
             "seconds": round(end - node.began, 2), "cpu_s": round(node.samples[-1].cpu_s, 2), "rss_mb": round(node.rss_mb()),
             "blocks": len(blocks), "transactions": sum(bank.signatures for bank in blocks.values()),
             "last_hash": blocks[max(blocks)].bank_hash,
         })  # fmt: skip
     finally:
         node.stop()
+
+
+def without_start_up(banks: dict[int, Frozen]) -> Line:
+    """Returns the time from the start of the first block with transactions to the end of the last one, and its hash."""
+    loaded = [slot for slot, bank in banks.items() if bank.signatures]
+    before, last = banks[max(slot for slot in banks if slot < min(loaded))], banks[max(loaded)]
+    return {"seconds_without_start_up": round(last.at - before.at, 3), "last_loaded_hash": last.bank_hash}
 
 
 def replayed(who: Who, ledger: str, signatures: bool) -> Line:
