@@ -97,7 +97,7 @@ class RunnerTest(unittest.TestCase):
     def test_the_full_run_plays_faults_on_loopback_and_in_two_cities(self):
         self.run_ci()
         faults = [call for call in self.calls().splitlines() if call.startswith("ci/faults/run")]
-        self.assertEqual(["--two-cities" in call for call in faults], [False, True])
+        self.assertEqual(["--two-cities" in call for call in faults], [False, False, True])
 
     def test_help_and_unknown_arguments_run_nothing(self):
         self.assertIn("demo-tower", self.run_ci("--help"))

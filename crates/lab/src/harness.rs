@@ -3,6 +3,7 @@
 
 pub mod agave;
 mod bench;
+mod beside_agave;
 pub mod cities;
 pub mod client;
 pub mod cluster;

@@ -6,18 +6,18 @@ use {
         Folder,
         harness::{
             Genesis, Place, Ports, active,
-            agave::{Agave, GenesisPlan},
+            agave::Agave,
             cities::Cities,
             cluster::{self, Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
             etcd::{self, Etcd},
             finalized::Observer,
             network::{Line, Network},
             pki::Pki,
-            standing_by, until,
+            standing_by,
         },
         program,
     },
-    serde_json::{Value, json},
+    serde_json::json,
     std::{
         fs,
         path::{Path, PathBuf},
@@ -25,7 +25,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::exit::{Failure, Status},
-    tandem_types::{Signer, Slot},
+    tandem_types::Slot,
     tandem_witness::{Judge, Verdict, read_log},
 };
 
@@ -102,7 +102,7 @@ impl Testbed {
             cluster.set_store_flags(node, store.flags(city_of(node)));
         }
         if setup == Setup::Agave {
-            start_agave(&mut cluster)?;
+            cluster.start_agave(&[])?;
         }
         // A bare file name would be looked up in PATH.
         let old_validator = args.old_validator.as_ref().filter(|_| setup == Setup::Mixed).map(fs::canonicalize);
@@ -273,34 +273,6 @@ pub fn city_of(node: usize) -> usize {
     usize::from(node == SECONDARY)
 }
 
-/// Gives the cluster a genesis made by agave's tools, and starts agave in the place of the first voter. The second
-/// voter has no stake in that genesis and only observes.
-fn start_agave(cluster: &mut Cluster) -> Result<(), Failure> {
-    let agave = Agave::unpack()?.ok_or_else(|| Failure::failed("the agave binaries are missing"))?;
-    let (keys, ledger) = (cluster.dir.join("agave-keys"), cluster.dir.join("agave"));
-    agave.make_genesis_with_warmup(&GenesisPlan { validators: &AGAVE_STAKES, inactive_gates: &[] }, &keys, &ledger)?;
-    let adopt_key = |from: &str, to: &str| {
-        fs::copy(keys.join(from), cluster.keys.join(to)).map_err(Failure::failed)?;
-        tandem_identity::read_keypair_file(&keys.join(from)).map(|key| key.pubkey()).map_err(Failure::failed)
-    };
-    adopt_key("faucet.json", "faucet.json")?;
-    cluster.pair_identity = adopt_key("pair-identity.json", "validator-keypair.json")?;
-    cluster.vote_account = adopt_key("pair-vote.json", "vote-account-keypair.json")?;
-    for node in &mut cluster.nodes[VOTER_B..] {
-        fs::copy(ledger.join("genesis.bin"), node.ledger.join("genesis.bin")).map_err(Failure::failed)?;
-        node.changes.insert("--allow-private-addr", None);
-    }
-    cluster.nodes[VOTER_B].changes.extend([("--no-voting", None), ("--no-check-vote-account", None)]);
-    let mut process =
-        agave.start("agave", &keys, &ledger, cluster.nodes[VOTER_A].ports, &cluster.dir.join("agave.log"))?;
-    let rpc = cluster.rpc(VOTER_A);
-    until("agave answers JSON-RPC", START_TIME_MAX, &mut [&mut process], || {
-        rpc.call::<Value>("getVersion", json!([])).map_err(|error| error.to_string())
-    })?;
-    cluster.nodes[VOTER_A].process = Some(process);
-    Ok(())
-}
-
 /// The longest that a running node may take for one step of a row.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 const START_TIME_MAX: Duration = Duration::from_secs(180);
@@ -311,4 +283,3 @@ const SETTLE_SLOTS: Slot = 8;
 const PROGRESS_SLOTS: Slot = 100;
 const PACKET_LOSS: f64 = 0.05;
 const VOTERS_HOST: usize = 3;
-const AGAVE_STAKES: [(&str, u64); 2] = [("agave", 8_100_000_000_000), ("pair", 1_900_000_000_000)];

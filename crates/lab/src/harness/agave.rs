@@ -44,6 +44,11 @@ impl Agave {
         Ok(Some(Self { dir: printed.trim().into() }))
     }
 
+    /// Returns the folder with the `solana` CLI in `bin`, and the core and SPL programs in `programs`.
+    pub fn folder(&self) -> &Path {
+        &self.dir
+    }
+
     /// Writes the genesis ledger to `ledger`. Writes `faucet.json` to `keys`, and for each validator
     /// `NAME-identity.json`, `NAME-vote.json` and `NAME-stake.json`.
     pub fn make_genesis(&self, plan: &GenesisPlan<'_>, keys: &Path, ledger: &Path) -> Result<(), Failure> {

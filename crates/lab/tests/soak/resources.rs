@@ -1,0 +1,67 @@
+//! Samples what a node uses in each epoch, and judges whether it stays flat.
+
+use {
+    std::{fs, os::unix::fs::MetadataExt, path::Path, time::Duration},
+    tandem_lab::harness::cluster::Node,
+};
+
+/// Names each figure, and says by how much it may exceed a fifth more than before. That covers noise in small values.
+const FIGURES: [(&str, u64); 6] = [
+    ("memory in MB", 0),
+    ("disk in MB", 0),
+    ("open files", 0),
+    ("threads", 0),
+    ("processor ms for an epoch", 100),
+    ("handover in ms", 100),
+];
+
+#[derive(Default)]
+pub struct Resources {
+    samples: Vec<[u64; FIGURES.len()]>,
+    processor_ms: u64,
+}
+
+impl Resources {
+    /// Takes a sample, and returns it as text.
+    pub fn sample(&mut self, node: &Node, handover: Duration) -> String {
+        let process = Path::new("/proc").join(node.process.as_ref().unwrap().pid().to_string());
+        let stat = fs::read_to_string(process.join("stat")).unwrap();
+        let field = |at: usize| stat.rsplit_once(") ").unwrap().1.split(' ').nth(at).unwrap().parse::<u64>().unwrap();
+        let before = std::mem::replace(&mut self.processor_ms, 10 * (field(11) + field(12)));
+        let sample = [
+            field(21) * 4_096 / 1_000_000,
+            bytes_in(&node.ledger) / 1_000_000,
+            fs::read_dir(process.join("fd")).unwrap().count() as u64,
+            field(17),
+            self.processor_ms - before,
+            handover.as_millis() as u64,
+        ];
+        self.samples.push(sample);
+        Vec::from_iter(FIGURES.iter().zip(sample).map(|((name, _), value)| format!("{name} {value}"))).join(", ")
+    }
+
+    /// Prints the medians of each third of the run, and returns the figures that grew in the last one. Caches fill in
+    /// the first third.
+    pub fn report_growth(&self) -> Vec<String> {
+        let mut grown = Vec::new();
+        println!("| median of the secondary | first third | second | last |");
+        for (at, (name, noise)) in FIGURES.into_iter().enumerate() {
+            let [first, second, last] = [0, 1, 2].map(|third| {
+                let samples = &self.samples[self.samples.len() * third / 3..self.samples.len() * (third + 1) / 3];
+                let mut values = Vec::from_iter(samples.iter().map(|sample| sample[at]));
+                *values.select_nth_unstable(samples.len() / 2).1
+            });
+            println!("| {name} | {first} | {second} | {last} |");
+            if last > second + second / 5 + noise {
+                grown.push(format!("{name} grew from {second} to {last}"));
+            }
+        }
+        grown
+    }
+}
+
+/// Returns the disk space that a folder takes. The node may remove files meanwhile.
+fn bytes_in(folder: &Path) -> u64 {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.map(|entry| entry.metadata().map_or(0, |file| file.blocks() * 512) + bytes_in(&entry.path())).sum()
+}
