@@ -73,8 +73,7 @@ impl Tpu {
             assert!(self.received.is_empty(), "a stream of {} bytes was delivered", sent.len());
             match connection.close_reason().unwrap() {
                 ConnectionError::ApplicationClosed(close) => assert_eq!(close.reason, "invalid_stream"),
-                // If the process is paused right after the close, the server forgets the connection before it has
-                // sent the reason, and answers the client's next packet with a stateless reset.
+                // QUIC does not deliver a close reliably. A client that misses it gets a stateless reset.
                 other => assert_eq!(other, ConnectionError::Reset),
             }
             return false;
