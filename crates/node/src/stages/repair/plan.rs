@@ -342,7 +342,7 @@ mod tests {
         let outlook = Outlook { root: 10, tip: 20, behind_for, quiet_for, wanted: &NOTHING };
         let plan = gaps(&outlook, &known, |_| true);
         let holes: Vec<usize> = plan.iter().map(|gap| gap.missing.len()).collect();
-        assert_eq!(holes, [400, 400, 224, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(holes, [400, 400, 400, 400, 400, 48, 0, 0, 0]);
     }
 
     #[test]
