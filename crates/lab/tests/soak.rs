@@ -58,6 +58,7 @@ fn a_pair_runs_beside_agave_for_many_epochs() {
         leader_slots.extend(chain.leader_slots(slot..slot + EPOCH_SLOTS).unwrap());
         chain.wait_until_finalized(slot + round % 7).unwrap();
         cluster.wait_for(standby, "caught up", LIMIT, standing_by).unwrap();
+        assert!(!activity.has_failed());
         let began = Instant::now();
         cluster.take_over(standby).unwrap();
         println!("epoch {}: {}", first + round, resources.sample(&cluster.nodes[SECONDARY], began.elapsed()));

@@ -70,11 +70,7 @@ impl Agave {
 
     /// Works like `make_genesis`, but the first epoch has only 32 slots and each later one doubles in length. The gates
     /// that shorten slots take effect in the second epoch, so this cluster reaches slots of 200 ms in seconds.
-    pub fn make_genesis_with_warmup(&self, plan: &GenesisPlan<'_>, keys: &Path, ledger: &Path) -> Result<(), Failure> {
-        self.make_genesis_with(&[], plan, keys, ledger)
-    }
-
-    /// Works like `make_genesis_with_warmup`, with more flags for `solana-genesis`.
+    /// `flags` are passed to `solana-genesis`.
     pub fn make_genesis_with(
         &self,
         flags: &[String],

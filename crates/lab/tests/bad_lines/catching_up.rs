@@ -69,7 +69,7 @@ impl Cluster {
         let stakes = Vec::from_iter(HOSTS.into_iter().zip([495, 495, 10].map(|share| share * 100_000_000_000)));
         let inactive_gates = &[agave_feature_set::alpenglow_fast_leader_handover::ID];
         let plan = GenesisPlan { validators: &stakes, inactive_gates };
-        agave.make_genesis_with_warmup(&plan, &cluster.path("keys"), &cluster.path("genesis")).unwrap();
+        agave.make_genesis_with(&[], &plan, &cluster.path("keys"), &cluster.path("genesis")).unwrap();
         for (host, client) in ["agave", "tandem", client].into_iter().enumerate() {
             let mut command = if client == "agave" { cluster.agave(agave, host) } else { cluster.tandem(host) };
             if host > 0 {

@@ -47,7 +47,7 @@ impl Activity {
             chain: cluster.observer(SECONDARY),
             is_stopped: AtomicBool::new(false),
         });
-        std::fs::copy(agave.join("programs/spl_memo-1.0.0.so"), client.keys.join("memo.so")).unwrap();
+        std::fs::copy(agave.join("programs/spl_memo-3.0.0.so"), client.keys.join("memo.so")).unwrap();
         // Each epoch costs a vote account its Validator Admission Ticket.
         for vote_account in VOTE_ACCOUNTS {
             client.solana(&format!("transfer {vote_account} 100000"));
@@ -57,6 +57,10 @@ impl Activity {
             thread::spawn(move || work(&client))
         });
         Self { client, threads }
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.threads.iter().any(JoinHandle::is_finished)
     }
 
     /// Stops the activity, and says how much was done.
