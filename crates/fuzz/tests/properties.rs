@@ -130,5 +130,5 @@ fn run_alone() -> MutexGuard<'static, ()> {
     guard
 }
 
-/// The same limit as in ci/fuzz.
+/// Limits an input to the size that ci/fuzz allows.
 const INPUT_BYTES_MAX: usize = 1 << 16;

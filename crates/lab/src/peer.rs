@@ -1,6 +1,6 @@
 //! The lab validator: a staked peer whose blocks and votes a test scripts, beside real agave and Tandem nodes.
 //!
-//! It follows the chain and retransmits shreds while its caller waits, and otherwise sends only what it is told to.
+//! The peer follows the chain and retransmits shreds while its caller waits. It sends nothing else unless told to.
 
 pub mod blocks;
 pub mod chain;

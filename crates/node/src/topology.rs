@@ -175,7 +175,7 @@ outs! {
         shreds: Waits<ShredInput> => shreds,
         /// Fetched again as long as it is wanted.
         versions: Drops<ReplayInput> => replay,
-        /// What finds no room is offered again.
+        /// Tells Votor of a fetched block. Repair offers the block again if the link is full.
         votor: Drops<VotorInput> => ballots,
     }
     replay writes ReplayOut {
