@@ -29,6 +29,18 @@ pub enum Health {
     Unhealthy,
 }
 
+impl Health {
+    /// Returns the body of `GET /health`.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Behind { .. } => "behind",
+            Self::Unknown => "unknown",
+            Self::Unhealthy => "unhealthy",
+        }
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
     #[error("the node's queue of transactions is full; try again")]

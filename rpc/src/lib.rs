@@ -29,6 +29,7 @@ pub use {
     account_index::{AccountIndex, IndexedBy},
     context::{ClusterNode, Context, Health, PubsubConfig, Submission, SubmitError},
     files::Files,
+    pages::OPENMETRICS,
     scans::{SCANS_RUNNING_MAX, Scans},
     server::{RpcServer, ServeError},
 };

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        context::{Context, Health},
+        context::Context,
         methods::{self, supply},
         protocol::Calls,
         pubsub::{Hub, socket},
@@ -28,6 +28,14 @@ pub struct Site {
     methods: Arc<Table>,
     hub: Hub,
     stop: StopHandle,
+    /// Is set if this site has only the minimal API.
+    operator: Option<Arc<OperatorAccess>>,
+}
+
+/// Holds the full API that a minimal site offers under a secret path, for commands such as `doctor`.
+struct OperatorAccess {
+    path: String,
+    site: Site,
 }
 
 type Request = hyper::Request<Incoming>;
@@ -37,7 +45,13 @@ impl Site {
     pub fn new(context: Arc<Context>, stop: StopHandle) -> Self {
         let mut methods = Table::new(context.clone());
         methods::register(&mut methods);
-        Self { hub: Hub::new(context.clone()), methods: Arc::new(methods), context, stop }
+        Self { hub: Hub::new(context.clone()), methods: Arc::new(methods), context, stop, operator: None }
+    }
+
+    /// Limits the site to agave's minimal API. Calls that are posted to `operator_path` still get every method.
+    pub fn into_minimal(self, operator_path: String) -> Self {
+        let operator = OperatorAccess { path: operator_path, site: self.clone() };
+        Self { methods: Arc::new(self.methods.minimal()), operator: Some(Arc::new(operator)), ..self }
     }
 
     /// Whatever was asked, there is an answer.
@@ -56,14 +70,15 @@ impl Site {
             let parts = request.into_parts().0;
             return self.context.files.clone().answer(wanted, parts.method, parts.headers).await;
         }
-        if socket::is_wanted(&request) {
+        if self.operator.is_none() && socket::is_wanted(&request) {
             return socket::open(request, self.hub.clone(), self.stop.clone());
         }
         match *request.method() {
             Method::POST
                 if request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| is_json(kind.as_bytes())) =>
             {
-                self.call(request).await
+                let operator = self.operator.as_deref().filter(|operator| operator.path == request.uri().path());
+                operator.map_or(self, |operator| &operator.site).call(request).await
             }
             Method::POST => plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, NOT_JSON),
             _ => plain(StatusCode::METHOD_NOT_ALLOWED, NOT_POSTED),
@@ -71,16 +86,11 @@ impl Site {
     }
 
     async fn page(&self, path: &str) -> Option<String> {
-        let health = |health| match health {
-            Health::Ok => "ok",
-            Health::Behind { .. } => "behind",
-            Health::Unknown => "unknown",
-            Health::Unhealthy => "unhealthy",
-        };
         match path {
-            "/health" => Some(health((self.context.health)()).to_owned()),
+            "/health" => Some((self.context.health)().word().to_owned()),
             "/v0/total-supply" => Some(in_sol(self.context.bank(None).capitalization())),
-            "/v0/circulating-supply" => {
+            // This page scans the stake accounts.
+            "/v0/circulating-supply" if self.operator.is_none() => {
                 let supply =
                     scans::run(self.context.clone(), |context, scan| supply::circulating(scan, &context.bank(None)));
                 supply.await.ok().map(in_sol)
@@ -159,7 +169,7 @@ fn written(status: StatusCode, kind: &'static str, text: impl Into<HttpBody>) ->
 
 pub const JSON: &str = "application/json; charset=utf-8";
 /// Under any other name Prometheus takes the page for its own older format, and refuses all of it for a type that this has not.
-const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+pub const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// Texts of jsonrpc-http-server 18 (response.rs).
 const NOT_JSON: &str = "Supplied content type is not allowed. Content-Type: application/json is required\n";
 const NOT_POSTED: &str = "Used HTTP Method is not allowed. POST or OPTIONS is required\n";

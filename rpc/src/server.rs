@@ -32,10 +32,30 @@ pub struct RpcServer {
 impl RpcServer {
     /// Listens on `address` and on the port after it, and keeps at most `connections_max` connections on each.
     pub async fn start(address: SocketAddr, connections_max: u32, context: Context) -> Result<Self, ServeError> {
-        let (stop, handle) = stop_channel();
-        let site = Arc::new(Site::new(Arc::new(context), stop.clone()));
         let pubsub_address = SocketAddr::new(address.ip(), address.port().saturating_add(1));
-        for address in [address, pubsub_address] {
+        Self::listen(&[address, pubsub_address], connections_max, |stop| Site::new(Arc::new(context), stop)).await
+    }
+
+    /// Serves what agave does without `--full-rpc-api`: a few methods, the genesis and snapshots, and no WebSocket.
+    /// Calls that are posted to `operator_path`, which must be kept secret, still get every method.
+    pub async fn start_minimal(
+        address: SocketAddr,
+        connections_max: u32,
+        context: Context,
+        operator_path: String,
+    ) -> Result<Self, ServeError> {
+        let site = |stop| Site::new(Arc::new(context), stop).into_minimal(operator_path);
+        Self::listen(&[address], connections_max, site).await
+    }
+
+    async fn listen(
+        addresses: &[SocketAddr],
+        connections_max: u32,
+        site: impl FnOnce(StopHandle) -> Site,
+    ) -> Result<Self, ServeError> {
+        let (stop, handle) = stop_channel();
+        let site = Arc::new(site(stop.clone()));
+        for &address in addresses {
             let listener = TcpListener::bind(address).await.map_err(|source| ServeError { address, source })?;
             let places = Places::new(usize::try_from(connections_max).unwrap_or(usize::MAX));
             tokio::spawn(accept(listener, places, site.clone(), stop.clone()));

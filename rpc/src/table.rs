@@ -24,6 +24,7 @@ type Run = dyn Fn(Params, &Context) -> Reply<Work<Answer>> + Send + Sync;
 
 type RunScan = dyn Fn(Params, &Context, &Scan<'_>) -> Reply<Answer> + Send + Sync;
 
+#[derive(Clone)]
 enum Method {
     Plain { run: Arc<Run>, takes_long: bool },
     Scan(Arc<RunScan>),
@@ -91,6 +92,16 @@ impl Table {
         );
     }
 
+    /// Returns a table with only the methods that agave answers without `--full-rpc-api`.
+    pub fn minimal(&self) -> Self {
+        Self {
+            context: self.context.clone(),
+            methods: MINIMAL_METHODS.iter().map(|name| (*name, self.methods[name].clone())).collect(),
+            responses: self.responses.clone(),
+            scan_responses: self.scan_responses.clone(),
+        }
+    }
+
     fn add<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -145,6 +156,21 @@ impl Callee for &Table {
     }
 }
 
+/// These are the methods of agave's `rpc_minimal` (rpc/src/rpc.rs).
+const MINIMAL_METHODS: [&str; 12] = [
+    "getBalance",
+    "getBlockHeight",
+    "getEpochInfo",
+    "getGenesisHash",
+    "getHealth",
+    "getHighestSnapshotSlot",
+    "getIdentity",
+    "getLeaderSchedule",
+    "getSlot",
+    "getTransactionCount",
+    "getVersion",
+    "getVoteAccounts",
+];
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// Scans may find 256 MiB of accounts, which take up to three times as much as JSON.
 const SCAN_RESPONSE_BYTES_MAX: usize = 1 << 30;

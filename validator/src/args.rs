@@ -70,6 +70,11 @@ pub fn version() -> &'static str {
     &VERSION
 }
 
+/// Returns the commit that this program was built from, or `None` if it was built without git.
+pub fn commit() -> Option<&'static str> {
+    Some(env!("TANDEM_COMMIT")).filter(|commit| *commit != "unknown")
+}
+
 const CONFIG_HELP: &str = "The validator's flags in a TOML file (`rpc-port = 8899`), a start script or the unit's flags \
     file. Every command takes the settings that apply to it, and a flag on the command line wins. With no --config, no \
     --ledger and no ./ledger, commands use the configuration in /etc/tandem, or the file that TANDEM_CONFIG names";

@@ -4,12 +4,17 @@
 
 mod index;
 mod leading;
+mod log;
 mod network;
 pub(crate) mod read_cache;
 mod snapshots;
 mod store;
 
-pub use {network::addresses, store::tower_storage};
+pub use {
+    log::start_log,
+    network::{OPEN_SCANS, OPEN_SCANS_REMEDY, addresses, public_scan_address},
+    store::tower_storage,
+};
 
 use {
     crate::args::{Failback, FailoverMode, Fate, FetchArgs, OnLoss, RunArgs, TowerStorageKind, UseArchives},
@@ -63,10 +68,11 @@ fn read_with_keys(
         UseArchives::Always | UseArchives::WhenNewest => Some(archives.clone()),
         UseArchives::Never => None,
     };
-    let (network, unknown) = network::read(args)?;
+    let (network, of_network) = network::read(args)?;
     let (read_cache_bytes, ignored_limit) = read_cache::read(args);
     let (leading, of_leading) = leading::read(&args.leading, !args.no_voting && vote_account.is_some())?;
     Ok(Config {
+        commit: crate::args::commit(),
         leading,
         read_cache_bytes,
         snapshots,
@@ -99,7 +105,7 @@ fn read_with_keys(
         })?,
         warnings: warnings(args, vote_account)
             .into_iter()
-            .chain(unknown)
+            .chain(of_network)
             .chain(ignored_limit)
             .chain(of_leading)
             .collect(),

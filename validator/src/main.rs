@@ -47,8 +47,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
     if let Some(args) = cli.run_args().unwrap_or_else(|error| error.exit()) {
         signals::answer()?;
         let config = config::read(&cli.ledger, args)?;
-        logging::start(config.log.as_deref())?;
-        config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        config::start_log(&config)?;
         commands::inherit_vote_history(&config)?;
         return tandem_node::run(config);
     }

@@ -3,6 +3,8 @@
 
 #[path = "cli/configured_pair.rs"]
 mod configured_pair;
+#[path = "cli/voting_node.rs"]
+mod voting_node;
 
 use {
     serde_json::Value,

@@ -25,6 +25,8 @@ use {
 /// How to run the validator.
 #[derive(Debug)]
 pub struct Config {
+    /// The commit that this program was built from, or `None` if it was built without git.
+    pub commit: Option<&'static str>,
     /// Absolute.
     pub ledger: PathBuf,
     /// Where snapshot archives are; `None`: the node starts from its genesis.
@@ -152,6 +154,10 @@ pub struct Network {
     pub entrypoints: Vec<SocketAddr>,
     /// JSON-RPC; WebSocket is on the next port.
     pub rpc: Option<SocketAddr>,
+    /// Is true if JSON-RPC has only agave's minimal set of methods, and no WebSocket.
+    pub minimal_rpc_api: bool,
+    /// The address that serves only /metrics and /health.
+    pub metrics: Option<SocketAddr>,
     /// The pair in a browser.
     pub dashboard: Option<SocketAddr>,
     /// Whether gossip tells others where JSON-RPC is.
@@ -164,6 +170,17 @@ pub struct Network {
     /// Where the other machine of the pair reaches this one for files; the port is listened on. `None`: a free one of `ports`, at the announced address.
     pub pair: Option<SocketAddr>,
 }
+
+impl Network {
+    /// Returns the port of WebSocket subscriptions, if the node offers them.
+    pub fn websocket_port(&self) -> Option<u16> {
+        self.rpc.filter(|_| !self.minimal_rpc_api)?.port().checked_add(1)
+    }
+}
+
+/// With the minimal API, this file of the ledger folder holds the URL path under which JSON-RPC has every method.
+/// Like the admin socket, it is open only to the validator's user.
+pub const OPERATOR_RPC_PATH_FILE: &str = "operator-rpc-path";
 
 /// What gossip says instead of the sockets' own addresses.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

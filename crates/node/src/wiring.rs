@@ -10,6 +10,7 @@ mod failover;
 mod files;
 mod last_store;
 mod memory;
+mod metrics_port;
 mod pair;
 mod relay;
 mod restart;
@@ -222,6 +223,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         pair: pair_view.clone(),
     };
     let stages = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
+    logging::write_first_line();
     files::tell(&files);
 
     // The outside, once there is something behind it.

@@ -1,24 +1,38 @@
 //! The log: text to standard error or a file, at the level of RUST_LOG; `set-log-filter` changes it while the node runs.
 
+mod filter;
 mod writer;
+
+pub use filter::LogFilter;
 
 use {
     std::{io::IsTerminal, path::Path, sync::OnceLock, time::Duration},
     tandem_env::{disk_remedy, exit::Failure},
-    tracing_subscriber::{EnvFilter, Registry, filter::ParseError, fmt, prelude::*, reload},
+    tracing_subscriber::{
+        EnvFilter, Registry,
+        fmt::{
+            self,
+            format::Writer,
+            time::{FormatTime, SystemTime},
+        },
+        prelude::*,
+        reload,
+    },
     writer::{Lines, Target},
 };
 
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 static LINES: OnceLock<Lines> = OnceLock::new();
 
-/// Starts logging, once. A file is appended to, so that it can be rotated by copying and truncating, or by moving it away and
-/// SIGUSR1.
-pub fn start(file: Option<&Path>) -> Result<(), Failure> {
+/// Starts logging, once. A file is appended to, so that it can be rotated by copying and truncating, or by moving it
+/// away and sending SIGUSR1.
+///
+/// `first_line` is written whatever the filter is. On standard error it waits for the next line or for
+/// [`write_first_line`], so that a start that is refused prints only its error.
+pub fn start(file: Option<&Path>, first_line: &str) -> Result<(), Failure> {
     let wanted = std::env::var("RUST_LOG").unwrap_or_else(|_unset| DEFAULT_FILTER.to_owned());
-    let filter = parse(&wanted).map_err(|error| {
-        Failure::usage(format!("RUST_LOG={wanted:?}: {error}")).remedy("write it as info or tandem_vote=debug,info")
-    })?;
+    let parsed = LogFilter::parse(&wanted);
+    let filter = parsed.to_env_filter();
     let (filter, handle) = reload::Layer::new(filter);
     let failure = |error: &dyn std::fmt::Display| Failure::failed(format!("starting the log: {error}"));
     let (target, ansi) = match file {
@@ -32,19 +46,45 @@ pub fn start(file: Option<&Path>) -> Result<(), Failure> {
         }
     };
     let lines = Lines::start(target).map_err(|error| failure(&error))?;
+    let mut time = String::new();
+    SystemTime.format_time(&mut Writer::new(&mut time)).map_err(|error| failure(&error))?;
+    lines.hold_first_line(format!("{time}  INFO validator: {first_line}\n"));
+    if file.is_some() {
+        lines.release_first_line();
+    }
     let writer = lines.clone();
     let layer = fmt::layer().with_writer(move || writer.clone()).with_ansi(ansi);
     tracing_subscriber::registry().with(filter).with(layer).try_init().map_err(|error| failure(&error))?;
     let _set_once = LINES.set(lines);
-    FILTER.set(handle).map_err(|_| Failure::failed("the log was started twice"))
+    FILTER.set(handle).map_err(|_| Failure::failed("the log was started twice"))?;
+    if !parsed.invalid.is_empty() {
+        tracing::warn!("RUST_LOG={wanted:?}: {}; it is ignored", describe_invalid(&parsed));
+    }
+    if parsed.selects_nothing {
+        tracing::warn!("RUST_LOG={wanted:?} {SELECTS_NOTHING}");
+    }
+    Ok(())
 }
 
-/// Changes what is logged from now on (RUST_LOG syntax).
+/// Writes the log's first line, unless that has been done.
+pub fn write_first_line() {
+    if let Some(lines) = LINES.get() {
+        lines.release_first_line();
+    }
+}
+
+/// Changes what is logged from now on. The filter has RUST_LOG's syntax, and is refused if a part of it is invalid.
 pub fn set_filter(filter: &str) -> Result<(), String> {
-    let parsed = parse(filter).map_err(|error| error.to_string())?;
-    let handle = FILTER.get().ok_or("nothing is logged by this process")?;
-    handle.reload(parsed).map_err(|error| error.to_string())?;
+    let parsed = LogFilter::parse(filter);
+    if !parsed.invalid.is_empty() {
+        return Err(describe_invalid(&parsed));
+    }
+    let handle = FILTER.get().ok_or("this process writes no log")?;
+    handle.reload(parsed.to_env_filter()).map_err(|error| error.to_string())?;
     tracing::info!("log filter is now {filter:?}");
+    if parsed.selects_nothing {
+        tracing::warn!("the log filter {filter:?} {SELECTS_NOTHING}");
+    }
     Ok(())
 }
 
@@ -68,10 +108,13 @@ pub fn flush() {
     }
 }
 
-fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
-    EnvFilter::builder().parse(filter)
+fn describe_invalid(filter: &LogFilter) -> String {
+    format!("{:?} is not LEVEL or MODULE=LEVEL with error, warn, info, debug, trace or off", filter.invalid.join(","))
 }
 
+/// Completes the warning about a filter that selects nothing.
+pub const SELECTS_NOTHING: &str =
+    "selects nothing that this validator logs, so only errors are written; use `info`, `warn` or `solana=info`";
 const DEFAULT_FILTER: &str = "info";
 /// Whoever reads the log may have stopped for good.
 const FLUSH_MAX: Duration = Duration::from_secs(1);

@@ -22,6 +22,11 @@ pub struct ClusterSettings {
 }
 
 impl PublicCluster {
+    /// Returns the public cluster that has this genesis hash.
+    pub fn with_genesis_hash(hash: &str) -> Option<Self> {
+        Self::value_variants().iter().copied().find(|cluster| cluster.settings().genesis_hash == hash)
+    }
+
     /// Returns the cluster's published settings.
     pub fn settings(self) -> &'static ClusterSettings {
         match self {

@@ -68,6 +68,23 @@ pub struct RunArgs {
     #[arg(long, value_name = "HOST")]
     pub rpc_bind_address: Option<String>,
 
+    /// Answer only the 12 JSON-RPC methods that agave answers without --full-rpc-api, and offer no WebSocket.
+    /// Recommended for a voting node whose JSON-RPC port is public
+    #[arg(long)]
+    pub minimal_rpc_api: bool,
+
+    /// Answer every JSON-RPC method. This is the default, and it overrides --minimal-rpc-api
+    #[arg(long)]
+    pub full_rpc_api: bool,
+
+    /// Serve only /metrics (for Prometheus) and /health on this port. It needs no --rpc-port and ignores --private-rpc
+    #[arg(long, value_name = "PORT")]
+    pub metrics_port: Option<u16>,
+
+    /// Address that --metrics-port listens on [default: --bind-address]
+    #[arg(long, value_name = "HOST", requires = "metrics_port")]
+    pub metrics_bind_address: Option<String>,
+
     /// Show the pair in a browser on this port, http://127.0.0.1:PORT/: both machines, the newest votes and blocks, who took over when. It changes nothing
     #[arg(long, value_name = "PORT")]
     pub dashboard_port: Option<u16>,
@@ -242,6 +259,13 @@ pub struct RunArgs {
 
     #[command(flatten)]
     pub agave: AgaveArgs,
+}
+
+impl RunArgs {
+    /// Returns true if JSON-RPC is limited to agave's minimal set of methods.
+    pub fn has_minimal_rpc_api(&self) -> bool {
+        self.minimal_rpc_api && !self.full_rpc_api
+    }
 }
 
 /// For nodes behind a proxy or a balancer: what gossip says instead of this node's own sockets.

@@ -60,7 +60,7 @@ fn flags_of_agaves_start_scripts_are_taken() {
     assert!(args.private_rpc && args.require_tower);
     assert!(args.fetch.only_known_rpc && args.fetch.known_validator == ["K"] && !args.fetch.no_snapshot_fetch);
     let without_effect: Vec<String> = args.agave.given().into_iter().flat_map(|(_, flags)| flags).collect();
-    assert_eq!(without_effect, ["--wal-recovery-mode", "--no-wait-for-vote-to-start-leader", "--full-rpc-api"]);
+    assert_eq!(without_effect, ["--wal-recovery-mode", "--no-wait-for-vote-to-start-leader"]);
     assert!(args.no_port_check);
     let limited = run_args("--limit-ledger-size 50000000 -i k");
     assert_eq!((limited.limit_ledger_size, limited.identity), (Some(50_000_000), Some("k".into())));

@@ -2,10 +2,11 @@
 
 use {
     serde_json::{Value, json},
-    std::{net::SocketAddr, path::Path, time::Duration},
+    std::{fs, net::SocketAddr, path::Path, time::Duration},
     tandem_admin::rpc_client::{RpcClient, RpcError},
     tandem_admin::{client::AdminClient, status::NodeStatus},
     tandem_env::exit::Failure,
+    tandem_node::config::OPERATOR_RPC_PATH_FILE,
     tandem_types::{Pubkey, Slot},
 };
 
@@ -29,7 +30,14 @@ pub fn rpc(ledger: &Path, url: Option<&str>) -> Result<RpcClient, Failure> {
         return Err(Failure::failed("the validator here has no JSON-RPC port")
             .remedy("name another node with --url http://HOST:8899, or start it with --rpc-port"));
     };
-    Ok(RpcClient::new(address))
+    Ok(local_rpc(ledger, address))
+}
+
+/// Returns a client for the validator that runs in `ledger`. It gets every method, even under `--minimal-rpc-api`.
+pub fn local_rpc(ledger: &Path, address: SocketAddr) -> RpcClient {
+    let operator_path = fs::read_to_string(ledger.join(OPERATOR_RPC_PATH_FILE)).ok();
+    let client = operator_path.filter(|path| path.starts_with('/')).map(|path| format!("http://{address}{path}"));
+    client.and_then(|url| RpcClient::at(&url).ok()).unwrap_or_else(|| RpcClient::new(address))
 }
 
 /// The vote account: the one named, or the running validator's, or the only one of the identity.

@@ -1,7 +1,7 @@
 //! `validator wait-for-restart-window`: when an identity may hand over or restart without losing leader slots.
 
 use {
-    super::read_keypair,
+    super::{on_chain::local_rpc, read_keypair},
     crate::args::WaitArgs,
     serde_json::{Value, json},
     std::{
@@ -84,7 +84,7 @@ impl<'a> Watch<'a> {
         let address = address.ok_or_else(|| {
             Failure::failed("the validator has no JSON-RPC address").remedy("start it with --rpc-port PORT")
         })?;
-        let rpc = RpcClient::new(address);
+        let rpc = local_rpc(ledger, address);
         let identity = match &args.identity {
             Some(text) => match text.parse::<Pubkey>() {
                 Ok(address) => address.to_string(),

@@ -33,7 +33,6 @@ use {
         shadow::{Checker, Difference, Probe},
         signals,
     },
-    tandem_telemetry::logging,
     verdict::{End, Verdict},
 };
 
@@ -50,8 +49,7 @@ pub fn shadow(ledger: &Path, args: &ShadowArgs) -> Result<ExitCode, Failure> {
     let flag = interrupted.clone();
     signals::on_end(Box::new(move || flag.store(true, Relaxed)));
     signals::answer()?;
-    logging::start(config.log.as_deref())?;
-    config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    config::start_log(&config)?;
     if ledger != Path::new("ledger") {
         eprintln!("note: the ledger {} is not used; --dir chooses the folder of a shadow run", ledger.display());
     }

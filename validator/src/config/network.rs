@@ -16,6 +16,7 @@ use {
 pub struct Addresses {
     pub sockets: IpAddr,
     pub rpc: IpAddr,
+    pub metrics: IpAddr,
 }
 
 /// Asks DNS where a name was given.
@@ -27,14 +28,40 @@ pub fn addresses(args: &RunArgs) -> Result<Addresses, Failure> {
         None if args.private_rpc => LOCALHOST,
         None => sockets,
     };
-    Ok(Addresses { sockets, rpc })
+    let metrics = match &args.metrics_bind_address {
+        Some(text) => host("--metrics-bind-address", text)?,
+        None => sockets,
+    };
+    Ok(Addresses { sockets, rpc, metrics })
 }
 
-/// Asks DNS for names of hosts. The warnings: which entrypoints it does not know.
+/// Returns the address at which strangers may be able to start account scans, given the one that JSON-RPC binds to.
+pub fn public_scan_address(args: &RunArgs, bound: IpAddr) -> Option<String> {
+    let port = args.rpc_port.filter(|_| !args.has_minimal_rpc_api())?;
+    let is_exposed = match bound.to_canonical() {
+        _ if bound.is_unspecified() => true,
+        // VPNs use the shared address space, 100.64.0.0/10.
+        IpAddr::V4(v4) => is_public(v4.into()) && !matches!(v4.octets(), [100, 64..128, ..]),
+        IpAddr::V6(v6) => !(v6.is_loopback() || v6.is_unique_local() || v6.is_unicast_link_local()),
+    };
+    is_exposed.then(|| SocketAddr::new(bound, port).to_string()).or_else(|| args.public.public_rpc_address.clone())
+}
+
+/// Explains the danger of a [`public_scan_address`].
+pub const OPEN_SCANS: &str =
+    "anyone who reaches it can call getProgramAccounts and other methods that scan all accounts, which slows the node";
+/// Explains how to close a [`public_scan_address`].
+pub const OPEN_SCANS_REMEDY: &str = "on a voting node, use --minimal-rpc-api without --full-rpc-api, or use \
+                                     --private-rpc and bind JSON-RPC to 127.0.0.1";
+
+/// Resolves host names and checks the ports. Also returns warnings for the log.
 pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
-    let Addresses { sockets: bind, rpc } = addresses(args)?;
+    let Addresses { sockets: bind, rpc, metrics } = addresses(args)?;
     // After a boot DNS may come up later than this process.
-    let (entrypoints, warnings) = patiently(|| entrypoints_once(&args.entrypoint))?;
+    let (entrypoints, mut warnings) = patiently(|| entrypoints_once(&args.entrypoint))?;
+    if let Some(address) = public_scan_address(args, rpc) {
+        warnings.push(format!("JSON-RPC is open at {address}: {OPEN_SCANS}; {OPEN_SCANS_REMEDY}"));
+    }
     let announce = match &args.gossip_host {
         Some(text) => Some(ipv4("--gossip-host", text)?),
         None if !bind.is_unspecified() => Some(bind),
@@ -54,8 +81,9 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
     check_port("--gossip-port", args.gossip_port, 0)?;
     check_port("--rpc-port", args.rpc_port, 1)?;
     check_port("--dashboard-port", args.dashboard_port, 0)?;
+    check_metrics_port(args)?;
     if let (Some(gossip), Some(rpc)) = (args.gossip_port, args.rpc_port)
-        && (gossip == rpc || gossip == rpc + 1)
+        && (gossip == rpc || (gossip == rpc + 1 && !args.has_minimal_rpc_api()))
     {
         return Err(Failure::usage(format!("--gossip-port {gossip} and --rpc-port {rpc} collide: both listen on TCP"))
             .remedy("choose another --rpc-port (it takes that port and the next)"));
@@ -67,6 +95,8 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
         ports: port_range(&args.dynamic_port_range)?,
         entrypoints,
         rpc,
+        minimal_rpc_api: args.has_minimal_rpc_api(),
+        metrics: args.metrics_port.map(|port| SocketAddr::new(metrics, port)),
         dashboard: args.dashboard_port.map(|port| SocketAddr::new(args.dashboard_bind_address, port)),
         announce_rpc: !args.private_rpc,
         pubsub: PubsubConfig {
@@ -132,9 +162,9 @@ fn port_range(text: &str) -> Result<PortRange, Failure> {
 
 /// Why there is no address for a text.
 enum Unresolved {
-    /// Nor will there ever be one.
+    /// The text is malformed.
     Wrong(Failure),
-    /// DNS knows no such name.
+    /// The host has no IPv4 address.
     Unknown(Failure),
     /// DNS does not answer.
     Late(Failure),
@@ -189,7 +219,10 @@ fn socket_once(flag: &str, text: &str) -> Result<SocketAddr, Unresolved> {
         return Err(wrong("its port is not a number from 1 to 65535"));
     }
     let mut found = text.to_socket_addrs().map_err(|error| Unresolved::of(flag, text, &error, remedy))?;
-    found.find(SocketAddr::is_ipv4).ok_or_else(|| wrong("it has no IPv4 address, and gossip carries no other"))
+    found.find(SocketAddr::is_ipv4).ok_or_else(|| {
+        let what = format!("{flag} {text}: it has no IPv4 address, and gossip supports only IPv4");
+        Unresolved::Unknown(Failure::usage(what).remedy(remedy))
+    })
 }
 
 fn ipv4(flag: &str, text: &str) -> Result<IpAddr, Failure> {
@@ -223,6 +256,23 @@ fn check_port(flag: &str, port: Option<u16>, more: u16) -> Result<(), Failure> {
                 .remedy(format!("choose one from 1 to {}", u16::MAX - more)))
         }
         Some(_) | None => Ok(()),
+    }
+}
+
+fn check_metrics_port(args: &RunArgs) -> Result<(), Failure> {
+    check_port("--metrics-port", args.metrics_port, 0)?;
+    let Some(port) = args.metrics_port else { return Ok(()) };
+    let websocket = args.rpc_port.filter(|_| !args.has_minimal_rpc_api()).and_then(|port| port.checked_add(1));
+    let others = [
+        ("--gossip-port", args.gossip_port),
+        ("--rpc-port", args.rpc_port),
+        ("WebSocket, which listens on the port after --rpc-port", websocket),
+        ("--dashboard-port", args.dashboard_port),
+    ];
+    match others.iter().find(|(_, other)| *other == Some(port)) {
+        Some((user, _)) => Err(Failure::usage(format!("--metrics-port {port} is already used by {user}"))
+            .remedy("choose another --metrics-port")),
+        None => Ok(()),
     }
 }
 

@@ -78,7 +78,7 @@ fn a_whole_command_line_becomes_data() {
             "--ledger @ledger --identity @identity.json --vote-account @vote.json --authorized-voter @voter.json \
              --faucet-keypair @faucet.json --entrypoint localhost:8001 --gossip-port 18100 --dynamic-port-range 18101-18140 \
              --rpc-port 18150 --private-rpc --expected-shred-version 7 --failback sticky --on-identity-loss standby \
-             --intent-deadline 500 --log - --full-rpc-api",
+             --intent-deadline 500 --log - --full-rpc-api --no-poh-speed-test",
         )
         .expect("all is well");
     assert_eq!(config.keys.identity.pubkey(), key(1).pubkey());
@@ -96,7 +96,47 @@ fn a_whole_command_line_becomes_data() {
     assert!(config.roles.host.ends_with(&format!(":{}", bench.path("ledger").display())), "{}", config.roles.host);
     assert!(config.voting && config.check_vote_account && config.log.is_none());
     assert!(matches!(&config.tower_storage, TowerStorage::File { dir } if *dir == bench.path("ledger/tower-store")));
-    assert_eq!(config.warnings, ["--full-rpc-api without effect: the limits of JSON-RPC are fixed"]);
+    assert_eq!(config.warnings, ["--no-poh-speed-test without effect: these checks are not configurable"]);
+}
+
+#[test]
+fn scans_on_a_public_address_get_a_warning() {
+    let bench = Bench::new();
+    for (flags, is_warned) in [
+        ("", true),
+        ("--private-rpc --rpc-bind-address 0.0.0.0", true),
+        ("--rpc-bind-address ::", true),
+        ("--rpc-bind-address 203.0.113.7", true),
+        ("--rpc-bind-address 127.0.0.1 --public-rpc-address 203.0.113.7:80", true),
+        ("--minimal-rpc-api --full-rpc-api", true),
+        ("--minimal-rpc-api", false),
+        ("--private-rpc", false),
+        ("--rpc-bind-address 10.0.0.1", false),
+        ("--rpc-bind-address 100.64.0.1", false),
+    ] {
+        let config = bench.config(&format!("-i @identity.json --rpc-port 8899 {flags}")).expect(flags);
+        assert_eq!(config.warnings.iter().any(|warning| warning.contains(OPEN_SCANS)), is_warned, "{flags}");
+    }
+}
+
+#[test]
+fn the_metrics_port_is_reachable_with_private_rpc_and_shares_no_port() {
+    let bench = Bench::new();
+    let line = |port| format!("-i @identity.json --private-rpc --rpc-port 8899 --metrics-port {port}");
+    assert_eq!(bench.config(&line(9100)).unwrap().network.metrics, Some(([0, 0, 0, 0], 9100).into()));
+    for port in [0, 8899, 8900] {
+        bench.failure(&line(port), Status::Usage, &["--metrics-port"]);
+    }
+}
+
+#[test]
+fn one_entrypoint_with_an_ipv4_address_is_enough() {
+    let bench = Bench::new();
+    let only_ipv6 = "-i @identity.json --entrypoint [::1]:8001";
+    let config = bench.config(&format!("{only_ipv6} --entrypoint 127.0.0.1:8001")).unwrap();
+    assert_eq!(config.network.entrypoints, [SocketAddr::from(([127, 0, 0, 1], 8001))]);
+    assert!(config.warnings.iter().any(|warning| warning.contains("[::1]:8001")));
+    bench.failure(only_ipv6, Status::Usage, &["no IPv4 address"]);
 }
 
 #[test]
@@ -156,7 +196,7 @@ fn ports_and_addresses_that_cannot_be() {
         ("--bind-address no-such-host.invalid", "no-such-host.invalid"),
         ("--public-rpc-address 192.0.2.1", "has no port"),
         ("--wait-for-supermajority 5 --expected-bank-hash 0", "--expected-bank-hash"),
-        ("--geyser-plugin-config a.json", "plugins are not loaded"),
+        ("--geyser-plugin-config a.json", "plugins are not supported"),
         ("--gossip-host 0.0.0.0", "nobody can send"),
         ("--rpc-port 65535", "1 to 65534"),
         ("--gossip-port 0", "1 to 65535"),

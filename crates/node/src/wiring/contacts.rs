@@ -30,9 +30,7 @@ pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -
     sockets.extend(ports.ballots.iter().map(|votes| (SocketTag::Alpenglow, votes.port.local_addr())));
     if let Some(rpc) = config.network.rpc.filter(|_| config.network.announce_rpc) {
         sockets.push((SocketTag::Rpc, rpc));
-        let mut pubsub = rpc;
-        pubsub.set_port(rpc.port().saturating_add(1));
-        sockets.push((SocketTag::RpcPubsub, pubsub));
+        sockets.extend(config.network.websocket_port().map(|port| (SocketTag::RpcPubsub, (rpc.ip(), port).into())));
     }
     let announce = match config.network.announce {
         Some(address) => address,
@@ -42,7 +40,7 @@ pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -
     let Public { rpc, tpu, tpu_forwards, tvu } = config.network.public;
     let public = [
         (SocketTag::Rpc, rpc),
-        (SocketTag::RpcPubsub, rpc),
+        (SocketTag::RpcPubsub, rpc.filter(|_| !config.network.minimal_rpc_api)),
         (SocketTag::TpuQuic, tpu),
         (SocketTag::TpuForwardsQuic, tpu_forwards),
         (SocketTag::Tvu, tvu),

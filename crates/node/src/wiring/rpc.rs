@@ -1,16 +1,27 @@
-//! The JSON-RPC server over the published views.
+//! Starts the JSON-RPC server and the metrics port, which both read the published views.
 
 use {
-    super::store::Store,
-    crate::{config::Config, stages::role::is_failing_as_owner, topology::Writers},
+    super::{metrics_port, store::Store},
+    crate::{
+        config::{Config, OPERATOR_RPC_PATH_FILE},
+        stages::role::is_failing_as_owner,
+        topology::Writers,
+    },
     arc_swap::ArcSwap,
     solana_rpc_client_types::response::RpcContactInfo,
     std::{
+        fs::{self, File},
+        io::Write,
+        os::unix::fs::OpenOptionsExt,
+        path::Path,
         sync::{Arc, Weak},
         time::Duration,
     },
     tandem_admin::problem::ProblemKind,
-    tandem_env::exit::{Failure, Status},
+    tandem_env::{
+        exit::{Failure, Status},
+        random_instance_id,
+    },
     tandem_rpc::{ClusterNode, Context, Files, Health, RpcServer, Scans, SubmitError},
     tandem_types::Keypair,
     tandem_views::{Views, metrics},
@@ -30,14 +41,6 @@ pub fn start(
     writers: &Writers,
     store: &Store,
 ) -> Result<Option<RpcServer>, Failure> {
-    let Some(address) = config.network.rpc else { return Ok(None) };
-    if address.ip().is_unspecified() {
-        tracing::info!(
-            "JSON-RPC listens on all addresses of this machine, as agave's does: `--rpc-bind-address 127.0.0.1` keeps it to this one"
-        );
-    }
-    let nodes = Arc::new(ArcSwap::from_pointee(nodes_of(views)));
-    runtime.spawn(refresh(Arc::downgrade(views), nodes.clone()));
     let health = {
         let views = views.clone();
         Arc::new(move || {
@@ -51,6 +54,20 @@ pub fn start(
             }
         })
     };
+    let metrics = {
+        let (views, writers, store) = (views.clone(), writers.clone(), store.clone());
+        Arc::new(move || metrics::page(&views, &writers.links(), &store.endpoints()))
+    };
+    if let Some(address) = config.network.metrics {
+        let pages = metrics_port::Pages { health: health.clone(), metrics: metrics.clone() };
+        metrics_port::serve(address, pages, runtime)?;
+    }
+    // A file of an earlier run is out of date. If it cannot be removed, writing the new one reports that.
+    let operator_path_file = config.ledger.join(OPERATOR_RPC_PATH_FILE);
+    let _ = fs::remove_file(&operator_path_file);
+    let Some(address) = config.network.rpc else { return Ok(None) };
+    let nodes = Arc::new(ArcSwap::from_pointee(nodes_of(views)));
+    runtime.spawn(refresh(Arc::downgrade(views), nodes.clone()));
     let submit = {
         let courier = writers.courier.drops();
         Box::new(move |submission| if courier.offer(submission) { Ok(()) } else { Err(SubmitError::Busy) })
@@ -71,10 +88,7 @@ pub fn start(
             Box::new(move || ledger.highest_slot().unwrap_or_default())
         },
         health,
-        metrics: {
-            let (views, writers, store) = (views.clone(), writers.clone(), store.clone());
-            Arc::new(move || metrics::page(&views, &writers.links(), &store.endpoints()))
-        },
+        metrics,
         submit,
         events: views.events.clone(),
         arrivals: views.arrivals.clone(),
@@ -85,10 +99,23 @@ pub fn start(
         files: Files { ledger: config.ledger.clone(), archives: config.archives.clone() },
         faucet: faucet.map_err(|error| Failure::failed(format!("the faucet's keypair: {error}")))?,
     };
-    runtime
-        .block_on(RpcServer::start(address, connections_max, context))
-        .map(Some)
-        .map_err(|error| Failure::caused(Status::Failed, &error))
+    let started = if config.network.minimal_rpc_api {
+        let operator_path = new_operator_path(&operator_path_file)?;
+        runtime.block_on(RpcServer::start_minimal(address, connections_max, context, operator_path))
+    } else {
+        runtime.block_on(RpcServer::start(address, connections_max, context))
+    };
+    started.map(Some).map_err(|error| Failure::caused(Status::Failed, &error))
+}
+
+/// Returns a random URL path, and writes it to a file that only this user can read.
+fn new_operator_path(file: &Path) -> Result<String, Failure> {
+    let path = format!("/{}", random_instance_id());
+    let created = File::options().write(true).create_new(true).mode(0o600).open(file);
+    created
+        .and_then(|mut file| file.write_all(path.as_bytes()))
+        .map_err(|error| Failure::failed(format!("cannot write {}: {error}", file.display())))?;
+    Ok(path)
 }
 
 async fn refresh(views: Weak<Views>, nodes: Arc<ArcSwap<Vec<ClusterNode>>>) {

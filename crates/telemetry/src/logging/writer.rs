@@ -32,6 +32,8 @@ struct Queue {
 
 enum Item {
     Line(Vec<u8>),
+    /// This text is written before the next line.
+    FirstLine(String),
     /// Look whether the file is to be opened anew.
     Wake,
     /// Everything before this is written when it is answered.
@@ -74,9 +76,19 @@ impl Lines {
         let queue =
             Queue { sender, bytes: AtomicUsize::new(0), dropped: AtomicU64::new(0), reopen: AtomicBool::new(false) };
         let lines = Self(Arc::new(queue));
-        let writer = Writer { queue: lines.0.clone(), receiver, target, told: 0 };
+        let writer = Writer { queue: lines.0.clone(), receiver, target, told: 0, first_line: None };
         thread::Builder::new().name("log".into()).spawn(move || writer.run())?;
         Ok(lines)
+    }
+
+    /// Keeps `line` until another line follows it, or until it is released.
+    pub fn hold_first_line(&self, line: String) {
+        let _queue_is_empty = self.0.sender.try_send(Item::FirstLine(line));
+    }
+
+    /// Writes the line that is being held.
+    pub fn release_first_line(&self) {
+        let _queued_lines_release_it = self.0.sender.try_send(Item::Line(Vec::new()));
     }
 
     /// Lines lost since the start.
@@ -124,6 +136,7 @@ struct Writer {
     target: Target,
     /// Dropped lines that the log has told of.
     told: u64,
+    first_line: Option<String>,
 }
 
 impl Writer {
@@ -135,7 +148,11 @@ impl Writer {
                 self.write(problem.as_bytes());
             }
             match item {
+                Item::FirstLine(line) => self.first_line = Some(line),
                 Item::Line(line) => {
+                    if let Some(first) = self.first_line.take() {
+                        self.write(first.as_bytes());
+                    }
                     self.write(&line);
                     self.queue.bytes.fetch_sub(line.len(), Relaxed);
                     self.tell_dropped();

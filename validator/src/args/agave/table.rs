@@ -6,7 +6,7 @@ use super::{Fate, Group};
 pub const GROUPS: &[Group] = &[
     Group {
         fate: Fate::Unneeded,
-        why: "threads, queues and batches size themselves",
+        why: "thread and queue sizes are automatic",
         flags: "accounts-db-background-threads= accounts-db-clean-threads= accounts-db-foreground-threads= accounts-db-hash-threads= \
              accounts-index-flush-threads= accountsdb-repl-threads= block-production-num-workers= experimental-poh-pinned-cpu-core= \
              experimental-replay-arenas= ip-echo-server-threads= num-quic-endpoints= num-votor-endpoints= poh-hashes-per-batch= \
@@ -19,7 +19,7 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         fate: Fate::Unneeded,
-        why: "the accounts store is another one, and tends itself",
+        why: "Tandem has its own accounts database",
         flags: "account-shrink-path=+ accounts-db-access-storages-method= accounts-db-account-storage-file-format= \
              accounts-db-ancient-append-vecs= \
              accounts-db-ancient-storage-ideal-size= accounts-db-cache-limit-mb= accounts-db-hash-calculation-pubkey-bins= \
@@ -34,14 +34,14 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         fate: Fate::Unneeded,
-        why: "the ledger is kept in files of its own, without RocksDB",
+        why: "the blockstore does not use RocksDB",
         flags: "no-rocksdb-compaction rocksdb-compaction-interval-slots= rocksdb-fifo-shred-storage-size= rocksdb-ledger-compression= \
              rocksdb-max-compaction-jitter-slots= rocksdb-perf-sample-interval= rocksdb-shred-compaction= rpc-scan-and-fix-roots \
              wal-recovery-mode=",
     },
     Group {
         fate: Fate::Unneeded,
-        why: "there is one way to do it here",
+        why: "this is not configurable",
         flags: "block-production-method= block-verification-method= cuda \
              delay-leader-block-for-pending-fork enable-quic-servers experimental-retransmit-xdp-cpu-cores= \
              experimental-retransmit-xdp-interface= experimental-retransmit-xdp-zero-copy geyser-plugin-always-enabled \
@@ -51,14 +51,14 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         fate: Fate::Unneeded,
-        why: "the limits of the transaction ports follow the stake of who connects",
+        why: "TPU connection limits follow the sender's stake",
         flags: "tpu-max-connections-per-ipaddr-per-minute= tpu-max-connections-per-peer= \
              tpu-max-connections-per-staked-peer= tpu-max-connections-per-unstaked-peer= tpu-max-fwd-staked-connections= \
              tpu-max-fwd-unstaked-connections= tpu-max-staked-connections= tpu-max-streams-per-ms= tpu-max-unstaked-connections=",
     },
     Group {
         fate: Fate::Unneeded,
-        why: "small socket buffers are reported, and never stop the start",
+        why: "small socket buffers only cause a warning",
         flags: "no-os-network-limits-test",
     },
     Group {
@@ -68,115 +68,117 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         fate: Fate::Unneeded,
-        why: "this node has no switch for these checks",
+        why: "these checks are not configurable",
         flags: "do-not-require-vote-history no-poh-speed-test no-wait-for-vote-to-start-leader skip-poh-verify \
              skip-preflight-health-check skip-seed-phrase-validation skip-startup-ledger-verification",
     },
     Group {
         fate: Fate::Unneeded,
-        why: "nothing of the kind is measured or traced: see the metrics page",
+        why: "these traces and statistics are not collected",
         flags: "contact-debug-interval= debug-key=+ disable-banking-trace enable-banking-trace= log-messages-bytes-limit= \
              no-os-cpu-stats-reporting no-os-disk-stats-reporting no-os-memory-stats-reporting no-os-network-stats-reporting",
     },
     Group {
         fate: Fate::Unneeded,
-        why: "the limits of JSON-RPC are fixed",
-        flags: "full-rpc-api health-check-slot-distance= minimal-rpc-api rpc-max-multiple-accounts= rpc-max-request-body-size= \
+        why: "JSON-RPC limits are fixed",
+        flags: "health-check-slot-distance= rpc-max-multiple-accounts= rpc-max-request-body-size= \
              rpc-pubsub-max-active-subscriptions= rpc-pubsub-max-connections= rpc-pubsub-max-fragment-size= \
              rpc-pubsub-max-in-buffer-capacity= rpc-pubsub-max-out-buffer-capacity= rpc-pubsub-queue-capacity-bytes= \
              rpc-pubsub-queue-capacity-items=",
     },
     Group {
         fate: Fate::Unneeded,
-        why: "transactions are sent to the coming leaders, again and again until they land or are too old",
+        why: "transactions are resent until they land or expire",
         flags: "rpc-send-batch-ms= rpc-send-batch-size= rpc-send-default-max-retries= rpc-send-leader-count= rpc-send-retry-ms= \
              rpc-send-service-max-retries= rpc-send-transaction-also-leader rpc-send-transaction-retry-pool-max-size= \
              rpc-send-transaction-tpu-peer=+",
     },
     Group {
         fate: Fate::Unneeded,
-        why: "whoever keeps transactions (--enable-rpc-transaction-history) keeps their logs and inner instructions too",
+        why: "transaction history always includes logs and inner instructions",
         flags: "enable-cpi-and-log-storage enable-extended-tx-metadata-storage",
     },
     Group { fate: Fate::Unneeded, why: "transactions are received over QUIC only", flags: "tpu-enable-udp" },
     Group {
         fate: Fate::Unneeded,
-        why: "no relayer is used, because Jito has ended that service",
+        why: "Jito has ended its relayer service",
         flags: "relayer-expected-heartbeat-interval-ms= relayer-max-failed-heartbeats= relayer-url= trust-relayer-packets",
     },
     Group {
         fate: Fate::Unneeded,
-        why: "the signatures of what a block engine sends are always verified",
+        why: "packets from a block engine are always verified",
         flags: "trust-block-engine-packets",
     },
-    Group { fate: Fate::Unneeded, why: "no multicast route is looked for", flags: "disable-multicast-shred-check" },
-    Group { fate: Fate::Unneeded, why: "no peer is preferred", flags: "repair-whitelist=+ votor-peer-overrides=+" },
+    Group { fate: Fate::Unneeded, why: "multicast is not used", flags: "disable-multicast-shred-check" },
     Group {
-        fate: Fate::Refused { remedy: "read the node through JSON-RPC and WebSocket, or run agave-validator for it" },
-        why: "plugins are not loaded",
+        fate: Fate::Unneeded,
+        why: "all peers are treated alike",
+        flags: "repair-whitelist=+ votor-peer-overrides=+",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "use JSON-RPC and WebSocket, or run agave-validator" },
+        why: "Geyser plugins are not supported",
         flags: "geyser-plugin-config=+ accountsdb-plugin-config=+",
     },
     Group {
-        fate: Fate::Refused { remedy: "leave the flag out, or run agave-validator for it" },
-        why: "BigTable is neither read nor written",
+        fate: Fate::Refused { remedy: "remove the flag, or run agave-validator" },
+        why: "BigTable is not supported",
         flags: "enable-bigtable-ledger-upload enable-rpc-bigtable-ledger-storage rpc-bigtable-app-profile-id= \
              rpc-bigtable-instance-name= rpc-bigtable-max-message-size= rpc-bigtable-timeout=",
     },
     Group {
-        fate: Fate::Refused { remedy: "leave it out" },
-        why: "another program cannot choose the transactions of our blocks",
+        fate: Fate::Refused { remedy: "remove the flag" },
+        why: "external schedulers and transaction filters are not supported",
         flags: "enable-scheduler-bindings filter-keys=",
     },
     Group {
         fate: Fate::Refused { remedy: "restart the cluster with --wait-for-supermajority and a snapshot" },
-        why: "the restart protocol of wen-restart is not spoken",
+        why: "wen-restart is not supported",
         flags: "wen-restart= wen-restart-coordinator=",
     },
     Group {
-        fate: Fate::Refused {
-            remedy: "start from a snapshot that was made with it: `validator ledger create-snapshot --hard-fork`",
-        },
-        why: "a hard fork cannot be added here",
+        fate: Fate::Refused { remedy: "start from a snapshot made by `validator ledger create-snapshot --hard-fork`" },
+        why: "a hard fork cannot be added at startup",
         flags: "hard-fork=+",
     },
     Group {
-        fate: Fate::Refused { remedy: "leave it out; a firewall can keep peers away" },
-        why: "this node talks to every peer of its cluster",
+        fate: Fate::Refused { remedy: "remove the flag, and use a firewall" },
+        why: "peers cannot be restricted",
         flags: "gossip-validator=+ repair-validator=+",
     },
     Group {
-        fate: Fate::Refused { remedy: "for a node that only follows, use --no-voting and leave this out" },
+        fate: Fate::Refused { remedy: "use --no-voting instead" },
         why: "ports are always announced",
         flags: "restricted-repair-only-mode",
     },
     Group {
-        fate: Fate::Refused { remedy: "leave it out; `validator ledger verify` replays up to one" },
-        why: "the node does not stop at a slot",
+        fate: Fate::Refused { remedy: "use `validator ledger verify` instead" },
+        why: "the node cannot halt at a slot",
         flags: "dev-halt-at-slot=",
     },
     Group {
-        fate: Fate::Refused { remedy: "leave it out; see --adopt-chain-tower and `validator failover recover`" },
-        why: "a tower that is lost is made up for by waiting, without a slot to name",
+        fate: Fate::Refused { remedy: "use --adopt-chain-tower or `validator failover recover`" },
+        why: "the node itself decides how long to wait after losing its vote history",
         flags: "wait-to-vote-slot=",
     },
     Group {
-        fate: Fate::Refused { remedy: "give it with --snapshots" },
-        why: "all archives are in one folder",
+        fate: Fate::Refused { remedy: "name that folder with --snapshots" },
+        why: "all snapshot archives share one folder",
         flags: "full-snapshot-archive-path= incremental-snapshot-archive-path=",
     },
     Group {
-        fate: Fate::Refused { remedy: "leave it out" },
-        why: "accounts are not replicated to another program",
+        fate: Fate::Refused { remedy: "remove the flag" },
+        why: "accounts replication is not supported",
         flags: "accountsdb-repl-bind-address= accountsdb-repl-port= enable-accountsdb-repl",
     },
     Group {
-        fate: Fate::Refused { remedy: "leave it out" },
-        why: "transactions come and go by QUIC only",
+        fate: Fate::Refused { remedy: "remove the flag" },
+        why: "QUIC cannot be disabled",
         flags: "disable-quic-servers tpu-disable-quic",
     },
     Group {
         fate: Fate::Refused { remedy: "give the faucet's keypair with --faucet-keypair" },
-        why: "airdrops come from a key of this node",
+        why: "external faucets are not supported",
         flags: "rpc-faucet-address=",
     },
 ];

@@ -95,37 +95,36 @@ fn the_table_has_no_flag_that_agave_never_had() {
 
 /// Where a flag of the same name does something else, or less.
 const DIFFERENT: &[(&str, &str)] = &[
-    ("accounts-db-read-cache-limit", "the high watermark is the limit; default: a sixteenth of the memory"),
+    ("accounts-db-read-cache-limit", "only the high watermark counts; default: a sixteenth of the memory"),
     ("accounts-db-read-cache-limit-mb", "the same in MiB"),
-    ("bind-address", "of several the first is used"),
+    ("bind-address", "only the first address is used"),
     ("block-production-pacing-fill-time-millis", "default: three quarters of the block's time"),
     ("dynamic-port-range", "16 ports are enough"),
+    ("full-rpc-api", "is the default"),
     ("limit-ledger-size", "counts data shreds of rooted slots"),
-    ("no-port-check", "the check runs in the background and never stops the node; see [Ports and firewalls](ports.md)"),
+    ("minimal-rpc-api", "gives what agave has without `--full-rpc-api`: 12 methods and no WebSocket"),
+    ("no-port-check", "the check runs in the background and never stops the node"),
     ("snapshot-packager-niceness-adjustment", "added to a niceness of 10"),
     ("tower", "default: `tower-store` in the ledger folder"),
-    ("tower-storage", "`file` or `etcd`, as in agave 2.3; see [the pair](pair.md)"),
-    ("wait-for-supermajority", "see [When the whole cluster restarts](restart.md)"),
+    ("tower-storage", "`file` or `etcd`, as in agave 2.3"),
 ];
 
 fn page() -> String {
     let mut page = String::from(
-        "# Start scripts written for agave-validator\n\nEvery flag of agave-validator 2.3.13, 4.2.2, 4.4.0 and 4.5.0-alpha.4 is taken, under all its names. This page is made from the \
-         validator's own table. [Fees, bundles and tips](earnings.md) has the flags of jito-solana.\n\n",
+        "# agave-validator's flags\n\nTandem recognizes every flag of agave-validator 2.3.13, 4.2.2, 4.4.0 and \
+         4.5.0-alpha.4. A flag that is not listed here works as it does in agave. [Fees, bundles and tips](earnings.md) \
+         has the flags of jito-solana.\n\n## Different from agave\n\n| flag | difference |\n|---|---|\n",
     );
-    let table: BTreeSet<&str> = GROUPS.iter().flat_map(Group::flags).map(|(name, _)| name).collect();
-    let same = known().filter(|known| !known.is_alias && !table.contains(known.name)).map(|known| known.name);
-    page += "## They mean what they mean there\n\n| flag | but |\n|---|---|\n";
-    for name in same {
-        let but = DIFFERENT.iter().find(|(flag, _)| *flag == name).map_or("", |(_, but)| but);
-        writeln!(page, "| `--{name}` | {but} |").expect("a string takes all");
+    for (name, difference) in DIFFERENT {
+        assert!(known().any(|known| known.name == *name && !known.is_alias), "{name}");
+        writeln!(page, "| `--{name}` | {difference} |").expect("a string takes all");
     }
     let flags = |group: &Group| group.flags().map(|(name, _)| format!("`--{name}`")).collect::<Vec<_>>().join(" ");
-    page += "\n## Accepted, and without effect\n\nThe log names them at each start.\n\n| why | flags |\n|---|---|\n";
+    page += "\n## Accepted and ignored\n\nThe log names them at each start.\n\n| why | flags |\n|---|---|\n";
     for group in GROUPS.iter().filter(|group| group.fate == Fate::Unneeded) {
         writeln!(page, "| {} | {} |", group.why, flags(group)).expect("a string takes all");
     }
-    page += "\n## Refused\n\nSomebody relies on them, so the node does not start without what they ask for.\n\n| why | what to do | flags |\n|---|---|---|\n";
+    page += "\n## Refused\n\nThe validator does not start with these flags.\n\n| why | what to do | flags |\n|---|---|---|\n";
     for group in GROUPS {
         if let Fate::Refused { remedy } = group.fate {
             writeln!(page, "| {} | {remedy} | {} |", group.why, flags(group)).expect("a string takes all");

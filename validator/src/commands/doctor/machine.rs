@@ -2,6 +2,7 @@
 
 use {
     super::{Finding, Patient},
+    crate::config::{OPEN_SCANS, OPEN_SCANS_REMEDY, public_scan_address},
     rustix::process::{Resource, getrlimit},
     std::{
         net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
@@ -36,9 +37,21 @@ pub fn look(patient: &Patient<'_>, runs: bool, findings: &mut Vec<Finding>) {
     if let Some(port) = run.rpc_port {
         let address = bind.rpc;
         findings.push(port_state("--rpc-port", SocketAddr::new(address, port), runs, false));
-        if let Some(next) = port.checked_add(1) {
+        if let Some(next) = port.checked_add(1).filter(|_| !run.has_minimal_rpc_api()) {
             findings.push(port_state("--rpc-port (WebSocket)", SocketAddr::new(address, next), runs, false));
         }
+    }
+    // Probing a port binds it, which could take it from a validator that is starting.
+    if let Some(port) = run.metrics_port.filter(|_| !runs) {
+        findings.push(port_state("--metrics-port", SocketAddr::new(bind.metrics, port), runs, false));
+    }
+    if let Some(address) = public_scan_address(run, bind.rpc) {
+        findings.push(Finding::warn(
+            "account scans",
+            format!("JSON-RPC is open at {address}"),
+            OPEN_SCANS,
+            OPEN_SCANS_REMEDY,
+        ));
     }
 }
 

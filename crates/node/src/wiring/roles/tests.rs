@@ -16,6 +16,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
     let identity = Keypair::new();
     let pubkey = identity.pubkey();
     let config = Config {
+        commit: None,
         leading: Default::default(),
         ledger: "ledger".into(),
         keys: Keys { identity, authorized_voters: Vec::new(), faucet: None },
@@ -30,6 +31,8 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
             entrypoints: Vec::new(),
             dashboard: None,
             rpc: None,
+            minimal_rpc_api: false,
+            metrics: None,
             announce_rpc: false,
             pubsub: PubsubConfig { blocks: false, votes: false },
             allow_private_addresses: true,

@@ -1,0 +1,65 @@
+//! Serves /metrics and /health on `--metrics-port`, so that monitoring needs no access to JSON-RPC.
+
+use {
+    super::connection_limit::ConnectionLimit,
+    hyper::{Request, Response, StatusCode, header, server::conn::http1, service::service_fn},
+    hyper_util::rt::{TokioIo, TokioTimer},
+    std::{convert::Infallible, future::ready, net::SocketAddr, sync::Arc, time::Duration},
+    tandem_env::exit::Failure,
+    tandem_rpc::{Health, OPENMETRICS},
+    tokio::{net::TcpListener, runtime::Runtime, time::timeout},
+};
+
+/// Holds the sources of the two pages.
+#[derive(Clone)]
+pub struct Pages {
+    pub health: Arc<dyn Fn() -> Health + Send + Sync>,
+    pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
+}
+
+/// Listens on `address` until the runtime stops.
+pub fn serve(address: SocketAddr, pages: Pages, runtime: &Runtime) -> Result<(), Failure> {
+    let listener = runtime.block_on(TcpListener::bind(address)).map_err(|error| {
+        Failure::failed(format!("cannot listen on {address} for metrics: {error}"))
+            .remedy("choose another --metrics-port or --metrics-bind-address")
+    })?;
+    tracing::info!("metrics are at http://{address}/metrics");
+    runtime.spawn(accept(listener, pages));
+    Ok(())
+}
+
+async fn accept(listener: TcpListener, pages: Pages) {
+    let mut connections = ConnectionLimit::new(CONNECTIONS_MAX);
+    loop {
+        let Ok((stream, from)) = listener.accept().await else {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        let pages = pages.clone();
+        let service =
+            service_fn(move |request: Request<_>| ready(Ok::<_, Infallible>(pages.answer(request.uri().path()))));
+        let serve = async move {
+            let mut server = http1::Builder::new();
+            server.timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10)).max_buf_size(16 << 10);
+            let _ended = timeout(CONNECTION_TIME_MAX, server.serve_connection(TokioIo::new(stream), service)).await;
+        };
+        connections.spawn(from.ip(), serve).await;
+    }
+}
+
+impl Pages {
+    /// Answers both pages exactly as the JSON-RPC port does.
+    fn answer(&self, path: &str) -> Response<String> {
+        let (status, content_type, body) = match path {
+            "/metrics" => (StatusCode::OK, OPENMETRICS, (self.metrics)()),
+            "/health" => (StatusCode::OK, PLAIN_TEXT, (self.health)().word().to_owned()),
+            _ => (StatusCode::NOT_FOUND, PLAIN_TEXT, "This port serves only /metrics and /health.\n".to_owned()),
+        };
+        let response = Response::builder().status(status).header(header::CONTENT_TYPE, content_type);
+        response.body(body).expect("invariant: the headers are constants")
+    }
+}
+
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+const CONNECTIONS_MAX: usize = 16;
+const CONNECTION_TIME_MAX: Duration = Duration::from_secs(600);
