@@ -5,11 +5,12 @@ use {
     crate::{
         bytes::Reader,
         verdict::{Finding, FindingKind, Item, Place, Places},
+        voters::{KeyEvidence, Voter},
     },
-    std::collections::BTreeMap,
+    std::collections::{BTreeMap, HashSet},
 };
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
     Notarize([u8; 32]),
     Finalize,
@@ -36,7 +37,7 @@ pub fn skipped_slot(message: &[u8]) -> Option<u64> {
     read(message).filter(|(_, kind, _)| *kind == Kind::Skip).map(|(slot, ..)| slot)
 }
 
-/// By slot, each once.
+/// Holds the votes by slot, each once for each voter.
 #[derive(Default)]
 pub struct Ballots(BTreeMap<u64, Vec<Said>>);
 
@@ -44,20 +45,31 @@ struct Said {
     kind: Kind,
     /// What is signed for one shred version says nothing in another, as after a hard fork. A vote history does not tell it.
     version: Option<u16>,
+    voter: Voter,
+    /// The last bytes of the signature, which are enough to compare two.
+    signature: [u8; 16],
     place: Place,
 }
 
 impl Ballots {
-    /// As it was sent to other voters. `false`: it cannot be read.
-    pub fn add(&mut self, message: &[u8], place: Place) -> bool {
-        read(message).map(|(slot, kind, version)| self.note(slot, kind, Some(version), place)).is_some()
+    /// Adds a vote as it was sent to other voters. Returns false if it cannot be read.
+    pub fn add(&mut self, message: &[u8], voter: Voter, place: Place) -> bool {
+        let Some((slot, kind, version)) = read(message) else { return false };
+        // The message ends with the signature and two bytes of shred version.
+        let signature = message[..message.len() - 2].last_chunk().copied().unwrap_or_default();
+        self.insert(slot, Said { kind, version: Some(version), voter, signature, place });
+        true
     }
 
-    /// One without a version is held against those of every version.
-    pub fn note(&mut self, slot: u64, kind: Kind, version: Option<u16>, place: Place) {
+    /// Adds a vote from a vote history. It has no shred version, and is compared with the votes of every version.
+    pub fn add_from_history(&mut self, slot: u64, kind: Kind, voter: Voter, place: Place) {
+        self.insert(slot, Said { kind, version: None, voter, signature: Default::default(), place });
+    }
+
+    fn insert(&mut self, slot: u64, new: Said) {
         let said = self.0.entry(slot).or_default();
-        if !said.iter().any(|known| (known.kind, known.version) == (kind, version)) {
-            said.push(Said { kind, version, place });
+        if !said.iter().any(|known| (known.vote(), known.voter) == (new.vote(), new.voter)) {
+            said.push(new);
         }
     }
 
@@ -73,17 +85,35 @@ impl Ballots {
         Some(Item { what: format!("{} for slot {slot}", name(said.kind)), seen: places.name(said.place) })
     }
 
-    /// Each pair that contradicts itself.
+    /// Returns each two votes that contradict each other, unless they are known to be of different voters.
     pub fn findings(&self, places: &Places) -> Vec<Finding> {
-        let pairs = self.0.iter().flat_map(|(slot, said)| {
-            let later = |number: usize| said[number + 1..].iter();
-            said.iter().enumerate().flat_map(move |(number, one)| later(number).map(move |other| (*slot, one, other)))
-        });
-        pairs
+        let mut keys = KeyEvidence::default();
+        for (_, one, other) in self.pairs().filter(|(_, one, other)| one.vote() == other.vote()) {
+            keys.add(one.voter, other.voter, one.signature == other.signature);
+        }
+        let mut reported = HashSet::new();
+        self.pairs()
             .filter(|(_, one, other)| one.version.zip(other.version).is_none_or(|(one, other)| one == other))
-            .filter(|(_, one, other)| contradict(one.kind, other.kind))
+            .filter(|(_, one, other)| contradict(one.kind, other.kind) && !keys.are_different(one.voter, other.voter))
+            .filter(|(slot, one, other)| {
+                reported.insert((*slot, one.vote().min(other.vote()), one.vote().max(other.vote())))
+            })
             .map(|pair| finding(pair, places))
             .collect()
+    }
+
+    /// Returns each two votes for the same slot.
+    fn pairs(&self) -> impl Iterator<Item = (u64, &Said, &Said)> {
+        self.0.iter().flat_map(|(slot, said)| {
+            let later = |number: usize| said[number + 1..].iter();
+            said.iter().enumerate().flat_map(move |(number, one)| later(number).map(move |other| (*slot, one, other)))
+        })
+    }
+}
+
+impl Said {
+    fn vote(&self) -> (Kind, Option<u16>) {
+        (self.kind, self.version)
     }
 }
 
@@ -161,7 +191,7 @@ mod tests {
         let source = places.add("log", "record");
         let mut ballots = Ballots::default();
         for (number, message) in (1..).zip(messages) {
-            assert!(ballots.add(message, Place { source, number }));
+            assert!(ballots.add(message, Voter::Any, Place { source, number }));
         }
         ballots.findings(&places).into_iter().map(|finding| finding.reason).collect()
     }
@@ -190,8 +220,8 @@ mod tests {
         assert!(reasons(&[notarize, forked]).is_empty(), "the cluster was restarted between them");
         let mut torn = Ballots::default();
         assert!(
-            !torn.add(&skip[..50], Place { source: 0, number: 1 })
-                && !torn.add(&message(6, 5, Some(1)), Place { source: 0, number: 1 })
+            !torn.add(&skip[..50], Voter::Any, Place { source: 0, number: 1 })
+                && !torn.add(&message(6, 5, Some(1)), Voter::Any, Place { source: 0, number: 1 })
         );
     }
 }

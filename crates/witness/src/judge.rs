@@ -18,6 +18,7 @@ use {
         shred::ShredView,
         verdict::{Finding, FindingKind, Item, Place, Places, Verdict},
         vote::{Content, Transaction, Vote},
+        voters::Voter,
     },
     std::collections::{BTreeMap, HashMap, HashSet},
 };
@@ -35,6 +36,8 @@ pub struct Judge {
     /// Whether any source without an order of release was read.
     unordered: bool,
     ballots: Ballots,
+    /// Is false if all Alpenglow votes are taken to be of one validator.
+    tells_voters_apart: bool,
     blocks: Blocks,
     machines: usize,
     verdict: Verdict,
@@ -54,6 +57,11 @@ impl Judge {
     /// Judges only what one of these signed: a vote account may have changed its identity.
     pub fn of_identities(identities: Vec<[u8; 32]>) -> Self {
         Self { identities, ..Self::default() }
+    }
+
+    /// Allows inputs from several validators: Alpenglow votes of provably different voters do not conflict.
+    pub fn for_several_validators(self) -> Self {
+        Self { tells_voters_apart: true, ..self }
     }
 
     /// The release log of a machine of the pair; one call for each machine.
@@ -82,10 +90,15 @@ impl Judge {
                         }
                     }
                 },
-                RecordKind::Ballot => match self.ballots.add(&record.bytes, place) {
-                    true => self.verdict.votes_checked += 1,
-                    false => self.verdict.unreadable += 1,
-                },
+                RecordKind::Ballot => {
+                    let promise = record.promise.filter(|_| self.tells_voters_apart);
+                    let voter =
+                        promise.map_or(Voter::Any, |at| Voter::Run { log: machine, store: at.store, term: at.term });
+                    match self.ballots.add(&record.bytes, voter, place) {
+                        true => self.verdict.votes_checked += 1,
+                        false => self.verdict.unreadable += 1,
+                    }
+                }
                 RecordKind::Shred => match ShredView::read(&record.bytes) {
                     None => self.verdict.unreadable += 1,
                     Some(shred) => self.add_shred(&shred, place, Some(machine)),
@@ -102,9 +115,12 @@ impl Judge {
             return;
         }
         self.verdict.votes_checked += count;
-        let source = self.places.add(name, "ballot");
+        let source = self.places.add(name, "vote");
+        // Identities that are named together have voted for one account.
+        let is_apart = self.tells_voters_apart && self.identities.is_empty();
+        let voter = if is_apart { Voter::Identity(history.identity) } else { Voter::Any };
         for (number, (slot, kind)) in (1..).zip(&history.ballots) {
-            self.ballots.note(*slot, *kind, None, Place { source, number });
+            self.ballots.add_from_history(*slot, *kind, voter, Place { source, number });
         }
     }
 

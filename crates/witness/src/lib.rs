@@ -20,6 +20,7 @@ mod shred;
 mod slot_file;
 mod verdict;
 mod vote;
+mod voters;
 
 pub use {
     ballots::{notarized_slot, skipped_slot, slot_of_ballot},

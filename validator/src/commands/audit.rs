@@ -12,7 +12,7 @@ use {
 
 pub fn audit(args: &AuditArgs) -> Result<(), Failure> {
     let identities = args.identity.iter().map(|text| identity_of(text).map(|identity| identity.to_bytes()));
-    let mut judge = Judge::of_identities(identities.collect::<Result<_, _>>()?);
+    let mut judge = Judge::of_identities(identities.collect::<Result<_, _>>()?).for_several_validators();
     let mut inputs = Vec::new();
     for path in &args.inputs {
         if !args.format.json() {
