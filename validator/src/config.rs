@@ -6,6 +6,7 @@ mod index;
 mod leading;
 mod log;
 mod network;
+mod ownership;
 pub(crate) mod read_cache;
 mod snapshots;
 mod store;
@@ -13,6 +14,7 @@ mod store;
 pub use {
     log::start_log,
     network::{OPEN_SCANS, OPEN_SCANS_REMEDY, addresses, public_scan_address},
+    ownership::Folders,
     store::tower_storage,
 };
 
@@ -160,7 +162,7 @@ fn vote_account(text: &str) -> Result<Pubkey, Failure> {
     if let Ok(address) = text.parse() {
         return Ok(address);
     }
-    if !Path::new(text).exists() {
+    if !Path::new(text).exists() && tandem_identity::explain_non_path(text).is_none() {
         return Err(Failure::usage(format!("--vote-account {text}: neither an address nor a keypair file"))
             .remedy("give the vote account's address in base58, or the path of its keypair file"));
     }

@@ -47,9 +47,9 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
     if let Some(args) = cli.run_args().unwrap_or_else(|error| error.exit()) {
         signals::answer()?;
         let config = config::read(&cli.ledger, args)?;
-        config::start_log(&config)?;
-        commands::inherit_vote_history(&config)?;
-        return tandem_node::run(config);
+        let folders = config::Folders::from_config(&config);
+        let prepared = config::start_log(&config).and_then(|()| commands::inherit_vote_history(&config));
+        return prepared.and_then(|()| tandem_node::run(config)).map_err(|failure| folders.explain(failure));
     }
     signals::let_go();
     let ledger = &cli.ledger;

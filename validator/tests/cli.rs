@@ -3,6 +3,10 @@
 
 #[path = "cli/configured_pair.rs"]
 mod configured_pair;
+#[path = "cli/etcd_tls.rs"]
+mod etcd_tls;
+#[path = "cli/remedies.rs"]
+mod remedies;
 #[path = "cli/voting_node.rs"]
 mod voting_node;
 

@@ -7,6 +7,7 @@ use {
         lineage::PROBE_KEY,
         member::Member,
         pem::FileError,
+        scheme,
     },
     std::{fmt, sync::Arc, time::Duration},
     tokio::{task::JoinSet, time},
@@ -97,10 +98,10 @@ async fn ask_all(core: Arc<Core>, deadline: Duration) -> Vec<(Arc<Member>, Answe
 
 async fn ask(core: &Core, member: &Arc<Member>) -> Answer {
     let read = member.client().await.kv_client().get(PROBE_KEY, None).await;
-    let read = read.map_err(|error| match core.classify(&error) {
-        Failure::NotDone(reason) | Failure::Refused(reason) | Failure::Unknown(reason) => reason,
-        Failure::LeaseGone => error.to_string(),
-    })?;
+    let read = match read {
+        Ok(read) => read,
+        Err(error) => return Err(explain_first_read(core, member, &error).await),
+    };
     let store_id = read.header().map(|header| header.cluster_id()).ok_or("its answer has no header")?;
     member.answered();
     let status = member.client().await.maintenance_client().status().await.map_err(|error| error.to_string())?;
@@ -113,6 +114,15 @@ async fn ask(core: &Core, member: &Arc<Member>) -> Answer {
     // NOSPACE and CORRUPT alarms, in etcd's own words.
     let complaints = status.errors().iter().map(|error| format!("{}: etcd reports {error}", member.name)).collect();
     Ok((store_id, report, complaints))
+}
+
+/// Describes why the first read from a member failed.
+pub(crate) async fn explain_first_read(core: &Core, member: &Member, error: &etcd_client::Error) -> String {
+    match core.classify(error) {
+        Failure::NotDone(reason) | Failure::Refused(reason) => reason,
+        Failure::Unknown(reason) => scheme::explain_failure(&member.name, reason).await,
+        Failure::LeaseGone => error.to_string(),
+    }
 }
 
 struct Lines<'a>(&'a [String]);

@@ -3,7 +3,7 @@
 
 use {
     crate::{certificate::Certificate, member::ConnectFailure, tls::TlsFiles},
-    rustls::{CertificateError, Error as TlsError},
+    rustls::{AlertDescription, CertificateError, Error as TlsError},
     std::error::Error,
     tonic::{Code, Status},
 };
@@ -106,8 +106,25 @@ pub(crate) fn explain(failure: &ConnectFailure, tls: Option<&TlsFiles>) -> Strin
     match io.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>()) {
         Some(TlsError::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
             format!(
-                "its certificate was not signed by {authority}: name the authority of the etcd cluster with \
-             --etcd-cacert-file"
+                "its certificate was not signed by {authority}: if an intermediate authority signed it, append that \
+                 authority's certificate to the file of etcd's --cert-file; otherwise --etcd-cacert-file is not this \
+                 cluster's"
+            )
+        }
+        Some(TlsError::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        )) => format!(
+            "etcd's certificate is signed with an unsupported algorithm, such as P-521 or SHA-1: issue it from an \
+             authority with {SUPPORTED_KEYS}"
+        ),
+        // Some servers send the same alert when a client shows no certificate.
+        Some(TlsError::AlertReceived(AlertDescription::HandshakeFailure))
+            if tls.is_some_and(|tls| tls.certificate().is_some()) =>
+        {
+            format!(
+                "it shares no TLS algorithm with this validator, which happens when etcd's own key is P-521: give \
+                 etcd's --key-file {SUPPORTED_KEYS}, and check its --cipher-suites"
             )
         }
         Some(TlsError::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })) => {
@@ -118,8 +135,8 @@ pub(crate) fn explain(failure: &ConnectFailure, tls: Option<&TlsFiles>) -> Strin
         )) => format!("{io}: name one of the certificate's names with --etcd-domain-name"),
         Some(TlsError::AlertReceived(alert)) => format!(
             "it refused our certificate ({alert:?}; we showed {certificate}): give a certificate that its \
-             --trusted-ca-file signed, for client authentication and not expired, with --etcd-cert-file and --etcd-key-file, and what \
-             stands between it and that authority behind it in the file"
+             --trusted-ca-file signed, for client authentication and not expired, with --etcd-cert-file and \
+             --etcd-key-file, and append any intermediate certificates to it"
         ),
         Some(TlsError::InvalidMessage(_)) => {
             format!("{io}: it does not speak TLS there; is it http:// instead of https://?")
@@ -142,6 +159,7 @@ fn chain(status: &Status) -> String {
     text
 }
 
+const SUPPORTED_KEYS: &str = "an RSA, P-256, P-384 or Ed25519 key";
 const NO_LEADER: &str = "etcdserver: no leader";
 const NOT_CAPABLE: &str = "etcdserver: not capable";
 const LEARNER: &str = "etcdserver: rpc not supported for learner";

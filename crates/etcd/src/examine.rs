@@ -4,6 +4,7 @@
 
 use {
     crate::{
+        check::explain_first_read,
         classify::Failure,
         kv::{Core, EtcdKv},
         lineage::PROBE_KEY,
@@ -70,7 +71,10 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
         Failure::LeaseGone => error.to_string(),
     };
     let mut kv = member.client().await.kv_client();
-    let first = time::timeout(deadline, kv.get(PROBE_KEY, None)).await.map_err(late)?.map_err(say)?;
+    let first = match time::timeout(deadline, kv.get(PROBE_KEY, None)).await.map_err(late)? {
+        Ok(first) => first,
+        Err(error) => return Err(explain_first_read(core, member, &error).await),
+    };
     let store_id = first.header().map(|header| header.cluster_id()).ok_or("its answer has no header")?;
     let mut maintenance = member.client().await.maintenance_client();
     let status = time::timeout(deadline, maintenance.status()).await.map_err(late)?.map_err(say)?;

@@ -82,6 +82,12 @@ impl Address {
             None => (true, endpoint.trim()),
         };
         let rest = rest.trim_end_matches('/');
+        if rest.contains(['/', '?', '#']) {
+            return Err(wrong("leave the path out"));
+        }
+        if rest.contains('@') {
+            return Err(wrong("leave the user out, because the client certificate names it"));
+        }
         let (host, port) = match rest.rsplit_once(':') {
             Some((host, port)) if !host.is_empty() && (!host.contains(':') || host.ends_with(']')) => {
                 (host, port.parse().map_err(|_| wrong("its port is not a number up to 65535"))?)
@@ -89,7 +95,7 @@ impl Address {
             Some(_) | None => return Err(wrong("it needs a host and a port")),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        if host.is_empty() || host.contains(['/', '@', '?', '#', ' ']) {
+        if host.is_empty() || host.contains(' ') {
             return Err(wrong("its host is malformed"));
         }
         Ok(Self { https, host: host.to_owned(), port })

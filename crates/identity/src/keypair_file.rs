@@ -18,7 +18,12 @@ pub enum KeypairFileError {
         "there is no key file {name}; check the path or copy the key there (`solana-keygen new` is only for a new identity)"
     )]
     Missing { name: String },
-    #[error("the key file {name} may not be read by this user; `chmod 600` it and make this user its owner")]
+    #[error("{0}")]
+    NotAPath(String),
+    #[error(
+        "this user may not read the key file {name}; run this as the file's owner (`sudo -u USER`), or give the file to \
+         the validator's user with `chown` and `chmod 600`"
+    )]
     Permission { name: String },
     #[error("cannot read the key from {name}")]
     Read {
@@ -27,9 +32,11 @@ pub enum KeypairFileError {
         source: io::Error,
     },
     #[error(
-        "{name} is not a key file: it must be a JSON array of 64 numbers from 0 to 255, as `solana-keygen new` writes it"
+        "{name} is not a key file: it must be a JSON array of 64 numbers from 0 to 255, as `solana-keygen` writes it"
     )]
     NotAKeypair { name: String },
+    #[error("{name} holds a seed phrase, not a keypair; turn it into a key file with `solana-keygen recover -o FILE`")]
+    SeedPhrase { name: String },
     #[error("{name} has {found} numbers, a key has 64: was it cut off while it was copied?")]
     WrongLength { name: String, found: usize },
     #[error("the two halves of the key in {name} do not belong together: restore it from a backup")]
@@ -52,10 +59,52 @@ pub fn read_keypair_file(path: &Path) -> Result<Keypair, KeypairFileError> {
     let name = path.display().to_string();
     match File::open(path) {
         Ok(mut file) => read_keypair(&mut file, &name),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(KeypairFileError::Missing { name }),
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) => {
+            Err(explain_non_path(&name).map_or(KeypairFileError::Missing { name }, KeypairFileError::NotAPath))
+        }
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(KeypairFileError::Permission { name }),
         Err(source) => Err(KeypairFileError::Read { name, source }),
     }
+}
+
+/// Explains a text that was given for a key file and is something else, such as a keyword of agave.
+pub fn explain_non_path(text: &str) -> Option<String> {
+    let scheme = text.split_once(':').map(|(scheme, _)| scheme);
+    Some(if text == "ASK" || scheme == Some("prompt") {
+        format!(
+            "{text} makes agave ask for a seed phrase, which this program does not do; write your key to a file with \
+             `solana-keygen recover '{text}' -o FILE` and give that file, or give - and send the key to standard input"
+        )
+    } else if scheme == Some("usb") {
+        format!("{text} is a hardware wallet, which cannot sign for a validator; give the path of a key file")
+    } else if scheme == Some("stdin") {
+        format!("{text} means standard input to agave; write - for that here")
+    } else if scheme == Some("file") {
+        format!("{text} is a URL; give the plain path of the key file")
+    } else if text.starts_with('~') || text.starts_with("%h") || text.contains('$') {
+        format!(
+            "there is no key file {text}, because `~` and variables are not expanded inside quotes or outside a shell; \
+             give the full path"
+        )
+    } else if text.starts_with('[') || wallet_export(text.as_bytes()).is_some() || is_seed_phrase(text.as_bytes()) {
+        "a secret was given in place of a path; put the key in a file, give that, and clear your shell's history".into()
+    } else if text.parse::<Pubkey>().is_ok() {
+        format!("{text} is an address, which cannot sign; give the path of its key file")
+    } else {
+        return None;
+    })
+}
+
+/// Returns true if `path` is standard input or a pipe. Reading one may wait for ever, and takes the key from the
+/// process that it was meant for.
+pub fn is_stream(path: &Path) -> bool {
+    let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|start| path.starts_with(start));
+    path == Path::new("-") || is_descriptor || fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir())
+}
+
+fn is_seed_phrase(text: &[u8]) -> bool {
+    let words = text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    words.clone().flatten().all(u8::is_ascii_lowercase) && matches!(words.count(), 12 | 15 | 18 | 21 | 24)
 }
 
 /// Reads a key from anything; `name` is for messages.
@@ -74,6 +123,9 @@ pub fn read_keypair(input: &mut dyn Read, name: &str) -> Result<Keypair, Keypair
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text[..]).trim_ascii();
     if let Some(key) = wallet_export(text) {
         return Ok(key);
+    }
+    if is_seed_phrase(text) {
+        return Err(KeypairFileError::SeedPhrase { name });
     }
     let inner = text.strip_prefix(b"[").and_then(|rest| rest.strip_suffix(b"]"));
     let Some(inner) = inner.map(|inner| inner.trim_ascii()) else {

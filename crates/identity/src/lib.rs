@@ -28,7 +28,10 @@ pub use {
     engine::EngineKeys,
     handles::{AuthorizedVoters, BlockKeys, Speaker, VoteKeys},
     history::signed_history,
-    keypair_file::{KeypairFileError, is_readable_by_others, read_keypair, read_keypair_file, write_keypair_file},
+    keypair_file::{
+        KeypairFileError, explain_non_path, is_readable_by_others, is_stream, read_keypair, read_keypair_file,
+        write_keypair_file,
+    },
     node::NodeKey,
     permit::Permit,
     refusal::Refusal,

@@ -6,10 +6,13 @@ use {
     std::{
         io::{Read, Write},
         net::TcpStream,
+        time::Duration,
     },
     tandem_admin::rpc_client::RpcError,
-    tandem_lab::harness::{Process, active},
-    tandem_types::Signer,
+    tandem_bls::{BlsSecretKey, Message, Vote},
+    tandem_lab::harness::{self, Process, active},
+    tandem_types::{Keypair, Signer},
+    tandem_witness::{PromisedAt, RecordKind, ReleaseLog},
 };
 
 fn start(bench: &Bench, flags: &str, log_filter: &str) -> Process {
@@ -98,4 +101,60 @@ fn doctor_warns_of_scans_on_a_public_address() {
     };
     assert!(doctor("").contains("WARN  account scans"));
     assert!(!doctor("--minimal-rpc-api").contains("account scans"));
+}
+
+#[test]
+fn the_spare_of_agaves_guide_stands_by_and_claims_nothing() {
+    let bench = bench();
+    bench.make_genesis("ledger", "--alpenglow");
+    let (gossip, rpc) = (bench.port(40), bench.port(41));
+    let mut voter = start(&bench, &format!("--gossip-port {gossip} --rpc-port {rpc}"), "info");
+    let unstaked = tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("unstaked.json")).unwrap();
+    let line = format!(
+        "-l @spare -i @unstaked.json --vote-account @v.json --authorized-voter @i.json -n 127.0.0.1:{gossip} \
+         --bind-address 127.0.0.1 --dynamic-port-range {}-{} --no-snapshot-fetch --release-log @spare.released",
+        bench.port(50),
+        bench.port(80)
+    );
+    let mut spare = bench.spawn("spare.log", bench.command(&line));
+    let status = || harness::status(&bench.path("spare")).ok();
+    spare.wait_until("it has caught up", || status().is_some_and(|status| status.caught_up && status.root > 2));
+    let root = status().unwrap().root;
+    spare.wait_until("it follows", || status().is_some_and(|status| status.root > root + 8));
+    assert!(harness::standing_by(&status().unwrap()));
+    assert_eq!(fs::read(bench.path("spare.released")).unwrap(), [0_u8; 0]);
+    assert_eq!(bench.json("-l @spare contact-info")["id"], unstaked.to_string());
+    let doctor = String::from_utf8(bench.run(&format!("-l @spare doctor -u http://127.0.0.1:{rpc}")).stdout).unwrap();
+    assert!(doctor.contains("ok    vote account"), "{doctor}");
+
+    // The ledger commands read Alpenglow's blocks.
+    voter.signal(harness::Signal::TERM);
+    assert_eq!(voter.ends(Duration::from_secs(60)), Some(0));
+    let block = bench.json(&format!("-l @ledger ledger block {root}"));
+    assert!(block["state"] == "rooted" && block["blockhash"].is_string(), "{block}");
+    assert_eq!(bench.json("audit @ledger")["clean"], true);
+}
+
+#[test]
+fn the_audit_judges_alpenglow_votes_by_voter() {
+    let bench = bench();
+    let write_log = |name: &str, key: u8, votes: &[Vote]| {
+        let secret = BlsSecretKey::derive(&Keypair::new_from_array([key; 32])).unwrap();
+        let mut log = ReleaseLog::append(&bench.path(name)).unwrap();
+        for &vote in votes {
+            let message = Message::Vote { vote, signature: secret.sign(vote, 1) }.write(1);
+            log.write(RecordKind::Ballot, 0, Some(PromisedAt { store: 1, term: 1, revision: 1 }), &message).unwrap();
+        }
+    };
+    let (shared, skip) = (Vote::Finalize { slot: 4 }, Vote::Skip { slot: 5 });
+    let notarize = Vote::Notarize { slot: 5, block: Default::default() };
+    write_log("a", 1, &[shared, notarize]);
+    write_log("other-validator", 2, &[shared, skip]);
+    write_log("same-key", 1, &[shared, skip]);
+    write_log("no-evidence", 1, &[skip]);
+    write_log("contradicts-itself", 2, &[shared, skip, notarize]);
+    assert_eq!(bench.json("audit @a @other-validator")["clean"], true);
+    for logs in ["@same-key", "@no-evidence", "@other-validator @same-key", "@contradicts-itself"] {
+        bench.fails(&format!("audit @a {logs}"), 1, &["1 conflicting votes"]);
+    }
 }

@@ -50,7 +50,14 @@ pub fn meeting(
 ) -> Meet {
     let (host, auto) = (config.roles.host.clone(), config.auto);
     let store = store.clone();
+    let own = config.keys.identity.pubkey();
     Box::new(move |identity| {
+        if identity == own && vault.standby() == own && vault.identity() != Some(own) {
+            tracing::error!(
+                "the vote account now names this node's --identity {own}, but the node started as a secondary: run \
+                 `validator set-identity` with that keypair, or restart it"
+            );
+        }
         whose.store(Some(Arc::new(identity)));
         store.watch(&genesis_hash, &identity, role.clone())?;
         if auto.is_some() && !vault.take_up_identity(&identity) {

@@ -25,14 +25,16 @@ pub struct Role {
     pub identity: Option<Pubkey>,
 }
 
-/// By the flags alone. What the vote account says is a matter of the current root, which is not known before the ledger is replayed: the
-/// account may be made later, or may have changed its identity since the genesis.
+/// Decides the role from the flags and from the bank that the node starts with. That bank may be old: the vote account
+/// may be created later, or may have changed its identity since.
 pub fn role_of(config: &Config, genesis: &Bank) -> Role {
     let secondary = |identity| Role { configured: role_config::ConfiguredRole::Secondary, identity };
     let Some(vote_account) = config.vote_account.filter(|_| config.voting) else { return secondary(None) };
     let named = genesis.vote_accounts().get(&vote_account).map(|account| *account.node());
     let own = config.keys.identity.pubkey();
-    if config.check_vote_account || named == Some(own) {
+    // The spare of agave's failover guide has an unstaked identity, and the staked one as an authorized voter.
+    let is_spare = config.keys.authorized_voters.iter().any(|voter| Some(voter.pubkey()) == named);
+    if (config.check_vote_account && !is_spare) || named == Some(own) {
         if named.is_none() {
             tracing::warn!(
                 "vote account {vote_account} does not exist in the genesis: this node stands by until a root has it; if it should be \
@@ -40,6 +42,9 @@ pub fn role_of(config: &Config, genesis: &Bank) -> Role {
             );
         }
         return Role { configured: role_config::ConfiguredRole::Primary, identity: Some(own) };
+    }
+    if let Some(staked) = named.filter(|_| config.check_vote_account) {
+        tracing::info!("this node is a secondary: the vote account's identity {staked} is an --authorized-voter here");
     }
     secondary(named)
 }

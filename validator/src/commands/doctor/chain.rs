@@ -87,8 +87,9 @@ pub fn look(
 fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &on_chain::OnChain) -> Finding {
     let subject = format!("vote account {}", state.vote_account);
     let fact = format!("its identity is {}", state.node);
+    let is_secondary = patient.run.no_check_vote_account || keys.authorized_voters.contains(&state.node);
     match keys.identity {
-        Some(own) if own != state.node && !patient.run.no_check_vote_account => Finding::fail(
+        Some(own) if own != state.node && !is_secondary => Finding::fail(
             subject,
             fact,
             format!("--identity is {own}: this machine will refuse to start"),
@@ -105,6 +106,8 @@ fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -
     let here = keys.authorized_voters.contains(&voter) || keys.identity == Some(voter);
     if here {
         Finding::ok(subject, format!("{fact}, and its key is here"))
+    } else if keys.has_unread_key {
+        Finding::warn(subject, fact, "its key may be one that comes from a pipe", "check that the votes land")
     } else if identity == Some(voter) {
         Finding::warn(
             subject,

@@ -4,7 +4,7 @@ pub mod hold;
 mod pre_vote;
 
 use {
-    super::{Finding, Patient},
+    super::{Finding, Patient, files},
     crate::{args::TowerStorageKind, config::tower_storage},
     std::time::Duration,
     tandem_etcd::{EtcdKv, EtcdOptions, Examination, MemberFacts},
@@ -45,6 +45,9 @@ fn etcdctl_flags(options: &EtcdOptions) -> String {
 }
 
 fn cluster(all: &[Examination], flags: &str, findings: &mut Vec<Finding>) {
+    if let Some(accepted) = all.iter().find(|member| member.found.is_ok() && member.endpoint.starts_with("https:")) {
+        files::note_accepted_certificate(&accepted.endpoint, findings);
+    }
     let mut good: Vec<&MemberFacts> = Vec::new();
     for examination in all {
         let subject = format!("etcd {}", examination.endpoint);

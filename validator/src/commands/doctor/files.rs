@@ -18,6 +18,8 @@ pub struct KeysFound {
     pub identity: Option<Pubkey>,
     pub authorized_voters: Vec<Pubkey>,
     pub vote_account: Option<Pubkey>,
+    /// Is true if the identity or an authorized voter comes from a pipe, and so was not read.
+    pub has_unread_key: bool,
     /// What votes of Alpenglow would be signed with by each of these keys, as vote accounts show it.
     pub bls_keys: HashMap<Pubkey, String>,
 }
@@ -32,7 +34,8 @@ impl KeysFound {
 
 pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
     let run = &patient.run;
-    let mut keys = KeysFound::default();
+    let has_unread_key = run.identity.iter().chain(&run.authorized_voter).any(|path| tandem_identity::is_stream(path));
+    let mut keys = KeysFound { has_unread_key, ..KeysFound::default() };
     match &run.identity {
         Some(path) => keys.identity = keypair("--identity", path, findings).map(|key| keys.take(&key)),
         None => findings.push(Finding::fail(
@@ -46,7 +49,7 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
         let voter = keypair("--authorized-voter", path, findings).map(|key| keys.take(&key));
         keys.authorized_voters.extend(voter);
     }
-    if let Some(text) = &run.vote_account {
+    if let Some(text) = run.vote_account.as_ref().filter(|text| !is_pipe("--vote-account", Path::new(text), findings)) {
         match address("--vote-account", text) {
             Ok(account) => keys.vote_account = Some(account),
             Err(failure) => {
@@ -62,6 +65,9 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
 }
 
 fn keypair(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> Option<Keypair> {
+    if is_pipe(flag, path, findings) {
+        return None;
+    }
     let subject = format!("keypair {}", path.display());
     match read_keypair(path) {
         Ok(key) => {
@@ -74,14 +80,36 @@ fn keypair(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> Option<Keypa
                 subject,
                 format!("cannot be used as {flag}"),
                 failure.what,
-                format!("copy the keypair to {} and chmod 600 it", path.display()),
+                failure.remedy.unwrap_or_else(|| format!("correct {flag} or the file, as the line above says")),
             ));
             None
         }
     }
 }
 
-/// A secret is its owner's only.
+/// Returns true, and adds a warning, if the key comes from a pipe or from standard input.
+fn is_pipe(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> bool {
+    let is_pipe = tandem_identity::is_stream(path);
+    if is_pipe {
+        findings.push(Finding::warn(
+            format!("keypair {}", path.display()),
+            format!("not checked ({flag})"),
+            "doctor cannot look at a key that comes from a pipe or standard input, which can be read only once",
+            "nothing needs to change; `validator contact-info` shows the identity of a running validator",
+        ));
+    }
+    is_pipe
+}
+
+/// Replaces a failed check of the client certificate once etcd has accepted it. That check assumes that etcd trusts
+/// the same authority as this machine, but etcd may trust an intermediate one.
+pub fn note_accepted_certificate(endpoint: &str, findings: &mut [Finding]) {
+    for finding in findings.iter_mut().filter(|finding| finding.subject.starts_with(CLIENT_CERTIFICATE)) {
+        *finding = Finding::ok(&finding.subject, format!("etcd {endpoint} has accepted it"));
+    }
+}
+
+/// Warns if other users can read a secret.
 fn private(subject: &str, path: &Path, fact: &str) -> Finding {
     let mode = fs::metadata(path).map_or(0, |found| found.permissions().mode() & 0o777);
     if mode & 0o077 != 0 {
@@ -120,7 +148,7 @@ fn certificates(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
         });
     }
     if let (Some(ca), Some(cert), Some(key)) = (&store.etcd_cacert_file, &store.etcd_cert_file, &store.etcd_key_file) {
-        let subject = format!("client certificate {}", cert.display());
+        let subject = format!("{CLIENT_CERTIFICATE} {}", cert.display());
         findings.push(match check_client(ca, cert, key) {
             Ok(()) => Finding::ok(subject, format!("etcd will take it: signed by {}, for clients", ca.display())),
             Err(reason) => Finding::fail(
@@ -154,4 +182,5 @@ fn certificate(flag: &str, path: &Path) -> Finding {
     }
 }
 
+const CLIENT_CERTIFICATE: &str = "client certificate";
 const EXPIRY_WARN_DAYS: i64 = 30;

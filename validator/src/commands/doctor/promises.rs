@@ -24,7 +24,8 @@ pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>
     let genesis_hash = run.expected_genesis_hash.clone();
     let args = TowerPlaceArgs { identity: None, genesis_hash, chain: Default::default(), store };
     // What is wrong with the flag is said where the keys are looked at.
-    let account = run.vote_account.as_deref().and_then(|text| address("--vote-account", text).ok());
+    let account = run.vote_account.as_deref().filter(|text| !tandem_identity::is_stream(text.as_ref()));
+    let account = account.and_then(|text| address("--vote-account", text).ok());
     let opened = Place::of(&patient.ledger, &args, identity)
         .and_then(|place| Source::find(&patient.ledger, &args, place))
         .and_then(|source| {

@@ -1,0 +1,34 @@
+//! Finds out whether an http:// endpoint that failed expects TLS.
+
+use {
+    crate::{
+        member::{Network, Tcp},
+        options::Address,
+    },
+    rustls::{ClientConfig, Error, RootCertStore, crypto::ring},
+    rustls_pki_types::ServerName,
+    std::{sync::Arc, time::Duration},
+    tokio::time::timeout,
+    tokio_rustls::TlsConnector,
+};
+
+/// Returns `reason`, or the real cause if `endpoint` is an http:// address of a TLS port.
+pub(crate) async fn explain_failure(endpoint: &str, reason: String) -> String {
+    let Some(address) = Address::parse(endpoint).ok().filter(|address| !address.https) else { return reason };
+    match timeout(HANDSHAKE_TIME_MAX, speaks_tls(&address)).await {
+        Ok(Some(true)) => "it speaks TLS: write https:// instead of http://".to_owned(),
+        _ => reason,
+    }
+}
+
+/// Starts a handshake that trusts nobody. Only a TLS server answers it with a certificate or an alert.
+async fn speaks_tls(address: &Address) -> Option<bool> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().ok()?;
+    let config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    let (name, tcp) = (ServerName::try_from(address.host.clone()).ok()?, Tcp.connect(address).await.ok()?);
+    let error = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.err()?;
+    Some(matches!(error.get_ref()?.downcast_ref::<Error>()?, Error::InvalidCertificate(_) | Error::AlertReceived(_)))
+}
+
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,81 @@
+//! Explains a start that fails on files of another user, as they are left by one start as root.
+
+use {
+    rustix::process::geteuid,
+    std::{
+        collections::VecDeque,
+        fs,
+        os::unix::fs::MetadataExt,
+        path::{Path, PathBuf},
+    },
+    tandem_env::exit::Failure,
+    tandem_node::config::{Config, TowerStorage},
+};
+
+/// Holds the folders and files that a node writes to.
+pub struct Folders(Vec<PathBuf>);
+
+impl Folders {
+    /// Collects them, without those that are inside another one.
+    pub fn from_config(config: &Config) -> Self {
+        let mut all = vec![&config.ledger, &config.accounts, &config.archives];
+        all.extend(config.other_accounts.iter().chain(&config.log).chain(&config.release_log));
+        if let TowerStorage::File { dir } = &config.tower_storage {
+            all.push(dir);
+        }
+        let mut all: Vec<PathBuf> = all.into_iter().filter_map(|path| std::path::absolute(path).ok()).collect();
+        all.sort();
+        all.dedup_by(|inner, outer| inner.starts_with(outer));
+        Self(all)
+    }
+
+    /// Gives a failure for lack of permission the remedy `chown -R`, if another user owns some of the node's files.
+    pub fn explain(&self, failure: Failure) -> Failure {
+        if !failure.what.contains("Permission denied") {
+            return failure;
+        }
+        let own = geteuid().as_raw();
+        let found: Vec<_> = self.0.iter().filter_map(|path| Some((path, find_foreign(path, own)?))).collect();
+        let Some((_, (file, owner))) = found.first() else { return failure };
+        let paths: Vec<String> = found.iter().map(|(path, _)| quoted(path)).collect();
+        let (owner, user) = (user_name(*owner), user_name(own));
+        failure.remedy(format!(
+            "{} belongs to {owner}, and the validator runs as {user}; if {user} is the right user, run `sudo chown -R \
+             {user} {}`",
+            file.display(),
+            paths.join(" ")
+        ))
+    }
+}
+
+/// Returns the first entry at or below `top` that another user owns, with that user's id.
+fn find_foreign(top: &Path, own: u32) -> Option<(PathBuf, u32)> {
+    let (mut queue, mut entries_left) = (VecDeque::from([top.to_owned()]), ENTRIES_MAX);
+    while let Some(path) = queue.pop_front() {
+        let Ok(metadata) = fs::metadata(&path) else { continue };
+        if metadata.uid() != own {
+            return Some((path, metadata.uid()));
+        }
+        let entries = fs::read_dir(&path).into_iter().flatten().flatten().take(entries_left);
+        for entry in entries.filter(|entry| entry.file_name() != "lost+found") {
+            entries_left -= 1;
+            queue.push_back(entry.path());
+        }
+    }
+    None
+}
+
+fn user_name(id: u32) -> String {
+    let (users, id) = (fs::read_to_string("/etc/passwd").unwrap_or_default(), id.to_string());
+    let name = users.lines().find(|line| line.split(':').nth(2) == Some(&id)).and_then(|line| line.split(':').next());
+    name.map_or(id, str::to_owned)
+}
+
+/// Returns the path as one word of a shell command.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+const ENTRIES_MAX: usize = 100_000;
