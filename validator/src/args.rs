@@ -60,7 +60,7 @@ pub use {
     },
 };
 
-/// The version of this program, its commit, and the release of agave whose rules it has.
+/// Returns the version of this program, its commit, and the release of agave that it follows.
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("TANDEM_COMMIT"));
@@ -86,13 +86,14 @@ const CONFIG_HELP: &str = "The validator's flags in a TOML file (`rpc-port = 889
     name = "validator",
     version = version(),
     mut_arg("config", |arg| arg.global(true).help(CONFIG_HELP)),
-    after_help = "Without a command the validator runs. Try a whole cluster on this machine with: validator dev\n\
-                  Exit status: 0 done, 1 failed, 2 usage, 5 refused, 6 timed out, 7 fenced (another machine has the \
-                  identity), 8 store lost, 9 tower missing, 10 a twin with another store, 11 the cluster has rules that this \
-                  version lacks."
+    after_help = "Without a command, the validator runs. To try a test cluster on this machine: validator dev\n\
+                  \n\
+                  Exit status: 0 done, 1 failed, 2 wrong usage, 5 refused, 6 timed out, 7 another machine took the \
+                  identity, 8 vote store lost, 9 vote history missing, 10 duplicate instance, 11 the cluster has an \
+                  unsupported feature gate."
 )]
 pub struct Cli {
-    /// Folder of the ledger; the admin socket is <LEDGER>/admin.rpc
+    /// Ledger folder; the admin socket is <LEDGER>/admin.rpc
     #[arg(short = 'l', long, value_name = "DIR", env = "TANDEM_LEDGER", default_value = "ledger", global = true)]
     pub ledger: PathBuf,
 
@@ -130,22 +131,22 @@ pub struct LabArgs {
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Run the validator (what happens without a command)
+    /// Run the validator (the default command)
     Run(Box<RunArgs>),
-    /// Make a development genesis
+    /// Create a genesis for a development cluster
     Genesis(GenesisArgs),
-    /// Run a whole cluster on this machine: certificates, three etcd members, two voters, a primary and a secondary
+    /// Run a test cluster on this machine: three etcd members, two voters, a primary and a secondary
     ///
-    /// The playground is a program of its own, tandem-lab, beside this one: `validator dev --help` has its flags.
+    /// This starts the program tandem-lab, which must be in the same folder. `validator dev --help` lists its flags.
     #[command(disable_help_flag = true)]
     Dev(LabArgs),
-    /// Take over an identity on a running validator (or, with another key, step down to it)
+    /// Make a running validator take over the staked identity, or give it up by switching to another key
     SetIdentity(SetIdentityArgs),
     /// Wait for a good moment to hand over or restart
     WaitForRestartWindow(WaitArgs),
-    /// Stop a running validator at a good moment; it releases its identity first
+    /// Stop a running validator in a restart window; it gives up its identity first
     Exit(ExitArgs),
-    /// Show the gossip contact of a running validator
+    /// Show a running validator's gossip identity and addresses
     ContactInfo(OutputFormat),
     /// Change the authorized voters of a running validator
     AuthorizedVoter {
@@ -154,7 +155,7 @@ pub enum Command {
     },
     /// Change what a running validator logs (RUST_LOG syntax)
     SetLogFilter {
-        /// For example `info` or `tandem_vote=debug,info`
+        /// For example `info`, `solana=warn` or `info,solana_core::replay_stage=debug`
         filter: String,
     },
     /// Show, export, import, verify or compare an identity's vote history (its tower under Tower BFT)
@@ -163,24 +164,24 @@ pub enum Command {
         #[command(subcommand)]
         command: Box<TowerCommand>,
     },
-    /// The file of `--config`: what it says and where each flag comes from; made from a start script
+    /// Show the configuration, or convert a start script to a configuration file
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Set up two machines and their etcd in three commands, and look at them as one
+    /// Set up a pair of machines with etcd, or check a running pair
     Pair {
         #[command(subcommand)]
         command: PairCommand,
     },
-    /// Certificates for etcd and the validators of a pair: make, renew, show
+    /// Create, renew or show the TLS certificates for etcd and the validators
     Certs {
         #[command(subcommand)]
         command: CertsCommand,
     },
-    /// Check everything a failover needs: keys, certificates, etcd, ports, the tower, the chain
+    /// Check keys, TLS certificates, etcd, ports, disks and the vote account, and say how to fix each problem
     Doctor(Box<DoctorArgs>),
-    /// The features of a cluster, active and waiting, and whether this version can follow it
+    /// List a cluster's feature gates, and check that this version supports them
     Features(FeaturesArgs),
     /// Follow a cluster without voting, and compare every bank hash with the one that the cluster finalized
     ///
@@ -188,17 +189,17 @@ pub enum Command {
     /// snapshot and replays the cluster's blocks. It ends with a report after --slots or --duration, on Ctrl-C, or at
     /// the first difference. It never reads or writes another validator's ledger, keys or etcd, and ignores --ledger.
     Shadow(Box<ShadowArgs>),
-    /// Judge what was released for conflicting votes, lockout violations and duplicate blocks
+    /// Check sent votes and blocks for double votes, lockout violations and duplicate blocks
     Audit(AuditArgs),
-    /// Break a cluster on this machine again and again, and report what stayed SAFE and LIVE (ci/faults)
+    /// Inject faults into a test cluster on this machine, and report on safety and liveness
     #[command(hide = true, disable_help_flag = true)]
     FaultTests(LabArgs),
-    /// Look at ledgers, and compare our banks with agave's
+    /// Inspect, replay or purge a ledger, and create or check snapshots
     Ledger {
         #[command(subcommand)]
         command: LedgerCommand,
     },
-    /// Make what the validator needs to start, and end (it does so at its first start by itself)
+    /// Create the ledger folder and exit. A start does this by itself
     #[command(hide = true)]
     Init,
     #[command(hide = true, disable_help_flag = true)]
@@ -219,7 +220,7 @@ pub enum Command {
     Blocks(BlocksArgs),
     /// Choose another block engine, or none, on a running validator
     SetBlockEngineConfig(BlockEngineArgs),
-    /// Accepted with a warning: this version does not speak BAM
+    /// Ignored with a warning: BAM is not supported
     #[command(hide = true)]
     SetBamConfig {
         #[arg(long, value_name = "URL", num_args = 0..=1)]
@@ -227,34 +228,34 @@ pub enum Command {
     },
     /// Change who gets a copy of a running validator's own shreds
     SetShredReceiverAddress {
-        /// Addresses with commas between them. An empty value names none
+        /// Addresses separated by commas; an empty value removes all
         #[arg(long, value_name = "HOST:PORT", required = true)]
         shred_receiver_address: Vec<String>,
     },
     /// Change who gets a copy of the shreds that a running validator retransmits
     SetShredRetransmitReceiverAddress {
-        /// Addresses with commas between them. An empty value names none
+        /// Addresses separated by commas; an empty value removes all
         #[arg(long, value_name = "HOST:PORT", required = true)]
         shred_retransmit_receiver_address: Vec<String>,
     },
-    /// Replace the stakes by which a running validator's transaction ports admit some nodes
+    /// Replace the stake overrides that a running validator's TPU applies
     StakedNodesOverrides {
         /// YAML file whose `staked_map_id` maps identities to lamports
         file: PathBuf,
     },
-    /// Watch the pair: a screen in a terminal, elsewhere one plain line now, then one a second
+    /// Watch the pair: a full screen in a terminal, otherwise one line per second
     Monitor(MonitorArgs),
-    /// Print what Prometheus and Grafana need to watch a pair of this version
+    /// Print the Prometheus alert rules or the Grafana dashboard
     Monitoring {
         #[arg(value_enum)]
         print: Monitoring,
     },
-    /// Print what a shell needs to complete the words of this program: `source <(validator completions bash)`
+    /// Print a shell completion script: `source <(validator completions bash)`
     Completions { shell: clap_complete::Shell },
-    /// Write a page for `man` for each command into a folder
+    /// Write a man page for each command into a folder
     #[command(hide = true)]
     Manual { folder: PathBuf },
-    /// Look at the pair, plan, rehearse and run a handover, forbid automatic failover, recover
+    /// Show the pair's status, plan or run a handover, suspend automatic failover, or recover the vote store
     Failover {
         #[command(subcommand)]
         command: FailoverCommand,

@@ -50,7 +50,7 @@ fn read_with_keys(
     let vote_account = args.vote_account.as_deref().map(vote_account).transpose()?;
     if vote_account == Some(keys.identity.pubkey()) {
         return Err(Failure::usage("--vote-account is the identity itself")
-            .remedy("give the vote account's own address; `solana create-vote-account` makes one"));
+            .remedy("give the vote account's address; `solana validators` lists it beside the identity"));
     }
     let roles = Roles {
         host: host_name(&ledger),
@@ -118,7 +118,7 @@ fn read_with_keys(
 
 fn keys_of(args: &RunArgs) -> Result<Keys, Failure> {
     let Some(identity) = &args.identity else {
-        return Err(Failure::usage("the validator needs a keypair to speak under")
+        return Err(Failure::usage("the validator needs an identity keypair")
             .remedy("give --identity KEYPAIR, or try a whole cluster on this machine with `validator dev`"));
     };
     Ok(Keys {
@@ -184,7 +184,7 @@ fn restarted_at(args: &RunArgs) -> Result<Option<(Slot, Option<Hash>)>, Failure>
     let hash = args.expected_bank_hash.as_deref().map(|text| {
         text.parse().map_err(|error| {
             Failure::usage(format!("--expected-bank-hash {text}: {error}"))
-                .remedy("give it in base58, as the restart's instructions have it")
+                .remedy("give it in base58, as the restart instructions show it")
         })
     });
     Ok(Some((slot, hash.transpose()?)))
@@ -204,10 +204,10 @@ fn auto(args: &RunArgs) -> Result<Option<u8>, Failure> {
         (FailoverMode::Auto, _) if args.vote_account.is_none() || args.no_voting => {
             Err(Failure::usage("--failover auto on a node that never votes").remedy("give --vote-account ADDRESS"))
         }
-        (FailoverMode::Auto, TowerStorageKind::File) => {
-            Err(Failure::usage("--failover auto, but the tower store is a folder of this machine: no other can see it")
-                .remedy("add --tower-storage etcd and its --etcd flags"))
-        }
+        (FailoverMode::Auto, TowerStorageKind::File) => Err(Failure::usage(
+            "--failover auto, but the vote store is a local folder, which the other machine cannot see",
+        )
+        .remedy("add --tower-storage etcd and its --etcd flags")),
         (FailoverMode::Auto, TowerStorageKind::Etcd) => Ok(Some(args.failover_priority)),
     }
 }
@@ -246,7 +246,8 @@ fn warnings(args: &RunArgs, vote_account: Option<Pubkey>) -> Vec<String> {
         warnings.push(format!("--bind-address: only the first is used, {}", args.bind_address[0]));
     }
     if vote_account.is_none() {
-        warnings.push("no --vote-account: this node follows the cluster, and never votes or leads".to_owned());
+        warnings
+            .push("no --vote-account: this node follows the cluster, and never votes or produces blocks".to_owned());
     }
     warnings
 }

@@ -212,7 +212,7 @@ fn the_tools_around_a_running_validator_and_its_etcd() {
     assert!(shown["tower"]["votes"].as_array().unwrap().len() > 5, "{shown}");
     let text = bench.text("tower show --ledger @ledger -i @i.json +");
     assert!(text.contains("Lockouts:") && text.contains("owned by"), "{text}");
-    assert!(bench.text("tower export --ledger @ledger -i @i.json + @early.bin").contains("votes on"));
+    assert!(bench.text("tower export --ledger @ledger -i @i.json + @early.bin").contains("out of date"));
     let verified = bench.text("tower verify --ledger @ledger -i @i.json +");
     assert!(verified.contains("ok    tower") && verified.contains("last voted"), "{verified}");
     let exported = last_vote(&bench);
@@ -237,7 +237,7 @@ fn the_tools_around_a_running_validator_and_its_etcd() {
     bench.text("tower diff @last.json @last.bin");
     let out = bench.fails("tower diff @early.bin @last.bin", 1, &["differ"]);
     assert!(out.contains("last.bin can have grown out of"), "{out}");
-    bench.fails("tower import --ledger @ledger + @early.bin", REFUSED, &["an older tower would forget promises"]);
+    bench.fails("tower import --ledger @ledger + @early.bin", REFUSED, &["keep the stored tower"]);
     assert!(bench.text("tower import --ledger @ledger + @last.bin").contains("nothing was written"));
 
     imports_are_judged(&bench);
@@ -249,7 +249,7 @@ fn the_tools_around_a_running_validator_and_its_etcd() {
 /// Into the keys of another cluster, which are empty: what a new store is.
 fn imports_are_judged(bench: &Bench) {
     let other = "--genesis-hash GfVcyD4kkTrj4bKc7WA9sZCin9JDbdT4Zkd3EittNR1W";
-    bench.fails(&format!("tower import {other} + @last.json"), REFUSED, &["is of the cluster with genesis"]);
+    bench.fails(&format!("tower import {other} + @last.json"), REFUSED, &["is from the cluster with genesis"]);
     bench.fails(&format!("tower import {other} + -i {} @last.json", Pubkey::new_unique()), REFUSED, &["not of"]);
     bench.fails(&format!("tower import {other} + -i {} @last.bin", Pubkey::new_unique()), REFUSED, &["not signed by"]);
     let mut damaged = fs::read(bench.path("last.bin")).unwrap();
@@ -349,7 +349,7 @@ fn the_ledger_of_a_stopped_validator_is_looked_at_and_made_smaller() {
     let block = ledger(&format!("block {slot}"));
     assert!(block["entries"].as_u64() > Some(0) && block["blockhash"].is_string(), "{block}");
     assert_eq!(ledger(&format!("shreds {slot}"))["complete"], true);
-    bench.fails("-l @ledger ledger block 999999", 1, &["nothing of slot 999999", "ledger slots"]);
+    bench.fails("-l @ledger ledger block 999999", 1, &["no shreds of slot 999999", "ledger slots"]);
 
     let replayed = bench.text("-l @ledger ledger replay --output json");
     let last: Value = serde_json::from_str(replayed.lines().last().unwrap()).unwrap();

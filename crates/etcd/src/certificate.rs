@@ -106,8 +106,8 @@ pub fn check_client(authority: &Path, certificate: &Path, key: &Path) -> Result<
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             let last = chain.last().and_then(|der| Some(X509Certificate::from_der(der).ok()?.1.issuer().to_string()));
             format!(
-                "it was signed by {}, whose certificate is neither in {} nor behind its own in the file: put what stands between them there (cat \
-                 CLIENT.pem INTERMEDIATE.pem)",
+                "it was signed by {}, whose certificate is neither in {} nor in the client certificate's file: \
+                 append the intermediate certificates to that file (cat CLIENT.pem INTERMEDIATE.pem)",
                 last.unwrap_or_else(|| "somebody".into()),
                 authority.display()
             )

@@ -41,7 +41,7 @@ fn classify_status(status: &Status, tls: Option<&TlsFiles>) -> Failure {
         Code::ResourceExhausted if text == TOO_MANY_REQUESTS => Failure::NotDone(said()),
         // By the first code until etcd 3.5, by the second since.
         Code::Unavailable | Code::FailedPrecondition if text == LEARNER => {
-            Failure::NotDone(format!("{text}: it helps once it has caught up, and `etcdctl member promote` was said"))
+            Failure::NotDone(format!("{text}: when it has caught up, run `etcdctl member promote`"))
         }
         Code::NotFound if text == LEASE_NOT_FOUND => Failure::LeaseGone,
         // The transaction that crosses the quota is applied, and then answered so (server/etcdserver/apply_quota.go, etcd 3.4

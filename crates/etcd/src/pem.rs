@@ -88,7 +88,7 @@ pub(crate) fn pair(
         return Err(FileError {
             path: certificate.0.to_owned(),
             reason: format!(
-                "the certificate of {} is of X.509 version 1, which says of nobody what it is for",
+                "the certificate of {} is of X.509 version 1, which cannot state a key usage",
                 leaf.subject()
             ),
             remedy: "issue it again with an extension: openssl x509 -req … -extfile FILE, where FILE has the line \
@@ -124,7 +124,7 @@ fn private_key((path, pem): Content<'_>) -> Result<PrivateKeyDer<'static>, FileE
     let (reason, remedy) = match PrivateKeyDer::from_pem_slice(pem) {
         Ok(key) => return Ok(key),
         Err(_) if text.contains("ENCRYPTED") => (
-            "is protected by a passphrase, and nobody is there to type it".to_owned(),
+            "is protected by a passphrase, which the validator cannot ask for".to_owned(),
             format!("write it without one: openssl pkey -in {} -out NEW.pem && chmod 600 NEW.pem", path.display()),
         ),
         Err(_) if is_der(pem) => (

@@ -58,14 +58,17 @@ impl AgaveArgs {
 
 impl clap::Args for AgaveArgs {
     fn augment_args(command: Command) -> Command {
-        command.args(table::GROUPS.iter().flat_map(Group::flags).map(|(name, values)| {
-            let arg = Arg::new(name).long(name).hide(true);
-            match values {
-                Values::None => arg.action(ArgAction::SetTrue),
-                Values::One => arg.action(ArgAction::Append).allow_hyphen_values(true),
-                Values::Several => arg.action(ArgAction::Append).num_args(1..),
-            }
-        }))
+        // These flags come last, and the flags of a command that follow them belong under no heading.
+        command.next_help_heading(None::<&str>).args(table::GROUPS.iter().flat_map(Group::flags).map(
+            |(name, values)| {
+                let arg = Arg::new(name).long(name).hide(true);
+                match values {
+                    Values::None => arg.action(ArgAction::SetTrue),
+                    Values::One => arg.action(ArgAction::Append).allow_hyphen_values(true),
+                    Values::Several => arg.action(ArgAction::Append).num_args(1..),
+                }
+            },
+        ))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -3,19 +3,17 @@
 use {super::OutputFormat, clap::Args, std::path::PathBuf};
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Give everything that belongs together at once: the release logs of both machines (--release-log), packet captures \
-                        (tcpdump -w FILE udp), ledger folders, captures of shreds. Votes over QUIC are encrypted and cannot be \
-                        read from a packet capture; they are found in gossip and in blocks. Exit status 0: nothing contradicts \
-                        itself; 1: something does, or there was nothing to judge."
-)]
+#[command(after_help = "Give all related inputs at once: the logs of sent votes from both machines (--release-log), \
+                  packet captures (tcpdump -w FILE udp), ledger folders and shred captures. Votes sent over QUIC \
+                  are encrypted, so a packet capture shows only those in gossip and in blocks.\n\
+                  Exit status: 0 no conflict was found, 1 there is a conflict or nothing to check.")]
 pub struct AuditArgs {
-    /// Release logs, packet captures, ledger folders, vote histories of agave
+    /// Files of --release-log, packet captures, ledger folders or agave's vote history files
     #[arg(required = true, value_name = "FILE_OR_LEDGER")]
     pub inputs: Vec<PathBuf>,
 
-    /// Judge only what this identity signed, and check its signatures: an address or a keypair file. Several, if a vote account has changed
-    /// its identity
+    /// Check only what this identity signed, and verify its signatures: an address or a keypair file. Give it several
+    /// times if the vote account has changed its identity
     #[arg(long, value_name = "ADDRESS")]
     pub identity: Vec<String>,
 

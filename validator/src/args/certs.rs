@@ -8,29 +8,28 @@ use {
 
 #[derive(Subcommand, Debug)]
 pub enum CertsCommand {
-    /// Make an authority, server certificates for etcd and client certificates for the validators
+    /// Create a certificate authority (CA), server certificates for etcd and client certificates for the validators
     Init(CertsInitArgs),
-    /// Make new certificates from the authority, for the same names; nothing needs a restart
+    /// Issue new certificates for the same names; no restart is needed
     Renew(CertsRenewArgs),
-    /// Show whose a certificate is, for which names, and how long it lasts
+    /// Show a certificate's subject, names and expiry date
     Show(CertsShowArgs),
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Writes etcd-ca.pem and etcd-ca-key.pem, etcd.pem (etcd-1.pem, etcd-2.pem, … when there are several members), and one \
-                  pair for each machine. Every file is readable by its owner only. Keep etcd-ca-key.pem off all machines."
-)]
+#[command(after_help = "Writes etcd-ca.pem and etcd-ca-key.pem, etcd.pem (etcd-1.pem, etcd-2.pem, … when there are \
+                  several members), and a certificate and key for each machine. Every file is readable by its owner \
+                  only. Keep etcd-ca-key.pem off all machines.")]
 pub struct CertsInitArgs {
     /// Folder to write to
     #[arg(long, value_name = "DIR", default_value = "certs")]
     pub dir: PathBuf,
 
-    /// An etcd member: every name and address it is reached by, with commas between; give it once for each member
+    /// All names and addresses of one etcd member, separated by commas; give the flag once for each member
     #[arg(long = "member", value_name = "HOST[,HOST]", default_values = ["127.0.0.1"])]
     pub members: Vec<String>,
 
-    /// A machine that runs a validator: the name of its certificate file
+    /// Name of a validator's certificate file; give the flag once for each machine
     #[arg(long = "machine", value_name = "NAME", default_values = ["validator", "secondary-validator"])]
     pub machines: Vec<String>,
 
@@ -42,18 +41,18 @@ pub struct CertsInitArgs {
     #[arg(long, value_name = "DAYS", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36500))]
     pub ca_days: u32,
 
-    /// Overwrite files that are there already: nothing signed by the old authority is trusted any more
+    /// Overwrite existing files. Certificates from the old CA stop working
     #[arg(long)]
     pub force: bool,
 }
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Keys and certificates are made anew in --dir and replaced whole. Copy each pair to its machine: validators read them \
-                  with their next connection to etcd, etcd with its next connection from anybody."
+    after_help = "Replaces the keys and certificates in --dir. Copy each certificate with its key to its machine. \
+                  Validators and etcd use them from their next connection on."
 )]
 pub struct CertsRenewArgs {
-    /// Which, by the name of the file without .pem [default: all that the authority signed]
+    /// Certificates to renew, by file name without .pem [default: all that the CA signed]
     pub names: Vec<String>,
 
     /// Folder of the authority and the certificates

@@ -8,38 +8,42 @@ use {
 
 #[derive(Subcommand, Debug)]
 pub enum FailoverCommand {
-    /// Both machines at a glance: owner, term, last vote, heartbeat, hold, and whether this node would promote itself
+    /// Show both machines: owner, term, last vote, heartbeat, hold, and whether this node would take over
     Status(StatusArgs),
-    /// What a handover to this node would do now, step by step, and what would refuse it; changes nothing
+    /// Show the steps of a handover to this node, and what would prevent it; changes nothing
     Plan(PlanArgs),
     /// Hand over to this node at a good moment: wait-for-restart-window, then set-identity
     Run(RunHandoverArgs),
-    /// Hand over and back on shadow keys in the real store, and measure it; safe at any time
+    /// Time test handovers with a dummy identity in the real etcd; safe at any time
     Rehearse(RehearseArgs),
-    /// Forbid automatic failover on every machine for a while
+    /// Suspend or resume automatic failover on all machines
     Hold(HoldArgs),
-    /// Who owned the identity when, and why
+    /// List the past owners of the identity, and why each took over
     History(HistoryArgs),
-    /// What is known about the newest vote when the store cannot be trusted, and what to do
+    /// Show how to resume voting after the vote store was lost or rolled back
     Recover(RecoverArgs),
 }
 
-/// Which store to look at when no validator runs at the ledger.
+/// Names the vote store to read when no validator is running.
 #[derive(Args, Debug, Clone, Default)]
 pub struct FailoverTarget {
-    /// etcd endpoint, for when no validator answers at the ledger; the other --etcd flags go with it
+    /// etcd endpoint to use if no validator is running; give the other --etcd flags with it
     #[arg(long, alias = "etcd-endpoints", value_name = "HOST:PORT", value_delimiter = ',', requires = "pair_identity")]
     pub etcd_endpoint: Vec<String>,
 
+    /// Certificate authority that signed etcd's certificates (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd_endpoint")]
     pub etcd_cacert_file: Option<PathBuf>,
 
+    /// This machine's TLS client certificate for etcd (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd_endpoint")]
     pub etcd_cert_file: Option<PathBuf>,
 
+    /// Private key of the TLS client certificate (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd_endpoint")]
     pub etcd_key_file: Option<PathBuf>,
 
+    /// Name that etcd's TLS certificate must have [default: the endpoint's host]
     #[arg(long, value_name = "DOMAIN", requires = "etcd_endpoint")]
     pub etcd_domain_name: Option<String>,
 
@@ -50,8 +54,9 @@ pub struct FailoverTarget {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Asks the validator of --ledger; when none runs there, the store itself, named by the --etcd flags. The heartbeat's \
-                        age compares two machines' wall clocks. Exit status 8: the store cannot be read."
+    after_help = "Asks the running validator, or etcd if none is running. The heartbeat's age depends on the clocks \
+                  of both machines.\n\
+                  Exit status 8: the vote store cannot be read."
 )]
 pub struct StatusArgs {
     #[command(flatten)]
@@ -62,12 +67,11 @@ pub struct StatusArgs {
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Exit status 0: a handover now would go through, as far as can be told from here. Otherwise the status that \
-                        set-identity would end with. The problems of this machine are listed too; they refuse no handover."
-)]
+#[command(after_help = "Exit status 0 means that a handover should succeed now. Otherwise it is the status that \
+                  set-identity would exit with. This machine's problems are listed too, but they do not prevent a \
+                  handover.")]
 pub struct PlanArgs {
-    /// Identity to become, an address or a keypair file [default: that of the vote account]
+    /// Identity to take over, as an address or a keypair file [default: the vote account's identity]
     #[arg(long, value_name = "ADDRESS")]
     pub identity: Option<String>,
 
@@ -80,11 +84,11 @@ pub struct PlanArgs {
     after_help = "Run it on the machine that is to take over. With --output json the last line is the report of set-identity."
 )]
 pub struct RunHandoverArgs {
-    /// Do not wait for a restart window: now
+    /// Hand over now, without waiting for a restart window
     #[arg(long)]
     pub no_wait: bool,
 
-    /// Refuse, before anything is claimed, when the store holds no votes of that identity
+    /// Refuse to take over if the vote store has no vote history of that identity
     #[arg(long)]
     pub require_tower: bool,
 
@@ -96,11 +100,12 @@ pub struct RunHandoverArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Each round claims, votes, claims a leader slot, asks, releases, claims again, takes over by force, and checks that the \
-                        deposed owner is refused: all with the code of a real handover, under a shadow identity that nobody \
-                        else uses, in the real store. The real records are not touched."
+    after_help = "Each round runs a planned handover and a forced takeover, and checks that the former owner can no \
+                  longer write. It uses the real code and the real etcd with a dummy identity, and does not touch \
+                  your vote history."
 )]
 pub struct RehearseArgs {
+    /// Number of rounds
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub rounds: u32,
 
@@ -119,19 +124,18 @@ pub enum HoldWish {
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "The hold lies in the store: every standby of this identity obeys it, whatever its own flags. Handovers by operators go \
-                        through all the same. Each change leaves an entry in `failover history`."
-)]
+#[command(after_help = "The hold is stored in etcd, so every standby of this identity obeys it, whatever its flags. \
+                  Manual handovers still work. Each change is recorded in `failover history`.")]
 pub struct HoldArgs {
+    /// Whether to set, end or show the hold
     #[arg(value_enum)]
     pub wish: HoldWish,
 
-    /// With `on`: for how long, as 90s, 30m, 2h, 1d [default: until `hold off`]
+    /// With `on`, how long the hold lasts, such as 90s, 30m, 2h or 1d [default: until `hold off`]
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub lasts: Option<Duration>,
 
-    /// Why, for the audit
+    /// Reason to record in `failover history`
     #[arg(long, value_name = "TEXT", default_value = "by hand")]
     pub reason: String,
 
@@ -153,23 +157,24 @@ pub struct HistoryArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exit status 0: nothing to recover, or recovered; 5: the store is quarantined, or has no record. Changes nothing without \
-                        --accept-slot, --accept-store or --last-vote."
+    after_help = "Exit status 0: nothing to recover, or recovered; 5: the vote store was rolled back, or has no \
+                  vote history. Changes nothing without --accept-slot, --accept-store or --last-vote."
 )]
 pub struct RecoverArgs {
-    /// Forget the store's old tower: the next owner takes the one on chain. SLOT is the safe slot that this command names;
-    /// accepted only once the chain has passed it, when no lockout of a vote the store may have lost is left. If another machine has
-    /// taken over already, its tower stays, and this one believes the store again
+    /// Discard the outdated vote history, so that the next owner starts from the chain's. SLOT is the safe slot that
+    /// this command prints. It is accepted only after the chain has passed it, when no lost vote can still matter. If
+    /// another machine has already taken over, its votes are kept and this machine trusts the store again
     #[arg(long, value_name = "SLOT")]
     pub accept_slot: Option<u64>,
 
-    /// This is the identity's own store, moved without a loss (another cluster id, say): believe it again. Refused if it has
-    /// less than this machine has ever seen in it. No restart is needed; run it on each machine
+    /// Trust a vote store that was moved without losing data, for example to another etcd cluster. It is refused if the
+    /// store has less than this machine has seen in it. Run it on each machine; no restart is needed
     #[arg(long, conflicts_with = "accept_slot")]
     pub accept_store: bool,
 
-    /// Under Alpenglow, where the cluster stands still for want of this identity and the record of its votes is lost: the last slot it has voted for or
-    /// skipped. It votes again from the next one on. Say `none` if it has never voted. What is not true here can make it contradict itself
+    /// The last slot that the identity voted for or skipped, or `none` if it never voted. Use it only under Alpenglow,
+    /// when the vote history is lost and the cluster has halted without this identity. Voting resumes at the next slot.
+    /// A slot that is too low can cause a double vote
     #[arg(long, value_name = "SLOT", conflicts_with_all = ["accept_slot", "accept_store"], value_parser = last_vote)]
     pub last_vote: Option<u64>,
 
@@ -184,7 +189,7 @@ pub struct RecoverArgs {
 fn last_vote(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
-        _ => text.parse().map_err(|_| format!("{text} is no slot: give its number, or none")),
+        _ => text.parse().map_err(|_| format!("{text} is not a slot: give its number, or none")),
     }
 }
 

@@ -3,11 +3,11 @@
 use {super::OutputFormat, clap::Args};
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Asks one node for all feature accounts of its cluster, and changes nothing. Run it daily against the clusters that get \
-                  features first: what is active there and foreign here is on its way.\n\
-                  Exit status 0: this version can follow the cluster. 1: it cannot, or not beyond this epoch, or no node answered."
-)]
+#[command(after_help = "Reads the feature accounts from one node, and changes nothing. Run it daily against testnet, \
+                  which gets features first: a gate that is active there and listed as `foreign` needs a newer \
+                  version of Tandem.\n\
+                  Exit status: 0 this version can follow the cluster; 1 it cannot, now or from the next epoch on, \
+                  or no node answered.")]
 pub struct FeaturesArgs {
     /// JSON-RPC of a node of the cluster [default: the running validator's]
     #[arg(short = 'u', long, value_name = "URL")]

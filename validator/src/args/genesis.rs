@@ -36,7 +36,7 @@ pub struct GenesisArgs {
     #[arg(long, value_name = "LAMPORTS", default_value_t = 500_000_000_000_000_000)]
     pub faucet_lamports: u64,
 
-    /// PoH hashes a tick, which only a cluster of Tower BFT has: a number makes one. `sleep`: none (low power)
+    /// PoH hashes per tick. A number selects Tower BFT; `sleep` means no hashing
     #[arg(long, value_name = "N|sleep", default_value = "sleep")]
     pub hashes_per_tick: String,
 
@@ -47,11 +47,12 @@ pub struct GenesisArgs {
     #[arg(long, value_name = "SLOTS", default_value_t = 8192)]
     pub slots_per_epoch: u64,
 
-    /// The cluster votes by Tower BFT, and not by Alpenglow as public ones do
+    /// Use Tower BFT instead of Alpenglow
     #[arg(long, conflicts_with = "alpenglow")]
     pub tower_bft: bool,
 
-    /// The cluster votes by Alpenglow from its first slot: so it does unless told otherwise, or an identity is given by its address, which has no BLS key
+    /// Use Alpenglow from the first slot. This is the default, unless an identity is given as an address, from which no
+    /// BLS key can be derived
     #[arg(long, conflicts_with = "hashes_per_tick")]
     pub alpenglow: bool,
 
@@ -59,8 +60,8 @@ pub struct GenesisArgs {
     #[arg(long, value_name = "RELEASE", default_value = "4.5", value_parser = agave_release())]
     pub agave_release: AgaveRelease,
 
-    /// Feature to leave inactive; may be given several times. Without Alpenglow's the cluster votes by Tower BFT. The four that
-    /// shorten slots and the one that refuses deploys below SBPF v3 are left inactive unless --all-features
+    /// Feature to leave inactive; may be given several times. Deactivating Alpenglow selects Tower BFT. Without
+    /// --all-features, the four features that shorten slots and the one that requires SBPF v3 are also inactive
     #[arg(long, value_name = "PUBKEY")]
     pub deactivate_feature: Vec<String>,
 

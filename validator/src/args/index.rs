@@ -3,14 +3,14 @@
 use clap::{Args, ValueEnum};
 
 #[derive(Args, Debug, Clone, PartialEq)]
-#[command(next_help_heading = "Finding accounts (for nodes that serve JSON-RPC)")]
+#[command(next_help_heading = "Account indexes (for RPC nodes)")]
 pub struct IndexArgs {
-    /// Find accounts by these without reading through all of them, as getProgramAccounts and getTokenAccountsByOwner otherwise do. Takes some
-    /// 60 bytes of memory for each account that is found so
+    /// Build secondary indexes, so that getProgramAccounts and getTokenAccountsByOwner need not scan all accounts. Each
+    /// indexed account takes about 60 bytes of memory
     #[arg(long, value_enum, value_name = "INDEX", num_args = 1..)]
     pub account_index: Vec<Indexed>,
 
-    /// Leave out this program, token owner or mint: requests for its accounts are refused. May be given more than once
+    /// Do not index this program, token owner or mint, and refuse requests for its accounts; may be given several times
     #[arg(
         long,
         value_name = "KEY",
@@ -20,17 +20,17 @@ pub struct IndexArgs {
     )]
     pub account_index_exclude_key: Vec<String>,
 
-    /// Only this program, token owner or mint: requests for others' accounts are refused. May be given more than once
+    /// Index only this program, token owner or mint, and refuse requests for others; may be given several times
     #[arg(long, value_name = "KEY", num_args = 1.., requires = "account_index")]
     pub account_index_include_key: Vec<String>,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Indexed {
-    /// The program that owns them
+    /// Index accounts by the program that owns them
     ProgramId,
-    /// The owner of tokens; they are found among the accounts of the token programs
+    /// Index token accounts by their owner
     SplTokenOwner,
-    /// The mint of tokens; they are found among the accounts of the token programs
+    /// Index token accounts by their mint
     SplTokenMint,
 }

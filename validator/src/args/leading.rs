@@ -27,7 +27,7 @@ pub struct LeadingArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub tip_distribution_program_pubkey: Option<Pubkey>,
 
-    /// The key that may say how an epoch's tips are shared among the stakers
+    /// Authority that uploads the Merkle root by which each epoch's tips are distributed
     #[arg(long, value_name = "ADDRESS")]
     pub merkle_root_upload_authority: Option<Pubkey>,
 
@@ -35,11 +35,11 @@ pub struct LeadingArgs {
     #[arg(long, value_name = "BPS", value_parser = clap::value_parser!(u16).range(..=10_000))]
     pub commission_bps: Option<u16>,
 
-    /// Take no work from a block engine that asks for more than this share of the tips
+    /// Do not use a block engine that asks for more than this share of the tips
     #[arg(long, value_name = "PERCENT", default_value = "10", value_parser = clap::value_parser!(u64).range(..=100))]
     pub block_builder_max_commission: u64,
 
-    /// Accepted with a warning: this version does not speak BAM, and uses --block-engine-url instead
+    /// Ignored with a warning: BAM is not supported, and --block-engine-url is used instead
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "")]
     pub bam_url: Option<String>,
 
@@ -51,11 +51,11 @@ pub struct LeadingArgs {
     #[arg(long, value_name = "HOST:PORT")]
     pub shred_retransmit_receiver_address: Vec<String>,
 
-    /// Free a block's compute units evenly over this time; 0 turns that off [default: three quarters of the block's time]
+    /// Spread a block's compute units evenly over this time; 0 turns pacing off [default: three quarters of the slot]
     #[arg(long, value_name = "MILLIS", allow_hyphen_values = true)]
     pub block_production_pacing_fill_time_millis: Vec<String>,
 
-    /// YAML file whose `staked_map_id` maps identities to the stake by which the transaction ports admit them
+    /// YAML file whose `staked_map_id` maps identities to the stake that the TPU assumes for them
     #[arg(long, value_name = "FILE")]
     pub staked_nodes_overrides: Vec<PathBuf>,
 }

@@ -8,27 +8,28 @@ use {
 
 #[derive(Subcommand, Debug)]
 pub enum LedgerCommand {
-    /// List what the ledger of a stopped validator has of each slot
+    /// List the slots in a stopped validator's ledger
     Slots(SlotsArgs),
-    /// Show one block: its transactions, and what is known of it
+    /// Show one block and its transactions
     Block(SlotArgs),
     /// Show which shreds of a block are there, missing or damaged
     Shreds(SlotArgs),
-    /// Read every shred of the ledger: how much there is, and whether any is damaged
+    /// Read every shred, and report the ledger's size and any damage
     Stats(OutputFormat),
-    /// Replay the rooted blocks of a stopped validator's ledger and compare every bank hash with the one it had; or blocks of another on top of a snapshot
+    /// Replay a stopped validator's rooted blocks and compare their bank hashes, or replay captured blocks on a
+    /// snapshot
     Replay(ReplayArgs),
     /// Remove blocks from the ledger of a stopped validator
     Purge(PurgeArgs),
     /// Replay a capture of an agave ledger and compare every bank with agave's
     Verify(VerifyArgs),
-    /// Load snapshot archives as a validator would at its start, make every check, and say what state they hold
+    /// Load and verify snapshot archives as a start would, and show the state that they hold
     CheckSnapshot(CheckSnapshotArgs),
-    /// Read all accounts that a stopped validator has on disk, and compare what they add up to with its last root
+    /// Verify a stopped validator's accounts against its last root
     CheckAccounts(CheckAccountsArgs),
     /// Write a snapshot archive of a stopped validator's state, for other validators (agave's too) to start from
     CreateSnapshot(CreateSnapshotArgs),
-    /// Show the hash of a genesis, and the shred version that follows from it
+    /// Show the hash and the shred version of a genesis
     GenesisHash(GenesisHashArgs),
 }
 
@@ -37,7 +38,7 @@ pub enum LedgerCommand {
                         validator -l ledger ledger slots\n  \
                         validator -l ledger ledger slots --from 5000 --to 5100 --output json")]
 pub struct SlotsArgs {
-    /// First slot to show [default: so that the last 20 with shreds are shown]
+    /// First slot to show [default: show the last 20 slots that have shreds]
     #[arg(long, value_name = "SLOT")]
     pub from: Option<u64>,
 
@@ -69,14 +70,15 @@ pub struct SlotArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "It begins with the newest snapshot up to that slot, or the genesis, and changes nothing. With --output \
-                  json each block is a line of its own: its bank hash, and what that is the hash of.\n\
-                  With --snapshot and --shreds no ledger is needed: every whole block of FILE that descends from the snapshot is replayed, forks too. FILE holds \
-                  shreds as they are on the wire, each behind its length (u32, little-endian), compressed with zstd.\n\
-                  Examples:\n  \
-                  validator -l ledger ledger replay --slot 5000\n  \
-                  validator ledger replay --snapshot snapshots --shreds shreds.bin.zst --output json\n\
-                  Exit status 0: all came out as before; 1: the first block that did not, that is not valid or is missing, is named; 2: no such ledger."
+    after_help = "Starts from the newest snapshot up to that slot, or from the genesis, and changes nothing. With \
+                  --output json, each block is one line with its bank hash and the inputs of that hash.\n\
+                  With --snapshot and --shreds no ledger is needed: every complete block of FILE that descends from \
+                  the snapshot is replayed, forks too. FILE holds shreds as they are on the wire, each preceded by \
+                  its length (u32, little-endian), compressed with zstd.\n\
+                  Examples:\n  validator -l ledger ledger replay --slot 5000\n  validator ledger replay --snapshot \
+                  snapshots --shreds shreds.bin.zst --output json\n\
+                  Exit status 0: all bank hashes match; 1: a block differs, is invalid or is missing; 2: no such \
+                  ledger."
 )]
 pub struct ReplayArgs {
     /// The last slot to replay [default: the last root, or the last of FILE]
@@ -87,7 +89,7 @@ pub struct ReplayArgs {
     #[arg(long, value_name = "DIR")]
     pub snapshots: Option<PathBuf>,
 
-    /// Begin with this full archive, with its increment behind it if there is one; or with the newest state in a folder
+    /// Start from this full snapshot, optionally followed by its incremental snapshot, or from the newest in a folder
     #[arg(long, value_name = "ARCHIVE_OR_DIR", num_args = 1..=2, requires = "shreds", conflicts_with = "snapshots")]
     pub snapshot: Vec<PathBuf>,
 
@@ -99,8 +101,8 @@ pub struct ReplayArgs {
     #[arg(long, value_name = "FILE_OR_DIR", requires = "shreds")]
     pub genesis: Option<PathBuf>,
 
-    /// The snapshot holds only some of the accounts, as one cut out of a live cluster: do not compare what they add up to with what it says.
-    /// All vote and stake accounts, and what the blocks read, must be there; every other check is made
+    /// Skip the checks of the lattice hash and capitalization, for a snapshot with only some of the accounts. It must
+    /// have all vote and stake accounts, and every account that the blocks read
     #[arg(long, requires = "snapshot")]
     pub skip_accounts_verification: bool,
 
@@ -149,15 +151,14 @@ pub struct VerifyArgs {
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Nothing is changed, and no file is left behind. Checked: names, members and sizes of the archives; the accounts' lattice hash \
-                  against the file name; stakes against accounts, epoch stakes, leader, processed transactions against the slot history, \
-                  capitalization, bank hash; and that this version knows every feature that is active. Where only that fails, what the snapshot \
-                  holds is printed all the same.\n\
-                  Exit status 0: a validator can start from it; 1: it cannot, for the reason given."
-)]
+#[command(after_help = "Nothing is changed, and no file is left behind. Checked: names, members and sizes of the \
+                  archives; the accounts' lattice hash against the file name; stakes against accounts, epoch \
+                  stakes, leader, processed transactions against the slot history, capitalization, bank hash; and \
+                  that this version knows every feature that is active. If only the last check fails, the \
+                  snapshot's state is still printed.\n\
+                  Exit status 0: a validator can start from it; 1: it cannot, for the reason given.")]
 pub struct CheckSnapshotArgs {
-    /// A full archive, with its increment behind it if there is one; or a folder, whose newest state is taken
+    /// A full snapshot, optionally followed by its incremental snapshot, or a folder from which the newest is taken
     #[arg(value_name = "ARCHIVE_OR_DIR", required = true, num_args = 1..=2)]
     pub archives: Vec<PathBuf>,
 
@@ -174,13 +175,12 @@ pub struct CheckSnapshotArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Stop the validator first: the folder is locked while it runs. Every record's checksum is looked at, and the lattice hash and the \
-                  capitalization are computed anew.\n\
-                  Examples:\n  \
-                  validator -l ledger ledger check-accounts\n  \
-                  validator ledger check-accounts --accounts /mnt/accounts --output json\n\
-                  Exit status 0: they are those of the last root; 1: the first thing that is damaged or differs is named; 2: no such folder; \
-                  5: there is no root in it yet."
+    after_help = "Stop the validator first: the folder is locked while it runs. Verifies every record's checksum, \
+                  and recomputes the lattice hash and the capitalization.\n\
+                  Examples:\n  validator -l ledger ledger check-accounts\n  validator ledger check-accounts \
+                  --accounts /mnt/accounts --output json\n\
+                  Exit status 0: the accounts match the last root; 1: they are damaged or differ; 2: no such \
+                  folder; 5: there is no root in it yet."
 )]
 pub struct CheckAccountsArgs {
     /// Folder of the accounts [default: accounts, in the ledger folder]
@@ -193,32 +193,33 @@ pub struct CheckAccountsArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Stop the validator first: its ledger is locked while it runs. The accounts of its last root are on disk, and need no blocks; a slot shortly after it is replayed on top of them. The state \
-                  of any other slot is made from the newest archives before it, or from the genesis, and by replaying the ledger's blocks. The archive is written under a temporary name and gets its \
-                  own when it is whole; an interrupted one is removed the next time.\n\
-                  To start another node from it, copy it into that node's ledger folder, with the cluster's genesis. agave-validator wants \
-                  --no-snapshot-fetch then, and loads it by itself.\n\
-                  Examples:\n  \
-                  validator -l ledger ledger create-snapshot\n  \
-                  validator -l ledger ledger create-snapshot --slot 5000 --to /srv/snapshots\n  \
-                  validator -l ledger ledger create-snapshot --incremental --output json\n\
-                  Exit status 0: the archive is there; 1: it could not be written; 2: no such ledger; 5: the ledger cannot be replayed up to that slot."
+    after_help = "Stop the validator first: its ledger is locked while it runs. The last root and slots shortly \
+                  after it start from the accounts on disk. Any other slot is replayed from the newest archive \
+                  before it, or from the genesis. The archive has a temporary name until it is complete, and the \
+                  next run removes an incomplete one.\n\
+                  To start another node from it, copy it into that node's ledger folder, with the cluster's \
+                  genesis. agave-validator also needs --no-snapshot-fetch.\n\
+                  Examples:\n  validator -l ledger ledger create-snapshot\n  validator -l ledger ledger \
+                  create-snapshot --slot 5000 --to /srv/snapshots\n  validator -l ledger ledger create-snapshot \
+                  --incremental --output json\n\
+                  Exit status 0: the archive is there; 1: it could not be written; 2: no such ledger; 5: the ledger \
+                  cannot be replayed up to that slot."
 )]
 pub struct CreateSnapshotArgs {
-    /// State after the block of this slot, which the ledger must hold [default: the last root]
+    /// Slot of the snapshot; the ledger must hold its block [default: the last root]
     #[arg(long, value_name = "SLOT")]
     pub slot: Option<u64>,
 
-    /// The cluster is to be restarted on this slot, with a hard fork there: its last block that is final. The snapshot is of that slot, and begins with the
-    /// accounts or an archive from before it
+    /// Add a hard fork at this slot for a cluster restart, and take the snapshot there. It must be the cluster's last
+    /// finalized block, and the accounts or an archive must be from before it
     #[arg(long, value_name = "SLOT", conflicts_with = "incremental")]
     pub hard_fork: Option<u64>,
 
-    /// Write only what changed after the newest full snapshot in the folder; whoever loads it needs both
+    /// Write an incremental snapshot on top of the newest full snapshot in the folder
     #[arg(long)]
     pub incremental: bool,
 
-    /// Folder of the rooted accounts, where the validator's --accounts says so [default: accounts, in the ledger folder]
+    /// The validator's --accounts folder [default: <LEDGER>/accounts]
     #[arg(long, value_name = "DIR")]
     pub accounts: Option<PathBuf>,
 

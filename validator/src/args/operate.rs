@@ -13,7 +13,7 @@ pub enum Output {
 
 #[derive(Args, Debug, Clone, Copy)]
 pub struct OutputFormat {
-    /// How to print
+    /// Output format
     #[arg(long, value_enum, default_value = "text")]
     pub output: Output,
 }
@@ -25,16 +25,16 @@ impl OutputFormat {
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "With the key of the vote account's identity this is a takeover: the owner, if alive, finishes its slot, records \
-                        its last vote and releases; at the intent deadline the claim goes through anyway. It is safe whatever state \
-                        the owner is in. It returns when this node may vote and lead. With any other key the node steps down to it."
-)]
+#[command(after_help = "With the keypair of the vote account's identity, this node takes over. A running owner first \
+                  finishes its slot, records its last vote and gives up the identity; after --intent-deadline this \
+                  node takes it anyway. That is safe whatever state the owner is in. The command returns when this \
+                  node may vote and produce blocks. With any other keypair, this node gives up the staked identity \
+                  and stands by under that key.")]
 pub struct SetIdentityArgs {
     /// Keypair file; read from standard input when left out
     pub identity: Option<PathBuf>,
 
-    /// Refuse, before anything is claimed, when the store holds no votes of that identity
+    /// Refuse to take over if the vote store has no vote history of that identity
     #[arg(long)]
     pub require_tower: bool,
 
@@ -61,7 +61,7 @@ pub struct WaitArgs {
     #[arg(long, value_name = "PERCENT", default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub max_delinquent_stake: u8,
 
-    /// Do not wait for a new snapshot (there is nothing to wait for: a restart goes on from the last root)
+    /// Accepted and ignored: a restart resumes from the last root, and needs no snapshot
     #[arg(long)]
     pub skip_new_snapshot_check: bool,
 
@@ -69,8 +69,8 @@ pub struct WaitArgs {
     #[arg(long)]
     pub skip_health_check: bool,
 
-    /// Give up after this many seconds (exit status 6) [default: wait as long as the known leader schedule has such a window, and end
-    /// with status 5 when it has none]
+    /// Give up after this many seconds, with exit status 6 [default: wait if the known leader schedule has such a
+    /// window, and otherwise exit with status 5]
     #[arg(long, value_name = "SECONDS")]
     pub timeout: Option<u64>,
 
@@ -91,7 +91,7 @@ pub struct ExitArgs {
     #[arg(short = 'f', long)]
     pub force: bool,
 
-    /// Return at once, and not when the validator has ended
+    /// Do not wait until the validator has exited
     #[arg(long)]
     pub no_wait_for_exit: bool,
 
@@ -110,17 +110,17 @@ pub enum AuthorizedVoterCommand {
         /// Keypair file
         keypair: Option<PathBuf>,
     },
-    /// Remove all: the validator stops voting
+    /// Remove all authorized voters; the validator stops voting
     RemoveAll,
 }
 
 #[derive(Args, Debug)]
 pub struct MonitorArgs {
-    /// Print one line and end
+    /// Print one line and exit
     #[arg(long)]
     pub once: bool,
 
-    /// In a terminal, too: one plain line a second, and no screen
+    /// Print one line per second, even in a terminal
     #[arg(long)]
     pub lines: bool,
 
@@ -131,8 +131,8 @@ pub struct MonitorArgs {
 /// A file for a program that watches.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Monitoring {
-    /// Rules for Prometheus: put them where its `rule_files` are
+    /// Prometheus alert rules, for its `rule_files`
     Alerts,
-    /// A dashboard for Grafana: import it, or put it where dashboards are provisioned from
+    /// A Grafana dashboard, to import or provision
     Dashboard,
 }

@@ -15,23 +15,23 @@ pub struct SnapshotArgs {
     )]
     pub no_snapshots: bool,
 
-    /// Write only full snapshots, as often as --snapshot-interval-slots says
+    /// Write only full snapshots, at the interval of --snapshot-interval-slots
     #[arg(long)]
     pub no_incremental_snapshots: bool,
 
-    /// Blocks from one full snapshot to the next
+    /// Number of blocks between full snapshots
     #[arg(long, value_name = "NUMBER", default_value = "100000")]
     pub full_snapshot_interval_slots: NonZeroU64,
 
-    /// Blocks from one incremental snapshot to the next: what changed since the full one. 0 means no snapshots
+    /// Number of blocks between incremental snapshots; 0 turns all snapshots off
     #[arg(long, value_name = "NUMBER", default_value = "200", alias = "incremental-snapshot-interval-slots")]
     pub snapshot_interval_slots: u64,
 
-    /// Keep so many full snapshots
+    /// Number of full snapshots to keep
     #[arg(long, value_name = "NUMBER", default_value = "2", alias = "maximum-snapshots-to-retain")]
     pub maximum_full_snapshots_to_retain: NonZeroUsize,
 
-    /// Keep so many incremental snapshots of the newest full one
+    /// Number of incremental snapshots to keep for the newest full snapshot
     #[arg(long, value_name = "NUMBER", default_value = "4")]
     pub maximum_incremental_snapshots_to_retain: NonZeroUsize,
 
@@ -43,7 +43,7 @@ pub struct SnapshotArgs {
     #[arg(long)]
     pub snapshots_on_standby: bool,
 
-    /// Added to the niceness of the thread that writes them, which is 10 here
+    /// Added to the niceness of the snapshot thread, which is 10 by default
     #[arg(long, value_name = "ADJUSTMENT", default_value_t = 0, allow_negative_numbers = true)]
     pub snapshot_packager_niceness_adjustment: i8,
 }

@@ -183,3 +183,25 @@ fn what_messages_name_can_be_typed() {
     }
     assert!(seen >= 40, "only {seen} were found");
 }
+
+#[test]
+fn help_lists_each_flag_under_its_subject() {
+    let command = <Cli as clap::CommandFactory>::command();
+    let heading = |command: &clap::Command, flag: &str| {
+        let arg = command.get_arguments().find(|arg| arg.get_long() == Some(flag)).expect(flag);
+        arg.get_help_heading().unwrap_or("Options").to_owned()
+    };
+    for (flag, start) in [
+        ("etcd-endpoint", "Vote store"),
+        ("failover", "Failover"),
+        ("metrics-port", "Monitoring"),
+        ("ledger", "Options"),
+    ] {
+        assert!(heading(&command, flag).starts_with(start), "--{flag}");
+    }
+    assert_eq!(heading(command.find_subcommand("doctor").expect("a command"), "url"), "Options");
+    for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
+        let flag = arg.get_long().expect("a long name");
+        assert_eq!(heading(&command, flag).starts_with("Announced"), flag.starts_with("public-"), "--{flag}");
+    }
+}

@@ -9,13 +9,13 @@ use {
 
 #[derive(Subcommand, Debug)]
 pub enum TowerCommand {
-    /// Show what is on record for an identity: owner, term, last vote, lockouts, watermark
+    /// Show an identity's owner, term, last vote, lockouts and last claimed leader slot
     Show(TowerShowArgs),
-    /// Write what was voted to a file that agave reads: its vote history, or its tower file under Tower BFT
+    /// Write the vote history to a file that agave reads (a tower file under Tower BFT)
     Export(TowerExportArgs),
-    /// Put agave's vote history or a tower from a file into the store, under a claim of its own
+    /// Import agave's vote history or tower file into the vote store
     Import(TowerImportArgs),
-    /// Check what is on record, or a tower file: form, lockouts, signature, and whether the chain knows newer votes
+    /// Check the stored vote history or a tower file: format, lockouts, signature, and newer votes on the chain
     Verify(TowerVerifyArgs),
     /// Compare two towers: files, or the word `store`
     Diff(TowerDiffArgs),
@@ -33,10 +33,10 @@ pub enum TowerCommand {
     },
 }
 
-/// Whose promises, and where they are. The store's flags are the validator's own.
+/// Selects an identity's vote history. The flags of the vote store are the same as the validator's.
 #[derive(Args, Debug, Clone)]
 pub struct TowerPlaceArgs {
-    /// Identity whose promises are meant: an address or a keypair file
+    /// Identity, as an address or a keypair file
     #[arg(short = 'i', long, value_name = "ADDRESS")]
     pub identity: Option<String>,
 
@@ -84,11 +84,10 @@ impl ChainArgs {
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "For example: validator --ledger ledger vote-history show --identity validator-keypair.json --tower-storage etcd \
-                  --etcd-endpoint 127.0.0.1:2379 --etcd-cacert-file certs/etcd-ca.pem --etcd-cert-file certs/validator.pem \
-                  --etcd-key-file certs/validator-key.pem\nA file store may be looked at while its validator runs."
-)]
+#[command(after_help = "For example: validator --ledger ledger vote-history show --identity validator-keypair.json \
+                  --tower-storage etcd --etcd-endpoint 127.0.0.1:2379 --etcd-cacert-file certs/etcd-ca.pem \
+                  --etcd-cert-file certs/validator.pem --etcd-key-file certs/validator-key.pem\n\
+                  A local vote store can be read while its validator runs.")]
 pub struct TowerShowArgs {
     #[command(flatten)]
     pub place: TowerPlaceArgs,
@@ -101,7 +100,8 @@ pub struct TowerShowArgs {
 pub enum TowerFormat {
     /// Agave's `vote_history-<identity>.bin`; `tower-1_9-<identity>.bin` under Tower BFT
     Bin,
-    /// The JSON interchange file: genesis hash, identity, vote account, votes, root, watermark, and the signed tower
+    /// The JSON interchange file: genesis hash, identity, vote account, votes, root, last claimed leader slot and the
+    /// signed tower
     Json,
 }
 
@@ -128,9 +128,10 @@ pub struct TowerExportArgs {
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Refused: a foreign identity, a signature that does not fit, another genesis, a tower that is older than the stored \
-                  one or contradicts it, and, unless --take-from-owner, a store in which somebody owns the identity. The import \
-                  claims the identity, writes, and gives it back: whoever owned it before is fenced by that claim."
+    after_help = "The import is refused for another identity or genesis, for a bad signature, and for votes that \
+                  are older than the stored ones or conflict with them. Without --take-from-owner, it is also \
+                  refused while a machine owns the identity. The import claims the identity, which fences any \
+                  owner, writes the votes and gives the identity up again."
 )]
 pub struct TowerImportArgs {
     /// Agave's vote history or tower file, or an interchange file; a folder means agave's file in it
@@ -140,7 +141,8 @@ pub struct TowerImportArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub vote_account: Option<String>,
 
-    /// Import although the store names an owner: that node is fenced and stops (say so after a crash that left no release)
+    /// Import even if the store names an owner, as it does after a crash. If that node is running, it is fenced and
+    /// stops
     #[arg(long)]
     pub take_from_owner: bool,
 
@@ -173,14 +175,12 @@ pub struct TowerVerifyArgs {
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Exit status 0: the same tower. 1: they differ; it says which one can have grown out of the other."
-)]
+#[command(after_help = "Exit status 0: the same tower. 1: they differ; the output says which one can be the later.")]
 pub struct TowerDiffArgs {
     /// A tower file, an interchange file, or the word `store`
     pub first: PathBuf,
 
-    /// The same
+    /// Another tower file or interchange file, or the word `store`
     pub second: PathBuf,
 
     #[command(flatten)]

@@ -41,11 +41,11 @@ fn outcome(verdict: &Verdict) -> Result<(), Failure> {
         ));
     }
     if verdict.unreadable > 0 {
-        return Err(Failure::failed(format!("{} votes or records cannot be judged", verdict.unreadable))
-            .remedy("they are of a form this version does not know, or the file is damaged"));
+        return Err(Failure::failed(format!("{} votes or records cannot be read", verdict.unreadable))
+            .remedy("their format is unknown to this version, or the file is damaged"));
     }
     if verdict.votes_checked + verdict.shreds_checked == 0 {
-        return Err(Failure::failed("there is no vote and no shred to judge in these files")
+        return Err(Failure::failed("there is no vote and no shred to check in these files")
             .remedy("check the files, and --identity"));
     }
     Ok(())
@@ -66,8 +66,8 @@ fn print(inputs: &[Input], verdict: &Verdict) {
     if verdict.ordered_by_clock > 0 {
         println!("ordered by clocks   {:>9}", verdict.ordered_by_clock);
         println!(
-            "    (a release log of an older version does not say where each promise stands: these votes were put in order by the clocks of the \
-             machines, which a late send or a wrong clock can make wrong)"
+            "    (a release log of an older version does not record the order of its votes, so they were ordered by \
+             the machines' clocks; a late send or a wrong clock can make that order wrong)"
         );
     }
     for finding in &verdict.findings {

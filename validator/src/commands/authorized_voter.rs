@@ -33,8 +33,9 @@ pub fn authorized_voter(ledger: &Path, command: &AuthorizedVoterCommand) -> Resu
 fn what_follows(status: &NodeStatus) -> Option<String> {
     let term = status.term?;
     Some(format!(
-        "This validator owns the identity (term {term}), and signs no vote any more: after 8 votes that are not signed it gives the identity back. Add a voter \
-         with `validator authorized-voter add` before that, or hand over with `set-identity` on the other machine"
+        "This validator owns the identity (term {term}), and can no longer sign votes. It gives up the identity \
+         after 8 unsigned votes. Add a voter with `validator authorized-voter add` before that, or hand over with \
+         `set-identity` on the other machine"
     ))
 }
 
@@ -48,6 +49,9 @@ mod tests {
         assert_eq!(what_follows(&standby), None);
         let owner = NodeStatus { term: Some(4), ..standby };
         let text = what_follows(&owner).expect("it is told");
-        assert!(text.contains("term 4") && text.contains("8 votes") && text.contains("authorized-voter add"), "{text}");
+        assert!(
+            ["term 4", "8 unsigned votes", "authorized-voter add"].iter().all(|part| text.contains(part)),
+            "{text}"
+        );
     }
 }

@@ -55,8 +55,9 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
         ));
     };
     let genesis = Genesis::load(ledger).map_err(|error| {
-        Failure::caused(Status::Usage, &error)
-            .remedy("the genesis names the keys in the store: give --ledger a folder with the cluster's genesis.bin")
+        Failure::caused(Status::Usage, &error).remedy(
+            "the keys in etcd depend on the genesis hash: give --ledger a folder with the cluster's genesis.bin",
+        )
     })?;
     let options = EtcdOptions {
         cacert_file: target.etcd_cacert_file.clone(),

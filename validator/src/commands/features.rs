@@ -16,7 +16,7 @@ use {
 pub fn features(ledger: &Path, args: &FeaturesArgs) -> Result<(), Failure> {
     let gates = Gates::ask(&on_chain::rpc(ledger, args.url.as_deref())?).map_err(Failure::failed)?;
     if gates.accounts.is_empty() {
-        return Err(Failure::failed("the node asked shows no feature accounts")
+        return Err(Failure::failed("the RPC node shows no feature accounts")
             .remedy("name another one with --url http://HOST:8899"));
     }
     let verdict = judge(&gates);

@@ -74,9 +74,9 @@ pub fn report(findings: &[Finding], as_json: bool) -> Result<(), Failure> {
     }
     match failed {
         0 => Ok(()),
-        1 => Err(Failure::failed("1 check failed").remedy("do what its remedy says, and ask again")),
+        1 => Err(Failure::failed("1 check failed").remedy("apply its remedy, and run this again")),
         more => {
-            Err(Failure::failed(format!("{more} checks failed")).remedy("do what their remedies say, and ask again"))
+            Err(Failure::failed(format!("{more} checks failed")).remedy("apply their remedies, and run this again"))
         }
     }
 }

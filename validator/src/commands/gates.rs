@@ -48,7 +48,9 @@ impl Gates {
     pub fn remedy_for_alpenglow(&self) -> Option<&'static str> {
         let (_, ending) = self.end()?;
         let is_alone = self.foreign().next().is_none() && ending.iter().all(|gate| gate.is_alpenglow());
-        is_alone.then_some("let agave vote through the change to Alpenglow, and start from a snapshot of after it")
+        is_alone.then_some(
+            "let agave vote through the change to Alpenglow, and start from a snapshot that was taken after it",
+        )
     }
 
     /// They wait, and may be no gates of the cluster.

@@ -32,7 +32,8 @@ pub fn genesis(ledger: &Path, args: &GenesisArgs) -> Result<(), Failure> {
     written.map_err(|error| Failure::caused(Status::Failed, &error))?;
     for feature in plan.deactivated_features.iter().filter(|feature| FEATURES_ALWAYS_OBEYED.contains(feature)) {
         eprintln!(
-            "warning: --deactivate-feature {feature}: this version goes by that feature all the same, so agave before 4.5 may compute other blocks of this cluster"
+            "warning: --deactivate-feature {feature}: this version always applies that feature, so agave before 4.5 \
+             may disagree on the bank hashes of this cluster"
         );
     }
     print(&genesis, plan.alpenglow, &file, &keys.made, args.format.json());

@@ -31,7 +31,7 @@ pub(super) fn add_to(genesis: &mut DevelopmentGenesis, args: &GenesisArgs) -> Re
         let (address, owner) = (key(address)?, key(loader)?);
         let data = read_file(file, GENESIS_BYTES_MAX).map_err(|error| refused(&error))?;
         if !data.starts_with(b"\x7fELF") {
-            return Err(refused(&"the file is no compiled program"));
+            return Err(refused(&"the file is not a compiled program"));
         }
         let lamports = genesis.rent.minimum_balance(data.len());
         accounts.push((address, Account { lamports, data, owner, executable: true, rent_epoch: 0 }));

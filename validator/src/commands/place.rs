@@ -33,7 +33,7 @@ pub enum Access {
 impl Place {
     pub fn new(ledger: &Path, args: &TowerPlaceArgs) -> Result<Self, Failure> {
         let Some(identity) = args.identity.as_deref() else {
-            return Err(Failure::usage("whose promises? No --identity is given")
+            return Err(Failure::usage("no --identity is given")
                 .remedy("give --identity with the address or the keypair file of the vote account's identity"));
         };
         Self::of(ledger, args, address("--identity", identity)?)
@@ -107,7 +107,7 @@ pub fn genesis_hash(ledger: &Path, given: Option<&str>) -> Result<Hash, Failure>
     }
     let file = ledger.join(GENESIS_FILE);
     let genesis = Genesis::load(ledger).map_err(|error| {
-        Failure::usage(format!("the genesis hash is part of the store's keys, and {}: {error}", file.display()))
+        Failure::usage(format!("the vote store's keys need the genesis hash, but {}: {error}", file.display()))
             .remedy("name the ledger folder with --ledger, or give --genesis-hash")
     })?;
     Ok(genesis.hash)

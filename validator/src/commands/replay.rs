@@ -58,8 +58,8 @@ fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut Sh
     })?;
     if let Some(invalid) = invalid {
         return Err(Failure::failed(invalid).remedy(
-            "if its cluster went on from that block, keep the files for a report, or with --skip-accounts-verification see that the snapshot \
-             has every account it reads",
+            "if the cluster accepted that block, keep the files for a bug report; with \
+             --skip-accounts-verification, check that the snapshot has every account it reads",
         ));
     }
     if shown.blocks == 0 {

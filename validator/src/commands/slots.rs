@@ -53,7 +53,7 @@ pub fn block(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
         Some(Ok(entries)) => entries,
         Some(Err(error)) => return Err(Failure::failed(format!("the entries of slot {slot} cannot be read: {error}"))),
         None => {
-            return Err(Failure::failed(format!("the block of slot {slot} is not whole"))
+            return Err(Failure::failed(format!("the block of slot {slot} is incomplete"))
                 .remedy(format!("`validator ledger shreds {slot}` says what is missing")));
         }
     };
@@ -223,7 +223,7 @@ fn open(ledger: &Path) -> Result<(ReadOnlyLedger, LedgerReader), Failure> {
 fn ensure_exists(ledger: &Path) -> Result<(), Failure> {
     if !ledger.join("slots").is_dir() {
         return Err(Failure::usage(format!("there is no ledger in {}", ledger.display()))
-            .remedy("name the validator's with --ledger"));
+            .remedy("name the validator's ledger folder with --ledger"));
     }
     Ok(())
 }
@@ -233,7 +233,7 @@ fn meta(reader: &LedgerReader, slot: Slot) -> Result<SlotMeta, Failure> {
 }
 
 fn unknown(slot: Slot) -> Failure {
-    Failure::failed(format!("the ledger has nothing of slot {slot}"))
+    Failure::failed(format!("the ledger has no shreds of slot {slot}"))
         .remedy("`validator ledger slots` lists what it has")
 }
 

@@ -61,19 +61,19 @@ fn read_file(path: &Path, identity: Option<Pubkey>) -> Result<FileTower, Failure
     let refused = |reason: String| Failure::refused(format!("{}: {reason}", path.display()));
     let size = fs::metadata(&path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?.len();
     if size > FILE_BYTES_MAX {
-        return Err(refused(format!("{size} bytes are more than any tower has")));
+        return Err(refused(format!("{size} bytes are too many for a tower file")));
     }
     let bytes = tandem_limits::read_file(&path, FILE_BYTES_MAX)
         .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
     if bytes.trim_ascii_start().first() == Some(&b'{') {
         return Interchange::read(&bytes, identity).map_err(|reason| {
             refused(reason)
-                .remedy("take it from the node that wrote it: validator vote-history export --format json FILE")
+                .remedy("export it again on the node that wrote it: validator vote-history export --format json FILE")
         });
     }
     if let Some(before) = text_before_json(&bytes) {
-        return Err(refused(format!("{before:?} stands before its first `{{`"))
-            .remedy("delete what is not of the file: a comment, or the marks around a copied text"));
+        return Err(refused(format!("{before:?} comes before its first `{{`"))
+            .remedy("remove the extra text, such as a comment or the quotes around pasted text"));
     }
     let identity = match identity {
         Some(identity) => identity,
@@ -112,7 +112,7 @@ pub fn describe(record: Record<'_>, signer: Pubkey) -> String {
             slot_or_none(tower.tower().root)
         ),
         Record::Votes(votes) => format!(
-            "Alpenglow: last vote {}, nothing more is said of slots up to {}",
+            "Alpenglow: last vote {}, no more votes for slots up to {}",
             slot_or_none(votes.newest),
             votes.closed
         ),
@@ -156,7 +156,7 @@ fn tower_of(place: &Place, snapshot: StoreSnapshot) -> Result<StoredTower, Failu
                 slot_or_none(votes.newest)
             ),
         )
-        .remedy("see what is on record with `validator vote-history show`"));
+        .remedy("show the vote history with `validator vote-history show`"));
     }
     snapshot.tower.ok_or_else(|| no_tower(place))
 }
@@ -187,7 +187,7 @@ mod tests {
         {
             fs::write(&file, text).unwrap();
             let refused = read_file(&file, None).err().expect("it is no tower").to_string();
-            assert!(refused.contains(named) && refused.contains("stands before"), "{refused}");
+            assert!(refused.contains(named) && refused.contains("comes before"), "{refused}");
         }
     }
 }

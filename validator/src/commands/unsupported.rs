@@ -19,6 +19,6 @@ pub fn init(ledger: &Path) -> Result<(), Failure> {
         Failure::failed(format!("making {}: {error}", ledger.display()))
             .remedy("give a folder this user may write with --ledger")
     })?;
-    println!("{} is there; the rest is made, and fetched, when the validator starts", ledger.display());
+    println!("{} exists; everything else is created or fetched when the validator starts", ledger.display());
     Ok(())
 }

@@ -35,8 +35,9 @@ pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(Leading, Vec<Stri
     }
     let pacing_fill_time = args.block_production_pacing_fill_time_millis.last().and_then(|text| {
         let millis = if text == "disabled" { Ok(0) } else { text.parse() };
-        let warn =
-            |_| warnings.push(format!("--block-production-pacing-fill-time-millis {text} is ignored: it is no number"));
+        let warn = |_| {
+            warnings.push(format!("--block-production-pacing-fill-time-millis {text} is ignored: it is not a number"))
+        };
         millis.map(Duration::from_millis).map_err(warn).ok()
     });
     let stake_overrides = args.staked_nodes_overrides.last().and_then(|path| {

@@ -230,7 +230,7 @@ fn ipv4(flag: &str, text: &str) -> Result<IpAddr, Failure> {
     if address.is_ipv4() {
         return Ok(address);
     }
-    Err(Failure::usage(format!("{flag} {address}: gossip carries IPv4 addresses only")).remedy("give an IPv4 address"))
+    Err(Failure::usage(format!("{flag} {address}: gossip supports only IPv4")).remedy("give an IPv4 address"))
 }
 
 /// An address, or a name that DNS or this machine knows.

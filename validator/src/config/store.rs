@@ -14,7 +14,7 @@ pub fn tower_storage(ledger: &Path, args: &StoreArgs) -> Result<TowerStorage, Fa
         TowerStorageKind::File => {
             if let Some(flag) = etcd_flag(args) {
                 // Silently keeping promises in a file when the operator means etcd would leave the pair without a fence.
-                return Err(Failure::usage(format!("{flag} is given, but the tower store is a file"))
+                return Err(Failure::usage(format!("{flag} is given, but the vote store is a local folder"))
                     .remedy("add --tower-storage etcd, or leave the --etcd flags out"));
             }
             Ok(TowerStorage::File { dir: args.tower.clone().unwrap_or_else(|| ledger.join("tower-store")) })

@@ -56,7 +56,7 @@ fn the_remedy_for_a_tls_fault_is_on_the_side_that_has_it() {
     }
     let flags = |endpoint: String| {
         format!(
-            "-l @ledger -i @i.json --vote-account @v.json --tower-storage etcd --etcd-endpoint {endpoint} \
+            "-l @ledger -i @i.json --tower-storage etcd --etcd-endpoint {endpoint} \
              --etcd-cacert-file @ca.pem --etcd-cert-file @client.pem --etcd-key-file @client.key"
         )
     };

@@ -86,7 +86,7 @@ fn the_metrics_port_serves_two_pages_and_a_useless_log_filter_is_named() {
     node.wait_until("the filter is named", || log().contains("RUST_LOG=\"warning\" selects nothing"));
     let warning = String::from_utf8(bench.run("-l @ledger set-log-filter solana=off").stderr).unwrap();
     assert!(warning.contains("selects nothing"), "{warning}");
-    bench.fails("-l @ledger set-log-filter solana=loud", USAGE, &["solana=loud"]);
+    bench.fails("-l @ledger set-log-filter solana=loud", REFUSED, &["solana=loud"]);
     bench.text("-l @ledger set-log-filter solana=info");
     node.wait_until("the new filter applies", || log().contains("log filter is now \"solana=info\""));
 }

@@ -71,7 +71,11 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     let history = bench.json("failover history -l @ledger");
     assert_eq!(history["entries"][0]["last_vote_slot"], ended_at, "{history}");
     bench.text("exit -f --wait-for-exit -l @ledger");
-    bench.fails("promises import -l @ledger + --take-from-owner -i @i.json @backup", REFUSED, &["older history"]);
+    bench.fails(
+        "promises import -l @ledger + --take-from-owner -i @i.json @backup",
+        REFUSED,
+        &["keep the stored vote history"],
+    );
     let mut damaged = fs::read(&file).unwrap();
     *damaged.last_mut().unwrap() ^= 1;
     fs::write(&file, damaged).unwrap();

@@ -52,7 +52,7 @@ pub fn renew(args: &CertsRenewArgs) -> Result<(), Failure> {
             (old.not_after - now()) / 86_400
         );
     }
-    println!("Copy each pair to its machine; validators and etcd take it up without a restart.");
+    println!("Copy each certificate and its key to their machine. Validators and etcd use them without a restart.");
     Ok(())
 }
 

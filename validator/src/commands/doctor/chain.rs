@@ -112,14 +112,14 @@ fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -
         Finding::warn(
             subject,
             fact,
-            "it is the identity itself, whose key comes with set-identity; until then this node has none that may vote",
+            "the authorized voter is the identity, and this node has that key only after set-identity",
             "--authorized-voter validator-keypair.json, or validator authorized-voter add validator-keypair.json",
         )
     } else {
         Finding::fail(
             subject,
             fact,
-            "none of the keys given to this node is that one: it could not vote",
+            "this node does not have that key, so it could not vote",
             "validator authorized-voter add KEYPAIR, or start it with --authorized-voter KEYPAIR",
         )
     }
@@ -192,7 +192,7 @@ fn judge_clock(apart: i64, is_caught_up: bool) -> Finding {
         return Finding::warn(
             "clock",
             fact,
-            "nothing here depends on it for safety, but other nodes refuse whoever is 15 s off, and certificates expire by it",
+            "other nodes ignore gossip from a clock that is 15 s off, and TLS certificates may seem expired",
             "timedatectl set-ntp true, or chronyc makestep",
         );
     }

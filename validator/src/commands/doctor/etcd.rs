@@ -16,7 +16,7 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
         findings.push(Finding::warn(
             "tower store",
             "a folder on this machine",
-            "it fences nobody: no other machine may ever use this identity's key",
+            "it fences nobody, so another machine with this identity's key would cause double votes",
             "for a pair: --tower-storage etcd with --etcd-endpoint and the certificate flags",
         ));
         return;
@@ -153,8 +153,8 @@ fn version(subject: &str, version: &str) -> Option<Finding> {
         (3, 4 | 5, _) => Some(Finding::warn(
             subject,
             format!("version {version}"),
-            "releases of this line before the spring of 2026 can answer reads with old data after a pause; decisions here are \
-             made by transactions only, but other programs may not be as careful",
+            "releases of this series from before spring 2026 can return stale reads after a pause; Tandem decides \
+             only by transactions and is not affected, but other programs may be",
             remedy,
         )),
         (0..=2, _, _) | (3, 0..=3, _) => Some(Finding::fail(
@@ -172,7 +172,7 @@ fn quorum(first: &MemberFacts, good: &[&MemberFacts], named: usize, findings: &m
         findings.push(Finding::fail(
             "etcd cluster",
             format!("ids {:016x} and {:016x}", first.store_id, other.store_id),
-            "the endpoints belong to different clusters: a fence in one does not hold in the other",
+            "the endpoints belong to different clusters: both machines could own the identity at once (split brain)",
             "name the members of one cluster only with --etcd-endpoint",
         ));
         return;

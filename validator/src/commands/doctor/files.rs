@@ -41,7 +41,7 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
         None => findings.push(Finding::fail(
             "identity",
             "none is given",
-            "without its flags, or a running validator in --ledger, nothing can be said about a pair",
+            "doctor needs the validator's flags, or a running validator in --ledger",
             "validator --config FILE doctor, or give it the flags that the validator is started with",
         )),
     }
@@ -131,7 +131,7 @@ fn certificates(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
             None => findings.push(Finding::warn(
                 flag,
                 "not given",
-                "etcd would have to talk to anybody, and votes depend on it",
+                "without TLS certificates, anyone who reaches etcd can change the vote history",
                 "make certificates with `validator certs init`, and give the flags it prints",
             )),
         }
@@ -155,7 +155,8 @@ fn certificates(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
                 subject,
                 format!("a server that trusts {} will not take it", ca.display()),
                 reason,
-                "issue it with that authority for client use (validator certs renew), and copy both files of the pair",
+                "issue it with that authority for client use (validator certs renew), and copy the certificate and \
+                 its key here",
             ),
         });
     }
@@ -174,7 +175,7 @@ fn certificate(flag: &str, path: &Path) -> Finding {
         Err(error) => return Finding::fail(subject, "cannot be used", error.reason, error.remedy),
     };
     let (left, fact) = (leaf.days_left(), format!("{}, expires {}", leaf.subject, leaf.expires));
-    let remedy = "validator certs renew, and copy the pair to this machine; no restart is needed";
+    let remedy = "validator certs renew, and copy the certificate and its key to this machine; no restart is needed";
     match left {
         left if left < 0 => Finding::fail(subject, fact, format!("it expired {} days ago", -left), remedy),
         left if left < EXPIRY_WARN_DAYS => Finding::warn(subject, fact, format!("{left} days are left"), remedy),

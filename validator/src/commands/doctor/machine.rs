@@ -129,7 +129,10 @@ fn port_state(flag: &str, address: SocketAddr, runs: bool, udp_too: bool) -> Fin
             subject,
             "cannot be bound",
             error,
-            format!("find who has it with `ss -tulpn | grep :{}`, or choose another {flag}", address.port()),
+            format!(
+                "find the process that uses it with `ss -tulpn | grep :{}`, or choose another {flag}",
+                address.port()
+            ),
         ),
     }
 }

@@ -36,7 +36,7 @@ pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>
     let mut store = match opened {
         Ok(store) => store,
         Err(failure) => {
-            let remedy = failure.remedy.unwrap_or_else(|| "see what is said of etcd above".to_owned());
+            let remedy = failure.remedy.unwrap_or_else(|| "fix the etcd problems above".to_owned());
             findings.push(Finding::fail("promises", "cannot be read", failure.what, remedy));
             return None;
         }
@@ -81,8 +81,8 @@ fn judge(snapshot: &StoreSnapshot, identity: Pubkey, findings: &mut Vec<Finding>
         None => Finding::warn(
             "record",
             format!("no votes of {identity}"),
-            "either it never voted through this store, or this is the wrong store or genesis",
-            "if it has voted elsewhere under Tower BFT: validator vote-history import tower-1_9-<identity>.bin",
+            "either it never voted through this vote store, or this is the wrong store or genesis",
+            "if it has voted with agave, stop agave and run `validator vote-history import AGAVE_LEDGER_FOLDER`",
         ),
         Some(record) => Finding::ok(subject_of(record), describe(record, snapshot.signed_by.unwrap_or(identity))),
     });

@@ -38,7 +38,7 @@ pub fn hold(ledger: &Path, args: &HoldArgs) -> Result<(), Failure> {
             let until =
                 hold.until.map_or("until `failover hold off`".to_owned(), |until| format!("until {}", date(until)));
             println!("hold is ON {until}, by {}: {}", hold.by, hold.reason);
-            println!("no standby promotes itself; `set-identity` works as ever");
+            println!("no standby promotes itself; `set-identity` still works");
         }
         None => println!("hold is off: standbys with --failover auto may promote themselves"),
     }

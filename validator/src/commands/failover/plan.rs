@@ -51,7 +51,7 @@ fn verdict(report: &PlanReport) -> Option<&'static str> {
     report.would_succeed.then_some(if report.is_unfit() {
         "this machine would LOSE VOTES OR BLOCKS as the owner, so fix that first; to hand over regardless"
     } else if report.warnings.is_empty() && report.problems.is_empty() {
-        "nothing speaks against it now"
+        "no problem was found"
     } else {
         "it would go through now"
     })
@@ -70,7 +70,7 @@ mod tests {
         };
         let problem =
             |prevents_duty| json!([{ "kind": "k", "what": "w", "remedy": "r", "prevents_duty": prevents_duty }]);
-        assert_eq!(plan(json!([])), "nothing speaks against it now");
+        assert_eq!(plan(json!([])), "no problem was found");
         assert_eq!(plan(problem(false)), "it would go through now");
         assert!(plan(problem(true)).contains("LOSE VOTES"));
     }

@@ -13,7 +13,7 @@ use {
 pub fn rehearse(ledger: &Path, args: &RehearseArgs) -> Result<(), Failure> {
     let target = source(ledger, &args.target)?;
     if !args.format.json() {
-        println!("rehearsing {} rounds on shadow keys; the real records are not touched", args.rounds);
+        println!("rehearsing {} rounds with a dummy identity; the real vote history is not touched", args.rounds);
     }
     let report: RehearsalReport = match target {
         Source::Node(mut client) => client.call("tandemFailoverRehearse", json!([args.rounds]))?,
@@ -27,7 +27,7 @@ pub fn rehearse(ledger: &Path, args: &RehearseArgs) -> Result<(), Failure> {
             println!("{phase:<20} {:>9.1} {:>9.1} {:>9.1}", ms.p50, ms.p99, ms.max);
         }
         println!(
-            "the deposed owner was refused {}",
+            "the former owner was refused {}",
             if report.fenced_every_time { "every time" } else { "NOT every time" }
         );
         for peer in &report.peers {
@@ -41,6 +41,9 @@ pub fn rehearse(ledger: &Path, args: &RehearseArgs) -> Result<(), Failure> {
     if report.fenced_every_time {
         return Ok(());
     }
-    Err(Failure::new(Status::Failed, "the store let a deposed owner write: it does not fence")
-        .remedy("do not run a pair on it; is it really etcd, without anything between?"))
+    Err(Failure::new(
+        Status::Failed,
+        "the vote store accepted a write from a former owner, so it cannot prevent double votes",
+    )
+    .remedy("do not run a pair on it; check that the endpoints are etcd itself, and not a proxy"))
 }

@@ -15,7 +15,7 @@ pub fn run(ledger: &Path, args: &RunHandoverArgs) -> Result<(), Failure> {
     let ledger = &absolute(ledger).map_err(|error| Failure::usage(format!("--ledger: {error}")))?;
     let of_node = || keypair_of_pair(&mut AdminClient::connect(ledger).ok()?);
     let file = args.window.identity.as_ref().map(PathBuf::from).or_else(of_node).ok_or_else(|| {
-        Failure::usage("which identity is to be taken over? The running validator was not started with its keypair")
+        Failure::usage("the running validator was not started with the keypair of the identity to take over")
             .remedy("give --identity KEYPAIR")
     })?;
     // The wrong file is found before a long wait, not after it.

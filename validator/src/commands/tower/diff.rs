@@ -29,7 +29,7 @@ pub fn diff(ledger: &Path, args: &TowerDiffArgs) -> Result<(), Failure> {
         *tower = Some(tower_of(&source.place, read_store(&source)?)?);
     }
     let [Some(first), Some(second)] = towers else {
-        return Err(Failure::usage("two towers are compared").remedy("name two files, or a file and the word store"));
+        return Err(Failure::usage("diff needs two towers").remedy("name two files, or a file and the word store"));
     };
     judge(args, identity, &first, &second)
 }
@@ -54,7 +54,7 @@ fn judge(
         Relation::Same => ("same", "the same votes".to_owned()),
         Relation::Newer => ("newer", format!("{} can have grown out of {}", names[1], names[0])),
         Relation::Older => ("older", format!("{} can have grown out of {}", names[0], names[1])),
-        Relation::Contradiction(why) => ("contradiction", format!("no voting leads from one to the other: {why}")),
+        Relation::Contradiction(why) => ("contradiction", format!("neither tower can follow from the other: {why}")),
     };
     let mut slots: Vec<Slot> =
         [first, second].iter().flat_map(|tower| &tower.tower().votes).map(|vote| vote.0).collect();

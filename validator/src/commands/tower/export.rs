@@ -38,7 +38,7 @@ pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
         write_file(args, &name, tower.last_slot(), &bytes)?;
     }
     if is_owned {
-        println!("The identity is owned, and its owner votes on: this file is behind as soon as it does.");
+        println!("A machine owns the identity, so this file is out of date as soon as it votes again.");
     }
     Ok(())
 }

@@ -27,7 +27,7 @@ pub fn read(path: &Path, identity: Option<Pubkey>) -> Result<Option<VoteHistory>
     // What is wrong with the file itself is said by whoever takes it for a tower.
     let Ok(size) = fs::metadata(&path).map(|file| file.len()) else { return Ok(None) };
     if size > BYTES_MAX {
-        return Err(Failure::refused(format!("{}: {size} bytes are more than this command reads", path.display())));
+        return Err(Failure::refused(format!("{}: {size} bytes are too many for a vote history", path.display())));
     }
     let Ok(bytes) = tandem_limits::read_file(&path, BYTES_MAX) else { return Ok(None) };
     let Some(identity) = identity.or_else(|| VoteHistory::node_of(&bytes)) else { return Ok(None) };
@@ -35,15 +35,15 @@ pub fn read(path: &Path, identity: Option<Pubkey>) -> Result<Option<VoteHistory>
         Ok(history) => Ok(Some(history)),
         Err(HistoryError::Form) if !path.to_string_lossy().contains("vote_history") => Ok(None),
         Err(error) => Err(Failure::refused(format!("{}: {error}", path.display()))
-            .remedy("copy it again from the machine that wrote it, when its validator has ended")),
+            .remedy("copy it again from the machine that wrote it, after its validator has exited")),
     }
 }
 
 /// Signed anew: agave reads only what the identity itself has signed.
 pub fn export(place: &Place, args: &TowerExportArgs, store: &mut PromiseStore) -> Result<(), Failure> {
     if args.format == TowerFormat::Json {
-        return Err(Failure::usage("an interchange file is of a tower, and this identity votes by Alpenglow")
-            .remedy("leave --format away: agave's vote history is written"));
+        return Err(Failure::usage("an interchange file holds a tower, but this identity votes by Alpenglow")
+            .remedy("remove --format to write agave's vote history file"));
     }
     let keypair = args.place.identity.as_deref().map(Path::new).filter(|path| path.exists());
     let Some(keypair) = keypair else {
@@ -70,7 +70,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> R
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     if store.vote_account().is_none() {
         return Err(Failure::usage(format!(
-            "votes are on record by vote account, and this store does not know that of {identity}"
+            "votes are stored by vote account, and this store does not know the vote account of {identity}"
         ))
         .remedy("name it with --vote-account"));
     }
@@ -111,12 +111,12 @@ pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> R
 fn is_there(recorded: &Recorded, history: &VoteHistory, args: &TowerImportArgs) -> Result<bool, Failure> {
     if history.newest() < recorded.newest {
         return Err(Failure::refused(format!(
-            "the last vote of {} is {}, that on record {}",
+            "the last vote of {} is {}, but the stored one is {}",
             args.file.display(),
             slot_or_none(history.newest()),
             slot_or_none(recorded.newest)
         ))
-        .remedy("an older history would forget promises: keep the store's"));
+        .remedy("keep the stored vote history: an older one could lead to a double vote"));
     }
     Ok(has_all(recorded, history))
 }

@@ -30,7 +30,7 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
     let Source { place, .. } = Source::find(ledger, &args.place, Place::of(ledger, &args.place, file.identity)?)?;
     if let Some(other) = file.genesis_hash.filter(|found| *found != place.genesis_hash) {
         return Err(Failure::refused(format!(
-            "{} is of the cluster with genesis {other}, this store's keys are for {}",
+            "{} is from the cluster with genesis {other}, but this store is for {}",
             args.file.display(),
             place.genesis_hash
         ))
@@ -65,14 +65,14 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
 fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &TowerImportArgs) -> Result<(), Failure> {
     let genesis = Genesis::load(ledger).ok().filter(|genesis| genesis.hash == place.genesis_hash);
     let why = if matches!(snapshot.record(), Some(Record::Votes(_))) {
-        "its votes in this store are of Alpenglow"
+        "its votes in this store are Alpenglow votes"
     } else if genesis.is_some_and(|genesis| genesis.begins_with_alpenglow()) {
         "the cluster votes by Alpenglow since its genesis"
     } else {
         return Ok(());
     };
     Err(Failure::refused(format!("{} is a tower of {}, and {why}", args.file.display(), place.identity))
-        .remedy("nothing needs to be brought: what is on record is shown by `validator vote-history show`"))
+        .remedy("nothing needs to be imported; `validator vote-history show` shows the stored votes"))
 }
 
 /// The watermark is the one thing in a file that nobody has signed, and it never goes down again: one that is far off would end the identity's
@@ -82,11 +82,14 @@ fn believable(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
     let limit = newest.saturating_add(WATERMARK_AHEAD_MAX);
     let Some(watermark) = file.watermark.filter(|watermark| *watermark > limit) else { return Ok(()) };
     Err(Failure::refused(format!(
-        "{} says that leader slot {watermark} was used, and its newest vote is for slot {newest}: no block of this identity up to that slot \
-         would ever be made again",
+        "{} says that leader slot {watermark} was used, and its newest vote is for slot {newest}: the identity \
+         would produce no block until that slot",
         args.file.display()
     ))
-    .remedy("take the file again from the node that wrote it (validator vote-history export --format json FILE); nothing was written"))
+    .remedy(
+        "export the file again on the node that wrote it (validator vote-history export --format json FILE); \
+         nothing was written",
+    ))
 }
 
 /// Whether the store has this tower. Refused, if it has one that the file may not replace.
@@ -102,7 +105,7 @@ fn is_there(stored: Option<&StoredTower>, file: &FileTower, args: &TowerImportAr
             slot_or_none(of_file),
             slot_or_none(of_store)
         ))
-        .remedy("an older tower would forget promises: keep the store's")),
+        .remedy("keep the stored tower: an older one could violate its lockouts")),
         Relation::Contradiction(why) => Err(Failure::refused(format!(
             "{name} and the store's tower cannot come from one voter: {why}"
         ))
@@ -164,8 +167,8 @@ fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, file: &FileTower) -
     let released = store.release(wall_clock());
     match raised.and(imported) {
         Ok(true) => released.map(|()| claim.term).map_err(|error| store_failure(&error)),
-        Ok(false) => Err(Failure::new(Status::Fenced, "somebody voted while the import claimed: nothing was written")
-            .remedy("stop every validator of this identity, and ask again")),
+        Ok(false) => Err(Failure::new(Status::Fenced, "a validator voted during the import: nothing was written")
+            .remedy("stop every validator of this identity, and try again")),
         Err(error) => Err(record_failure(&error)),
     }
 }
@@ -180,7 +183,7 @@ fn claim_failure(error: ClaimError) -> Failure {
         ClaimError::TowerMissing { .. } => Status::TowerMissing,
         ClaimError::Quarantined { .. } => Status::Refused,
     };
-    Failure::caused(status, &error).remedy("see who owns it now with `validator vote-history show`, and ask again")
+    Failure::caused(status, &error).remedy("see who owns it now with `validator vote-history show`, and try again")
 }
 
 pub(super) fn record_failure(error: &RecordError) -> Failure {

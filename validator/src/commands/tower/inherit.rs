@@ -48,7 +48,7 @@ enum Outcome {
 
 fn put_on_record(config: &Config, account: Pubkey, file: &Path) -> Result<Outcome, Failure> {
     let Ok(place) = Place::of_start(config) else {
-        return Ok(Outcome::Left { why: "no genesis beside it says of which cluster it is".to_owned() });
+        return Ok(Outcome::Left { why: "its folder has no genesis that identifies its cluster".to_owned() });
     };
     let is_file_store = matches!(config.tower_storage, TowerStorage::File { .. });
     if is_file_store && !config.leave_etcd && last_stores(&config.ledger)?.is_shared(&place.identity) {
@@ -77,7 +77,8 @@ fn put_on_record(config: &Config, account: Pubkey, file: &Path) -> Result<Outcom
         let what =
             format!("{} has votes that the store lacks, and {} owns the identity there", file.display(), owner.host);
         return Err(Failure::refused(what).remedy(
-            "see to it that nobody votes under this identity, then `validator vote-history import --take-from-owner` with this file",
+            "make sure that nothing votes with this identity, then run `validator vote-history import \
+             --take-from-owner` with this file",
         ));
     }
     // Without a known chain the votes are stored as unconfirmed, and the validator refuses if they may be misplaced.
@@ -113,7 +114,7 @@ fn refuse_beside_agave(ledger: &Path) -> Result<(), Failure> {
         Ok(Err(TryLockError::WouldBlock)) => {
             let ledger = ledger.display();
             Err(Failure::refused(format!("agave runs in {ledger}, and may vote under this identity")).remedy(format!(
-                "disable its service, end it (agave-validator --ledger {ledger} exit), and start again"
+                "disable its service, stop it (agave-validator --ledger {ledger} exit), and start again"
             )))
         }
         _free => Ok(()),

@@ -146,7 +146,7 @@ fn print(value: &Value) {
     let votes = &value["ballots"];
     if !votes.is_null() {
         println!("Last vote:  slot {}, by Alpenglow", text(&votes["lastVote"]));
-        println!("Closed:     up to slot {}: nothing more is said of those", votes["closedUpTo"]);
+        println!("Closed:     up to slot {}: no more votes for these slots", votes["closedUpTo"]);
     } else if tower.is_null() {
         println!("Votes:      none");
     } else {

@@ -27,7 +27,7 @@ pub fn verify(ledger: &Path, args: &TowerVerifyArgs) -> Result<(), Failure> {
                 Some((identity, tower.last_slot()))
             }
             Err(failure) => {
-                let remedy = failure.remedy.unwrap_or_else(|| "take it again from the machine that wrote it".into());
+                let remedy = failure.remedy.unwrap_or_else(|| "copy it again from the machine that wrote it".into());
                 findings.push(Finding::fail("tower", path.display(), failure.what, remedy));
                 None
             }
@@ -100,8 +100,8 @@ pub fn freshness(state: &OnChain, recorded: Option<Slot>) -> Finding {
     let (chain, ours) = (slot_or_none(state.last_vote), slot_or_none(recorded));
     let fact = format!("vote account {} last voted in slot {chain} on chain, {ours} on record", state.vote_account);
     if state.last_vote > recorded {
-        let remedy = "do not vote with it: put the newer record back, or see `validator failover recover`";
-        return Finding::fail("chain", fact, "the record is older than the votes that it should have", remedy);
+        let remedy = "do not vote with it: restore the newer vote history, or see `validator failover recover`";
+        return Finding::fail("chain", fact, "the stored vote history lacks votes that are on the chain", remedy);
     }
     Finding::ok("chain", fact)
 }
