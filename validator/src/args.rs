@@ -34,7 +34,7 @@ pub use {
     audit::AuditArgs,
     certs::{CertsCommand, CertsInitArgs, CertsRenewArgs, CertsShowArgs},
     cluster::PublicCluster,
-    config::{ConfigCommand, ConvertArgs},
+    config::{ConfigCommand, ConfigShowArgs, ConvertArgs},
     doctor::DoctorArgs,
     failover::{
         FailoverCommand, FailoverTarget, HistoryArgs, HoldArgs, HoldWish, PlanArgs, RecoverArgs, RehearseArgs,

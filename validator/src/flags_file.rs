@@ -1,31 +1,45 @@
-//! `--config FILE`: the validator's flags in a TOML file, a start script or the unit's flags file. A start takes all of
-//! them, and any other command takes those that mean the same to it. A flag on the command line wins.
+//! `--config FILE`: the validator's flags in a TOML file, a start script, a unit or the unit's flags file. A start
+//! takes all of them, and any other command takes those that mean the same to it. A flag on the command line wins.
 
+mod arguments;
 mod command_line;
 #[cfg(test)]
 mod command_tests;
 mod convert;
+#[cfg(test)]
+mod corpus_tests;
 mod expansion;
+mod firedancer;
+mod format;
+mod in_place;
 mod machine;
 mod provenance;
 mod selection;
+mod shell;
+mod start;
 mod systemd;
 #[cfg(test)]
 mod tests;
+mod unit;
+mod word;
 
 pub use {
-    convert::{flags_in, to_toml},
+    convert::{Conversion, flags_in, to_toml},
+    format::is_tandem_toml,
+    in_place::without_config,
     provenance::{Origin, provenance},
     systemd::check_environment_file,
 };
 
 use {
     crate::args::Cli,
+    arguments::{FAULTS_MAX, has_variable},
     clap::{
         Arg, ArgAction, ArgMatches, Command, CommandFactory,
         error::{ContextKind, ContextValue, ErrorKind},
     },
     expansion::expand_on,
+    format::{Format, format_of},
     machine::Machine,
     std::{
         env,
@@ -87,55 +101,44 @@ fn innermost(mut command: Command, mut matches: &ArgMatches) -> (Command, &ArgMa
     (command, matches)
 }
 
-/// Reads all settings of a file in any of the three formats. `command` has the flags that the file may name.
-fn read(file: &Path, home: Option<&str>, command: &Command) -> Result<Vec<Setting>, Failure> {
-    let text = text_of(file)?;
-    if !convert::is_environment_file(&text) {
-        return parse_toml_or_script(file, &text, home, command);
-    }
-    let (named, flags) = convert::without_config(flags_in(file, &text)?);
-    let mut settings = match named {
-        Some(named) => parse_toml_or_script(&named, &text_of(&named)?, home, command)?,
-        None => Vec::new(),
-    };
-    // The unit's flags are the validator's command line, so they win over the file that they name.
-    let own = parse_converted(file, &text, &to_toml(flags)?, home, command)?;
-    settings.retain(|setting| own.iter().all(|winner| winner.name != setting.name));
-    settings.extend(own);
-    Ok(settings)
-}
-
-fn text_of(file: &Path) -> Result<String, Failure> {
-    let text = tandem_limits::read_text(file)
-        .map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
-    Ok(text.strip_prefix('\u{feff}').unwrap_or(&text).to_owned())
-}
-
-fn parse_toml_or_script(
+/// Reads all settings of a file. `command` has the flags that the file may name. `warnings` gets what a start would
+/// leave out.
+fn read(
     file: &Path,
-    text: &str,
     home: Option<&str>,
     command: &Command,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<Setting>, Failure> {
-    if text.starts_with("#!") {
-        return parse_converted(file, text, &convert::whole_script(file, text)?, home, command);
+    let (mut file, mut settings) = (file.to_owned(), Vec::<Setting>::new());
+    // The longest useful chain is the unit's flags, the script that they name, and the TOML file that it names.
+    for _ in 0..3 {
+        let text = tandem_limits::read_text(&file)
+            .map_err(|error| Failure::usage(format!("--config {}: {error}", file.display())))?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        let (own, next) = match format_of(text) {
+            Format::Toml | Format::Unclear => (parse(&file, text, home, command)?, None),
+            Format::Firedancer => {
+                let file = file.display();
+                return Err(Failure::usage(format!("--config {file}: this is Firedancer's configuration"))
+                    .remedy(format!("convert it first: validator config convert {file} >validator.toml")));
+            }
+            Format::Script | Format::Unit | Format::Environment(_) | Format::Flags => {
+                let read = in_place::read(&file, text, home, command)?;
+                warnings.extend(read.warnings);
+                (read.settings, read.config)
+            }
+        };
+        // The flags beside a `--config` are a command line, so they win over the file that it names.
+        let winners = std::mem::replace(&mut settings, own);
+        settings.retain(|setting| winners.iter().all(|winner| winner.name != setting.name));
+        settings.extend(winners);
+        let Some(next) = next else { return Ok(settings) };
+        file = match (next.strip_prefix("~"), home) {
+            (Ok(rest), Some(home)) => Path::new(home).join(rest),
+            _other => next,
+        };
     }
-    parse(file, text, home, command)
-}
-
-/// Parses the TOML that was made from `original`, and gives each setting its line in the original.
-fn parse_converted(
-    file: &Path,
-    original: &str,
-    toml: &str,
-    home: Option<&str>,
-    command: &Command,
-) -> Result<Vec<Setting>, Failure> {
-    let mut settings = parse(file, toml, home, command)?;
-    for setting in &mut settings {
-        setting.line = convert::line_of(original, &setting.name);
-    }
-    Ok(settings)
+    Err(Failure::usage(format!("--config {}: too many files name one another with --config", file.display())))
 }
 
 fn parse(file: &Path, text: &str, home: Option<&str>, command: &Command) -> Result<Vec<Setting>, Failure> {
@@ -166,6 +169,12 @@ fn parse(file: &Path, text: &str, home: Option<&str>, command: &Command) -> Resu
         }
     }
     entries.sort_by_key(|(name, _)| name.span().start);
+    let unknown_keys = entries.iter().filter(|(name, _)| find(command, name.get_ref()).is_none()).take(FAULTS_MAX);
+    let faults: Vec<String> =
+        unknown_keys.map(|(name, _)| wrong(name.span().start, unknown(name.get_ref())).what).collect();
+    if !faults.is_empty() {
+        return Err(Failure::usage(faults.join("\n")));
+    }
     entries.into_iter().try_for_each(|(name, value)| add(name.get_ref(), name.span().start, value.get_ref()))?;
     Ok(settings)
 }
@@ -181,15 +190,18 @@ fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
 }
 
 fn unknown(name: &str) -> String {
-    let error = Cli::command().try_get_matches_from(["validator", &format!("--{name}")]).err();
-    let nearest = error.filter(|error| error.kind() == ErrorKind::UnknownArgument).and_then(|error| {
-        match error.get(ContextKind::SuggestedArg) {
-            Some(ContextValue::String(nearest)) => Some(nearest.trim_start_matches('-').to_owned()),
-            _none => None,
-        }
-    });
-    let nearest = nearest.map_or(String::new(), |nearest| format!("; is it `{nearest}`?"));
+    let name = word::shortened(name);
+    let nearest = nearest_flag(&name).map_or(String::new(), |nearest| format!("; is it `{nearest}`?"));
     format!("the validator has no flag `{name}`{nearest}")
+}
+
+/// Returns the long name of the flag that an unknown one is probably a misspelling of.
+fn nearest_flag(name: &str) -> Option<String> {
+    let error = Cli::command().try_get_matches_from(["validator", &format!("--{name}")]).err()?;
+    match error.get(ContextKind::SuggestedArg).filter(|_| error.kind() == ErrorKind::UnknownArgument) {
+        Some(ContextValue::String(nearest)) => Some(nearest.trim_start_matches('-').to_owned()),
+        _none => None,
+    }
 }
 
 /// `Err`: why this value cannot be the flag's.
@@ -201,10 +213,10 @@ fn words_of(arg: &Arg, long: &str, value: &DeValue<'_>, home: Option<&str>) -> R
         DeValue::Boolean(false) if is_switch || may_be_empty => Ok(Vec::new()),
         _ if is_switch => Err("it is a switch: true or false".to_owned()),
         DeValue::Array(values) if matches!(arg.get_action(), ArgAction::Append) => {
-            values.iter().map(|value| word(long, value.get_ref(), home)).collect()
+            values.iter().map(|value| flag_with(arg, long, value.get_ref(), home)).collect()
         }
         DeValue::Array(_) => Err("it has one value, and no list".to_owned()),
-        single => Ok(vec![word(long, single, home)?]),
+        single => Ok(vec![flag_with(arg, long, single, home)?]),
     }
 }
 
@@ -221,16 +233,30 @@ fn accepted(command: &Command, words: Vec<OsString>) -> Result<Vec<OsString>, St
     }
 }
 
-fn word(long: &str, value: &DeValue<'_>, home: Option<&str>) -> Result<OsString, String> {
+fn flag_with(arg: &Arg, long: &str, value: &DeValue<'_>, home: Option<&str>) -> Result<OsString, String> {
     let text = match value {
-        // As a shell has it on a command line; a folder named ~ would be made otherwise.
-        DeValue::String(text) => match (text.strip_prefix("~/"), home) {
-            (Some(rest), Some(home)) => format!("{home}/{rest}"),
-            _other => text.to_string(),
-        },
+        DeValue::String(text) => {
+            let delimiter = arg.get_value_delimiter().unwrap_or('\0');
+            let parts = text.split(delimiter).map(|part| with_home(part, machine::takes_path(arg), home));
+            parts.collect::<Result<Vec<_>, _>>()?.join(&delimiter.to_string())
+        }
         DeValue::Integer(number) if number.radix() == 10 => number.as_str().replace('_', ""),
         DeValue::Float(number) => number.as_str().to_owned(),
         other => return Err(format!("a text or a number is wanted, and this is {}", other.type_str())),
     };
     Ok(format!("--{long}={text}").into())
+}
+
+/// Expands `~/` and `$HOME/`, and refuses what only a shell could expand, because a folder of that name would be made.
+/// If such a folder exists, it is in use and stays so.
+fn with_home(text: &str, is_path: bool, home: Option<&str>) -> Result<String, String> {
+    if !text.starts_with("~/") && Path::new(text).exists() {
+        return Ok(text.to_owned());
+    }
+    let in_home = ["~", "$HOME", "${HOME}"].iter().filter_map(|prefix| text.strip_prefix(prefix));
+    let rest = in_home.into_iter().find(|rest| rest.is_empty() || rest.starts_with('/'));
+    if has_variable(rest.unwrap_or(text)) || (is_path && rest.is_none() && text.starts_with('~')) {
+        return Err(format!("only `~/` and `$HOME/` are expanded, so write `{}` out", word::shortened(text)));
+    }
+    Ok(rest.map_or_else(|| text.to_owned(), |rest| format!("{}/{}", home.unwrap_or("~"), rest.trim_start_matches('/'))))
 }

@@ -21,7 +21,7 @@ mod validator {
 pub use limits::CountingAllocator;
 use {
     std::{fs, path::Path},
-    validator::args,
+    validator::{args, flags_file},
 };
 
 /// A parser or a piece of SIMD code, with the properties that it must have for any input.

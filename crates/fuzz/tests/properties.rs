@@ -41,7 +41,7 @@ macro_rules! properties {
 properties! {
     admin: 2_000,
     block_engine: 10_000,
-    config: 30,
+    config: 120,
     ed25519: 150,
     entries: 10_000,
     genesis: 500,

@@ -8,9 +8,9 @@ use {
 
 #[derive(Subcommand, Debug)]
 pub enum ConfigCommand {
-    /// Say what a start with these flags would take, and where each comes from: the file, the command line, or by default
+    /// Show the flags that a start would use and where each comes from, and refuse flags that it would refuse
     Show(Box<ConfigShowArgs>),
-    /// Print the file of --config that says the same as a start script of agave or Tandem, a service's flags, or a command line
+    /// Print the --config file for a start script, a systemd unit, Firedancer's config.toml or a command line
     Convert(ConvertArgs),
 }
 
@@ -25,11 +25,12 @@ pub struct ConfigShowArgs {
 
 #[derive(Args, Debug)]
 #[command(after_help = "validator config convert /home/sol/bin/validator.sh >validator.toml\n\
-                  validator config convert /etc/tandem/flags >/etc/tandem/validator.toml\n\
-                  validator config convert -- --identity K --rpc-port 8899\n\
-                  What has no meaning here is left as a comment that says why. It changes nothing.")]
+                  validator config convert /etc/systemd/system/sol.service >validator.toml\n\
+                  validator config convert /etc/tandem/flags >validator.toml\n\
+                  validator config convert -- agave-validator --identity K --rpc-port 8899\n\n\
+                  Scripts are read, never run. Whatever is left out is named in a comment. No file is changed.")]
 pub struct ConvertArgs {
-    /// A file, or the flags themselves
+    /// A file, or the flags themselves with or without the program's name
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "FILE | FLAGS")]
     pub from: Vec<OsString>,
 }

@@ -1,25 +1,37 @@
-//! `validator config`: the file of `--config`, shown and made.
+//! `validator config`: shows the flags of a start, and converts other formats to the file of `--config`.
 
 use {
     crate::{
-        args::{ConfigCommand, ConvertArgs},
-        flags_file::{Origin, flags_in, provenance, to_toml},
+        args::{Cli, ConfigCommand, ConfigShowArgs, ConvertArgs, FailoverMode, RunArgs, TowerStorageKind},
+        config::read_with_throwaway_key,
+        flags_file::{Conversion, Origin, expand_at, provenance, to_toml, without_config},
     },
-    std::{env, path::Path},
+    clap::Parser,
+    std::{env, ffi::OsString, fs::File, net::IpAddr, path::Path},
     tandem_env::exit::Failure,
+    tandem_types::Pubkey,
 };
 
-/// Shows what a start would take, or makes a file; neither changes anything.
+/// Runs one of the commands. Neither changes anything.
 pub fn config(command: &ConfigCommand) -> Result<(), Failure> {
     match command {
-        ConfigCommand::Show(args) => show(args.format.json()),
+        ConfigCommand::Show(args) => show(args),
         ConfigCommand::Convert(args) => convert(args),
     }
 }
 
-fn show(is_json: bool) -> Result<(), Failure> {
+fn show(args: &ConfigShowArgs) -> Result<(), Failure> {
     let flags = provenance(env::args_os().collect())?;
-    if is_json {
+    check_start(&args.run).map_err(|failure| {
+        let named = failure.what.split([' ', ':', ',']).next().and_then(|first| first.strip_prefix("--"));
+        match flags.iter().find(|given| Some(given.flag.as_str()) == named).map(|given| &given.from) {
+            Some(Origin::File { file, line }) => {
+                Failure { what: format!("{}:{line}: {}", file.display(), failure.what), ..failure }
+            }
+            _other => failure,
+        }
+    })?;
+    if args.format.json() {
         println!("{}", serde_json::json!(flags));
         return Ok(());
     }
@@ -36,16 +48,73 @@ fn show(is_json: bool) -> Result<(), Failure> {
 }
 
 fn convert(args: &ConvertArgs) -> Result<(), Failure> {
-    let words = args.from.iter().map(|word| word.to_string_lossy().into_owned());
-    let flags = match args.from.as_slice() {
+    let conversion = match args.from.as_slice() {
         [file] if !file.as_encoded_bytes().starts_with(b"-") => {
             let file = Path::new(file);
             let text = tandem_limits::read_text(file)
                 .map_err(|error| Failure::usage(format!("reading {}: {error}", file.display())))?;
-            flags_in(file, &text)?
+            Conversion::of_file(file, &text)?
         }
-        _flags => words.collect(),
+        words => Conversion::of_command(&texts(words))?,
     };
-    print!("{}", to_toml(flags)?);
+    // If the flags name a file with `--config`, the result has that file's settings too.
+    let words = ["validator"].into_iter().chain(conversion.flags().iter().map(String::as_str));
+    let words = expand_at(words.map(OsString::from).collect(), None)?;
+    let toml = to_toml(without_config(&texts(&words[1..])).1)?;
+    let cli = Cli::try_parse_from(words).map_err(Failure::usage)?;
+    check_start(&cli.run).map_err(|failure| conversion.locate(failure))?;
+    conversion.print_notes();
+    print!("{}{toml}", conversion.comments());
     Ok(())
+}
+
+fn texts(words: &[OsString]) -> Vec<String> {
+    words.iter().map(|word| word.to_string_lossy().into_owned()).collect()
+}
+
+/// Refuses the flags that a start would refuse on any machine. Key files, missing certificates and host names are not
+/// judged, because the flags may be meant for another machine. `doctor` checks those.
+fn check_start(args: &RunArgs) -> Result<(), Failure> {
+    let mut args = args.with_cluster_defaults();
+    let stand_in =
+        |host: &mut String| *host = if host.parse::<IpAddr>().is_ok() { host.clone() } else { "127.0.0.1".to_owned() };
+    let hosts = [&mut args.gossip_host, &mut args.rpc_bind_address];
+    hosts.into_iter().flatten().chain(&mut args.bind_address).for_each(stand_in);
+    let public = &mut args.public;
+    let addresses = [
+        &mut public.public_rpc_address,
+        &mut public.public_tpu_address,
+        &mut public.public_tpu_forwards_address,
+        &mut public.public_tvu_address,
+        &mut args.pair_address,
+    ];
+    for address in addresses.into_iter().flatten().chain(&mut args.entrypoint) {
+        if let Some((host, port)) =
+            address.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0))
+        {
+            if host.contains("://") {
+                return Err(Failure::usage(format!("{address} is a URL")).remedy("give HOST:PORT"));
+            }
+            *address = format!("127.0.0.1:{port}");
+        }
+    }
+    args.leading.shred_receiver_address.clear();
+    args.leading.shred_retransmit_receiver_address.clear();
+    args.leading.staked_nodes_overrides.clear();
+    if let Some(account) = &mut args.vote_account {
+        if args.identity.as_deref() == Some(Path::new(account)) {
+            return Err(
+                Failure::usage("--vote-account is the identity itself").remedy("give the vote account's address")
+            );
+        }
+        *account = Pubkey::default().to_string();
+    }
+    let store = &args.store;
+    let certificates = [&store.etcd_cacert_file, &store.etcd_cert_file, &store.etcd_key_file];
+    let lacks_certificate = certificates.into_iter().flatten().any(|file| !file.is_file() || File::open(file).is_err());
+    if store.tower_storage == TowerStorageKind::Etcd && lacks_certificate {
+        args.store = Cli::parse_from(["validator"]).run.store;
+        args.failover = FailoverMode::Off;
+    }
+    read_with_throwaway_key(Path::new("ledger"), &args).map(drop)
 }

@@ -123,7 +123,7 @@ fn every_subcommand_takes_its_settings_and_no_others() {
     let store = StoreArgs::augment_args(Command::new("store"));
     let mut program = Cli::command();
     program.build();
-    let settings = read(&host.root.path().join("etc/validator.toml"), None, &program).unwrap();
+    let settings = read(&host.root.path().join("etc/validator.toml"), None, &program, &mut Vec::new()).unwrap();
     let mut store_readers = 0;
     for line in lines_of(&program, "") {
         let typed = CommandLine::parse(&host.words(&line)).expect(&line);

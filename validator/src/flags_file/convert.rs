@@ -1,126 +1,166 @@
-//! The file of `--config` that says the same as a start script, a unit's flags, or a command line.
+//! Makes the TOML file that says the same as a start script, a unit, Firedancer's configuration or a command line.
 
 use {
-    super::innermost,
-    crate::args::{AgaveArgs, Cli, Fate},
-    clap::{ArgAction, CommandFactory, FromArgMatches, parser::ValueSource},
-    std::{
-        fmt::Write,
-        path::{Path, PathBuf},
+    super::{
+        arguments::{Arguments, PROGRAM},
+        format::{Format, format_of},
+        parse,
+        shell::is_validator,
+        start::{Launch, Open, Start, open_regular_file, start_in},
+        word::{Place, Word, with_unix_lines},
     },
+    crate::args::{AgaveArgs, Cli, Fate},
+    clap::{ArgAction, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource},
+    std::{fmt::Write, iter, path::Path},
     tandem_env::exit::Failure,
     toml::Value,
 };
 
-/// The flags in the text of a script, of a unit, or of an environment file of one.
+const PACKAGED_FLAGS: &str = "/etc/tandem/flags";
+
+/// The flags with which Tandem does what the old service did.
+pub struct Conversion {
+    arguments: Arguments,
+    /// The line that starts the validator.
+    place: Place,
+    /// Everything that was assumed or left out.
+    pub notes: Vec<String>,
+}
+
+/// Returns the flags in a file of any format, and prints what was assumed or left out on standard error.
 pub fn flags_in(file: &Path, text: &str) -> Result<Vec<String>, Failure> {
-    let wrong = |what: &str| {
-        Failure::usage(format!("{}: {what}", file.display())).remedy(
-            "give the flags of the running validator instead: validator config convert -- $(ps -o args= -p PID | cut -d' ' -f2-)",
-        )
-    };
-    let joined = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace("\\\n", " ");
-    let starts = joined.lines().map(str::trim_start).filter(|line| !line.starts_with('#') && line.contains("--"));
-    let mut found = starts.filter_map(|line| {
-        let words = shlex::split(line)?;
-        // `FLAGS=--identity K`, and `FLAGS="--identity K …"`.
-        let words = match words.first()?.split_once('=') {
-            Some((name, first)) if !name.starts_with('-') && !first.is_empty() => {
-                let first = shlex::split(first)?;
-                first.into_iter().chain(words.into_iter().skip(1)).collect()
-            }
-            _other => words,
-        };
-        let start = words.iter().position(|word| word.starts_with('-'))?;
-        let is_start = words[..start].last().is_none_or(|program| program.ends_with("validator") || program == "run");
-        is_start.then(|| words[start..].to_vec())
-    });
-    let flags = found.next().ok_or_else(|| wrong("no line of it starts a validator"))?;
-    if found.next().is_some() {
-        return Err(wrong("more than one line of it starts a validator"));
-    }
-    let ends = ["&", ";", "|", "&&", "||"];
-    let is_flag =
-        |word: &String| !ends.contains(&word.as_str()) && !word.starts_with(['>', '<']) && !word.starts_with("2>");
-    flags.into_iter().take_while(is_flag).map(|word| without_variables(&word).map_err(|why| wrong(&why))).collect()
+    let conversion = Conversion::of_file(file, text)?;
+    conversion.print_notes();
+    Ok(conversion.arguments.words)
 }
 
-/// Returns whether this is the unit's environment file with at least one flag behind `FLAGS=`.
-pub fn is_environment_file(text: &str) -> bool {
-    let sets_flags = |line: &str| line.trim_start().strip_prefix("FLAGS=").is_some_and(|flags| flags.contains("--"));
-    !text.starts_with("#!") && text.replace("\\\n", " ").lines().any(sets_flags)
-}
-
-/// Splits flags into the file that their `--config` names and all the others.
-pub fn without_config(flags: Vec<String>) -> (Option<PathBuf>, Vec<String>) {
-    let (mut file, mut others) = (None, Vec::new());
-    let mut flags = flags.into_iter();
-    while let Some(flag) = flags.next() {
-        match flag.strip_prefix("--config=") {
-            Some(named) => file = Some(PathBuf::from(named)),
-            None if flag == "--config" => file = flags.next().map(PathBuf::from),
-            None => others.push(flag),
-        }
-    }
-    (file, others)
-}
-
-/// A script that is read in place of being run: it may do nothing but start the validator, for all else would be lost without a word.
-pub fn whole_script(file: &Path, text: &str) -> Result<String, Failure> {
-    let mut is_continued = false;
-    let mut has_started = false;
-    for (number, line) in (1..).zip(text.lines()) {
-        let first = line.split_whitespace().find(|word| *word != "exec").unwrap_or("#");
-        let is_comment = first.starts_with('#');
-        let starts = !has_started && !is_comment && first.ends_with("validator") && !first.contains('=');
-        if !(is_continued || is_comment || starts || first == "set") {
-            let what = format!(
-                "{}:{number}: the script is read, not run, and `{first}` is no part of the line that starts the validator",
-                file.display()
-            );
-            return Err(Failure::usage(what).remedy(
-                "end each line of flags but the last in a \\, with no comment between them; variables go into /etc/tandem/flags, other commands into the unit",
-            ));
-        }
-        has_started |= starts;
-        is_continued = !is_comment && line.ends_with('\\') && !line.contains(" #");
-    }
-    let named = |failure: Failure| Failure { what: format!("{}: {}", file.display(), failure.what), ..failure };
-    to_toml(flags_in(file, text)?).map_err(named)
-}
-
-/// In which line of a script a flag stands; the first, where it goes by another name.
-pub fn line_of(text: &str, long: &str) -> usize {
-    let has_it = |line: &str| line.split([' ', '\t', '=']).any(|word| word.strip_prefix("--") == Some(long));
-    text.lines().position(|line| !line.starts_with('#') && has_it(line)).map_or(1, |index| index + 1)
-}
-
-/// The home folder stays a `~`: it is that of whoever runs the validator, and that is seldom who converts.
-fn without_variables(word: &str) -> Result<String, String> {
-    let word = word.replace("${HOME}/", "~/").replace("$HOME/", "~/");
-    match word.contains(['$', '`']) {
-        true => Err(format!("`{word}` has a value that only the script knows")),
-        false => Ok(word),
-    }
-}
-
-/// Flags, checked as a start would, as a file.
+/// Returns the TOML file for a start's flags. It refuses unknown flags, and those of agave that a start refuses.
 pub fn to_toml(flags: Vec<String>) -> Result<String, Failure> {
-    let words = ["validator".to_owned()].into_iter().chain(flags);
-    let matches = Cli::command().try_get_matches_from(words).map_err(|error| {
+    Ok(toml_of(&Conversion::of_command(&flags)?.matches()?))
+}
+
+impl Conversion {
+    /// Converts a script, a unit or a configuration file, together with the files that it names.
+    pub fn of_file(file: &Path, text: &str) -> Result<Self, Failure> {
+        Self::of_file_with(file, text, open_regular_file)
+    }
+
+    /// `open` reads the files that this one names.
+    pub fn of_file_with(file: &Path, text: &str, open: Open) -> Result<Self, Failure> {
+        let text = with_unix_lines(text);
+        if format_of(&text) == Format::Toml {
+            let origin = Place::new(file, 1);
+            let settings = parse(file, &text, None, &PROGRAM)?;
+            let words = settings.iter().flat_map(|setting| {
+                setting.words.iter().map(|word| Word::new(&word.to_string_lossy(), &origin.at(setting.line)))
+            });
+            return Self::new(&Launch::new(&origin, true, words.collect()), Vec::new());
+        }
+        let (launch, start) = start_in(file, &text, open)?;
+        let mut notes = start.notes.clone();
+        notes.extend(start.variable_notes(|_| file == Path::new(PACKAGED_FLAGS)));
+        notes
+            .extend(start.lost_lines.iter().map(|place| place.message(format!("{LOST_LINE}; its flags are left out"))));
+        notes.extend(skipped_notes(&start));
+        Self::new(&launch, notes)
+    }
+
+    /// Takes flags, which may follow the name of the validator's program.
+    pub fn of_command(words: &[String]) -> Result<Self, Failure> {
+        let name = words.first().filter(|first| !first.starts_with('-')).and_then(|first| first.rsplit('/').next());
+        let program = name.filter(|name| is_validator(name));
+        let place = Place::default();
+        let words = words[usize::from(program.is_some())..].iter().map(|word| Word::new(word, &place));
+        let is_tandem = program.is_none_or(|program| program == "validator");
+        Self::new(&Launch::new(&place, is_tandem, words.collect()), Vec::new())
+    }
+
+    fn new(launch: &Launch, mut notes: Vec<String>) -> Result<Self, Failure> {
+        let mut arguments = Arguments::new(launch)?;
+        notes.append(&mut arguments.notes);
+        // agave answers only a few methods by default, and Tandem answers all.
+        let has = |long| arguments.place_of(long).is_some();
+        if !launch.is_tandem && has("rpc-port") && !has("full-rpc-api") && !has("minimal-rpc-api") {
+            arguments.words.push("--minimal-rpc-api".to_owned());
+        }
+        let conversion = Self { arguments, place: launch.place.clone(), notes };
+        // A flag may lack another one that stands in the file of `--config`.
+        if conversion.arguments.place_of("config").is_none() {
+            conversion.matches()?;
+        }
+        Ok(conversion)
+    }
+
+    /// Returns the flags and their values as command-line words.
+    pub fn flags(&self) -> &[String] {
+        &self.arguments.words
+    }
+
+    /// Gives a failure about one of the flags its file and line.
+    pub fn locate(&self, failure: Failure) -> Failure {
+        self.arguments.locate(failure, &self.place)
+    }
+
+    /// Prints the notes on standard error.
+    pub fn print_notes(&self) {
+        self.notes.iter().for_each(|note| eprintln!("note: {}", printable(note)));
+    }
+
+    /// Returns the notes as comments for the top of the TOML file.
+    pub fn comments(&self) -> String {
+        self.notes.iter().map(|note| format!("# {}\n", printable(note))).collect()
+    }
+
+    fn matches(&self) -> Result<ArgMatches, Failure> {
+        let matches = matches_of(self.flags()).map_err(|failure| self.locate(failure))?;
+        let refused = AgaveArgs::from_arg_matches(&matches).unwrap_or_default().given().into_iter().filter_map(
+            |(group, flags)| {
+                let Fate::Refused { remedy } = group.fate else { return None };
+                Some(
+                    self.locate(Failure::usage(format!("{}: {}", flags.join(" "), group.why)).remedy(remedy))
+                        .to_string(),
+                )
+            },
+        );
+        match refused.collect::<Vec<_>>() {
+            refused if refused.is_empty() => Ok(matches),
+            refused => Err(Failure::usage(refused.join("\n"))),
+        }
+    }
+}
+
+/// Explains a line that starts with a flag, and is no part of the command.
+pub(super) const LOST_LINE: &str =
+    "the validator never got this line, because a comment or a missing backslash ends the command before it";
+
+pub(super) fn skipped_notes(start: &Start) -> impl Iterator<Item = String> {
+    let advice = "is not carried over; if it is still needed, add it to the unit as ExecStartPre=";
+    start.skipped.iter().map(move |command| match command.name.as_str() {
+        "ulimit" => command.place.message("`ulimit` is not carried over; the packaged unit sets the limits"),
+        name => command.place.message(format!("the command `{name}` {advice}")),
+    })
+}
+
+pub(super) fn matches_of(flags: &[String]) -> Result<ArgMatches, Failure> {
+    let words = iter::once("validator").chain(flags.iter().map(String::as_str));
+    Cli::command().try_get_matches_from(words).map_err(|error| {
         let error = error.to_string();
-        Failure::usage(error.strip_prefix("error: ").unwrap_or(&error).trim_end().to_owned())
-    })?;
-    let (command, matches) = innermost(Cli::command(), &matches);
-    let agave = AgaveArgs::from_arg_matches(matches).unwrap_or_default();
+        let lines = error.trim_start_matches("error: ").lines();
+        let lines = lines.take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"));
+        Failure::usage(lines.collect::<Vec<_>>().join("\n").trim_end())
+    })
+}
+
+/// Writes each flag as a setting, or as a comment if it has no effect.
+pub(super) fn toml_of(matches: &ArgMatches) -> String {
+    let groups = AgaveArgs::from_arg_matches(matches).unwrap_or_default().given();
     let why_unneeded = |long: &str| {
-        let groups = agave.given();
         let named = format!("--{long}");
         let group = groups.iter().find(|(group, flags)| group.fate == Fate::Unneeded && flags.contains(&named));
         group.map(|(group, _)| group.why)
     };
     let mut file = String::new();
-    for arg in command.get_arguments() {
+    for arg in PROGRAM.get_arguments().filter(|arg| !["help", "version"].contains(&arg.get_id().as_str())) {
         let id = arg.get_id().as_str();
         let Some(long) = arg.get_long().filter(|_| matches.value_source(id) == Some(ValueSource::CommandLine)) else {
             continue;
@@ -136,13 +176,18 @@ pub fn to_toml(flags: Vec<String>) -> Result<String, Failure> {
             Some(why) => writeln!(file, "# {long}: {why}"),
             None => writeln!(file, "{long} = {value}"),
         };
-        line.expect("invariant: a text takes all that is written to it");
+        line.expect("invariant: writing to a string cannot fail");
     }
-    Ok(file)
+    file
 }
 
-/// A number where it would be written just so.
+/// Returns a number if the text is that number's usual spelling.
 fn value_of(text: &str) -> Value {
     let number = text.parse().ok().filter(|number: &i64| number.to_string() == text);
     number.map_or_else(|| Value::String(text.to_owned()), Value::Integer)
+}
+
+/// Keeps a note that quotes a file within one line.
+pub(super) fn printable(note: &str) -> String {
+    note.replace(char::is_control, " ")
 }

@@ -3,10 +3,13 @@
 use {
     super::{
         LEDGER, Setting,
+        arguments::{Arguments, is_subcommand},
         command_line::CommandLine,
         machine::{Machine, is_same_file},
         read,
         selection::{first_value, select},
+        start::Launch,
+        word::{Place, Word},
     },
     crate::args::Cli,
     clap::{CommandFactory, error::ErrorKind},
@@ -31,9 +34,12 @@ pub(super) struct Expansion {
 /// Returns the command line with the settings that it takes from `--config`, or from the installed configuration.
 pub(super) fn expand_on(machine: &Machine, mut words: Vec<OsString>) -> Result<Expansion, Failure> {
     let mut notes = Vec::new();
-    let Some(mut line) = CommandLine::parse(&words) else { return Ok(Expansion { words, taken: Vec::new(), notes }) };
+    let Some(mut line) = CommandLine::parse(&words) else {
+        refuse_unknown_flags(&words)?;
+        return Ok(Expansion { words, taken: Vec::new(), notes });
+    };
     let settings = match line.config() {
-        Some(file) => load(machine, &line, file, true)?,
+        Some(file) => load(machine, &line, file, true, &mut notes)?,
         None => installed(machine, &line, &mut notes),
     };
     if settings.is_empty() {
@@ -64,12 +70,34 @@ pub(super) fn expand_on(machine: &Machine, mut words: Vec<OsString>) -> Result<E
     Ok(Expansion { words: expanded, taken, notes })
 }
 
-fn load(machine: &Machine, line: &CommandLine, file: &Path, is_typed: bool) -> Result<Vec<Setting>, Failure> {
+/// Names all unknown flags of a start if there are several. The final parse would name only the first.
+fn refuse_unknown_flags(words: &[OsString]) -> Result<(), Failure> {
+    let words: Vec<_> = words.iter().skip(1).map(|word| word.to_string_lossy()).collect();
+    let words: Vec<&str> = words.iter().map(|word| &**word).collect();
+    if is_subcommand(&words) {
+        return Ok(());
+    }
+    let place = Place::default();
+    match Arguments::new(&Launch::new(&place, true, words.iter().map(|word| Word::new(word, &place)).collect())) {
+        Err(failure) if failure.what.lines().filter(|fault| fault.starts_with("unknown flag")).count() > 1 => {
+            Err(failure)
+        }
+        _other => Ok(()),
+    }
+}
+
+fn load(
+    machine: &Machine,
+    line: &CommandLine,
+    file: &Path,
+    is_typed: bool,
+    notes: &mut Vec<String>,
+) -> Result<Vec<Setting>, Failure> {
     let command = if line.has_all_start_flags() { &line.command } else { &line.program };
     if !line.addresses_a_validator() {
-        return read(file, machine.home.as_deref(), command);
+        return read(file, machine.home.as_deref(), command, notes);
     }
-    let mut settings = read(file, None, command)?;
+    let mut settings = read(file, None, command, &mut Vec::new())?;
     // `TANDEM_LEDGER` wins over a default ledger, though not over one that the file names.
     let keeps_named_ledger = line.named_ledger().is_some() && first_value(&settings, LEDGER).is_none();
     machine.locate(&line.program, file, is_typed, &mut settings);
@@ -83,7 +111,7 @@ fn installed(machine: &Machine, line: &CommandLine, notes: &mut Vec<String>) -> 
     let is_wanted = line.addresses_a_validator() && line.named_ledger().is_none();
     let Some(file) = is_wanted.then(|| machine.installed_config()).flatten() else { return Vec::new() };
     let local_ledger = machine.working_folder.join(LEDGER);
-    match load(machine, line, &file, false) {
+    match load(machine, line, &file, false, notes) {
         Ok(settings) => {
             let ledger = first_value(&settings, LEDGER).unwrap_or_default();
             if local_ledger.is_dir() && !is_same_file(&local_ledger, Path::new(&ledger)) {

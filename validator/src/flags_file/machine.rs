@@ -1,8 +1,12 @@
 //! Finds the installed configuration, and the files that a configuration names, from any working folder.
 
 use {
-    super::{LEDGER, Setting, command_line::flag_of, convert},
-    clap::Command,
+    super::{
+        LEDGER, Setting,
+        command_line::flag_of,
+        format::{Format, format_of},
+    },
+    clap::{Arg, Command},
     std::{
         env, fs,
         path::{Path, PathBuf},
@@ -50,7 +54,7 @@ impl Machine {
             return Some(named.clone()).filter(|named| !named.as_os_str().is_empty());
         }
         let flags = self.package_folder.join("flags");
-        if fs::read_to_string(&flags).is_ok_and(|text| convert::is_environment_file(&text)) {
+        if fs::read_to_string(&flags).is_ok_and(|text| format_of(&text) == Format::Environment("FLAGS")) {
             return Some(flags);
         }
         // A file that this user may not look at is returned too, so that the command can say why it is not used.
@@ -71,11 +75,7 @@ impl Machine {
             }
         }
         for setting in settings {
-            let Some(arg) = flag_of(program, &setting.name) else { continue };
-            let kind = arg.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
-            if !["DIR", "FILE", "KEYPAIR"].contains(&kind) && setting.name != "vote-account" {
-                continue;
-            }
+            let Some(arg) = flag_of(program, &setting.name).filter(|arg| takes_path(arg)) else { continue };
             let mut values = setting.values();
             if let Some(delimiter) = arg.get_value_delimiter() {
                 values = values.iter().flat_map(|value| value.split(delimiter)).map(str::to_owned).collect();
@@ -114,8 +114,14 @@ fn first_existing(folders: &[Option<PathBuf>], path: &str) -> Option<String> {
     paths.iter().find(|path| path.exists()).or(paths.first()).map(|path| path.to_string_lossy().into_owned())
 }
 
+/// Returns whether a flag's value may name a file or a folder.
+pub(super) fn takes_path(arg: &Arg) -> bool {
+    let kind = arg.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str());
+    ["DIR", "FILE", "KEYPAIR"].contains(&kind) || arg.get_long() == Some("vote-account")
+}
+
 /// An address is no path, and `-` stands for a standard stream.
-fn is_relative_path(value: &str) -> bool {
+pub(super) fn is_relative_path(value: &str) -> bool {
     value != "-" && value.parse::<Pubkey>().is_err() && Path::new(value).is_relative()
 }
 

@@ -2,9 +2,10 @@
 //! word: a machine would start without its `--tower-storage etcd`, with a store that fences nobody.
 
 use {
+    super::word::shortened,
     crate::args::Cli,
     clap::Parser,
-    std::{env, fs, io::ErrorKind, path::Path},
+    std::{collections::BTreeSet, env, fs, io::ErrorKind, path::Path},
     tandem_env::exit::Failure,
 };
 
@@ -32,13 +33,18 @@ pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
         }
         String::new()
     });
-    let taken: Vec<&str> = words_of(taken).collect();
+    check_text(file, &text, taken)
+}
+
+/// Refuses the first line of `text` with a flag that is not among the words `taken`.
+pub(super) fn check_text(file: &Path, text: &str, taken: &str) -> Result<(), Failure> {
+    let taken: BTreeSet<&str> = words_of(taken).collect();
     let is_lost = |line: &Doubtful| {
         // Who writes all flags anew means other values. Elsewhere a value counts too: it may be a second --etcd-endpoint.
         let counts = |word: &&str| word.starts_with("--") || !line.text.starts_with("FLAGS=");
-        words_of(&line.text).filter(counts).any(|word| !taken.contains(&word))
+        words_of(&line.text).filter(counts).any(|word| !taken.contains(word))
     };
-    let Some(Doubtful { number, text, why }) = doubtful_lines(&text).into_iter().find(is_lost) else { return Ok(()) };
+    let Some(Doubtful { number, text, why }) = doubtful_lines(text).into_iter().find(is_lost) else { return Ok(()) };
     let what = format!("{}:{number}: systemd does not read `{}`: {why}", file.display(), shortened(&text));
     Err(Failure::usage(what).remedy(
         "put all flags behind one FLAGS=, with a \\ at the end of each line but the last; or say --config FILE there, and write them into that file",
@@ -71,11 +77,17 @@ fn doubtful_lines(text: &str) -> Vec<Doubtful> {
     let mut flags: Option<Doubtful> = None;
     let mut lines = (1..).zip(text.split('\n'));
     while let Some((number, line)) = lines.next() {
-        let mut whole = line.to_owned();
+        let is_comment = |line: &str| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(['#', ';']);
+        let (mut whole, mut has_only_comments) = (line.to_owned(), is_comment(line));
         // As systemd has it: what follows a backslash at the end belongs to the same line, in a comment too.
-        while let Some(start) = whole.strip_suffix('\\') {
+        while whole.ends_with('\\') {
             let Some((_, next)) = lines.next() else { break };
-            whole = format!("{start} {next}");
+            whole.pop();
+            whole.extend([" ", next]);
+            has_only_comments &= is_comment(next);
+        }
+        if has_only_comments {
+            continue;
         }
         let text = whole.trim_start().trim_start_matches('\u{feff}').to_owned();
         let why = match whole.trim_start().split_once('=') {
@@ -93,12 +105,4 @@ fn doubtful_lines(text: &str) -> Vec<Doubtful> {
         doubtful.push(Doubtful { number, text, why });
     }
     doubtful
-}
-
-fn shortened(line: &str) -> String {
-    let line = line.trim();
-    match line.char_indices().nth(60) {
-        Some((at, _)) => format!("{}…", &line[..at]),
-        None => line.to_owned(),
-    }
 }

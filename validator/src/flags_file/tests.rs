@@ -49,7 +49,11 @@ fn a_file_says_what_a_command_line_would() {
     assert_eq!(cli.ledger, same.ledger);
     assert_eq!(flags_of(&cli), flags_of(&same));
     let home = std::env::var("HOME").unwrap();
-    assert_eq!(parsed("ledger = \"~/ledger\"", "").unwrap().ledger, Path::new(&home).join("ledger"));
+    for spelling in ["~", "$HOME", "${HOME}"] {
+        let cli = parsed(&format!("ledger = \"{spelling}/ledger\"\naccounts = \"/a,{spelling}/b\""), "").unwrap();
+        assert_eq!(cli.ledger, Path::new(&home).join("ledger"));
+        assert_eq!(cli.run.accounts, [PathBuf::from("/a"), Path::new(&home).join("b")]);
+    }
     // As Windows saves it.
     let saved = format!("\u{feff}{}", PAIR.replace('\n', "\r\n"));
     assert_eq!(flags_of(&parsed(&saved, "").unwrap()), flags_of(&same));
@@ -86,6 +90,11 @@ fn what_is_wrong_is_named_with_its_line() {
         ("rpc-port 8899", ":1: "),
         ("identity = ~/key.json", ":1: "),
         ("config = \"other.toml\"", ":1: the validator has no flag `config`"),
+        ("one = 1\nrpc-port = 1\ntwo = 2", ":3: the validator has no flag `two`"),
+        ("\nledger = \"$DATA/ledger\"", ":2: `ledger`: only `~/` and `$HOME/` are expanded"),
+        ("ledger = \"$HOME/${NAME}\"", ":1: `ledger`: only `~/` and `$HOME/` are expanded"),
+        ("ledger = \"~sol/ledger\"", ":1: `ledger`: only `~/` and `$HOME/` are expanded"),
+        ("[gossip]\nentrypoints = [\"a:1\"]", "this is Firedancer's configuration"),
         ("a.b.c = 1", ":1: the validator has no flag `b`"),
     ] {
         let failure = parsed(text, "").err().unwrap_or_else(|| panic!("{text} was taken"));
@@ -170,13 +179,18 @@ fn start_scripts_become_a_file() {
          --authorized-voter two --rpc-port 8899 --private-rpc --entrypoint a.example:8001\n",
     ] {
         let made = to_toml(flags_in(Path::new("start.sh"), text).unwrap()).unwrap();
+        // Without --full-rpc-api, agave answers only a few methods.
+        let same = RunArgs { minimal_rpc_api: text.contains("agave-validator"), ..same.clone() };
         assert_eq!(flags_of(&parsed(&made, "").unwrap()), same, "{text}\n{made}");
     }
     let made = flags_in(Path::new("start.sh"), "solana-validator -i ~/id.json --log $HOME/log").unwrap();
     assert_eq!(made, ["-i", "~/id.json", "--log", "~/log"]);
     for (text, said) in [
         ("echo hello\n", "no line of it starts a validator"),
-        ("agave-validator --identity $KEY\n", "`$KEY` has a value that only the script knows"),
+        (
+            "agave-validator --identity $KEY\n",
+            "start.sh:1: the validator's flags cannot be known, because the script does not set $KEY",
+        ),
         ("agave-validator --identity a\nagave-validator --identity b\n", "more than one line"),
     ] {
         let failure = flags_in(Path::new("start.sh"), text).unwrap_err();
@@ -193,13 +207,12 @@ fn a_start_script_is_taken_as_it_is_unless_something_of_it_would_be_lost() {
     let read: Vec<_> = read.iter().map(|setting| (setting.line, setting.words[0].to_str().unwrap())).collect();
     assert_eq!(read, [(6, "--ledger=/home/sol/ledger"), (7, "--rpc-port=8899")]);
     for (before, after, said) in [
-        ("set -e", "export RUST_LOG=debug", ":2: "),
-        ("exec ", "RUST_LOG=debug ", ":5: "),
+        ("set -e", "ln -sf unstaked.json id.json\nagave-validator -i ./id.json; exit", ":2: "),
         ("ledger \\", "ledger", ":7: "),
         ("ledger \\", "ledger \\ ", ":7: "),
         ("ledger \\", "ledger # fast \\", ":7: "),
         ("  --ledger", "# --ledger", ":7: "),
-        ("--rpc-port", "--rpc-prot", "validator.toml: unexpected argument"),
+        ("--rpc-port", "--rpc-prot", "validator.toml:7: unknown flag --rpc-prot (is it --rpc-port?)"),
     ] {
         let failure = parsed(&script.replace(before, after), "").expect_err(after);
         assert!(failure.what.contains(said), "{after}: {failure}");

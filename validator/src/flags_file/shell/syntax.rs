@@ -1,0 +1,163 @@
+//! Parses a script with brush-parser, within limits that keep the recursive, backtracking parser fast.
+
+use {
+    crate::flags_file::word::{Place, shortened},
+    brush_parser::{
+        ParseError, ParserOptions, SourceInfo, Token, TokenLocation, TokenizerError,
+        ast::{self, CompoundList},
+        parse_tokens, uncached_tokenize_str,
+        word::{self, WordPieceWithSource},
+    },
+    tandem_env::exit::Failure,
+};
+
+const BYTES_MAX: usize = 128 << 10;
+/// Limits the brackets and keywords that can open a nested part, and with them the depth of the parser's recursion.
+const OPENERS_MAX: usize = 2_000;
+/// The parser's time doubles with each level of some commands, and grows faster with each level within a word.
+const COMMAND_DEPTH_MAX: usize = 12;
+const WORD_DEPTH_MAX: usize = 6;
+
+pub struct Script {
+    pub commands: Vec<CompoundList>,
+    /// The lines that start with a flag although no command continues into them.
+    pub lost_lines: Vec<Place>,
+    origin: Place,
+    /// False for the argument of `eval` or `bash -c`, all of which counts as the line of `origin`.
+    is_file: bool,
+    /// The end index and the line of each word. The syntax tree has no lines for the elements of an array.
+    words: Vec<(usize, usize)>,
+}
+
+impl Script {
+    /// Returns a script without commands.
+    pub fn empty(origin: &Place) -> Self {
+        Self { commands: Vec::new(), lost_lines: Vec::new(), origin: origin.clone(), is_file: false, words: Vec::new() }
+    }
+
+    /// Parses a script. One that is too large or has a syntax error is refused with its line.
+    pub fn parse(origin: &Place, text: &str, is_file: bool) -> Result<Self, Failure> {
+        let mut script = Self { is_file, ..Self::empty(origin) };
+        let last_line = text.lines().count().max(1);
+        if text.len() > BYTES_MAX {
+            return Err(origin.refuse(format!("the script has more than {BYTES_MAX} bytes")));
+        }
+        if let Some((at, _)) = text.match_indices(['(', '{', '[', '!']).nth(OPENERS_MAX) {
+            return Err(script.place(text[..at].matches('\n').count() + 1).refuse("the script has too many brackets"));
+        }
+        // bash drops a backslash at the very end of a file. The second newline ends the command that it continues.
+        let options = ParserOptions::default();
+        let tokens = uncached_tokenize_str(&format!("{text}\n\n"), &options.tokenizer_options()).map_err(|error| {
+            let line = match &error {
+                TokenizerError::UnterminatedSingleQuote(at)
+                | TokenizerError::UnterminatedAnsiCQuote(at)
+                | TokenizerError::UnterminatedDoubleQuote(at)
+                | TokenizerError::UnterminatedBackquote(at) => at.line,
+                _other => last_line,
+            };
+            script.syntax_error(line, &shortened(&error.to_string()))
+        })?;
+        script.scan(&tokens)?;
+        let program = parse_tokens(&tokens, &options, &SourceInfo::default()).map_err(|error| match error {
+            ParseError::ParsingNearToken(token) => {
+                let line = line_of(token.to_str(), token.location()).min(last_line);
+                script.syntax_error(line, &format!("unexpected `{}`", shortened(token.to_str())))
+            }
+            _at_the_end => script.syntax_error(last_line, "the file ends within a command"),
+        })?;
+        script.commands = program.complete_commands;
+        Ok(script)
+    }
+
+    /// Returns the line in which a word starts.
+    pub fn line_of(&self, word: &ast::Word) -> Place {
+        self.place(word.loc.as_ref().map_or(1, |location| line_of(&word.value, location)))
+    }
+
+    /// Returns the line in which a command or an assignment starts.
+    pub fn first_line(&self, location: &TokenLocation) -> Place {
+        self.nth_word(location, 0)
+    }
+
+    /// Returns the line of one word of a command or an assignment.
+    pub fn nth_word(&self, location: &TokenLocation, index: usize) -> Place {
+        let first = self.words.partition_point(|(end, _)| *end <= location.start.index);
+        self.place(self.words.get(first + index).map_or(location.start.line, |(_, line)| *line))
+    }
+
+    fn place(&self, line: usize) -> Place {
+        if self.is_file { self.origin.at(line) } else { self.origin.clone() }
+    }
+
+    fn syntax_error(&self, line: usize, what: &str) -> Failure {
+        self.place(line).refuse(format!("this cannot be read as a shell script: {what}"))
+    }
+
+    /// Checks the nesting of commands, and notes the line of each word and the lines with lost flags.
+    fn scan(&mut self, tokens: &[Token]) -> Result<(), Failure> {
+        let mut closers: Vec<&str> = Vec::new();
+        let mut openers = 0;
+        for (index, token) in tokens.iter().enumerate() {
+            let (text, line) = (token.to_str(), line_of(token.to_str(), token.location()));
+            let previous = index.checked_sub(1).map_or("\n", |previous| tokens[previous].to_str());
+            let next = tokens.get(index + 1).map_or("", Token::to_str);
+            let starts_command = "\n ; ;; & && || | ( ) { } ! if then elif else do while until time fi done esac"
+                .split(' ')
+                .any(|before| before == previous);
+            let closer = match text {
+                "(" => Some(")"),
+                "{" => Some("}"),
+                "[[" => Some("]]"),
+                "if" => Some("fi"),
+                "case" => Some("esac"),
+                "for" | "while" | "until" => Some("done"),
+                _other => None,
+            };
+            openers += usize::from(closer.is_some());
+            if closers.last() == Some(&text) && (starts_command || [")", "]]"].contains(&text)) {
+                closers.pop();
+            }
+            closers.extend(closer.filter(|_| starts_command || ["(", "{"].contains(&text)));
+            if closers.len() > COMMAND_DEPTH_MAX || openers > OPENERS_MAX {
+                return Err(self.place(line).refuse("the script's commands nest too deeply"));
+            }
+            // The parser panics on a file descriptor that does not fit its type.
+            if next.starts_with(['<', '>']) && text.len() > 9 && text.bytes().all(|byte| byte.is_ascii_digit()) {
+                let gap = tokens[index + 1].location().start.index != token.location().end.index;
+                if !gap {
+                    return Err(self.syntax_error(line, "a number stands directly before a redirection"));
+                }
+            }
+            if matches!(token, Token::Word(..)) {
+                self.words.push((token.location().end.index, line));
+                let is_in_list = matches!(closers.last(), Some(&(")" | "]]")));
+                if text.starts_with("--") && previous == "\n" && !is_in_list && ![")", "|"].contains(&next) {
+                    self.lost_lines.push(self.place(line));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Splits a word into its quoted parts and expansions. Returns `None` if it is malformed or nests too deeply.
+pub fn pieces_of(word: &str) -> Option<Vec<WordPieceWithSource>> {
+    let mut depth = 0_usize;
+    let expansions = word.find('$').map_or("", |first| &word[first..]);
+    for letter in expansions.chars() {
+        match letter {
+            '(' | '{' | '[' => depth += 1,
+            ')' | '}' | ']' => depth = depth.saturating_sub(1),
+            _other => {}
+        }
+        if depth > WORD_DEPTH_MAX {
+            return None;
+        }
+    }
+    word::parse(word, &ParserOptions::default()).ok()
+}
+
+/// A token's start position lies before any line continuation that precedes it, so its line is taken from its end.
+fn line_of(text: &str, location: &TokenLocation) -> usize {
+    location.end.line.saturating_sub(text.matches('\n').count()).max(1)
+}

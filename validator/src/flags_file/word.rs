@@ -1,0 +1,107 @@
+//! The words of a command, each with the line that it comes from.
+
+use {
+    std::{fmt, path::Path, sync::Arc},
+    tandem_env::exit::Failure,
+};
+
+/// Stands for the home folder while a file is read. The folder is that of the user who runs the validator, who is
+/// seldom the one who converts, so it becomes `~` in the end.
+pub const HOME: &str = "\u{e000}";
+
+/// A line of a file. The default stands for the command line.
+#[derive(Clone, Default, PartialEq, Debug)]
+pub struct Place {
+    pub file: Option<Arc<Path>>,
+    pub line: usize,
+}
+
+impl Place {
+    /// Returns a line of a file. The first line is 1.
+    pub fn new(file: &Path, line: usize) -> Self {
+        Self { file: Some(file.into()), line }
+    }
+
+    /// Returns another line of the same file.
+    pub fn at(&self, line: usize) -> Self {
+        Self { file: self.file.clone(), line }
+    }
+
+    /// Puts `FILE:LINE: ` before a message.
+    pub fn message(&self, what: impl fmt::Display) -> String {
+        let what = what.to_string().replace(HOME, "~");
+        match &self.file {
+            Some(file) => format!("{}:{}: {what}", file.display(), self.line),
+            None => what,
+        }
+    }
+
+    /// Returns the failure for something in this line that keeps the flags from being known.
+    pub fn refuse(&self, what: impl fmt::Display) -> Failure {
+        Failure::usage(self.message(what)).remedy(
+            "write the flags out, or convert those of the running validator: \
+             xargs -0 validator config convert -- </proc/PID/cmdline",
+        )
+    }
+
+    /// Returns a value that this line makes unknown for the given reason.
+    pub fn unknown(&self, why: impl fmt::Display) -> Unknown {
+        Unknown { place: self.clone(), why: why.to_string().into(), program: None }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Word {
+    pub text: Arc<str>,
+    pub place: Place,
+}
+
+impl Word {
+    /// Returns a word together with the line that it comes from.
+    pub fn new(text: &str, place: &Place) -> Self {
+        Self { text: text.into(), place: place.clone() }
+    }
+}
+
+/// A value that only running the script would show. It is an error only once the flags depend on it.
+#[derive(Clone, Debug)]
+pub struct Unknown {
+    pub place: Place,
+    pub why: Arc<str>,
+    /// The validator's file name, if the value is that program in an unknown folder.
+    pub program: Option<Arc<str>>,
+}
+
+impl From<Unknown> for Failure {
+    fn from(unknown: Unknown) -> Self {
+        unknown.place.refuse(format!("the validator's flags cannot be known, because {}", unknown.why))
+    }
+}
+
+/// One word of a command after expansion.
+pub type Field = Result<Word, Unknown>;
+
+/// Returns the text of a field, or an empty text if it is unknown.
+pub fn text_of(field: &Field) -> &str {
+    field.as_ref().map_or("", |word| &word.text)
+}
+
+/// Returns whether bash accepts this as the name of a variable.
+pub fn is_variable_name(name: &str) -> bool {
+    name.starts_with(|first: char| !first.is_ascii_digit())
+        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+}
+
+/// Cuts a text from a file to a length that fits into a message.
+pub fn shortened(text: &str) -> String {
+    let text = text.trim();
+    match text.char_indices().nth(60) {
+        Some((at, _)) => format!("{}…", &text[..at]),
+        None => text.to_owned(),
+    }
+}
+
+/// Removes a byte order mark and turns CRLF into LF.
+pub fn with_unix_lines(text: &str) -> String {
+    text.trim_start_matches('\u{feff}').replace("\r\n", "\n")
+}
