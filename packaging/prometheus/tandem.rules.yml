@@ -1,8 +1,33 @@
-# Alerts for a pair, and for what it needs. `validator monitoring alerts` prints them; each is explained in the book, "When an alert comes".
-# They want both machines of a pair in one Prometheus, scraped every 15 seconds or oftener, in a job whose name begins with "tandem".
+# Alert rules for a Tandem pair. `validator monitoring alerts` prints them, and the book's page on alerts explains each.
+# Scrape both machines with one Prometheus, every 15 seconds or more often, in a job whose name begins with "tandem".
 groups:
   - name: tandem
     rules:
+      # The health verdict is already filtered for noise, so these three fire at once. Each fires once for a pair.
+      - alert: TandemNotVoting
+        expr: |
+          max by (vote_account) (tandem_health_check{check="voting"}
+            * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 2
+        labels: { severity: critical }
+        annotations:
+          summary: "The vote account {{ $labels.vote_account }} is not voting"
+          remedy: "validator doctor gives the cause; if the standby is ready, run validator set-identity on it"
+      - alert: TandemNotMakingBlocks
+        expr: |
+          max by (vote_account) (tandem_health_check{check="blocks"}
+            * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 2
+        labels: { severity: critical }
+        annotations:
+          summary: "The validator of {{ $labels.vote_account }} is losing its blocks"
+          remedy: "validator doctor gives the cause; if the standby is ready, run validator set-identity on it"
+      - alert: TandemStandbyNotReady
+        expr: |
+          max by (vote_account) (tandem_health_check{check="standby"}
+            * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 2
+        labels: { severity: warning }
+        annotations:
+          summary: "No standby could take over for {{ $labels.vote_account }} now"
+          remedy: "validator doctor on either machine gives the cause and the fix"
       - alert: TandemNobodyVotes
         expr: sum by (vote_account) (tandem_role{state="ACTIVE"} * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 0
         for: 1m
@@ -52,18 +77,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} slots behind the cluster"
-          remedy: "a machine that is behind cannot take over: look at its processor, its disk, and its line"
+          remedy: "a machine that is behind cannot take over: check its CPU, disks and network"
       - alert: TandemSecondVoter
         expr: tandem_twin == 1
         labels: { severity: critical }
         annotations:
-          summary: "A second process uses this identity's keys, with another store"
-          remedy: "find it and stop it: validator monitor --once says what was seen of it"
+          summary: "A duplicate instance uses this identity's keys with another vote store"
+          remedy: "find it and stop it: validator doctor says where it was seen"
       - alert: TandemQuarantined
         expr: tandem_quarantined == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} signs nothing on the word of its store, which shows less than it once did"
+          summary: "{{ $labels.instance }} signs nothing, because its vote store was rolled back or replaced"
           remedy: "validator failover recover --help"
       - alert: TandemCannotVote
         expr: tandem_cannot_vote == 1
@@ -83,7 +108,7 @@ groups:
         expr: tandem_ends_at_slot > 0
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} ends at slot {{ printf "%.0f" $value }}: rules begin there that this version does not have'
+          summary: '{{ $labels.instance }} exits at slot {{ printf "%.0f" $value }}, where a feature activates that this version lacks'
           remedy: "validator features names them; upgrade both machines before, or hand over to a node that has them"
       - alert: TandemUnknownFeatures
         expr: tandem_unknown_features > 0
@@ -98,7 +123,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} waits {{ $value | humanizeDuration }} for its store with one vote in a hundred"
-          remedy: "look at the disks of the etcd members, and at the lines between them"
+          remedy: "check the disks of the etcd members and the network between them"
       - alert: TandemVotesLandLate
         expr: rate(tandem_vote_latency_slots_sum[10m]) / rate(tandem_vote_latency_slots_count[10m]) > 3 and on (instance) tandem_role{state="ACTIVE"} == 1
         for: 5m
@@ -165,7 +190,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} waits so long for its store that votes miss their reward"
-          remedy: "validator doctor measures each etcd member; look at their disks and the lines between them"
+          remedy: "validator doctor measures each etcd member; check their disks and the network between them"
       - alert: TandemVotesNotLanding
         expr: tandem_problem{kind="votes_not_landing"} == 1
         for: 30s
@@ -184,7 +209,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has made a block while its block engine was not connected"
-          remedy: "validator doctor names the cause; check --block-engine-url and the way to it"
+          remedy: "validator doctor names the cause; check --block-engine-url and the network"
       - alert: TandemBuilderFeeTooHigh
         expr: tandem_problem{kind="builder_fee_too_high"} == 1
         labels: { severity: warning }

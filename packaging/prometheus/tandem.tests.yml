@@ -2,6 +2,35 @@
 rule_files: [tandem.rules.yml]
 evaluation_interval: 15s
 tests:
+  - name: a red health check fires at once and once for the pair, and a yellow one never
+    interval: 15s
+    input_series:
+      - { series: 'tandem_node_info{instance="a", vote_account="V"}', values: '1x9' }
+      - { series: 'tandem_node_info{instance="b", vote_account="V"}', values: '1x9' }
+      - { series: 'tandem_health_check{instance="a", check="voting"}', values: '0 1 2 0 0 0 0 0 0 0' }
+      - { series: 'tandem_health_check{instance="b", check="voting"}', values: '0 1 2 0 0 0 0 0 0 0' }
+      - { series: 'tandem_health_check{instance="a", check="blocks"}', values: '0 1 0 0 1 0 0 0 0 0' }
+      - { series: 'tandem_health_check{instance="b", check="blocks"}', values: '0 1 0 0 2 0 0 0 0 0' }
+      - { series: 'tandem_health_check{instance="a", check="standby"}', values: '0 1 0 0 0 0 2 2 0 0' }
+      - { series: 'tandem_health_check{instance="b", check="standby"}', values: '0 1 0 0 0 stale' }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 15s, exp_samples: [] }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30s
+        exp_samples:
+          - { labels: 'ALERTS{alertname="TandemNotVoting", alertstate="firing", severity="critical", vote_account="V"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="TandemNotMakingBlocks"}', value: 1 }]
+      - { expr: ALERTS, eval_time: 2m, exp_samples: [] }
+    alert_rule_test:
+      - eval_time: 1m30s
+        alertname: TandemStandbyNotReady
+        exp_alerts:
+          - exp_labels: { severity: warning, vote_account: V }
+            exp_annotations:
+              summary: "No standby could take over for V now"
+              remedy: "validator doctor on either machine gives the cause and the fix"
   - name: a handover is no alarm, two machines that stand by are one
     interval: 15s
     input_series:

@@ -14,6 +14,7 @@ pub mod earnings;
 pub mod etcd_leader;
 mod failover;
 mod framing;
+pub mod health;
 pub mod leading;
 mod methods;
 pub mod pair;

@@ -1,5 +1,5 @@
-//! The pair as people want to see it: both machines, what became of the newest slots, and who spoke for the identity when. One answer for the screen of
-//! `monitor` and the page of --dashboard-port.
+//! The state of the pair for people: the health verdict, both machines, the newest slots and the changes of owner. The
+//! screen of `monitor` and the dashboard both show this report.
 
 use {
     crate::{
@@ -7,6 +7,7 @@ use {
             Desk,
             report::{HistoryEntry, StoreReport},
         },
+        health::{Health, ShortNames},
         problem::{PeerProblems, ProblemKind},
         status::NodeStatus,
     },
@@ -23,8 +24,11 @@ use {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PairReport {
     pub at_unix_ms: u64,
-    /// The one thing to know now.
+    /// The health verdict in one line.
     pub headline: Headline,
+    /// A validator of an earlier version reports no checks.
+    #[serde(default)]
+    pub health: Health,
     pub machines: Vec<MachineLine>,
     /// The one that answers.
     pub node: NodeStatus,
@@ -52,7 +56,7 @@ pub enum Level {
     Bad,
 }
 
-/// A machine of the pair, by its own word; one that has the identity and says nothing any more is SILENT.
+/// A machine of the pair, as it describes itself. One that has stopped writing to etcd has the role SILENT.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MachineLine {
     pub host: String,
@@ -66,6 +70,12 @@ pub struct MachineLine {
     /// Whether it would promote itself; nothing when that is off there.
     pub auto: Option<String>,
     pub version: Option<String>,
+    /// The commit that its binary was built from, if it reports one.
+    #[serde(default)]
+    pub commit: Option<String>,
+    /// When a SILENT machine was last heard of.
+    #[serde(default)]
+    pub absent_since_unix_ms: Option<u64>,
     /// Lists what the machine has found wrong with itself.
     #[serde(default)]
     pub problems: Vec<String>,
@@ -95,6 +105,12 @@ pub enum VoteFate {
     /// Others were enough, and it is paid all the same.
     Paid,
     Lost,
+}
+
+/// Returns a machine's version and commit for people, as "version 0.2.0 (0123456789)".
+pub fn describe_build(version: Option<&str>, commit: Option<&str>) -> String {
+    let commit = commit.map_or(String::new(), |commit| format!(" ({commit})"));
+    format!("version {}{commit}", version.unwrap_or("unknown"))
 }
 
 pub struct PairView {
@@ -131,6 +147,7 @@ impl PairView {
         let mut report = PairReport {
             at_unix_ms: 0,
             headline: Headline::default(),
+            health: Health::default(),
             machines: Vec::new(),
             node: (**self.status.load()).clone(),
             store: None,
@@ -146,9 +163,12 @@ impl PairView {
             }
             Some(Err(failure)) => report.store_error = Some(failure.what),
         }
+        // The store may have taken seconds to answer.
+        report.node = (**self.status.load()).clone();
         report.at_unix_ms = wall_clock().0;
         report.machines = report.machines();
-        report.headline = report.headline();
+        report.health = report.node.health.clone();
+        report.headline = report.health.headline();
         let owners: Vec<_> = report.slots.iter().map(|line| report.owner_at(line.slot).map(str::to_owned)).collect();
         report.slots.iter_mut().zip(owners).for_each(|(line, owner)| line.owner = owner);
         report.shorten();
@@ -164,59 +184,7 @@ impl PairReport {
         serde_json::to_vec(self).expect("invariant: all its keys are texts")
     }
 
-    /// Says who votes, followed by the most serious problem of either machine or by a hold.
-    fn headline(&self) -> Headline {
-        let state = self.state();
-        let troubled = self.machines.iter().filter(|machine| !machine.problems.is_empty());
-        let is_held = self.store.as_ref().is_some_and(|store| store.held);
-        let (level, problem) = match troubled.min_by_key(|machine| !machine.is_unfit) {
-            Some(machine) if machine.is_unfit => {
-                (Level::Bad, format!("{} is unfit: {}", machine.host, machine.problems[0]))
-            }
-            _ if is_held => (Level::Warn, "automatic failover is on hold".to_owned()),
-            Some(machine) => (Level::Warn, format!("{}: {}", machine.host, machine.problems[0])),
-            None => return state,
-        };
-        Headline { level: level.max(state.level), text: format!("{}; {problem}", state.text) }
-    }
-
-    fn state(&self) -> Headline {
-        let say = |level, text| Headline { level, text };
-        let node = &self.node;
-        if let Some(reason) = &node.quarantine {
-            return say(Level::Bad, format!("the store is not believed: {reason}"));
-        }
-        if let Some(error) = &self.store_error {
-            return say(Level::Bad, format!("the store does not answer: {error}"));
-        }
-        if let Some(twin) = &node.twin {
-            return say(Level::Bad, format!("somebody else votes with this identity: {}", twin.reason));
-        }
-        let standing = node.standing.as_ref();
-        if let Some((from, reason)) =
-            standing.and_then(|standing| standing.uncounted_from.zip(standing.reason.as_ref()))
-        {
-            return say(Level::Warn, format!("votes do not count from epoch {from} on: {reason}"));
-        }
-        let Some(store) = &self.store else {
-            return say(Level::Warn, format!("{}, with a store on this machine alone: there is no pair", node.role));
-        };
-        let Some(owner) = store.owner.as_ref().filter(|owner| !owner.released) else {
-            return say(Level::Warn, "nobody has the identity".to_owned());
-        };
-        if store.heartbeat_age_ms.is_none_or(|age| age > SILENT_MS) {
-            return say(Level::Bad, format!("{} has the identity, and is silent", owner.host));
-        }
-        if let Some(to) = &store.intent_to {
-            return say(Level::Warn, format!("{to} is taking over from {}", owner.host));
-        }
-        match store.last_vote {
-            Some(slot) => say(Level::Fine, format!("{} votes, last for slot {slot}", owner.host)),
-            None => say(Level::Fine, format!("{} has the identity, and has not voted yet", owner.host)),
-        }
-    }
-
-    /// This one first.
+    /// Lists the machines that run and those that are down, this one first.
     fn machines(&self) -> Vec<MachineLine> {
         let node = &self.node;
         let owner = self.store.as_ref().and_then(|store| store.owner.as_ref()).filter(|owner| !owner.released);
@@ -234,6 +202,8 @@ impl PairReport {
                 term: term(&machine.host),
                 auto: machine.auto.clone(),
                 version: Some(machine.version.clone()),
+                commit: machine.commit.clone(),
+                absent_since_unix_ms: None,
                 problems: reported.summary().into_iter().collect(),
                 is_unfit: reported.is_unfit,
             })
@@ -248,11 +218,23 @@ impl PairReport {
             term: term(host),
             auto: None,
             version,
+            commit: None,
+            absent_since_unix_ms: None,
             problems: Vec::new(),
             is_unfit: false,
         };
         if !machines.iter().any(|machine| machine.is_here) {
-            machines.push(line("this machine", true, &node.role, &node.identity, Some(node.tip), None));
+            let here = line("this machine", true, &node.role, &node.identity, Some(node.tip), node.version.clone());
+            machines.push(MachineLine { commit: node.commit.clone(), ..here });
+        }
+        for absent in &node.absent_machines {
+            if !machines.iter().any(|machine| machine.host == absent.host) {
+                machines.push(MachineLine {
+                    commit: absent.commit.clone(),
+                    absent_since_unix_ms: Some(absent.since_unix_ms),
+                    ..line(&absent.host, false, "SILENT", &absent.gossip_identity, None, Some(absent.version.clone()))
+                });
+            }
         }
         if let Some((owner, store)) = owner.zip(self.store.as_ref())
             && !machines.iter().any(|machine| machine.host == owner.host)
@@ -271,38 +253,16 @@ impl PairReport {
         machines
     }
 
-    /// A machine's name in the store has its ledger folder in it. People need as much of it as tells the machines apart.
+    /// Replaces the machines' names in the store, which contain their ledger paths, by short ones.
     fn shorten(&mut self) {
         let machines = self.machines.iter().map(|machine| &machine.host);
-        let mut full: Vec<String> = machines.chain(self.events.iter().map(|event| &event.host)).cloned().collect();
-        full.sort();
-        full.dedup();
-        let host = |name: &str| name.split(':').next().unwrap_or_default().to_owned();
-        let folder = |name: &str| name.rsplit('/').next().unwrap_or_default().to_owned();
-        let tells_apart = |short: &dyn Fn(&str) -> String| {
-            let mut short: Vec<String> = full.iter().map(|name| short(name)).collect();
-            short.sort();
-            short.dedup();
-            short.len() == full.len() && short.iter().all(|name| !name.is_empty())
-        };
-        let short: &dyn Fn(&str) -> String = match (tells_apart(&host), tells_apart(&folder)) {
-            (true, _) => &host,
-            (false, true) => &folder,
-            (false, false) => return,
-        };
+        let names = ShortNames::new(machines.chain(self.events.iter().map(|event| &event.host)));
         let owners = self.slots.iter_mut().filter_map(|line| line.owner.as_mut());
         let events = self.events.iter_mut().flat_map(|event| {
             [Some(&mut event.host), Some(&mut event.what), event.ended.as_mut(), event.previous_host.as_mut()]
         });
         let machines = self.machines.iter_mut().flat_map(|machine| [Some(&mut machine.host), machine.auto.as_mut()]);
-        let texts = events.chain(machines).flatten().chain(owners).chain([&mut self.headline.text]);
-        for text in texts {
-            for name in full.iter().filter(|name| name.contains(':')) {
-                if text.contains(name.as_str()) {
-                    *text = text.replace(name.as_str(), &short(name));
-                }
-            }
-        }
+        events.chain(machines).flatten().chain(owners).for_each(|text| names.apply(text));
     }
 
     fn owner_at(&self, slot: Slot) -> Option<&str> {
@@ -314,8 +274,6 @@ impl PairReport {
 
 const FRESH_FOR: Duration = Duration::from_millis(450);
 const EVENTS_MAX: usize = 12;
-/// An owner gives a sign of life several times a second.
-const SILENT_MS: u64 = 3_000;
 
 #[cfg(test)]
 pub(crate) mod tests {
@@ -329,23 +287,26 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_machine_without_a_pair_says_so() {
+    fn the_report_carries_the_verdict_of_the_node() {
         let report = view().look();
-        assert_eq!(report.headline.level, Level::Warn);
-        assert!(report.headline.text.contains("there is no pair"), "{:?}", report.headline);
-        assert!(matches!(report.machines.as_slice(), [only] if only.is_here));
+        assert_eq!((&report.health, report.headline.level), (&report.node.health, Level::Warn));
+        assert!(report.headline.text.starts_with("this validator is starting"), "{:?}", report.headline);
+        assert!(matches!(report.machines.as_slice(), [only] if only.is_here && only.version.is_some()));
     }
 
     #[test]
-    fn the_headline_names_the_most_serious_problem() {
+    fn a_machine_that_is_down_stays_in_the_report() {
         let mut report = (*view().look()).clone();
-        for (what, prevents_duty, level) in [("small buffers", false, Level::Warn), ("port 8001", true, Level::Bad)] {
-            let (kind, remedy) = (String::new(), "fix it".to_owned());
-            report.node.problems.push(crate::problem::Problem { kind, what: what.into(), remedy, prevents_duty });
-            report.machines = report.machines();
-            let headline = report.headline();
-            assert!(headline.level == level && headline.text.contains(what), "{headline:?}");
-        }
+        report.node.absent_machines.push(crate::health::AbsentMachine {
+            host: "b".into(),
+            version: "0.2.0".into(),
+            commit: Some("0123456789".into()),
+            gossip_identity: "B".into(),
+            since_unix_ms: 5,
+        });
+        let absent = &report.machines()[1];
+        assert_eq!((absent.role.as_str(), absent.absent_since_unix_ms), ("SILENT", Some(5)));
+        assert_eq!(absent.commit.as_deref(), Some("0123456789"));
     }
 
     #[test]
@@ -369,7 +330,7 @@ pub(crate) mod tests {
         assert_eq!([9, 10, 19, 20].map(|slot| report.owner_at(slot)), [None, Some("a"), Some("a"), Some("b")]);
 
         // On machines of their own, and on one.
-        for (names, short) in [(["m1:/l", "m2:/l"], ["m1", "m2"]), (["m:/x/one", "m:/x/two"], ["one", "two"])] {
+        for (names, short) in [(["m1:/l", "m2:/l"], ["m1", "m2"]), (["m:/x/l", "m:/x/l2"], ["l", "l2"])] {
             report.events = names.iter().map(|name| entry(Some(1), name, None)).collect();
             report.events[1].what = format!("{} asked for it", names[0]);
             report.shorten();

@@ -2,7 +2,13 @@
 //! health and `monitor`.
 
 use {
-    crate::{disks::DiskUsage, earnings::EarningsReport, leading::EngineStatus, problem::Problem},
+    crate::{
+        disks::DiskUsage,
+        earnings::EarningsReport,
+        health::{self, AbsentMachine, Evidence, Health},
+        leading::EngineStatus,
+        problem::Problem,
+    },
     serde::{Deserialize, Serialize},
     serde_json::{Value, json},
     std::collections::BTreeMap,
@@ -70,6 +76,17 @@ pub struct NodeStatus {
     /// Says what the blocks of this process have earned.
     #[serde(default)]
     pub earnings: EarningsReport,
+    /// The version of this validator, and the commit that it was built from.
+    #[serde(default)]
+    pub version: Option<String>,
+    #[serde(default)]
+    pub commit: Option<String>,
+    /// Says whether the identity votes and makes its blocks, and whether the standby could take over.
+    #[serde(default)]
+    pub health: Health,
+    /// Lists the machines of the pair that are down.
+    #[serde(default)]
+    pub absent_machines: Vec<AbsentMachine>,
 }
 
 impl NodeStatus {
@@ -104,6 +121,10 @@ impl NodeStatus {
             disks: Vec::new(),
             block_engine: None,
             earnings: Default::default(),
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            commit: None,
+            health: health::judge(&Evidence::default()),
+            absent_machines: Vec::new(),
         }
     }
 
@@ -186,6 +207,14 @@ pub struct VoteFates {
     pub in_reward: usize,
     /// Counted by nobody.
     pub lost: usize,
+}
+
+impl VoteFates {
+    /// Says in how many of the latest slots the vote counted.
+    pub fn summary(&self) -> String {
+        let rewarded = self.in_certificate + self.in_reward;
+        format!("{rewarded} of {} rewarded ({} in the certificate)", rewarded + self.lost, self.in_certificate)
+    }
 }
 
 /// Why the next admission would fail, in the words that agave's admin method has for it (solana-runtime 4.4.0 bank.rs: VATHealthError).

@@ -145,6 +145,10 @@ fn status() -> NodeStatus {
         disks: Vec::new(),
         block_engine: None,
         earnings: Default::default(),
+        version: None,
+        commit: None,
+        health: Default::default(),
+        absent_machines: Vec::new(),
     }
 }
 

@@ -94,6 +94,18 @@ pub struct PresenceRecord {
     /// Describes the machine's tip flags, for `pair check`. Earlier versions leave it empty.
     #[serde(default)]
     pub tip_flags: String,
+    /// The commit that the machine's binary was built from. Earlier versions leave out this and the next fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// When the process started, by its own wall clock. It tells two processes with the same `host` apart.
+    #[serde(default)]
+    pub started_at: UnixMillis,
+    /// Names the kind of each entry of `problems`, in the same order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problem_kinds: Vec<String>,
+    /// Says why this standby would refuse to take over, as "what; remedy".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objection: Option<String>,
 }
 
 /// Why an owner released the identity. It is stored as a `cause=NAME; ` prefix of [`LogRecord::ended`], in the same
@@ -181,6 +193,30 @@ mod tests {
         let old = br#"{"host":"a","version":"1","role":"ACTIVE","identity":"I","tip":5,"caught_up":true,"at":3}"#;
         let record = PresenceRecord::decode(old).expect("it can be read");
         assert!(record.problems.is_empty() && !record.is_unfit && !record.asks_for_handover);
+        assert_eq!((record.commit, record.objection, record.started_at), (None, None, UnixMillis(0)));
+    }
+
+    #[test]
+    fn the_released_version_reads_our_presence_record() {
+        /// The record as version 0.1.0 declares it.
+        #[derive(Serialize, Deserialize)]
+        struct Released {
+            host: String,
+            version: String,
+            role: String,
+            identity: String,
+            tip: Slot,
+            caught_up: bool,
+            #[serde(default)]
+            auto: Option<String>,
+            at: UnixMillis,
+        }
+        impl Record for Released {
+            const KIND: &'static str = "machine";
+        }
+        let (commit, objection) = (Some("0123456789".into()), Some("no key; add it".into()));
+        let ours = PresenceRecord { tip: 5, commit, objection, problem_kinds: vec!["k".into()], ..Default::default() };
+        assert_eq!(Released::decode(&ours.encode()).expect("it can be read").tip, 5);
     }
 
     #[test]

@@ -36,6 +36,12 @@ pub struct UdpTarget {
     pub arrivals: Arc<Arrivals>,
 }
 
+impl UdpTarget {
+    fn describe(&self) -> String {
+        format!("UDP {} ({})", self.port, self.purpose)
+    }
+}
+
 /// Describes this node and its neighbours for one round of the check.
 #[derive(Debug)]
 pub struct PortCheck {
@@ -106,6 +112,36 @@ impl PortCheck {
         }
     }
 
+    /// Returns the UDP ports that no probe reaches, and nothing if it has no evidence. It is cheap enough to run every
+    /// few seconds: it normally makes two requests to one prober, and takes about two seconds if a port is closed.
+    pub fn spot_check(&self) -> Vec<String> {
+        let counts = || self.targets.iter().map(|target| target.arrivals.probes.load(Relaxed));
+        let before: Vec<u64> = counts().collect();
+        let missing = || {
+            let unchanged = self.targets.iter().zip(counts().zip(&before)).filter(|(_, (now, before))| now == *before);
+            unchanged.map(|(target, _)| target).collect::<Vec<&UdpTarget>>()
+        };
+        let mut probers = self.probers();
+        let mut asked: Vec<SocketAddr> = Vec::new();
+        while asked.len() < UDP_ATTEMPTS && !probers.is_empty() {
+            let prober = probers.remove(0);
+            let ports: Vec<u16> = missing().iter().map(|target| target.port).collect();
+            if self.request_probes(prober, &ports).is_ok_and(|seen| seen == Some(self.announced.ip())) {
+                asked.push(prober);
+                probers.push(prober);
+            }
+            if wait_until(PROBE_WAIT, || missing().is_empty()) {
+                return Vec::new();
+            }
+        }
+        wait_until(LAST_PROBE_WAIT, || missing().is_empty());
+        let closed = missing();
+        // A single prober that delivers nothing may be unable to send.
+        let can_send = closed.len() < self.targets.len() || asked.iter().any(|prober| *prober != asked[0]);
+        let is_proven = asked.len() == UDP_ATTEMPTS && can_send;
+        closed.into_iter().filter(|_| is_proven).map(UdpTarget::describe).collect()
+    }
+
     /// Returns whether one of `probers` can connect to a TCP port, or `None` if they stop answering.
     pub fn probe_tcp(&self, port: u16, probers: &[SocketAddr]) -> Option<bool> {
         let request = Request { tcp_ports: [port, 0, 0, 0], ..Request::default() };
@@ -165,16 +201,22 @@ impl PortCheck {
         for _ in 0..UDP_ATTEMPTS {
             let missing = self.targets.iter().zip(reached()).filter(|(_, is_reached)| !is_reached);
             let missing: Vec<u16> = missing.map(|(target, _)| target.port).collect();
-            let mut request = Request::default();
-            for ports in missing.chunks(request.udp_ports.len()) {
-                request.udp_ports.fill(0);
-                request.udp_ports[..ports.len()].copy_from_slice(ports);
-                ask_patiently(prober, self.source(), &request)?;
-            }
+            self.request_probes(prober, &missing)?;
             wait_until(PROBE_WAIT, is_complete);
         }
         wait_until(LAST_PROBE_WAIT, is_complete);
         Ok(reached())
+    }
+
+    /// Asks `prober` to send one probe to each port. Returns the address that it sent them to, if there were any ports.
+    fn request_probes(&self, prober: SocketAddr, ports: &[u16]) -> Result<Option<IpAddr>, IpEchoError> {
+        let (mut request, mut seen) = (Request::default(), None);
+        for ports in ports.chunks(request.udp_ports.len()) {
+            request.udp_ports.fill(0);
+            request.udp_ports[..ports.len()].copy_from_slice(ports);
+            seen = Some(ask_patiently(prober, self.source(), &request)?.address);
+        }
+        Ok(seen)
     }
 
     /// Names a port as closed if at least half of the working probers missed it. A tie counts as closed, because a
@@ -202,7 +244,7 @@ impl PortCheck {
             |index: usize| results.iter().filter(|(_, reached)| !reached[index]).count() * 2 >= results.len();
         let closed = self.targets.iter().enumerate().filter(|(index, _)| is_closed(*index));
         Outcome::Probed {
-            closed: closed.map(|(_, target)| format!("UDP {} ({})", target.port, target.purpose)).collect(),
+            closed: closed.map(|(_, target)| target.describe()).collect(),
             probers: results.iter().map(|(prober, _)| *prober).collect(),
         }
     }

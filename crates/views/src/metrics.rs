@@ -8,6 +8,8 @@ use {
     crate::{figures::Figures, views::Views},
     std::sync::atomic::Ordering::Relaxed,
     tandem_admin::{
+        health::Health,
+        pair::Level,
         problem::{Problem, ProblemKind},
         status::NodeStatus,
     },
@@ -36,6 +38,10 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     let vote_account = views.vote_account.map(|account| account.to_string()).unwrap_or_default();
     let version = env!("CARGO_PKG_VERSION").to_owned();
     page.info("node", "Whom this node can vote for", &[("vote_account", vote_account), ("version", version)]);
+    let build = [("version", &status.version), ("commit", &status.commit)];
+    let build = build.map(|(label, value)| (label, value.clone().unwrap_or_default()));
+    page.info("build", "Version of this validator, and the commit that it was built from", &build);
+    health(&mut page, &status.health);
     page.state("role", "Role of this node for the identity of its vote account", &ROLES, &status.role);
     for (name, help, value) in gauges(&status) {
         page.gauge(name, help, i64::try_from(value).unwrap_or(i64::MAX));
@@ -69,6 +75,19 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
 /// No rule fires by a figure that is not there, and no curve shows a 0 that nobody knows of.
 fn behind(status: &NodeStatus) -> f64 {
     status.slots_behind.map_or(f64::NAN, |slots| slots as f64)
+}
+
+/// Adds the health verdict, which the status already contains, so that a scrape never waits for etcd.
+fn health(page: &mut Page, health: &Health) {
+    let number = |level| match level {
+        Level::Fine => 0_u8,
+        Level::Warn => 1,
+        Level::Bad => 2,
+    };
+    page.gauge("health", "The worst level of the health checks: 0 green, 1 yellow, 2 red", number(health.level).into());
+    let checks: Vec<_> = health.checks.iter().map(|check| (check.name.as_str(), number(check.level).into())).collect();
+    let help = "Level of each health check: 0 green, 1 yellow, 2 red; `validator doctor` gives the reason";
+    page.gauges_by("health_check", help, "check", &checks);
 }
 
 /// Adds one series for each kind of problem, so that an alert can tell an absent problem from an absent node.

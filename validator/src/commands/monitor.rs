@@ -17,6 +17,8 @@ use {
     },
     tandem_admin::{
         client::AdminClient,
+        health::Health,
+        pair::{Level, describe_build},
         startup::StartupReport,
         status::{NodeStatus, VoteFates},
     },
@@ -87,11 +89,13 @@ fn line(status: &NodeStatus) -> String {
     let fates = fates.map_or(String::new(), |VoteFates { in_certificate, in_reward, lost }| {
         format!(" | votes of {lost} of the last {} slots were lost", in_certificate + in_reward + lost)
     });
-    let twin = status.twin.as_ref().map_or("", |_| " | TWIN: see the log, or `validator doctor`");
+    let twin = status.twin.as_ref().map_or("", |_| " | TWIN: a duplicate instance uses these keys; see the log");
     let problems: Vec<String> = status.problems.iter().map(|problem| format!(" | PROBLEM: {}", problem.what)).collect();
     let problems = problems.concat();
+    let (build, health) =
+        (describe_build(status.version.as_deref(), status.commit.as_deref()), verdict(&status.health));
     format!(
-        "{} {} | term {} | tip {} ({behind}) | confirmed {} | root {} | last vote {} | next leader slot {} | peers {} | {}{awaited}{fates}{quarantine}{objection}{uncounted}{next}{twin}{problems}",
+        "{} {} | term {} | tip {} ({behind}) | confirmed {} | root {} | last vote {} | next leader slot {} | peers {} | {}{awaited}{fates}{quarantine}{objection}{uncounted}{next}{twin}{problems} | {build}{health}",
         status.role,
         status.identity,
         or_dash(status.term),
@@ -103,4 +107,19 @@ fn line(status: &NodeStatus) -> String {
         status.peers,
         status.store,
     )
+}
+
+/// Returns the health verdict as the last part of a line. A validator of an earlier version has none.
+fn verdict(health: &Health) -> String {
+    if health.checks.is_empty() {
+        return String::new();
+    }
+    let level = match health.level {
+        Level::Fine => "ok",
+        Level::Warn => "WARNING",
+        Level::Bad => "CRITICAL",
+    };
+    let worst = health.checks.iter().find(|check| check.level == health.level);
+    let remedy = worst.and_then(|check| check.remedy.as_ref()).map_or(String::new(), |fix| format!(" | fix: {fix}"));
+    format!(" | HEALTH {level}: {}{remedy}", health.headline().text)
 }

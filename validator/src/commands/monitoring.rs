@@ -18,10 +18,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_alert_has_its_paragraph_in_the_book() {
+    fn each_alert_has_its_row_in_the_book() {
         let page = include_str!("../../../docs/book/src/alerts.md");
-        let explained: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("## ")).collect();
-        let alerts: Vec<&str> = ALERTS.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+        let first_cells = page.lines().filter_map(|line| line.split('|').nth(1));
+        let names = first_cells.flat_map(|cell| cell.split(',')).map(str::trim);
+        let mut explained: Vec<&str> = names.filter(|name| name.starts_with("Tandem")).collect();
+        let mut alerts: Vec<&str> = ALERTS.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+        explained.sort_unstable();
+        alerts.sort_unstable();
         assert_eq!(explained, alerts);
     }
 }

@@ -108,12 +108,18 @@ fn hold(pair: &mut Pair) -> Result<(), Failure> {
     };
     pair.both_say("failover hold on --for 1h", |said| said["held"] == true)?;
     let is_complete = |said: &Value| {
-        has(said, "failover held", "warn") && has(said, "address of", "ok") && has(said, "store round trip", "ok")
+        let has_others = has(said, "address of", "ok") && has(said, "store round trip", "ok");
+        has(said, "failover held", "warn") && has(said, "standby", "fail") && has_others
     };
-    // On a busy machine the standby can be behind for a moment, which fails the check.
-    until("pair check names the hold", LIMIT, &mut [], || {
-        pair.both_say("pair check", is_complete).map_err(|failure| failure.to_string())
-    })?;
+    for index in [PRIMARY, SECONDARY] {
+        until("pair check fails and names the hold", LIMIT, &mut [], || {
+            let mut command = pair.cluster.command(index);
+            command.args(["pair", "check", "--output", "json"]);
+            let ended = process::run(command, LIMIT).map_err(|failure| failure.to_string())?;
+            let said: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
+            (ended.status.code() == Some(1) && is_complete(&said)).then_some(()).ok_or_else(|| said.to_string())
+        })?;
+    }
     pair.both_say("failover hold off", |said| said["held"] == false)
 }
 

@@ -48,6 +48,13 @@ pub struct Fitness {
     pub asks_for_handover: bool,
     /// Describes the tip flags, which both machines should share.
     pub tip_flags: String,
+    /// Names the kind of each entry of `problems`.
+    pub problem_kinds: Vec<String>,
+    /// Says why this standby would refuse to take over, as "what; remedy".
+    pub objection: Option<String>,
+    /// Identify the binary and the process.
+    pub commit: Option<String>,
+    pub started_at: UnixMillis,
 }
 
 #[derive(Default)]
@@ -57,6 +64,8 @@ pub(super) struct Auto {
     hold: Option<HoldRecord>,
     /// When `hold` was known to be current. A read that was sent earlier must not replace it.
     hold_at: Tick,
+    /// The latest read of the owner and the presence records, and when it was sent.
+    pulse: Option<(Tick, Pulse)>,
     fitness: Fitness,
     own_latency: StoreLatency,
     /// The largest latency that another machine reports.
@@ -97,6 +106,9 @@ impl Auto {
         let others = pulse.machines.iter().filter(|machine| Some(&machine.host) != host);
         let slowest = others.map(|machine| machine.store_latency_ms).max().unwrap_or(0);
         self.others_latency = Duration::from_millis(slowest).min(StoreLatency::MAX);
+        if self.pulse.as_ref().is_none_or(|(newest, _)| asked >= *newest) {
+            self.pulse = Some((asked, pulse.clone()));
+        }
     }
 }
 
@@ -110,6 +122,11 @@ impl RoleShell {
     /// Sets the problems that go into this machine's presence record.
     pub fn set_fitness(&mut self, fitness: Fitness) {
         self.auto.fitness = fitness;
+    }
+
+    /// Returns the latest read of the owner and the presence records, and when it was sent.
+    pub fn pulse(&self) -> Option<(Tick, &Pulse)> {
+        self.auto.pulse.as_ref().map(|(asked, pulse)| (*asked, pulse))
     }
 
     /// Returns the hold on automatic failover, if one is in force.
@@ -262,6 +279,18 @@ impl RoleShell {
         (Standing { objection, ..self.assumed_standing() }, candidate)
     }
 
+    /// Returns why this standby could not take over. `by_hand` describes it with the key that `set-identity` brings,
+    /// which does not help a standby that is meant to take over by itself.
+    pub fn takeover_objection(&self, by_hand: &Candidate, port: &impl RolePort) -> Option<String> {
+        if self.machine.term().is_some() {
+            None
+        } else if self.auto.watchdog.is_some() {
+            self.standing(port).0.objection
+        } else {
+            self.machine.objection_to_itself(by_hand)
+        }
+    }
+
     /// Nobody brings the identity's key with an automatic failover.
     fn lacks_key(&self) -> Option<String> {
         let identity = self.machine.identity()?;
@@ -281,7 +310,8 @@ impl RoleShell {
         })
     }
 
-    fn presence(&self, now: Tick, port: &impl RolePort) -> PresenceRecord {
+    /// Returns the presence record that this machine would write now.
+    pub fn presence(&self, now: Tick, port: &impl RolePort) -> PresenceRecord {
         let (host, version) =
             self.auto.setup.as_ref().map(|setup| (setup.host.clone(), setup.version.clone())).unwrap_or_default();
         PresenceRecord {
@@ -297,6 +327,10 @@ impl RoleShell {
             is_unfit: self.auto.fitness.is_unfit,
             asks_for_handover: self.auto.fitness.asks_for_handover,
             tip_flags: self.auto.fitness.tip_flags.clone(),
+            problem_kinds: self.auto.fitness.problem_kinds.clone(),
+            objection: self.auto.fitness.objection.clone(),
+            commit: self.auto.fitness.commit.clone(),
+            started_at: self.auto.fitness.started_at,
             store_latency_ms: u64::try_from(self.auto.own_latency.usual().as_millis()).unwrap_or(u64::MAX),
         }
     }

@@ -140,6 +140,12 @@ impl Network {
         self.add_cut_rules(to, &format!("add rule inet cut in ip saddr {} drop", self.address(from)))
     }
 
+    /// Silently drops the datagrams that `from` sends to one UDP port of `to`, until `heal`.
+    pub fn drop_udp_from(&self, from: usize, to: usize, port: u16) -> Result<(), Failure> {
+        self.check_pair(from, to)?;
+        self.add_cut_rules(to, &format!("add rule inet cut in ip saddr {} udp dport {port} drop", self.address(from)))
+    }
+
     /// Ends all cuts. Lines and firewalls stay as they were set.
     pub fn heal(&self) -> Result<(), Failure> {
         (0..self.namespaces.len()).try_for_each(|host| self.nft(host, "add table inet cut; delete table inet cut"))

@@ -120,6 +120,22 @@ fn probes_are_seen_on_udp_and_quic_sockets_and_other_packets_pass() {
 }
 
 #[test]
+fn a_spot_check_names_a_closed_port_only_with_evidence() {
+    let mut node = Node::start(LOOPBACK);
+    let (honest, mute) = (node.echo_server(), faulty_server(LOOPBACK, usize::MAX));
+    let elsewhere = faulty_server(Ipv4Addr::new(192, 0, 2, 1).into(), usize::MAX);
+    let (_held, refusing) = refusing_port();
+    for peers in [vec![], vec![honest], vec![mute], vec![refusing, elsewhere], vec![mute, honest]] {
+        node.check.peers = peers;
+        assert_eq!(node.check.spot_check(), Vec::<String>::new(), "{:?}", node.check.peers);
+    }
+    let sink = UdpSocket::bind((LOOPBACK, 0)).unwrap();
+    node.check.targets[4].port = sink.local_addr().unwrap().port();
+    node.check.peers = vec![refusing, honest];
+    assert_eq!(node.check.spot_check(), [format!("UDP {} (votes)", node.check.targets[4].port)]);
+}
+
+#[test]
 fn a_port_that_no_probe_reaches_is_named() {
     let mut node = Node::start(LOOPBACK);
     let sink = UdpSocket::bind((LOOPBACK, 0)).unwrap();

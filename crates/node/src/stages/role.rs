@@ -4,6 +4,7 @@
 mod chain;
 mod errands;
 mod handover;
+mod health;
 mod problems;
 mod questions;
 mod status;
@@ -19,15 +20,16 @@ use {
         topology::{RoleInput, RoleOut, Shared},
     },
     chain::ChainWatch,
+    health::HealthSampler,
     problems::VoteCheck,
     std::{sync::Arc, time::Duration},
     tandem_admin::RoleRequest,
-    tandem_env::{Rx, Waits, exit::Failure},
+    tandem_env::{Rx, Waits, exit::Failure, wall_clock},
     tandem_failover::{Consensus, RoleShell},
     tandem_identity::Vault,
     tandem_net::TpuIdentity,
     tandem_role::{event::Event, machine::Machine},
-    tandem_types::{Keypair, Signer, Tick},
+    tandem_types::{Keypair, Signer, Tick, UnixMillis},
     wires::{Reply, Wires},
 };
 
@@ -46,6 +48,9 @@ pub struct RoleStage {
     chain_at: Tick,
     status_at: Tick,
     vote_check: VoteCheck,
+    health: HealthSampler,
+    commit: Option<&'static str>,
+    started_at: UnixMillis,
 }
 
 /// How often the machine hears of the chain, and how often the status is published.
@@ -65,11 +70,13 @@ pub struct RoleSetup {
     /// Only with a store that several machines share.
     pub met: Option<Met>,
     pub meet: Meet,
+    /// The commit that this binary was built from.
+    pub commit: Option<&'static str>,
 }
 
 impl RoleStage {
     pub fn new(shared: Shared, out: RoleOut, inbox: Rx<RoleInput>, exit: ExitLatch, setup: RoleSetup) -> Self {
-        let RoleSetup { machine, consensus, vault, heard, tls, chain, store_name, met, meet } = setup;
+        let RoleSetup { machine, consensus, vault, heard, tls, chain, store_name, met, meet, commit } = setup;
         let setup = wires::Setup { vault: vault.clone(), heard, tls, store_name, meet };
         let mut wires = Wires::new(shared, out, exit, setup);
         let auto = met.and_then(|met| wires.go_on_errands(met));
@@ -82,6 +89,9 @@ impl RoleStage {
             chain_at: Tick::ZERO,
             status_at: Tick::ZERO,
             vote_check: VoteCheck::default(),
+            health: HealthSampler::default(),
+            commit,
+            started_at: wall_clock(),
         }
     }
 
@@ -145,6 +155,7 @@ impl Stage for RoleStage {
         if now >= self.status_at {
             self.status_at = now + STATUS_EVERY;
             self.check_problems(now);
+            self.health.sample_chain(now, &self.wires.shared.views);
             self.publish_status(now);
         }
         self.shell.keep_watch(now, &mut self.wires)?;

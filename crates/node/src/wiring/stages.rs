@@ -183,6 +183,7 @@ impl Parts<'_> {
             store_name: kv.name(),
             met,
             meet,
+            commit: config.commit,
         };
         let role_stage = RoleStage::new(shared.clone(), RoleOut::of(writers), readers.role, exit.clone(), setup);
         spawn("role", Box::new(role_stage), &bells.role)?;

@@ -18,6 +18,8 @@ use {
     },
     tandem_admin::{
         client::AdminClient,
+        health::{self, Check},
+        pair::{Level, describe_build},
         problem::Problem,
         socket_path,
         status::{NextIdentity, NodeStatus, StandingReport, VoteFates},
@@ -59,12 +61,16 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
             let status = &running.status;
             let lag =
                 status.slots_behind.map_or("does not know how far behind".to_owned(), |n| format!("{n} slots behind"));
-            findings.push(Finding::ok(&subject, format!("process {}, {}, {lag}", running.pid, status.role)));
+            let build = describe_build(status.version.as_deref(), status.commit.as_deref());
+            findings.push(Finding::ok(&subject, format!("process {}, {}, {lag}, {build}", running.pid, status.role)));
+            if status.vote_account.is_some() {
+                findings.extend(status.health.checks.iter().map(health_check));
+            }
             if let Some(reason) = &status.quarantine {
                 findings.push(Finding::fail(
                     "quarantine",
                     reason,
-                    "this node signs nothing on the store's word, and cannot take over",
+                    "the vote store was rolled back or replaced, so this node signs nothing and cannot take over",
                     "validator failover recover",
                 ));
             }
@@ -85,7 +91,7 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
                 findings.push(Finding::fail(
                     "twin",
                     format!("{}, seen {} s ago", twin.reason, twin.seconds_ago),
-                    "two processes that sign with one key contradict each other, and the fence parts only those who share a store",
+                    "a duplicate instance that does not share this vote store can cast conflicting votes",
                     "stop the other process, and see exit status 10 in the book",
                 ));
             }
@@ -119,7 +125,8 @@ pub fn flags(node: Option<&Running>, given: &RunArgs) -> Option<RunArgs> {
 pub fn keypair_of_pair(client: &mut AdminClient) -> Option<PathBuf> {
     let status: NodeStatus = client.call("tandemStatus", json!([])).ok()?;
     let run = of_process(client.call("pid", json!([])).ok()?)?;
-    let mut files = run.authorized_voter.iter().chain(&run.identity);
+    // Reading a named pipe would wait for ever.
+    let mut files = run.authorized_voter.iter().chain(&run.identity).filter(|file| !tandem_identity::is_stream(file));
     let is_it = |file: &&PathBuf| {
         let address = read_keypair(file).map(|key| key.pubkey().to_string()).ok();
         address.is_some() && address == status.pair_identity
@@ -145,6 +152,23 @@ pub fn problem_subject(kind: &str) -> String {
     kind.replace('_', " ")
 }
 
+/// Shows one check of the node's health verdict.
+fn health_check(check: &Check) -> Finding {
+    let Check { name, level, text, remedy } = check;
+    let reason = match name.as_str() {
+        health::VOTING => "the validator earns rewards only while its votes reach the chain",
+        health::BLOCKS => "a leader slot without a block earns no fees and counts as skipped",
+        health::STANDBY => "if the owner fails now, nothing takes over",
+        _ => "it is part of the health verdict",
+    };
+    let remedy = remedy.as_deref().unwrap_or("see `validator monitor`");
+    match level {
+        Level::Fine => Finding::ok(name, text),
+        Level::Warn => Finding::warn(name, text, reason, remedy),
+        Level::Bad => Finding::fail(name, text, reason, remedy),
+    }
+}
+
 fn problem(problem: &Problem) -> Finding {
     let (subject, Problem { what, remedy, .. }) = (problem_subject(&problem.kind), problem);
     if problem.prevents_duty {
@@ -154,21 +178,19 @@ fn problem(problem: &Problem) -> Finding {
     }
 }
 
-/// Of those that should.
+/// Reports how many of the latest slots have a vote of the account.
 fn arrival(recent: VoteFates) -> Option<Finding> {
     let VoteFates { in_certificate, in_reward, lost } = recent;
     let all = in_certificate + in_reward + lost;
-    let fact = format!(
-        "of the last {all} slots {in_certificate} have a vote in the certificate that decided, {in_reward} in the reward alone, {lost} none"
-    );
+    let fact = recent.summary();
     match (all, lost * 10 > all) {
         (0, _) => None,
         (_, false) => Some(Finding::ok("votes arrive", fact)),
         (_, true) => Some(Finding::warn(
             "votes arrive",
             fact,
-            "a slot without a vote is not paid",
-            "see which stage of a vote is slow (tandem_vote_seconds in GET /metrics): etcd, this machine, or else the line",
+            "a slot without a vote earns no reward",
+            "see which stage of a vote is slow (tandem_vote_seconds in GET /metrics): etcd, this machine, or the network",
         )),
     }
 }
@@ -178,7 +200,7 @@ fn rotation(next: &NextIdentity) -> Finding {
     Finding::warn(
         "identity",
         format!("votes count as those of {} from epoch {} on", next.identity, next.from_epoch),
-        "the identity of now gives itself back there, and this pair is silent until the other one's key is here",
+        "the pair stops voting in that epoch until it has the keypair of the new identity",
         format!("validator set-identity KEYPAIR, as soon as epoch {} has begun", next.from_epoch),
     )
 }
@@ -198,6 +220,16 @@ fn standing(standing: &StandingReport) -> Finding {
 #[cfg(test)]
 mod tests {
     use {super::*, crate::commands::finding::Verdict};
+
+    #[test]
+    fn only_a_red_check_fails() {
+        for (level, verdict) in [(Level::Fine, Verdict::Ok), (Level::Warn, Verdict::Warn), (Level::Bad, Verdict::Fail)]
+        {
+            let check = Check { name: health::STANDBY.into(), level, text: "text".into(), remedy: Some("fix".into()) };
+            let found = health_check(&check);
+            assert_eq!((found.verdict, found.subject.as_str(), found.fact.as_str()), (verdict, "standby", "text"));
+        }
+    }
 
     #[test]
     fn a_problem_is_wrong_if_it_prevents_duty() {

@@ -7,6 +7,7 @@ use {
     std::path::Path,
     tandem_admin::{
         desk::report::{HistoryReport, RecoverReport, StoreReport},
+        pair::describe_build,
         problem::PeerProblems,
         status::NodeStatus,
     },
@@ -66,10 +67,8 @@ fn print_store(store: &StoreReport) {
     }
     for machine in &store.machines {
         let tip = if machine.caught_up { "caught up" } else { "not caught up" };
-        println!(
-            "machine    {} is {} at slot {} ({tip}, version {})",
-            machine.host, machine.role, machine.tip, machine.version
-        );
+        let build = describe_build(Some(&machine.version), machine.commit.as_deref());
+        println!("machine    {} is {} at slot {} ({tip}, {build})", machine.host, machine.role, machine.tip);
         match &machine.auto {
             Some(outlook) => println!("           automatic failover: {outlook}"),
             None => println!("           automatic failover: off"),
@@ -90,6 +89,9 @@ fn print_node(node: &NodeStatus) {
         .slots_behind
         .map_or("the cluster's tip is not known yet".to_owned(), |slots| format!("{slots} slots behind"));
     println!("this node  {} as {}, slot {} ({behind})", node.role, node.identity, node.tip);
+    for machine in &node.absent_machines {
+        println!("           DOWN since {}: {}", date(UnixMillis(machine.since_unix_ms)), machine.host);
+    }
     if let Some(reason) = &node.quarantine {
         println!("           QUARANTINED: {reason}; see `validator failover recover`");
     }

@@ -1,69 +1,113 @@
-//! What stands on the screen: lines of text, as wide as the terminal. Signs and words say everything; bold only helps.
+//! Lays out the screen of `monitor` as lines of text. Words and signs carry all information; bold type only helps.
 
 use {
     crate::commands::date,
-    tandem_admin::pair::{Level, MachineLine, PairReport, SlotLine, VoteFate},
+    tandem_admin::{
+        health::{self, Check},
+        pair::{Level, MachineLine, PairReport, SlotLine, VoteFate, describe_build},
+    },
     tandem_types::UnixMillis,
 };
 
-/// `notice`: what the last key has brought, in place of the events.
+/// Returns exactly `height` lines. `notice` is the answer to the last key, and gets its room before anything else.
 pub fn lines(report: &PairReport, width: usize, height: usize, notice: &[String]) -> Vec<String> {
-    let mark = match report.headline.level {
-        Level::Fine => "  ",
-        Level::Warn => "? ",
-        Level::Bad => "! ",
-    };
+    let wrap = |lines: &[String]| lines.iter().flat_map(|line| wrapped(line, width, "    ")).collect::<Vec<_>>();
     let identity = report.node.pair_identity.as_ref().unwrap_or(&report.node.identity);
-    let mut lines = vec![
-        bold(&fit(&format!("Tandem {identity}"), width)),
-        bold(&fit(&format!("{mark}{}", report.headline.text), width)),
-        String::new(),
-    ];
-    lines.extend(machines(&report.machines, width));
-    lines.push(String::new());
-    lines.extend(strip(&report.slots, width));
-    lines.push(String::new());
-    lines.extend(facts(report).into_iter().map(|line| fit(&line, width)));
-    lines.push(String::new());
-    let room = height.saturating_sub(lines.len() + 2);
-    let below = if notice.is_empty() { [problems(report), events(report)].concat() } else { notice.to_vec() };
-    lines.extend(below.iter().flat_map(|line| wrapped(line, width)).take(room));
-    lines.resize(height.saturating_sub(1).max(lines.len()), String::new());
-    lines.push(fit("p plan   h take over here   o forbid or allow automatic failover   q quit", width));
+    let mut room = height.saturating_sub(1);
+    let mut notice = wrap(notice);
+    if notice.len() > room {
+        notice.truncate(room.saturating_sub(1));
+        notice.push(fit("… enlarge the window to see the rest", width));
+    }
+    room = room.saturating_sub(notice.len());
+    let mut lines = vec![bold(&fit(&format!("Tandem {identity}"), width))];
+    lines.extend(verdict(report, width, notice.is_empty()));
+    lines.truncate(room);
+    // A section is shown whole or not at all.
+    let mut sections = vec![machines(&report.machines, width)];
+    if notice.is_empty() {
+        sections.extend([strip(&report.slots, width), wrap(&facts(report))]);
+    }
+    for section in sections {
+        if lines.len() + section.len() < room {
+            lines.extend([String::new()].into_iter().chain(section));
+        }
+    }
+    if lines.len() < room {
+        lines.push(String::new());
+    }
+    lines.extend(if notice.is_empty() { wrap(&[problems(report), events(report)].concat()) } else { notice });
+    lines.resize(height.saturating_sub(1), String::new());
+    lines.push(fit("p plan   h take over here   o hold or allow automatic failover   q quit", width));
     lines.truncate(height);
     lines
 }
 
-/// Side by side.
+/// Shows each check of the health verdict. With `is_detailed` its whole text is shown, and the remedy of a red one.
+fn verdict(report: &PairReport, width: usize, is_detailed: bool) -> Vec<String> {
+    let mark = |level| match level {
+        Level::Fine => "ok  ",
+        Level::Warn => "WARN",
+        Level::Bad => "FAIL",
+    };
+    if report.health.checks.is_empty() {
+        let headline = format!("{} {}", mark(report.headline.level), report.headline.text);
+        return wrapped(&headline, width, "     ").iter().map(|line| bold(line)).collect();
+    }
+    let indent = " ".repeat(14);
+    let mut lines = Vec::new();
+    for check in &report.health.checks {
+        let text = format!("{} {:<8} {}", mark(check.level), check.name, check.text);
+        let text = if is_detailed { wrapped(&text, width, &indent) } else { vec![fit(&text, width)] };
+        lines.extend(text.into_iter().map(|line| if check.level == Level::Bad { bold(&line) } else { line }));
+        if let Some(remedy) = remedy(report, check).filter(|_| is_detailed) {
+            lines.extend(wrapped(&format!("{indent}Fix: {remedy}"), width, &indent));
+        }
+    }
+    lines
+}
+
+fn remedy<'a>(report: &PairReport, check: &'a Check) -> Option<&'a str> {
+    let remedy = check.remedy.as_deref().filter(|_| check.level == Level::Bad)?;
+    let can_press = check.name == health::VOTING && report.node.role == "STANDBY" && report.store.is_some();
+    Some(if can_press && remedy.contains("set-identity") { "Press h to take over here." } else { remedy })
+}
+
+/// Shows the machines side by side.
 fn machines(machines: &[MachineLine], width: usize) -> Vec<String> {
     let column = width / machines.len().clamp(1, 3);
     let blocks: Vec<[String; 4]> = machines.iter().take(3).map(machine).collect();
     let line = |number: usize| {
         let cells = blocks.iter().map(|block| format!("{:<column$}", fit(&block[number], column.saturating_sub(1))));
         let line: String = cells.collect();
-        // The roles.
-        if number == 1 { bold(line.trim_end()) } else { line.trim_end().to_owned() }
+        if number == 0 { bold(line.trim_end()) } else { line.trim_end().to_owned() }
     };
     (0..4).map(line).collect()
 }
 
 fn machine(machine: &MachineLine) -> [String; 4] {
     let here = if machine.is_here && machine.host != "this machine" { " (here)" } else { "" };
-    let tip = match machine.tip {
-        None => "not heard of any more".to_owned(),
-        Some(tip) if machine.caught_up => format!("slot {tip}, caught up"),
-        Some(tip) => format!("slot {tip}, not caught up"),
-    };
     let term = machine.term.map_or(String::new(), |term| format!(", term {term}"));
-    let auto = machine.auto.clone().unwrap_or_else(|| "automatic failover is off".to_owned());
-    [format!("{}{here}", machine.host), format!("{}{term}", machine.role), tip, auto]
+    let tip = match (machine.tip, machine.absent_since_unix_ms) {
+        (None, Some(since)) => format!("down since {}", date(UnixMillis(since))),
+        (None, None) => "down".to_owned(),
+        (Some(tip), _) if machine.caught_up => format!("slot {tip}, caught up"),
+        (Some(tip), _) => format!("slot {tip}, not caught up"),
+    };
+    let auto = match (&machine.auto, machine.tip) {
+        (_, None) => "",
+        (Some(_), _) => "automatic failover is on",
+        (None, _) => "automatic failover is off",
+    };
+    let build = describe_build(machine.version.as_deref(), machine.commit.as_deref());
+    [format!("{}{term}: {}{here}", machine.role, machine.host), tip, auto.to_owned(), build]
 }
 
-/// A row for each machine that had the identity, and one for its blocks.
+/// Shows a row of votes for each machine that was the owner, and one row for the identity's blocks.
 fn strip(slots: &[SlotLine], width: usize) -> Vec<String> {
     let head = 14.min(width / 3);
     let slots = &slots[slots.len().saturating_sub(width.saturating_sub(head + 1))..];
-    let Some((first, last)) = slots.first().zip(slots.last()) else { return vec!["No slot is final yet.".to_owned()] };
+    let Some(last) = slots.last() else { return vec![fit("No slot is finalized yet.", width)] };
     let mut owners: Vec<&str> = slots.iter().map(owner).collect();
     owners.sort_unstable();
     owners.dedup();
@@ -71,19 +115,21 @@ fn strip(slots: &[SlotLine], width: usize) -> Vec<String> {
         let signs: String = slots.iter().map(sign).collect();
         format!("{:<head$} {}", fit(title, head), signs.trim_end())
     };
-    let legend = "+ vote counted, o paid, X lost, . open; # own block, - none";
-    let mut lines = vec![fit(&format!("Slots {} to {}: {legend}", first.slot, last.slot), width)];
+    let mut lines = vec![fit(
+        &format!("Votes up to slot {}: + in the certificate, o rewarded, X lost, . pending", last.slot),
+        width,
+    )];
     lines.extend(owners.into_iter().map(|host| row(host, &|line| if owner(line) == host { vote(line) } else { ' ' })));
-    lines.push(row("own blocks", &|line| match (line.leads, line.has_block) {
+    lines.push(row("our blocks", &|line| match (line.leads, line.has_block) {
         (true, true) => '#',
-        (true, false) => '-',
+        (true, false) => 'X',
         (false, _) => ' ',
     }));
     lines
 }
 
 fn owner(line: &SlotLine) -> &str {
-    line.owner.as_deref().unwrap_or("before")
+    line.owner.as_deref().unwrap_or("our votes")
 }
 
 fn vote(line: &SlotLine) -> char {
@@ -99,22 +145,16 @@ fn facts(report: &PairReport) -> Vec<String> {
     let node = &report.node;
     let next = node
         .next_leader_slot
-        .map_or(String::new(), |next| format!("; next own slots in {} (from {next})", next.saturating_sub(node.tip)));
-    let chain = format!("final {}, newest here {}, {} peers{next}", node.root, node.tip, node.peers);
-    let votes = node.standing.as_ref().map(|standing| standing.recent).map(|recent| {
-        let (counted, paid, lost) = (recent.in_certificate, recent.in_reward, recent.lost);
-        format!("votes of {} slots: {counted} counted, {paid} paid, {lost} lost", counted + paid + lost)
-    });
-    let hold = report.store.as_ref().filter(|store| store.held).and_then(|store| store.hold.as_ref());
-    let hold = hold.map(|hold| {
-        let until = hold.until.map_or("with no end".to_owned(), |until| format!("until {}", date(until)));
-        format!("automatic failover is forbidden {until} by {}: {}", hold.by, hold.reason)
-    });
+        .map_or("none in this epoch".to_owned(), |next| format!("{next}, in {} slots", next.saturating_sub(node.tip)));
+    let chain = format!("Finalized slot {}, {} peers. Next leader slot: {next}", node.root, node.peers);
+    let votes = node.standing.as_ref().map(|standing| format!("Latest votes: {}", standing.recent.summary()));
     let earned = Some(node.earnings.total)
         .filter(|total| total.blocks > 0)
-        .map(|total| format!("earned here in {}", total.summary()));
-    let engine = node.block_engine.as_ref().map(|engine| format!("block engine: {}", engine.summary()));
-    [Some(chain), votes, earned, engine, hold].into_iter().flatten().collect()
+        .map(|total| format!("Earned here in {}", total.summary()));
+    let engine = node.block_engine.as_ref().map(|engine| format!("Block engine: {}", engine.summary()));
+    let standby = report.machines.iter().find(|machine| machine.role == "STANDBY");
+    let outlook = standby.and_then(|machine| Some(format!("{} {}", machine.host, machine.auto.as_ref()?)));
+    [Some(chain), votes, earned, engine, outlook].into_iter().flatten().collect()
 }
 
 fn problems(report: &PairReport) -> Vec<String> {
@@ -129,13 +169,13 @@ fn events(report: &PairReport) -> Vec<String> {
     let said = report.events.iter().rev().flat_map(|event| {
         let at = date(UnixMillis(event.at_unix_ms));
         let slot = event.slot_at_claim.map_or(String::new(), |slot| format!(" at slot {slot}"));
-        let ended = event.ended.as_ref().map(|why| format!("    it ended: {why}"));
+        let ended = event.ended.as_ref().map(|why| format!("    gave up the identity: {why}"));
         [Some(format!("{at} {}: {}{slot}", event.host, event.what)), ended]
     });
     said.flatten().collect()
 }
 
-/// Cut, with a sign that it was. What machines say of themselves may hold anything, and moves no cursor here.
+/// Cuts a text to the width, and replaces control characters, so that text from another machine cannot move the cursor.
 fn fit(text: &str, width: usize) -> String {
     let clean = text.chars().map(|sign| if sign.is_control() { ' ' } else { sign });
     if text.chars().count() <= width {
@@ -144,16 +184,16 @@ fn fit(text: &str, width: usize) -> String {
     clean.take(width.saturating_sub(1)).chain(['…']).collect()
 }
 
-fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in text.split(' ') {
+/// Breaks a text into lines at its spaces. Each line after the first begins with `indent`.
+fn wrapped(text: &str, width: usize, indent: &str) -> Vec<String> {
+    let mut words = text.split(' ');
+    let mut lines = vec![words.next().unwrap_or_default().to_owned()];
+    for word in words {
         let last = lines.last_mut().expect("invariant: there is one from the start");
-        if !last.is_empty() && last.chars().count() + word.chars().count() + 1 > width {
-            lines.push(format!("    {word}"));
+        if last.chars().count() + word.chars().count() + 1 > width {
+            lines.push(format!("{indent}{word}"));
         } else {
-            if !last.is_empty() {
-                last.push(' ');
-            }
+            last.push(' ');
             last.push_str(word);
         }
     }
@@ -165,76 +205,4 @@ fn bold(text: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        tandem_admin::{pair::Headline, status::NodeStatus},
-        tandem_identity::Vault,
-        tandem_types::Keypair,
-    };
-
-    fn machine(host: &str, is_here: bool, role: &str) -> MachineLine {
-        MachineLine {
-            host: host.into(),
-            is_here,
-            role: role.into(),
-            identity: host.into(),
-            tip: Some(7),
-            caught_up: true,
-            term: (role == "ACTIVE").then_some(3),
-            auto: None,
-            version: None,
-            problems: Vec::new(),
-            is_unfit: false,
-        }
-    }
-
-    fn report() -> PairReport {
-        let slots = (0..200).map(|slot| SlotLine {
-            slot,
-            owner: Some(if slot < 180 { "tandem-a" } else { "tandem-b" }.to_owned()),
-            leads: slot % 20 < 4,
-            has_block: slot % 20 != 3,
-            vote: (slot < 192).then_some(if slot == 180 { VoteFate::Lost } else { VoteFate::Counted }),
-        });
-        PairReport {
-            at_unix_ms: 0,
-            headline: Headline { level: Level::Bad, text: "it is\x1b[2J silent".into() },
-            machines: vec![machine("tandem-b", true, "ACTIVE"), machine("tandem-a", false, "STANDBY")],
-            node: NodeStatus::starting(&Vault::new(Keypair::new())),
-            store: None,
-            store_error: None,
-            events: Vec::new(),
-            slots: slots.collect(),
-        }
-    }
-
-    #[test]
-    fn eighty_columns_and_twenty_four_lines_are_enough() {
-        for (width, height) in [(80, 24), (60, 20), (200, 60)] {
-            let shown = lines(&report(), width, height, &[]);
-            assert_eq!(shown.len(), height);
-            let plain: Vec<String> = shown.iter().map(|line| line.replace("\x1b[1m", "")).collect();
-            assert!(plain.iter().all(|line| line.chars().count() <= width), "{plain:#?}");
-            assert!(plain[1].starts_with("! it is [2J silent"), "a name moves no cursor: {:?}", plain[1]);
-            assert!(plain.iter().any(|line| line.contains("ACTIVE, term 3") && line.contains("STANDBY")));
-            let row = plain.iter().find(|line| line.starts_with("tandem-b ") && line.contains('+')).unwrap();
-            assert!(row.ends_with("X+++++++++++........"), "{row}");
-        }
-    }
-
-    #[test]
-    fn the_problems_of_the_other_machine_are_shown() {
-        let mut report = report();
-        report.machines[1].problems.push("UDP port 8001 is not reachable".into());
-        assert!(
-            lines(&report, 80, 24, &[]).contains(&"PROBLEM on tandem-a: UDP port 8001 is not reachable".to_owned())
-        );
-    }
-
-    #[test]
-    fn what_a_key_has_brought_stands_in_place_of_the_events() {
-        let shown = lines(&report(), 80, 40, &["word ".repeat(40)]);
-        assert!(shown.iter().filter(|line| line.contains("word")).count() >= 3);
-    }
-}
+mod tests;

@@ -16,6 +16,7 @@ use {
     tandem_admin::{
         client::AdminClient,
         desk::report::PlanReport,
+        health::Health,
         pair::{Headline, Level, PairReport},
     },
     tandem_env::exit::Failure,
@@ -41,7 +42,11 @@ pub fn show(ledger: &Path) -> Result<(), Failure> {
             size = terminal.size();
             terminal.forget();
         }
-        let notice: Vec<String> = question.iter().map(Confirmation::prompt).chain(view.notice.clone()).collect();
+        // The prompt follows the question, which is the first line, so that a small window cuts off only the details.
+        let mut notice = view.notice.clone();
+        if let Some(question) = &question {
+            notice.insert(notice.len().min(1), Confirmation::prompt(question));
+        }
         terminal.show(frame::lines(&view.report, size.0, size.1, &notice))?;
         let key = match terminal.key()? {
             Key::Letter('q') => return Ok(()),
@@ -58,6 +63,16 @@ pub fn show(ledger: &Path) -> Result<(), Failure> {
 
 fn said(lines: Result<Vec<String>, Failure>) -> Vec<String> {
     lines.unwrap_or_else(|failure| vec![failure.to_string()])
+}
+
+/// Returns the plan with its refusals and problems first, because a small terminal cuts off the end.
+fn plan_lines(plan: PlanReport) -> Vec<String> {
+    let refused = plan.refused.iter().map(|refusal| format!("REFUSED: {}; {}", refusal.reason, refusal.remedy));
+    let problems = plan.problems.iter().map(|problem| format!("PROBLEM: {}; {}", problem.what, problem.remedy));
+    let warnings = plan.warnings.iter().map(|warning| format!("WARNING: {warning}"));
+    let steps = (1..).zip(&plan.steps).map(|(number, step)| format!("{number}. {}", step.what));
+    let title = "A handover to this machine would".to_owned();
+    refused.chain(problems).chain(warnings).chain([title]).chain(steps).collect()
 }
 
 /// What a key may change, once the operator has confirmed it.
@@ -85,7 +100,9 @@ impl View {
             Ok(report) => (self.report, self.looked_at) = (report, Instant::now()),
             Err(_) => {
                 let seconds = self.looked_at.elapsed().as_secs();
-                let text = format!("this machine does not answer; all below is {seconds} s old: look at the other one");
+                let text =
+                    format!("this machine does not answer, and what is below is {seconds} s old; ask the other one");
+                self.report.health = Health::default();
                 self.report.headline = Headline { level: Level::Bad, text };
             }
         }
@@ -93,13 +110,7 @@ impl View {
 
     fn plan(&self) -> Result<Vec<String>, Failure> {
         let mut client = AdminClient::connect(&self.ledger)?;
-        let plan: PlanReport = client.call("tandemFailoverPlan", json!([self.report.node.pair_identity]))?;
-        let steps = (1..).zip(&plan.steps).map(|(number, step)| format!("{number}. {}", step.what));
-        let refused = plan.refused.iter().map(|refusal| format!("REFUSED: {}; {}", refusal.reason, refusal.remedy));
-        // Problems come first, because a small terminal cuts off the end.
-        let problems = plan.problems.iter().map(|problem| format!("PROBLEM: {}; {}", problem.what, problem.remedy));
-        let title = "A handover to this machine would".to_owned();
-        Ok(problems.chain([title]).chain(steps).chain(refused).chain(plan.warnings).collect())
+        Ok(plan_lines(client.call("tandemFailoverPlan", json!([self.report.node.pair_identity]))?))
     }
 
     /// Handles a key while no question is open. It changes nothing, and returns the action to confirm, if any.
@@ -131,7 +142,7 @@ impl View {
             Answer::Confirmed(Action::TakeOver(keypair)) => self.take_over(&keypair),
             // Somebody set a hold while the question was open, and it must not be shortened.
             Answer::Confirmed(Action::Hold) if self.is_held() => {
-                self.notice = vec!["It is on hold already.".to_owned()]
+                self.notice = vec!["Automatic failover is on hold already.".to_owned()]
             }
             Answer::Confirmed(Action::Hold) => self.notice = said(self.set_hold(true)),
             Answer::Confirmed(Action::EndHold) => self.notice = said(self.set_hold(false)),
@@ -144,7 +155,7 @@ impl View {
     }
 
     fn set_hold(&self, on: bool) -> Result<Vec<String>, Failure> {
-        let params = json!([on, "by hand, on the screen", HOLD_LASTS.as_secs() * 1_000]);
+        let params = json!([on, "set in monitor", HOLD_LASTS.as_secs() * 1_000]);
         let hold: HoldRecord = AdminClient::connect(&self.ledger)?.call("tandemFailoverHold", params)?;
         Ok(vec![match hold.until {
             Some(until) => format!("Automatic failover is forbidden on both machines until {}.", date(until)),
@@ -155,14 +166,14 @@ impl View {
     /// Shows the plan of a takeover, and returns the action to confirm.
     fn ask_for_handover(&mut self) -> Result<Action, Failure> {
         if self.report.node.role == "ACTIVE" {
-            return Err(Failure::refused("this machine has the identity already").remedy("press h on the other one"));
+            return Err(Failure::refused("this machine is the owner already").remedy("press h on the other one"));
         }
         let keypair = keypair_of_pair(&mut AdminClient::connect(&self.ledger)?).ok_or_else(|| {
             Failure::refused("no --authorized-voter of this validator is the keypair of the pair's identity")
                 .remedy("validator set-identity KEYPAIR")
         })?;
         self.notice = self.plan()?;
-        self.notice.insert(0, "Take over now, whatever the next own slots are?".to_owned());
+        self.notice.insert(0, "Take over now, even if a leader slot is near?".to_owned());
         Ok(Action::TakeOver(keypair))
     }
 
@@ -182,4 +193,21 @@ impl View {
 
 fn look(ledger: &Path) -> Result<PairReport, Failure> {
     AdminClient::connect_within(ledger, Duration::from_secs(3))?.call("tandemPair", json!([]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_come_before_the_steps_of_a_plan() {
+        let plan = json!({
+            "identity": "I", "would_succeed": false, "steps": [{ "what": "claim" }], "warnings": ["no stake"],
+            "refused": [{ "status": 6, "reason": "not caught up", "remedy": "wait" }],
+        });
+        assert_eq!(
+            plan_lines(serde_json::from_value(plan).unwrap()),
+            ["REFUSED: not caught up; wait", "WARNING: no stake", "A handover to this machine would", "1. claim"]
+        );
+    }
 }

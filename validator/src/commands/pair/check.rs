@@ -14,6 +14,7 @@ use {
     tandem_admin::{
         client::AdminClient,
         desk::report::{PlanReport, StoreReport},
+        pair::describe_build,
         problem::PeerProblems,
         status::NodeStatus,
     },
@@ -59,7 +60,7 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
         findings.push(Finding::fail(
             "other machine",
             "not there",
-            "nobody could take over from this one: no other validator of this identity has the store open",
+            "no other validator of this identity is connected to etcd, so nothing could take over",
             "start it, with the same etcd and vote account; its own `validator pair check` says what it lacks",
         ));
     }
@@ -75,7 +76,8 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
 
 fn other(machine: &PresenceRecord, age_ms: i128) -> [Finding; 2] {
     let subject = format!("other machine {}", machine.host);
-    let fact = format!("{} at slot {}, version {}", machine.role, machine.tip, machine.version);
+    let build = describe_build(Some(&machine.version), machine.commit.as_deref());
+    let fact = format!("{} at slot {}, {build}", machine.role, machine.tip);
     let state = if machine.caught_up {
         Finding::ok(&subject, fact)
     } else {
@@ -90,7 +92,7 @@ fn other(machine: &PresenceRecord, age_ms: i128) -> [Finding; 2] {
         Finding::warn(
             subject,
             format!("{:.1} s {side}", apart as f64 / 1e3),
-            "no decision hangs on it, but logs, history and the times in blocks do",
+            "failover does not depend on the clocks, but logs, history and block timestamps do",
             "on both machines: timedatectl; apt install chrony",
         )
     };

@@ -1,7 +1,10 @@
 //! Raises and clears the problems that concern failover, and tells the role shell how fit this machine is.
 
 use {
-    super::RoleStage,
+    super::{
+        RoleStage,
+        chain::{self, Brought},
+    },
     std::time::Duration,
     tandem_admin::problem::ProblemKind,
     tandem_env::wall_clock,
@@ -64,11 +67,17 @@ impl RoleStage {
             *asked_at = asks_for_handover.then_some(now);
         }
         let all = problems.all();
+        let identity = self.shell.machine().identity();
+        let by_hand = chain::candidate(&self.wires.shared, &self.wires.vault, identity.as_ref().map(Brought::Name));
         let mut fitness = Fitness {
             problems: all.iter().map(|problem| format!("{}; {}", problem.what, problem.remedy)).collect(),
             is_unfit: all.iter().any(|problem| problem.prevents_duty),
             asks_for_handover,
             tip_flags: self.wires.shared.leading.tip_flags(),
+            problem_kinds: all.iter().map(|problem| problem.kind.clone()).collect(),
+            objection: self.shell.takeover_objection(&by_hand, &self.wires),
+            commit: self.commit.map(str::to_owned),
+            started_at: self.started_at,
         };
         if !fitness.is_unfit && asked_at.is_some_and(|at| now.since(at) < UNFIT_FOR) {
             fitness.is_unfit = true;

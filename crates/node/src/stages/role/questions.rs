@@ -21,11 +21,9 @@ impl RoleStage {
                 let identity = identity.or(machine.identity()).or(candidate.vote_account_node).unwrap_or_default();
                 let plan = machine.plan(&identity, &candidate, &facts);
                 let mut report = report::PlanReport::of(identity, &plan);
-                if self.wires.vault.identity() != Some(identity) {
-                    report.steps.insert(
-                        0,
-                        report::Step::note("the identity's key comes with the command: it is not on this node"),
-                    );
+                if !self.wires.vault.knows_identity(&identity) {
+                    let note = "take the identity's keypair from the command, because it is not on this node";
+                    report.steps.insert(0, report::Step::note(note));
                 }
                 let standing = self.wires.shared.views.standing.load();
                 let uncounted = standing.as_ref().filter(|standing| !standing.counts);

@@ -19,13 +19,13 @@ use {
 };
 
 impl RoleStage {
-    pub(super) fn publish_status(&self, now: Tick) {
+    pub(super) fn publish_status(&mut self, now: Tick) {
         let (machine, wires) = (self.shell.machine(), &self.wires);
         let views = &wires.shared.views;
         let chain = views.chain.load();
         let status = self.shell.chain_status();
         let identity = wires.vault.node().pubkey();
-        views.status.store(Arc::new(NodeStatus {
+        let mut node = NodeStatus {
             role: machine.role().to_string(),
             identity: identity.to_string(),
             pair_identity: machine.identity().map(|identity| identity.to_string()),
@@ -55,7 +55,13 @@ impl RoleStage {
             disks: views.figures.disks.load().to_vec(),
             block_engine: self.wires.shared.leading.engine_status(),
             earnings: views.figures.earnings.report(),
-        }));
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            commit: self.commit.map(str::to_owned),
+            health: Default::default(),
+            absent_machines: Vec::new(),
+        };
+        self.add_health(now, &mut node);
+        self.wires.shared.views.status.store(Arc::new(node));
     }
 
     fn twin_report(&self, now: Tick) -> Option<TwinReport> {

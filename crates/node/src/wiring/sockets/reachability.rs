@@ -80,18 +80,46 @@ struct TcpResult {
 
 impl Checker {
     fn run(mut self) {
-        let (mut pause, mut retry) = (FIRST_PAUSE, RETRY_MIN);
-        while self.sleep(pause) {
+        let mut retry = RETRY_MIN;
+        let mut is_running = self.sleep(FIRST_PAUSE);
+        while is_running {
             let Some((check, skipped)) = self.prepare() else { return };
             let is_open = self.check(&check, &skipped);
             self.round += 1;
             let is_alone = check.entrypoints.is_empty() && check.peers.is_empty();
-            (pause, retry) = match (is_open, is_alone) {
-                (true, _) => (INTERVAL, RETRY_MIN),
-                (false, true) => (RETRY_MIN, RETRY_MIN),
-                (false, false) => (retry, (retry * 2).min(RETRY_MAX)),
+            (is_running, retry) = match (is_open, is_alone) {
+                (true, _) => (self.watch_open_ports(), RETRY_MIN),
+                (false, true) => (self.sleep(RETRY_MIN), RETRY_MIN),
+                (false, false) => (self.sleep(retry), (retry * 2).min(RETRY_MAX)),
             };
         }
+    }
+
+    /// Makes spot checks until the next full round is due or a port has closed. Returns false if the node is stopping.
+    fn watch_open_ports(&mut self) -> bool {
+        let end = Instant::now() + INTERVAL;
+        while Instant::now() < end {
+            let is_running = self.sleep(SPOT_CHECK_INTERVAL);
+            let Some((mut check, _)) = self.prepare().filter(|_| is_running) else { return false };
+            self.round += 1;
+            // Entrypoints serve the whole cluster, so the frequent requests go to another peer each time.
+            check.peers.append(&mut check.entrypoints);
+            let closed = check.spot_check();
+            if !closed.is_empty() && !self.stop.load(Ordering::Relaxed) {
+                self.report_closed(&check, &closed);
+                break;
+            }
+        }
+        true
+    }
+
+    /// Raises the problem of closed ports, and returns its text.
+    fn report_closed(&self, check: &PortCheck, closed: &[String]) -> String {
+        let text = format!("other nodes cannot reach {} at {}", closed.join(", "), check.announced.ip());
+        let remedy = "allow incoming UDP to these ports from any address, in this machine's firewall and in any \
+                      firewall or NAT in front of it (see \"Ports and firewalls\" in the book)";
+        self.set_problem(ProblemKind::PortUnreachable, Some((text.clone(), remedy.to_owned())));
+        text
     }
 
     /// Sleeps for `pause`, and returns false if the node is stopping.
@@ -194,13 +222,12 @@ impl Checker {
         };
         self.set_problem(ProblemKind::WrongAddress, None);
         let is_open = closed.is_empty();
-        let mut text = match is_open {
-            true => format!("probes from other nodes reach {} UDP ports at {ip}", check.targets.len()),
-            false => format!("other nodes cannot reach {} at {ip}", closed.join(", ")),
+        let mut text = if is_open {
+            self.set_problem(ProblemKind::PortUnreachable, None);
+            format!("probes from other nodes reach {} UDP ports at {ip}", check.targets.len())
+        } else {
+            self.report_closed(check, &closed)
         };
-        let remedy = "allow incoming UDP to these ports from any address, in this machine's firewall and in any \
-                      firewall or NAT in front of it (see \"Ports and firewalls\" in the book)";
-        self.set_problem(ProblemKind::PortUnreachable, (!is_open).then(|| (text.clone(), remedy.to_owned())));
 
         let tcp = self.tcp.take().filter(|tcp| Instant::now() < tcp.valid_until);
         let tcp = tcp.unwrap_or_else(|| self.check_tcp(check, &probers));
@@ -227,7 +254,10 @@ impl Checker {
         let mut ports = vec![(check.announced.port(), "ip echo")];
         match (network.public.rpc, network.rpc.filter(|_| network.announce_rpc)) {
             (Some(public), _) => skipped.push(format!("JSON-RPC (announced at {public})")),
-            (None, Some(rpc)) => ports.extend([(rpc.port(), "JSON-RPC"), (rpc.port().saturating_add(1), "WebSocket")]),
+            (None, Some(rpc)) => {
+                ports.push((rpc.port(), "JSON-RPC"));
+                ports.extend(network.websocket_port().map(|port| (port, "WebSocket")));
+            }
             (None, None) => {}
         }
         for (port, purpose) in ports {
@@ -284,6 +314,8 @@ impl Checker {
 /// Lets the QUIC servers start, and gossip find its first peers.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(60);
+/// With this pause the health verdict shows a closed port within ten seconds.
+const SPOT_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const TCP_INTERVAL: Duration = Duration::from_secs(300);
 /// After a round that failed or had no result, the pause doubles between these bounds.
 const RETRY_MIN: Duration = Duration::from_secs(2);

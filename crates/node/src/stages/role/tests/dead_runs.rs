@@ -33,6 +33,7 @@ fn stage(world: &World, inbox: Rx<RoleInput>, run: InstanceId) -> RoleStage {
         store_name: "a store".to_owned(),
         met: None,
         meet: Box::new(|_| Ok(None)),
+        commit: None,
     };
     RoleStage::new(world.shared.clone(), RoleOut::of(&world.writers), inbox, ExitLatch::default(), setup)
 }

@@ -102,6 +102,7 @@ impl Case {
             store_name: "test store".into(),
             met: None,
             meet: Box::new(|_| Ok(None)),
+            commit: None,
         };
         let exit = ExitLatch::default();
         let stage = RoleStage::new(world.shared.clone(), RoleOut::of(&world.writers), role, exit.clone(), setup);

@@ -65,6 +65,7 @@ impl Bench {
             store_name: "a test".into(),
             met: None,
             meet: Box::new(|_| Ok(None)),
+            commit: None,
         };
         let stage =
             RoleStage::new(world.shared.clone(), RoleOut::of(&world.writers), role, ExitLatch::default(), setup);
@@ -99,7 +100,7 @@ impl Bench {
         assert_eq!(contact.pubkey, who, "gossip shows");
     }
 
-    fn status(&self, role: &str) -> tandem_admin::status::NodeStatus {
+    fn status(&mut self, role: &str) -> tandem_admin::status::NodeStatus {
         self.stage.publish_status(self.world.shared.clock.now());
         let status = (**self.world.shared.views.status.load()).clone();
         assert_eq!(status.role, role);

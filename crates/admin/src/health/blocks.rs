@@ -1,0 +1,56 @@
+//! Answers the second question of the health verdict: are we making our blocks?
+
+use {
+    super::{
+        Check, bad,
+        evidence::{Chain, Evidence, Owner},
+        fine, warn,
+    },
+    crate::{pair::Level, problem::ProblemKind},
+    tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
+};
+
+/// `voting` is the level of the first check, which has judged whether there is an owner.
+pub(super) fn check(evidence: &Evidence, voting: Level) -> Check {
+    let host = evidence.owner.name();
+    match (&evidence.owner, voting) {
+        (Owner::Active { .. }, _) | (Owner::Unknown, Level::Fine) => {}
+        (_, Level::Bad) => return bad("no machine is ready to make the next block", SEE_VOTING),
+        (_, Level::Fine | Level::Warn) => return warn("no machine is known to make blocks yet", SEE_VOTING),
+    }
+    if let Some(problem) = evidence.owner.problem(&[ProblemKind::PortUnreachable, ProblemKind::WrongAddress]) {
+        return bad(format!("{host} will lose blocks or transactions: {}", problem.what), &problem.remedy);
+    }
+    if evidence.chain != Chain::Current {
+        return warn("this machine sees no current blocks, so it cannot tell whether ours are made", SEE_VOTING);
+    }
+    let slots = &evidence.leader_slots;
+    let skipped = slots.iter().rev().take_while(|slot| !slot.has_block).count();
+    if skipped >= WINDOW {
+        let text = format!("the last {skipped} leader slots were skipped");
+        let remedy = format!("the log of {host} gives the cause of each; hand over if the standby is ready");
+        return if skipped >= 2 * WINDOW { bad(format!("NO BLOCKS: {text}"), remedy) } else { warn(text, remedy) };
+    }
+    let tips = [ProblemKind::BlockEngineDisconnected, ProblemKind::BuilderFeeTooHigh, ProblemKind::TipCrankFailed];
+    if let Some(problem) = evidence.owner.problem(&tips) {
+        return warn(format!("{host} makes blocks without bundles: {}", problem.what), &problem.remedy);
+    }
+    let latest = &slots[slots.len().saturating_sub(2 * WINDOW)..];
+    let made: Vec<_> = latest.iter().filter(|slot| slot.has_block).collect();
+    match (made.last(), evidence.next_leader_slot) {
+        (Some(last), _) => fine(format!(
+            "{} of the last {} leader slots have a block, last in slot {}",
+            made.len(),
+            latest.len(),
+            last.slot
+        )),
+        (None, None) if slots.is_empty() => fine("the identity has no leader slot left in this epoch"),
+        (None, next) => {
+            let next = next.map_or(String::new(), |slot| format!("; the next leader slot is {slot}"));
+            warn(format!("no recent block of the identity is finalized yet{next}"), "wait for the next leader slot")
+        }
+    }
+}
+
+const WINDOW: usize = NUM_CONSECUTIVE_LEADER_SLOTS as usize;
+const SEE_VOTING: &str = "see the voting check";

@@ -1,0 +1,189 @@
+//! The facts from which the health verdict is computed.
+
+use {
+    crate::{
+        problem::{Problem, ProblemKind},
+        status::StandingReport,
+    },
+    std::time::Duration,
+    tandem_types::{Slot, UnixMillis},
+};
+
+/// Everything that the verdict depends on. The default describes a validator that has just started and knows nothing.
+#[derive(Clone, Debug)]
+pub struct Evidence {
+    pub(super) has_vote_account: bool,
+    /// Is true until this process has seen a machine vote, or has waited long enough for one.
+    pub(super) is_starting: bool,
+    pub(super) owner: Owner,
+    pub(super) chain: Chain,
+    pub(super) votes: Votes,
+    pub(super) has_stake: bool,
+    /// Says whether the vote account is admitted to this epoch and the next ones, under Alpenglow.
+    pub(super) admission: Option<StandingReport>,
+    /// The identity's latest finalized leader slots, oldest first, without those that an earlier owner skipped.
+    pub(super) leader_slots: Vec<LeaderSlot>,
+    pub(super) next_leader_slot: Option<Slot>,
+    pub(super) standby: Standby,
+    /// The hold on automatic failover, if one is set.
+    pub(super) hold: Option<Problem>,
+    /// Describes a second process that uses the identity's keys.
+    pub(super) duplicate: Option<String>,
+    /// Says why this machine does not trust the vote store.
+    pub(super) quarantine: Option<String>,
+}
+
+/// The machine that should be voting.
+#[derive(Clone, Debug)]
+pub(super) enum Owner {
+    /// It is not this machine, and no shared store names another one. Only the chain shows whether anybody votes.
+    Unknown,
+    /// No running validator has claimed the identity.
+    Vacant,
+    Down {
+        host: String,
+    },
+    /// It has claimed the identity and may not vote yet.
+    Preparing {
+        host: String,
+        role: String,
+        elapsed: Duration,
+    },
+    Active {
+        host: String,
+        is_here: bool,
+        problems: Vec<Problem>,
+    },
+}
+
+/// Says whether this machine's view of the chain is current.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Chain {
+    Current,
+    /// This machine is this many slots behind, or does not know how many.
+    Behind(Option<u64>),
+    /// No block has been confirmed for this long.
+    Stalled(Duration),
+    /// The cluster restarts, and too little of its stake is online.
+    AwaitsSupermajority,
+}
+
+/// What the latest confirmed blocks contain of the vote account's votes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Votes {
+    /// The last slot that the vote account has voted for, if that vote is recent.
+    pub recent: Option<Slot>,
+    /// Counts the blocks that could contain a vote of the current owner, and those of them that contain none.
+    pub judged: usize,
+    pub missing: usize,
+    /// Is true if so many are missing that the owner is not voting in effect.
+    pub are_lost: bool,
+}
+
+/// A finalized leader slot of the identity.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LeaderSlot {
+    pub slot: Slot,
+    pub has_block: bool,
+}
+
+/// The machine that is best placed to take over, or the reason why there is none.
+#[derive(Clone, Debug)]
+pub(super) enum Standby {
+    /// The vote store is a local file.
+    NoPair,
+    /// This process has not read etcd yet.
+    Unknown,
+    /// etcd has not answered for this long.
+    StoreSilent(Duration),
+    /// No second machine has been seen since this process started.
+    NeverSeen {
+        since: Since,
+        is_expected: bool,
+    },
+    /// `has_handed_over` is true if it exited as an owner that gave up the identity in order.
+    Gone {
+        host: String,
+        since: Since,
+        has_handed_over: bool,
+    },
+    Running(Candidate),
+}
+
+/// A running machine that is not the owner.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Candidate {
+    pub host: String,
+    pub is_automatic: bool,
+    /// The problem that would cost it votes or blocks as the owner.
+    pub unfit: Option<Problem>,
+    /// Says why it could not take over at this moment.
+    pub obstacle: Option<Obstacle>,
+    /// Is true if it has been ready, or has been the owner, since its process started.
+    pub was_ready: bool,
+    pub not_ready_for: Duration,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Obstacle {
+    ChangingRole(String),
+    NotCaughtUp {
+        tip: Slot,
+    },
+    /// `set-identity` would be refused with this reason and remedy.
+    Refusal(Problem),
+}
+
+/// A moment in the past.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Since {
+    pub at: UnixMillis,
+    pub elapsed: Duration,
+}
+
+impl Default for Evidence {
+    fn default() -> Self {
+        Self {
+            has_vote_account: true,
+            is_starting: true,
+            owner: Owner::Unknown,
+            chain: Chain::Behind(None),
+            votes: Votes::default(),
+            has_stake: true,
+            admission: None,
+            leader_slots: Vec::new(),
+            next_leader_slot: None,
+            standby: Standby::Unknown,
+            hold: None,
+            duplicate: None,
+            quarantine: None,
+        }
+    }
+}
+
+impl Owner {
+    /// Returns the first problem of an active owner that has one of these kinds.
+    pub fn problem(&self, kinds: &[ProblemKind]) -> Option<&Problem> {
+        let Self::Active { problems, .. } = self else { return None };
+        problems.iter().find(|problem| kinds.iter().any(|kind| kind.name() == problem.kind))
+    }
+
+    /// Returns the name to use for the owner in a sentence.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Unknown | Self::Vacant => "another machine",
+            Self::Down { host } | Self::Preparing { host, .. } | Self::Active { host, .. } => host,
+        }
+    }
+}
+
+impl std::fmt::Display for Since {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let minutes = self.at.0 / 60_000;
+        write!(out, "{:02}:{:02} UTC", minutes / 60 % 24, minutes % 60)?;
+        match self.elapsed.as_secs() / 3_600 {
+            0..12 => Ok(()),
+            hours => write!(out, " ({hours} hours ago)"),
+        }
+    }
+}

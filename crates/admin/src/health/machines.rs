@@ -1,0 +1,181 @@
+//! Remembers the machines of the pair. A presence record vanishes from etcd seconds after its machine dies, and the
+//! machine must stay on show.
+
+use {
+    super::evidence::{Candidate, Obstacle, Since, Standby},
+    crate::problem::{Problem, ProblemKind},
+    serde::{Deserialize, Serialize},
+    std::{collections::BTreeMap, time::Duration},
+    tandem_fence::{hints::PresenceRecord, protocol::Pulse},
+    tandem_types::{Tick, UnixMillis},
+};
+
+/// A machine of the pair that has stopped writing to etcd.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AbsentMachine {
+    pub host: String,
+    pub version: String,
+    pub commit: Option<String>,
+    pub gossip_identity: String,
+    pub since_unix_ms: u64,
+}
+
+/// This machine and the others, by name.
+#[derive(Default)]
+pub(super) struct Machines(BTreeMap<String, Machine>);
+
+pub(super) struct Machine {
+    pub record: PresenceRecord,
+    /// When its record last changed, by this machine's two clocks.
+    heard_at: (Tick, UnixMillis),
+    /// The time of the first read of etcd that lacked its record.
+    missing_since: Option<Tick>,
+    pub is_down: bool,
+    was_ready: bool,
+    /// When it was last the active owner or a ready standby, or else when its process was first seen.
+    ready_at: Tick,
+}
+
+/// The name of a machine that has the same host name and ledger path as this one.
+pub(super) const NAMESAKE: &str = "the other machine";
+
+impl Machines {
+    /// Notes a record. `wall` is this machine's wall clock.
+    pub fn note(&mut self, name: &str, record: &PresenceRecord, now: Tick, wall: UnixMillis) {
+        let known = self.0.get(name).filter(|known| known.record.started_at == record.started_at && !known.is_down);
+        let is_ready = record.role == "ACTIVE" || obstacle(record).is_none();
+        let machine = Machine {
+            record: record.clone(),
+            heard_at: known.filter(|known| known.record.at == record.at).map_or((now, wall), |known| known.heard_at),
+            missing_since: None,
+            is_down: false,
+            was_ready: is_ready || known.is_some_and(|known| known.was_ready),
+            ready_at: known.filter(|_| !is_ready).map_or(now, |known| known.ready_at),
+        };
+        self.0.insert(name.to_owned(), machine);
+    }
+
+    /// Notes the other machines in a read of etcd that was sent at `read_at`.
+    pub fn note_others(&mut self, here: &PresenceRecord, pulse: &Pulse, read_at: Tick, now: Tick) {
+        let mut records: Vec<&PresenceRecord> = pulse.machines.iter().collect();
+        // The record of a process outlives it by seconds, so a restarted machine has two.
+        records.sort_by_key(|record| record.at);
+        let present: BTreeMap<&str, &PresenceRecord> =
+            records.into_iter().filter_map(|record| Some((name_of(record, here)?, record))).collect();
+        for (name, record) in &present {
+            self.note(name, record, now, here.at);
+        }
+        let owner = pulse.owner.as_ref().map(|owner| &owner.value).filter(|owner| !owner.released);
+        if let Some(owner) = owner.filter(|owner| !self.0.contains_key(&owner.host)) {
+            // The owner died before this process started.
+            let (host, version) = (owner.host.clone(), owner.version.clone());
+            let record = PresenceRecord { host, version, role: "ACTIVE".into(), ..PresenceRecord::default() };
+            self.note(&owner.host, &record, now, here.at);
+        }
+        for (name, machine) in &mut self.0 {
+            if *name != here.host && !present.contains_key(name.as_str()) {
+                machine.is_down = read_at.since(*machine.missing_since.get_or_insert(read_at)) >= MISSING_MAX;
+            }
+        }
+        // Two running machines are a pair again, so a third that is down has been replaced.
+        if !present.is_empty() {
+            self.0.retain(|name, machine| !machine.is_down || owner.is_some_and(|owner| owner.host == *name));
+        }
+    }
+
+    /// Returns the machine of this name, whether it runs or is down.
+    pub fn get(&self, name: &str) -> Option<&Machine> {
+        self.0.get(name)
+    }
+
+    /// Returns the names of all known machines.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
+    /// Returns the best machine besides the owner, or `None` if no other has ever been seen.
+    pub fn standby(&self, owner: Option<&str>, now: Tick) -> Option<Standby> {
+        let others = self.0.iter().filter(|(name, _)| Some(name.as_str()) != owner);
+        let running = others.clone().filter(|(_, machine)| !machine.is_down);
+        let candidates = running.map(|(name, machine)| machine.candidate(name, now));
+        if let Some(best) = candidates.min_by_key(|it| (it.unfit.is_some(), it.obstacle.is_some())) {
+            return Some(Standby::Running(best));
+        }
+        let (name, machine) = others.max_by_key(|(_, machine)| machine.heard_at)?;
+        Some(Standby::Gone {
+            host: name.clone(),
+            since: Since { at: machine.heard_at.1, elapsed: now.since(machine.heard_at.0) },
+            has_handed_over: is_stepping_down(&machine.record.role),
+        })
+    }
+
+    /// Describes the machines that are down.
+    pub fn absent(&self) -> Vec<AbsentMachine> {
+        let down = self.0.iter().filter(|(_, machine)| machine.is_down);
+        let describe = |(name, machine): (&String, &Machine)| AbsentMachine {
+            host: name.clone(),
+            version: machine.record.version.clone(),
+            commit: machine.record.commit.clone(),
+            gossip_identity: machine.record.identity.clone(),
+            since_unix_ms: machine.heard_at.1.0,
+        };
+        down.map(describe).collect()
+    }
+}
+
+impl Machine {
+    /// Returns the problems in its presence record.
+    pub fn problems(&self) -> Vec<Problem> {
+        let kinds = self.record.problem_kinds.iter().map(String::as_str).chain(std::iter::repeat(""));
+        self.record.problems.iter().zip(kinds).map(|(text, kind)| parse_problem(text, kind)).collect()
+    }
+
+    fn candidate(&self, name: &str, now: Tick) -> Candidate {
+        // A problem without a kind is the record's own explanation of why the machine is unfit.
+        let unfit = || {
+            let found = self.problems().into_iter().find(|problem| problem.prevents_duty || problem.kind.is_empty());
+            found.unwrap_or_else(|| parse_problem("it would lose votes or blocks", ""))
+        };
+        Candidate {
+            host: name.to_owned(),
+            is_automatic: self.record.auto.is_some(),
+            unfit: self.record.is_unfit.then(unfit),
+            obstacle: obstacle(&self.record),
+            was_ready: self.was_ready,
+            not_ready_for: now.since(self.ready_at),
+        }
+    }
+}
+
+pub(super) fn is_stepping_down(role: &str) -> bool {
+    ["HALT_LEAD", "HALT_VOTE", "LOCKED"].contains(&role)
+}
+
+/// Returns the name of the machine that wrote a record, or `None` if this process or an earlier one here wrote it.
+fn name_of<'a>(record: &'a PresenceRecord, here: &PresenceRecord) -> Option<&'a str> {
+    if record.host != here.host {
+        return Some(&record.host);
+    }
+    let is_other_process = record.started_at != here.started_at && record.started_at != UnixMillis(0);
+    (is_other_process && record.at > here.started_at).then_some(NAMESAKE)
+}
+
+fn obstacle(record: &PresenceRecord) -> Option<Obstacle> {
+    if record.role != "STANDBY" {
+        Some(Obstacle::ChangingRole(record.role.clone()))
+    } else if !record.caught_up {
+        Some(Obstacle::NotCaughtUp { tip: record.tip })
+    } else {
+        record.objection.as_ref().map(|text| Obstacle::Refusal(parse_problem(text, "")))
+    }
+}
+
+/// Splits the form "what; remedy" that presence records use.
+fn parse_problem(text: &str, kind: &str) -> Problem {
+    let (what, remedy) = text.split_once("; ").unwrap_or((text, "run `validator doctor`"));
+    let prevents_duty = ProblemKind::ALL.iter().any(|known| known.name() == kind && known.prevents_duty());
+    Problem { kind: kind.to_owned(), what: what.to_owned(), remedy: remedy.to_owned(), prevents_duty }
+}
+
+/// A running machine whose lease has expired, as in a pause of etcd, writes its record again within this time.
+const MISSING_MAX: Duration = Duration::from_millis(1_500);

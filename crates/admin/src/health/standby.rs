@@ -1,0 +1,95 @@
+//! Answers the third question of the health verdict: could the standby take over now?
+
+use {
+    super::{
+        Check, bad,
+        evidence::{Candidate, Evidence, Obstacle, Standby},
+        fine, warn,
+    },
+    crate::pair::Level,
+    std::time::Duration,
+};
+
+pub(super) fn check(evidence: &Evidence) -> Check {
+    let machine = check_machine(&evidence.standby);
+    match &evidence.hold {
+        None => machine,
+        Some(hold) if machine.level == Level::Bad => {
+            Check { text: format!("{}; {}", machine.text, hold.what), ..machine }
+        }
+        Some(hold) => bad(&hold.what, &hold.remedy),
+    }
+}
+
+fn check_machine(standby: &Standby) -> Check {
+    match standby {
+        Standby::NoPair => warn(
+            "the vote store is a local file, so there is no pair",
+            "for failover, set up two machines with `validator pair init`",
+        ),
+        Standby::Unknown => warn("this validator has not read the pair's state from etcd yet", "wait for it to start"),
+        Standby::StoreSilent(elapsed) => bad(
+            format!("etcd has not answered this machine for {} s, and a takeover needs it", elapsed.as_secs()),
+            "run `validator doctor`, which checks each etcd member",
+        ),
+        Standby::NeverSeen { since, is_expected } => escalate(
+            warn(
+                format!("no standby has been seen since this validator started at {since}"),
+                "start the validator on the other machine, with the same etcd and vote account",
+            ),
+            *is_expected && since.elapsed >= START_MAX,
+        ),
+        Standby::Gone { host, since, has_handed_over } => {
+            let why = if *has_handed_over { "has exited after giving up the identity" } else { "is down" };
+            escalate(
+                warn(
+                    format!("no standby since {since}: {host} {why}"),
+                    format!("start the validator on {host}; if it is running, check its connection to etcd"),
+                ),
+                !has_handed_over || since.elapsed >= RESTART_MAX,
+            )
+        }
+        Standby::Running(candidate) => check_candidate(candidate),
+    }
+}
+
+fn check_candidate(candidate: &Candidate) -> Check {
+    let host = &candidate.host;
+    if let Some(problem) = &candidate.unfit {
+        return bad(
+            format!("{host} is unfit to take over: {}", problem.what),
+            format!("on {host}: {}", problem.remedy),
+        );
+    }
+    let check = match &candidate.obstacle {
+        None if candidate.is_automatic => return fine(format!("{host} could take over now, and does so by itself")),
+        None => return fine(format!("{host} could take over now; automatic failover is off")),
+        Some(Obstacle::ChangingRole(role)) => {
+            warn(format!("{host} is not standing by yet ({role})"), format!("if this lasts, read the log of {host}"))
+        }
+        Some(Obstacle::NotCaughtUp { tip }) => warn(
+            format!("{host} has not caught up (it is at slot {tip})"),
+            format!("if it does not catch up, check the network, CPU and disks of {host}"),
+        ),
+        Some(Obstacle::Refusal(refusal)) => {
+            warn(format!("{host} could not take over: {}", refusal.what), format!("on {host}: {}", refusal.remedy))
+        }
+    };
+    let patience = match candidate.obstacle {
+        Some(Obstacle::ChangingRole(_)) => RESTART_MAX,
+        Some(Obstacle::NotCaughtUp { .. }) if !candidate.was_ready => START_MAX,
+        Some(Obstacle::NotCaughtUp { .. } | Obstacle::Refusal(_)) | None => HICCUP_MAX,
+    };
+    escalate(check, candidate.not_ready_for >= patience)
+}
+
+fn escalate(check: Check, is_bad: bool) -> Check {
+    if is_bad { Check { level: Level::Bad, ..check } } else { check }
+}
+
+/// A standby that was ready may fall behind for this long, as after a large block.
+const HICCUP_MAX: Duration = Duration::from_secs(5);
+/// An owner that exits after a planned handover has this long to come back.
+const RESTART_MAX: Duration = Duration::from_secs(120);
+/// A start may take this long, with the download of a snapshot and catching up.
+pub(super) const START_MAX: Duration = Duration::from_secs(1_800);

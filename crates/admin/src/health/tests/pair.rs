@@ -1,0 +1,209 @@
+//! Plays a pair through faults and handovers, with one watch for each machine, slots of 400 ms and a read of etcd
+//! every second.
+
+use {
+    crate::{
+        health::{BlockSample, Health, HealthWatch, LeaderSlot, Observation, StoreView},
+        pair::Level::{self, Bad, Fine, Warn},
+        status::NodeStatus,
+    },
+    serde_json::json,
+    tandem_fence::{
+        hints::PresenceRecord,
+        protocol::{Pulse, Versioned},
+        records::{OwnerRecord, Preference},
+    },
+    tandem_identity::Vault,
+    tandem_types::{InstanceId, Keypair, Term, Tick, UnixMillis},
+};
+
+struct Machine {
+    record: PresenceRecord,
+    is_running: bool,
+    watch: HealthWatch,
+    read: Option<(Tick, Pulse)>,
+    health: Health,
+}
+
+struct Pair {
+    ms: u64,
+    machines: [Machine; 2],
+    owner: usize,
+    term: u64,
+    votes_land: bool,
+    status: NodeStatus,
+}
+
+impl Machine {
+    fn start(host: &str, role: &str, ms: u64) -> Self {
+        let (host, role, started_at) = (host.to_owned(), role.to_owned(), UnixMillis(ms));
+        let record = PresenceRecord { host, role, started_at, caught_up: true, ..PresenceRecord::default() };
+        Self { record, is_running: true, watch: HealthWatch::default(), read: None, health: Health::default() }
+    }
+}
+
+impl Pair {
+    fn healthy(hosts: [&str; 2]) -> Self {
+        let machines = [Machine::start(hosts[0], "ACTIVE", 1), Machine::start(hosts[1], "STANDBY", 2)];
+        let status = NodeStatus {
+            vote_account: Some("V".into()),
+            slots_behind: Some(0),
+            caught_up: true,
+            ..NodeStatus::starting(&Vault::new(Keypair::new()))
+        };
+        let mut pair = Self { ms: 10_000, machines, owner: 0, term: 1, votes_land: true, status };
+        assert_eq!(pair.run(10), [Fine; 3], "{:#?}", pair.machines[0].health);
+        pair
+    }
+
+    /// Lets time pass, and returns the levels on which the running machines agree.
+    fn run(&mut self, seconds: u64) -> [Level; 3] {
+        (0..seconds * 10).for_each(|_| self.step());
+        let mut running = self.machines.iter().filter(|machine| machine.is_running);
+        let first = &running.next().unwrap().health;
+        assert!(running.all(|other| other.health.level == first.level), "the machines disagree");
+        [0, 1, 2].map(|check| first.checks[check].level)
+    }
+
+    fn step(&mut self) {
+        self.ms += 100;
+        let (now, slot, pulse) = (Tick::from_millis(self.ms), self.ms / 400, self.pulse());
+        for (index, machine) in self.machines.iter_mut().enumerate().filter(|(_, machine)| machine.is_running) {
+            (machine.record.at, machine.record.tip) = (UnixMillis(self.ms), slot);
+            if self.ms.is_multiple_of(400) {
+                let (has_vote, last_vote) = (self.votes_land, Some(slot));
+                let block = BlockSample { slot, is_own: false, has_vote, last_vote, is_alpenglow: true };
+                machine.watch.note_block(now, Some(block));
+                machine.watch.note_leader_slot(LeaderSlot { slot, has_block: true });
+            }
+            if self.ms.is_multiple_of(1_000) {
+                machine.read = Some((now, pulse.clone()));
+            }
+            let term = (index == self.owner && machine.record.role != "STANDBY").then_some(self.term);
+            let node = NodeStatus { tip: slot, term, ..self.status.clone() };
+            let store = StoreView::Etcd(machine.read.as_ref().map(|(at, pulse)| (*at, pulse)));
+            let here = machine.record.clone();
+            machine.health = machine.watch.observe(Observation { now, node: &node, here, store, has_stake: true });
+        }
+    }
+
+    /// Returns what etcd holds. A record outlives its machine by the 3 s of its lease.
+    fn pulse(&self) -> Pulse {
+        let records = self.machines.iter().map(|machine| machine.record.clone());
+        let value = OwnerRecord {
+            term: Term(self.term),
+            instance: InstanceId([0; 16]),
+            host: self.machines[self.owner].record.host.clone(),
+            version: String::new(),
+            standby_identity: String::new(),
+            slot_at_claim: 0,
+            released: false,
+            lease: None,
+            preference: Preference::Primary,
+            claimed_at: UnixMillis(0),
+            nonce: Default::default(),
+            vote_account: None,
+            moved_to: None,
+        };
+        let machines = records.filter(|record| record.at.0 + 3_000 > self.ms).collect();
+        Pulse { owner: Some(Versioned { value, mod_revision: 1 }), machines, ..Pulse::default() }
+    }
+
+    fn set_role(&mut self, machine: usize, role: &str) {
+        self.machines[machine].record.role = role.to_owned();
+    }
+
+    fn headline(&self, machine: usize) -> String {
+        self.machines[machine].health.headline().text
+    }
+}
+
+const HOSTS: [&str; 2] = ["alpha:/ledger", "beta:/ledger"];
+
+#[test]
+fn a_dead_standby_stays_on_show_until_it_is_back() {
+    let mut pair = Pair::healthy(HOSTS);
+    assert_eq!(pair.machines[0].health, pair.machines[1].health);
+    pair.machines[1].is_running = false;
+    assert_eq!(pair.run(7), [Fine, Fine, Bad]);
+    assert_eq!(pair.run(600), [Fine, Fine, Bad]);
+    assert!(pair.headline(0).ends_with("; no standby since 00:00 UTC: beta is down"), "{}", pair.headline(0));
+    // Scripts search the status for these keys, and must find only the node's own.
+    let absent = json!(pair.machines[0].watch.absent_machines()).to_string();
+    assert!(absent.contains("beta") && ["\"role\"", "\"tip\"", "\"identity\""].iter().all(|key| !absent.contains(key)));
+
+    pair.machines[1] = Machine::start(HOSTS[1], "STANDBY", pair.ms);
+    pair.machines[1].record.caught_up = false;
+    assert_eq!(pair.run(60), [Fine, Fine, Warn]);
+    pair.machines[1].record.caught_up = true;
+    assert_eq!(pair.run(2), [Fine; 3]);
+    assert_eq!(pair.machines[0].watch.absent_machines(), []);
+}
+
+#[test]
+fn a_planned_handover_never_puts_voting_in_doubt() {
+    let mut pair = Pair::healthy(HOSTS);
+    let changes: [fn(&mut Pair); 5] = [
+        |pair| pair.set_role(0, "LOCKED"),
+        |pair| {
+            (pair.owner, pair.term) = (1, 2);
+            pair.set_role(1, "ACQUIRED");
+        },
+        |pair| pair.set_role(1, "ACTIVE"),
+        |pair| pair.machines[0].is_running = false,
+        |_| {},
+    ];
+    for (change, steps) in changes.into_iter().zip([10, 10, 30, 30, 600]) {
+        change(&mut pair);
+        for _ in 0..steps {
+            pair.step();
+            for health in pair.machines.iter().map(|machine| &machine.health) {
+                assert!(health.checks[0].level == Fine && health.level != Bad, "{health:#?}");
+            }
+        }
+    }
+    assert!(pair.headline(1).starts_with("beta votes, last for slot"), "{}", pair.headline(1));
+    assert_eq!(pair.run(70), [Fine, Fine, Bad], "the old owner has not come back");
+}
+
+#[test]
+fn a_dead_owner_is_named_and_then_missed_as_the_standby() {
+    let mut pair = Pair::healthy(HOSTS);
+    (pair.machines[0].is_running, pair.votes_land) = (false, false);
+    assert_eq!(pair.run(7), [Bad, Bad, Fine]);
+    assert!(pair.headline(1).starts_with("NOT VOTING: alpha is down"), "{}", pair.headline(1));
+
+    pair.machines[1] = Machine::start(HOSTS[1], "STANDBY", pair.ms);
+    assert_eq!(pair.run(4), [Bad, Bad, Fine], "a restarted standby learns of the dead owner from etcd");
+
+    (pair.owner, pair.term) = (1, 2);
+    pair.set_role(1, "ACTIVE");
+    assert_eq!(pair.run(3), [Warn, Fine, Bad], "the new owner is not blamed for the votes that were missed before");
+    pair.votes_land = true;
+    assert_eq!(pair.run(3), [Fine, Fine, Bad]);
+}
+
+#[test]
+fn both_machines_see_lost_votes_and_each_others_problems() {
+    let mut pair = Pair::healthy(HOSTS);
+    pair.votes_land = false;
+    assert_eq!(pair.run(4), [Bad, Fine, Fine]);
+    pair.votes_land = true;
+    assert_eq!(pair.run(2), [Fine; 3]);
+    for (machine, levels) in [(1, [Fine, Fine, Bad]), (0, [Fine, Bad, Bad])] {
+        let record = &mut pair.machines[machine].record;
+        record.problems = vec!["small buffers; raise them".into(), "UDP 8001 is closed; open it".into()];
+        (record.problem_kinds, record.is_unfit) =
+            (vec!["small_socket_buffers".into(), "port_unreachable".into()], true);
+        assert_eq!(pair.run(2), levels);
+        assert_eq!(pair.machines[0].health, pair.machines[1].health);
+        assert!(pair.headline(0).ends_with("beta is unfit to take over: UDP 8001 is closed"), "{}", pair.headline(0));
+    }
+}
+
+#[test]
+fn a_machine_that_was_cloned_with_its_host_name_is_a_standby() {
+    let mut pair = Pair::healthy([HOSTS[0]; 2]);
+    pair.machines[1].is_running = false;
+    assert_eq!(pair.run(7), [Fine, Fine, Bad]);
+}

@@ -1,0 +1,111 @@
+//! Tracks which of the latest confirmed blocks contain a vote of the vote account.
+
+use {super::evidence::Votes, std::collections::VecDeque, tandem_types::Slot};
+
+/// What one confirmed block shows of the vote account.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockSample {
+    pub slot: Slot,
+    /// Is true if the identity itself made the block.
+    pub is_own: bool,
+    /// Is true if the block has a vote of the account: in its footer under Alpenglow, or as a transaction.
+    pub has_vote: bool,
+    /// The last slot that the account has voted for, as of this block.
+    pub last_vote: Option<Slot>,
+    pub is_alpenglow: bool,
+}
+
+#[derive(Default)]
+pub(super) struct VoteLog {
+    /// Oldest first.
+    blocks: VecDeque<BlockSample>,
+    newest: Option<BlockSample>,
+    /// The slot of the newest block of another leader.
+    other_leader_slot: Option<Slot>,
+}
+
+impl VoteLog {
+    /// Notes a confirmed block. Blocks must come in ascending order.
+    pub fn note(&mut self, block: BlockSample) {
+        self.newest = Some(block);
+        if !block.is_own {
+            self.other_leader_slot = Some(block.slot);
+        }
+        // A leader has its own votes even if they reach nobody else. Its blocks count only where nobody else leads.
+        let others_lead =
+            self.other_leader_slot.is_some_and(|slot| block.slot.saturating_sub(slot) <= SOLE_LEADER_SLOTS);
+        if block.is_own && others_lead {
+            return;
+        }
+        if self.blocks.len() == BLOCKS_KEPT {
+            self.blocks.pop_front();
+        }
+        self.blocks.push_back(block);
+    }
+
+    /// Sums up the blocks. The current owner became active at slot `owner_since`, and is not blamed for earlier ones.
+    pub fn summary(&self, owner_since: Slot) -> Votes {
+        let Some(newest) = self.newest else { return Votes::default() };
+        let gap_max = if newest.is_alpenglow { ALPENGLOW_GAP_MAX } else { TOWER_GAP_MAX };
+        let latest = self.blocks.iter().rev();
+        let is_recent = latest.clone().take(gap_max).any(|block| block.has_vote);
+        let judged = latest.take_while(|block| block.slot > owner_since.saturating_add(FIRST_VOTE_SLOTS));
+        let missing_in = |count| judged.clone().take(count).filter(|block| !block.has_vote).count();
+        Votes {
+            recent: newest.last_vote.filter(|_| is_recent),
+            judged: judged.clone().count(),
+            missing: missing_in(BLOCKS_KEPT),
+            // The second condition finds an owner that lands only a stray vote now and then.
+            are_lost: missing_in(gap_max) == gap_max || missing_in(2 * gap_max) >= 2 * gap_max - 3,
+        }
+    }
+}
+
+const BLOCKS_KEPT: usize = 32;
+/// Votes are lost when this many blocks in a row have none, which is two leader windows. An Alpenglow vote is rewarded
+/// 8 slots after it was cast, so the loss shows after 16 slots.
+const ALPENGLOW_GAP_MAX: usize = 8;
+/// A vote transaction lands sooner, but a leader that leaves it out is more common.
+const TOWER_GAP_MAX: usize = 12;
+/// A new owner has this many slots to get its first vote into a block.
+const FIRST_VOTE_SLOTS: Slot = 12;
+const SOLE_LEADER_SLOTS: Slot = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is a block, from slot 100 on: `+` has our vote and `-` has not; `O` and `o` are the same in our own.
+    fn summary(blocks: &str, owner_since: Slot, is_alpenglow: bool) -> Votes {
+        let mut log = VoteLog::default();
+        for (slot, letter) in (100..).zip(blocks.chars()) {
+            let (is_own, has_vote) = ("Oo".contains(letter), "+O".contains(letter));
+            log.note(BlockSample { slot, is_own, has_vote, last_vote: Some(7), is_alpenglow });
+        }
+        log.summary(owner_since)
+    }
+
+    #[test]
+    fn votes_are_recent_or_lost_by_the_blocks_of_other_leaders() {
+        for (blocks, owner_since, is_recent, are_lost) in [
+            ("", 0, false, false),
+            ("++++", 0, true, false),
+            ("+++-------", 0, true, false),
+            ("+++--------", 0, false, true),
+            ("+++----OOOO----OOOO", 0, false, true),
+            ("-----+-----+-----+", 0, true, true),
+            ("----------------++++", 0, true, false),
+            ("OOOO", 0, true, false),
+            ("OOOOoooooooo", 0, false, true),
+            // The owner took over at slot 105, after a time in which nobody voted.
+            ("--------------------", 105, false, false),
+            ("--------------------------", 105, false, true),
+        ] {
+            let votes = summary(blocks, owner_since, true);
+            assert_eq!((votes.recent.is_some(), votes.are_lost), (is_recent, are_lost), "{blocks}");
+        }
+        assert!(!summary("+++-----------", 0, false).are_lost && summary("+++------------", 0, false).are_lost);
+        let long = summary(&"++-".repeat(100), 0, true);
+        assert_eq!((long.judged, long.missing), (BLOCKS_KEPT, 11));
+    }
+}

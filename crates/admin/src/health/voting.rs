@@ -1,0 +1,117 @@
+//! Answers the first question of the health verdict: are we voting?
+
+use {
+    super::{
+        Check, TAKE_OVER, bad,
+        evidence::{Chain, Evidence, Owner, Votes},
+        fine, warn,
+    },
+    crate::problem::ProblemKind,
+    std::time::Duration,
+};
+
+pub(super) fn check(evidence: &Evidence) -> Check {
+    if let Some(reason) = &evidence.duplicate {
+        return bad(
+            format!("a duplicate instance uses this identity's keys: {reason}"),
+            "stop the other process, because the two can cast conflicting votes",
+        );
+    }
+    check_owner(evidence).or_else(|| check_chain(evidence)).unwrap_or_else(|| check_votes(evidence))
+}
+
+/// Returns a result if no machine is in a position to vote.
+fn check_owner(evidence: &Evidence) -> Option<Check> {
+    match &evidence.owner {
+        Owner::Active { .. } => None,
+        Owner::Down { host } => Some(bad(format!("NOT VOTING: {host} is down (it is silent in etcd)"), TAKE_OVER)),
+        Owner::Preparing { host, role, elapsed } => {
+            let text = format!("{host} has claimed the identity and is not voting yet ({role})");
+            let remedy = format!("the log of {host} says what it waits for");
+            Some(if *elapsed < PREPARING_MAX { warn(text, remedy) } else { bad(format!("NOT VOTING: {text}"), remedy) })
+        }
+        Owner::Unknown if evidence.votes.recent.is_some() && evidence.chain == Chain::Current => None,
+        Owner::Unknown | Owner::Vacant => {
+            if let Some(reason) = &evidence.quarantine {
+                let text = format!("NOT VOTING: the vote store was rolled back or replaced: {reason}");
+                Some(bad(text, "run `validator failover recover`"))
+            } else if evidence.chain == Chain::AwaitsSupermajority {
+                None
+            } else if evidence.is_starting {
+                Some(warn("this validator is starting and has seen no vote yet", "wait until it has caught up"))
+            } else {
+                let is_vacant = matches!(evidence.owner, Owner::Vacant);
+                is_vacant.then(|| bad("NOT VOTING: no machine owns the identity", TAKE_OVER))
+            }
+        }
+    }
+}
+
+/// Returns a result if this machine's view of the chain cannot show whether votes land.
+fn check_chain(evidence: &Evidence) -> Option<Check> {
+    let is_owner = matches!(evidence.owner, Owner::Active { is_here: true, .. });
+    let host = evidence.owner.name();
+    Some(match evidence.chain {
+        Chain::Current => return None,
+        Chain::AwaitsSupermajority => {
+            warn("the cluster is restarting and waits for 80 % of its stake", "wait for the other validators")
+        }
+        Chain::Stalled(elapsed) => bad(
+            format!("NOT VOTING: no block has been confirmed for {} s", elapsed.as_secs()),
+            "if other nodes see new blocks, check this machine's network and hand over; if not, the cluster has halted",
+        ),
+        Chain::Behind(Some(slots)) if is_owner => {
+            bad(format!("NOT VOTING: {host} is {slots} slots behind the cluster"), TAKE_OVER)
+        }
+        Chain::Behind(_) => warn(
+            format!("this machine has not caught up, so it cannot tell whether {host} is voting"),
+            "wait, or ask the other machine",
+        ),
+    })
+}
+
+fn check_votes(evidence: &Evidence) -> Check {
+    let (host, Votes { recent, judged, missing, are_lost }) = (evidence.owner.name(), evidence.votes);
+    let exclusion = evidence.admission.as_ref().and_then(|admission| {
+        let text = format!("from epoch {} on: {}", admission.uncounted_from?, admission.reason.as_ref()?);
+        Some((admission.counts, text, admission.remedy.clone()?))
+    });
+    if let Some((false, text, remedy)) = exclusion {
+        return bad(format!("NOT VOTING: votes do not count {text}"), remedy);
+    }
+    if !evidence.has_stake && recent.is_none() {
+        return warn("the vote account has no stake in this epoch", "delegate stake, and wait until it is active");
+    }
+    let diagnose = format!("run `validator doctor` on {host} to check its firewall, its clock and etcd");
+    if are_lost {
+        return match evidence.owner {
+            Owner::Unknown => bad(
+                "NOT VOTING: this machine is not the owner, and the latest blocks have no vote of another one",
+                "run `validator set-identity validator-keypair.json` on the machine that should vote",
+            ),
+            _ => bad(
+                format!("NOT VOTING: {host}'s votes do not land ({missing} of the last {judged} blocks have none)"),
+                format!("{TAKE_OVER}, then {diagnose}"),
+            ),
+        };
+    }
+    if let Some(problem) = evidence.owner.problem(&[ProblemKind::StoreSlow]) {
+        return bad(format!("{host} votes too late: {}", problem.what), &problem.remedy);
+    }
+    let Some(slot) = recent else {
+        return warn(format!("no recent vote of {host} is on chain yet"), "wait a few seconds for its first votes");
+    };
+    let voting = format!("{host} votes, last for slot {slot}");
+    if missing >= MISSING_FOR_WARNING {
+        return warn(format!("{voting}, but {missing} of the last {judged} blocks have no vote of it"), diagnose);
+    }
+    match exclusion {
+        Some((_, text, remedy)) => warn(format!("{voting}, but its votes will not count {text}"), remedy),
+        None => fine(voting),
+    }
+}
+
+/// A new owner that adopts the chain's tower waits for 512 slots, which is well below this time.
+const PREPARING_MAX: Duration = Duration::from_secs(600);
+/// A third of the blocks that are kept.
+const MISSING_FOR_WARNING: usize = 11;

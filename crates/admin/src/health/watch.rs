@@ -1,0 +1,240 @@
+//! Gathers the evidence for the health verdict over time. It does no I/O: the node passes in what it already knows.
+
+use {
+    super::{
+        AbsentMachine, BlockSample, Health, ShortNames,
+        evidence::{Chain, Evidence, LeaderSlot, Owner, Since, Standby},
+        judge,
+        machines::{Machines, NAMESAKE, is_stepping_down},
+        standby::START_MAX,
+        votes::VoteLog,
+    },
+    crate::{problem::ProblemKind, status::NodeStatus},
+    std::{collections::VecDeque, time::Duration},
+    tandem_fence::{hints::PresenceRecord, protocol::Pulse, records::OwnerRecord},
+    tandem_types::{Slot, Tick},
+};
+
+/// What a node knows at one moment.
+pub struct Observation<'a> {
+    pub now: Tick,
+    pub node: &'a NodeStatus,
+    /// The presence record that this machine would write now.
+    pub here: PresenceRecord,
+    pub store: StoreView<'a>,
+    /// Is true if the vote account has stake in this epoch.
+    pub has_stake: bool,
+}
+
+#[derive(Clone, Copy)]
+pub enum StoreView<'a> {
+    /// No other machine shares the vote store.
+    File,
+    /// Holds the latest read of etcd and the time at which it was sent.
+    Etcd(Option<(Tick, &'a Pulse)>),
+}
+
+#[derive(Default)]
+pub struct HealthWatch {
+    machines: Machines,
+    votes: VoteLog,
+    leader_slots: VecDeque<LeaderSlot>,
+    started_at: Option<Tick>,
+    caught_up_at: Option<Tick>,
+    has_seen_voting: bool,
+    /// When a block was last confirmed, or when the wait for the next one began anew.
+    progress_at: Option<Tick>,
+    term: Option<u64>,
+    /// The current owner answers only for the slots after this one.
+    owner_since: Slot,
+    /// The last active owner, and when it was last seen active.
+    last_active: Option<(Owner, Tick)>,
+    preparing_since: Option<Tick>,
+}
+
+/// The verdict needs no more than this many of the identity's latest leader slots.
+pub const LEADER_SLOTS_KEPT: usize = 32;
+
+impl HealthWatch {
+    /// Notes that a block was confirmed. `block` is `None` if it says nothing about anybody's votes.
+    pub fn note_block(&mut self, now: Tick, block: Option<BlockSample>) {
+        self.progress_at = Some(now);
+        block.into_iter().for_each(|block| self.votes.note(block));
+    }
+
+    /// Notes a finalized leader slot of the identity. Slots must come in ascending order.
+    pub fn note_leader_slot(&mut self, slot: LeaderSlot) {
+        if self.leader_slots.len() == LEADER_SLOTS_KEPT {
+            self.leader_slots.pop_front();
+        }
+        self.leader_slots.push_back(slot);
+    }
+
+    /// Takes in the present state, and returns the verdict.
+    pub fn observe(&mut self, observation: Observation<'_>) -> Health {
+        let mut health = judge(&self.gather(observation));
+        let names = ShortNames::new(self.machines.names());
+        for check in &mut health.checks {
+            names.apply(&mut check.text);
+            check.remedy.iter_mut().for_each(|remedy| names.apply(remedy));
+        }
+        health
+    }
+
+    /// Returns the machines that were part of the pair and are down.
+    pub fn absent_machines(&self) -> Vec<AbsentMachine> {
+        self.machines.absent()
+    }
+
+    fn gather(&mut self, mut seen: Observation<'_>) -> Evidence {
+        let (now, node) = (seen.now, seen.node);
+        let uptime = now.since(*self.started_at.get_or_insert(now));
+        if node.caught_up {
+            self.caught_up_at.get_or_insert(now);
+        }
+        if seen.here.host.is_empty() {
+            seen.here.host = "this machine".to_owned();
+        }
+        self.machines.note(&seen.here.host, &seen.here, now, seen.here.at);
+        let pulse = match seen.store {
+            StoreView::Etcd(Some((read_at, pulse))) if now.since(read_at) < STORE_SILENT => {
+                self.machines.note_others(&seen.here, pulse, read_at, now);
+                Some(pulse)
+            }
+            StoreView::Etcd(_) | StoreView::File => None,
+        };
+        let claim = pulse.and_then(|pulse| pulse.owner.as_ref()).map(|owner| &owner.value);
+        let claim = claim.filter(|claim| !claim.released);
+        let name = self.owner_name(&seen, claim);
+        let owner = match name {
+            Some(name) => self.owner_state(name, &seen),
+            None if pulse.is_some() => Owner::Vacant,
+            None => Owner::Unknown,
+        };
+        self.note_owner(&owner, &seen, claim);
+        let votes = self.votes.summary(self.owner_since);
+        let chain = self.chain(&seen, name);
+        self.has_seen_voting |= match owner {
+            Owner::Active { .. } => true,
+            Owner::Unknown => node.caught_up && votes.recent.is_some(),
+            Owner::Vacant | Owner::Down { .. } | Owner::Preparing { .. } => false,
+        };
+        let is_early = self.caught_up_at.map_or(uptime < START_MAX, |at| now.since(at) < FIRST_CLAIM_MAX);
+        let owner_since = self.owner_since;
+        let counted = |slot: &&LeaderSlot| slot.has_block || slot.slot > owner_since;
+        Evidence {
+            has_vote_account: node.vote_account.is_some(),
+            is_starting: is_early && !self.has_seen_voting,
+            standby: self.standby(&seen, name.filter(|_| !matches!(owner, Owner::Vacant)), uptime),
+            owner: self.bridge_handover(owner, now),
+            chain,
+            votes,
+            has_stake: seen.has_stake,
+            admission: node.standing.clone(),
+            leader_slots: self.leader_slots.iter().filter(counted).copied().collect(),
+            next_leader_slot: node.next_leader_slot,
+            hold: node.problems.iter().find(|problem| problem.kind == ProblemKind::FailoverHeld.name()).cloned(),
+            duplicate: node.twin.as_ref().map(|twin| twin.reason.clone()),
+            quarantine: node.quarantine.clone(),
+        }
+    }
+
+    /// Returns the machine that has claimed the identity. A claim of an earlier process on this machine does not count.
+    fn owner_name<'a>(&self, seen: &'a Observation<'_>, claim: Option<&'a OwnerRecord>) -> Option<&'a str> {
+        if seen.node.term.is_some() {
+            return Some(&seen.here.host);
+        }
+        let host = &claim?.host;
+        if *host == seen.here.host { self.machines.get(NAMESAKE).map(|_| NAMESAKE) } else { Some(host) }
+    }
+
+    fn owner_state(&self, name: &str, seen: &Observation<'_>) -> Owner {
+        let Some(machine) = self.machines.get(name) else { return Owner::Vacant };
+        let host = name.to_owned();
+        match machine.record.role.as_str() {
+            _ if machine.is_down => Owner::Down { host },
+            "ACTIVE" => Owner::Active { is_here: host == seen.here.host, host, problems: machine.problems() },
+            // The process that made the claim has been restarted, or is giving up the identity.
+            role if role == "STANDBY" || is_stepping_down(role) => Owner::Vacant,
+            role => {
+                let elapsed = seen.now.since(self.preparing_since.unwrap_or(seen.now));
+                Owner::Preparing { host, role: role.to_owned(), elapsed }
+            }
+        }
+    }
+
+    /// Keeps track of when the current owner began to answer for votes and blocks.
+    fn note_owner(&mut self, owner: &Owner, seen: &Observation<'_>, claim: Option<&OwnerRecord>) {
+        let (now, node) = (seen.now, seen.node);
+        let is_preparing = matches!(owner, Owner::Preparing { .. });
+        self.preparing_since = is_preparing.then(|| self.preparing_since.unwrap_or(now));
+        let term = node.term.or(claim.map(|claim| claim.term.0));
+        let is_new_term = std::mem::replace(&mut self.term, term) != term;
+        let is_between_owners = is_preparing || matches!(owner, Owner::Vacant);
+        if is_between_owners {
+            self.owner_since = node.tip;
+        } else if is_new_term {
+            let claim = claim.filter(|claim| Some(claim.term.0) == term);
+            self.owner_since = claim.map_or(node.tip, |claim| claim.slot_at_claim).max(self.owner_since);
+        }
+        // The cluster may have been waiting for this identity's votes, so a new owner gets time to move it on.
+        if is_between_owners || is_new_term || self.caught_up_at.is_none() || node.awaited_stake.is_some() {
+            self.progress_at = self.progress_at.map(|_| now);
+        }
+    }
+
+    /// Keeps naming the last owner for the moment of a handover, when neither machine is known to be active.
+    fn bridge_handover(&mut self, owner: Owner, now: Tick) -> Owner {
+        match (&owner, &self.last_active) {
+            (Owner::Active { .. }, _) => self.last_active = Some((owner.clone(), now)),
+            (Owner::Vacant | Owner::Preparing { .. }, Some((last, at))) if now.since(*at) < HANDOVER_MAX => {
+                return last.clone();
+            }
+            (Owner::Vacant | Owner::Preparing { .. } | Owner::Unknown | Owner::Down { .. }, _) => {}
+        }
+        owner
+    }
+
+    fn chain(&self, seen: &Observation<'_>, owner: Option<&str>) -> Chain {
+        let node = seen.node;
+        let owner_tip = owner.and_then(|name| self.machines.get(name)).map_or(0, |machine| machine.record.tip);
+        let behind_owner = owner_tip.saturating_sub(node.tip);
+        let stalled_for = self.progress_at.map(|at| seen.now.since(at)).filter(|elapsed| *elapsed >= STALLED);
+        match stalled_for {
+            _ if node.awaited_stake.is_some() => Chain::AwaitsSupermajority,
+            // The owner sees new blocks, so only this standby is cut off.
+            Some(_) if behind_owner > CUT_OFF_SLOTS => Chain::Behind(Some(behind_owner)),
+            Some(elapsed) => Chain::Stalled(elapsed),
+            None if node.slots_behind.is_some_and(|slots| slots <= BEHIND_SLOTS_MAX) => Chain::Current,
+            None => Chain::Behind(node.slots_behind),
+        }
+    }
+
+    fn standby(&self, seen: &Observation<'_>, owner: Option<&str>, uptime: Duration) -> Standby {
+        match seen.store {
+            StoreView::File => Standby::NoPair,
+            // A node reads the pair's state only once the chain has told it the identity.
+            StoreView::Etcd(None) if uptime < FIRST_CLAIM_MAX || seen.node.pair_identity.is_none() => Standby::Unknown,
+            StoreView::Etcd(None) => Standby::StoreSilent(uptime),
+            StoreView::Etcd(Some((read_at, _))) if seen.now.since(read_at) >= STORE_SILENT => {
+                Standby::StoreSilent(seen.now.since(read_at))
+            }
+            StoreView::Etcd(Some(_)) => self.machines.standby(owner, seen.now).unwrap_or(Standby::NeverSeen {
+                since: Since { at: seen.here.started_at, elapsed: uptime },
+                is_expected: seen.here.auto.is_some(),
+            }),
+        }
+    }
+}
+
+/// A node reads etcd every second, and at least every 2.5 s when it is slow. A read may take 2 s.
+const STORE_SILENT: Duration = Duration::from_secs(6);
+/// The new owner's record is written and read within this time.
+const HANDOVER_MAX: Duration = Duration::from_secs(4);
+/// A validator that has caught up claims the identity within this time, if it is going to.
+const FIRST_CLAIM_MAX: Duration = Duration::from_secs(60);
+/// This is five skipped leader windows in a row.
+const STALLED: Duration = Duration::from_secs(8);
+const CUT_OFF_SLOTS: Slot = 8;
+/// The blocks of a node that is further behind say nothing about the present.
+const BEHIND_SLOTS_MAX: u64 = 32;

@@ -1,0 +1,89 @@
+//! Reads from the banks what the health verdict needs, and adds the verdict to the node's status.
+
+use {
+    super::RoleStage,
+    solana_account::ReadableAccount,
+    solana_slot_history::{Check, SlotHistory},
+    tandem_admin::{
+        health::{BlockSample, HealthWatch, LEADER_SLOTS_KEPT, LeaderSlot, Observation, StoreView},
+        status::NodeStatus,
+    },
+    tandem_bank::Bank,
+    tandem_types::{Pubkey, Slot, Tick},
+    tandem_views::Views,
+};
+
+#[derive(Default)]
+pub(super) struct HealthSampler {
+    watch: HealthWatch,
+    /// The slot of the newest confirmed block that was sampled, and the vote account's last vote as of that block.
+    confirmed: Option<(Slot, Option<Slot>)>,
+    /// The leader slots up to this slot have been sampled.
+    finalized: Slot,
+    has_stake: bool,
+}
+
+impl RoleStage {
+    pub(super) fn add_health(&mut self, now: Tick, node: &mut NodeStatus) {
+        let store = if node.store.starts_with("etcd") { StoreView::Etcd(self.shell.pulse()) } else { StoreView::File };
+        let (here, has_stake) = (self.shell.presence(now, &self.wires), self.health.has_stake);
+        node.health = self.health.watch.observe(Observation { now, node, here, store, has_stake });
+        node.absent_machines = self.health.watch.absent_machines();
+    }
+}
+
+impl HealthSampler {
+    /// Samples the newest confirmed and finalized blocks. A block that only this node has seen proves nothing.
+    pub(super) fn sample_chain(&mut self, now: Tick, views: &Views) {
+        let Some(account) = &views.vote_account else { return };
+        let chain = views.chain.load();
+        self.sample_votes(now, &chain.confirmed, account);
+        self.sample_leader_slots(&chain.finalized, account);
+    }
+
+    fn sample_votes(&mut self, now: Tick, bank: &Bank, account: &Pubkey) {
+        let slot = bank.slot();
+        if self.confirmed.is_some_and(|(sampled, _)| slot <= sampled) {
+            return;
+        }
+        self.has_stake = bank.epoch_stakes(bank.epoch()).is_some_and(|stakes| stakes.vote_account_stake(account) > 0);
+        let last_vote = bank.vote_accounts().get(account).and_then(|account| account.state().last_voted_slot());
+        // The block that the node starts from may be of any age.
+        let Some((_, vote_before)) = self.confirmed.replace((slot, last_vote)) else { return };
+        let is_alpenglow = bank.is_alpenglow();
+        let has_vote = if is_alpenglow { footer_has_vote(bank, account) } else { Some(last_vote > vote_before) };
+        let is_own = bank.leader_at(slot).map(|leader| leader.identity) == bank.identity_of(account);
+        let sample = has_vote.map(|has_vote| BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow });
+        self.watch.note_block(now, sample);
+    }
+
+    /// Compares the leader schedule with the SlotHistory sysvar, which also covers the time before this node started.
+    fn sample_leader_slots(&mut self, root: &Bank, account: &Pubkey) {
+        let Some(identity) = root.identity_of(account).filter(|_| root.slot() > self.finalized) else { return };
+        let from = std::mem::replace(&mut self.finalized, root.slot()) + 1;
+        let mut slots: Vec<Slot> = Vec::new();
+        for epoch in root.epoch().saturating_sub(1)..=root.epoch() {
+            let Some(schedule) = root.leader_schedule(epoch) else { continue };
+            let first = root.epoch_schedule().get_first_slot_in_epoch(epoch);
+            let own = schedule.slots_of(&identity, from.saturating_sub(first)).map(|index| first + index);
+            slots.extend(own.skip_while(|slot| *slot < from).take_while(|slot| *slot <= root.slot()));
+        }
+        if slots.is_empty() {
+            return;
+        }
+        let sysvar = root.account(&solana_slot_history::sysvar::id());
+        let history = sysvar.and_then(|sysvar| bincode::deserialize::<SlotHistory>(sysvar.data()).ok());
+        let Some(history) = history else { return };
+        for slot in slots.split_off(slots.len().saturating_sub(LEADER_SLOTS_KEPT)) {
+            self.watch.note_leader_slot(LeaderSlot { slot, has_block: history.check(slot) == Check::Found });
+        }
+    }
+}
+
+/// Returns whether a block's footer has a vote of the account, or `None` if it rewards nobody's votes.
+fn footer_has_vote(bank: &Bank, account: &Pubkey) -> Option<bool> {
+    if bank.finalizing_votes().is_some_and(|finalizing| finalizing.voters.contains(account)) {
+        return Some(true);
+    }
+    bank.paid_votes().map(|paid| paid.voters.contains(account))
+}
