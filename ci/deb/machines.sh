@@ -1,5 +1,7 @@
-# To be sourced by `booted`, in namespaces of its own and with $work set: machines that boot the system in $work/system, on a wire that leads nowhere else. The operator's desk, DNS and
-# the cluster's own node are at 10.0.0.4.
+# shellcheck shell=bash
+# Boots machines from $work/system on a closed network. `booted` sources this file in namespaces of its own. The
+# operator's computer, DNS and the cluster's own node are at 10.0.0.4.
+: "${work:?}"
 
 say() { printf '[%4s s] %s\n' "$SECONDS" "$*"; }
 fail() {
@@ -20,11 +22,13 @@ until_true() { # until_true SECONDS WHAT COMMAND…
   say "$what"
 }
 
+rm -f "$work/key"
 ssh-keygen -q -t ed25519 -N '' -f "$work/key"
-install -D -m 600 "$work/key.pub" "$work/system/root/.ssh/authorized_keys"
 echo "* $(cat "$work/system/etc/ssh/ssh_host_ed25519_key.pub")" >"$work/known_hosts"
 export SSH="ssh -F none -i $work/key -o UserKnownHostsFile=$work/known_hosts -o BatchMode=yes -o ConnectTimeout=5 -o KexAlgorithms=curve25519-sha256"
-on() { $SSH "root@10.0.0.$1" "$2"; }
+# Runs the shell command $2 on machine $1, as the sudo user or in a root shell.
+as_operator() { $SSH "ubuntu@10.0.0.$1" "$2"; }
+on() { as_operator "$1" "sudo sh -c ${2@Q}"; }
 
 ip link set lo up
 ip link add wire type bridge
@@ -38,12 +42,16 @@ start_dns() {
     --host-record=one.example,two.example,10.0.0.4 2>>"$work/dns.log" &
   dns=$!
 }
-stop_dns() { kill "$dns" && wait "$dns" || true; }
+stop_dns() { kill "$dns"; wait "$dns" || true; }
 
 machine() { # machine NUMBER NAME
   local root=$work/$2
   cp -a --reflink=auto "$work/system" "$root"
   echo "$2" >"$root/etc/hostname"
+  # Only this user can log in, not root.
+  chroot "$root" useradd --create-home --shell /bin/bash ubuntu
+  install -D -m 644 "$work/key.pub" "$root/home/ubuntu/.ssh/authorized_keys"
+  echo 'ubuntu ALL=(ALL) NOPASSWD: ALL' >"$root/etc/sudoers.d/ubuntu"
   printf '127.0.0.1 localhost %s\n' "$2" >"$root/etc/hosts"
   rm -f "$root/etc/resolv.conf"
   echo 'nameserver 10.0.0.4' >"$root/etc/resolv.conf"
@@ -60,6 +68,8 @@ power() {
     status=0 boots=$((boots + 1))
     mkdir "/sys/fs/cgroup/$1-$boots"
     echo "$BASHPID" >"/sys/fs/cgroup/$1-$boots/cgroup.procs"
-    systemd-nspawn --directory="$work/$1" --boot --register=no --keep-unit --link-journal=no --resolv-conf=off --network-namespace-path="/run/netns/$1" || status=$?
+    # agave needs io_uring and locked memory.
+    systemd-nspawn --directory="$work/$1" --boot --register=no --keep-unit --link-journal=no --resolv-conf=off \
+      --capability=CAP_IPC_LOCK --system-call-filter='@aio @memlock' --network-namespace-path="/run/netns/$1" || status=$?
   done
 }

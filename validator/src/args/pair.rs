@@ -1,30 +1,39 @@
 //! Flags of `validator pair`.
 
 use {
-    super::{DoctorArgs, RehearseArgs},
+    super::{DoctorArgs, FailoverMode, PublicCluster, RehearseArgs},
     clap::{Args, Subcommand},
     std::path::PathBuf,
+    tandem_types::Pubkey,
 };
 
 #[derive(Subcommand, Debug)]
 pub enum PairCommand {
-    /// Write a folder for each machine of a new pair: certificates, etcd, the validator's flags; and the commands that bring them there
+    /// Write certificates and configuration for each machine of a new pair, and the scripts that install them
     Init(Box<PairInitArgs>),
-    /// Look at the pair from this machine: all that `doctor` looks at, the other machine, the clocks, and whether this one could take over now
+    /// Run the checks of `doctor`, then check the other machine, the clocks, and whether this machine could take over
     Check(Box<DoctorArgs>),
-    /// Hand over and back on shadow keys in the real store, and measure it (`failover rehearse`)
+    /// Hand over and back with test keys in the real etcd, and measure it (`failover rehearse`)
     Rehearse(RehearseArgs),
+    /// Check the files that `pair/install` is about to put into /etc/tandem on this machine
+    #[command(hide = true)]
+    Validate { dir: PathBuf },
 }
 
 #[derive(Args, Debug)]
-#[command(
-    after_help = "What is not given is asked for, where somebody can answer. etcd gets three members, one on each machine, with mutual TLS: the third machine can be \
-                  small, and needs no validator. With an etcd that is there already give --etcd-endpoint and the files that it takes, and no --third.\n\n\
-                  The machines need Debian's etcd-server and the package of Tandem; they must reach each other on the ports 2379 and 2380, and the two validators on \
-                  --pair-address too. For new certificates: `validator certs renew --dir pair/certs`, then pair/copy and pair/install."
-)]
+#[command(after_help = "Examples:
+  validator pair init
+  validator pair init --cluster testnet --user ubuntu
+  validator pair init --flags validator.sh --primary 10.0.0.1 --secondary 10.0.0.2 --third 10.0.0.3 --voted-on 10.0.0.1
+
+At a terminal, missing values are asked for. Each of the three machines gets an etcd member with mutual TLS; the third
+can be small and runs no validator. To use an existing etcd, give --etcd-endpoint and its files instead of --third.
+
+The machines need etcd-server, and the two validators need the Tandem package. They must reach each other on the ports
+2379 and 2380, and the validators also on --pair-address. To renew the certificates, run
+`validator certs renew --dir pair/certs`, then pair/copy and pair/install.")]
 pub struct PairInitArgs {
-    /// Folder to write to; it must not be there yet
+    /// Folder to write to; it must not exist yet
     #[arg(long, value_name = "DIR", default_value = "pair")]
     pub dir: PathBuf,
 
@@ -40,15 +49,15 @@ pub struct PairInitArgs {
     #[arg(long, value_name = "HOST", conflicts_with = "etcd_endpoint")]
     pub third: Option<String>,
 
-    /// Who to log in as on each machine, by ssh; it must be able to write everywhere
-    #[arg(long, value_name = "USER", default_value = "root")]
-    pub user: String,
+    /// User for ssh on each machine: root, or a user who may use sudo [default: root]
+    #[arg(long, value_name = "USER")]
+    pub user: Option<String>,
 
     /// Keypair of the identity of the vote account
     #[arg(long, value_name = "KEYPAIR")]
     pub identity: Option<PathBuf>,
 
-    /// Keypair that the secondary shows while it stands by [default: a new one]
+    /// Keypair that the secondary shows in gossip while it stands by [default: a new one]
     #[arg(long, value_name = "KEYPAIR")]
     pub secondary_identity: Option<PathBuf>,
 
@@ -56,15 +65,49 @@ pub struct PairInitArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub vote_account: Option<String>,
 
+    /// Keypair that signs votes, if that is not the identity; may be given several times. Both validators get a copy
+    #[arg(long, value_name = "KEYPAIR")]
+    pub authorized_voter: Vec<PathBuf>,
+
+    /// Public cluster to join: fills in its entrypoints, genesis hash and known validators
+    #[arg(long, value_enum, value_name = "NAME")]
+    pub cluster: Option<PublicCluster>,
+
     /// Gossip address of a node to join the cluster through; may be given several times
     #[arg(short = 'n', long, value_name = "HOST:PORT")]
     pub entrypoint: Vec<String>,
 
-    /// Take the other flags from this file: a start script of agave's or Tandem's, or a file of --config
+    /// Accept only snapshots that this validator has too; may be given several times
+    #[arg(long, value_name = "IDENTITY")]
+    pub known_validator: Vec<Pubkey>,
+
+    /// Take keys, entrypoints and all other flags from this start script, systemd unit or file of --config. Flags that
+    /// you give here win. Every flag that is changed or dropped is reported
     #[arg(long, value_name = "FILE")]
     pub flags: Option<PathBuf>,
 
-    /// An etcd that is there already; give every member
+    /// The machine on which the identity votes now, or voted last. The primary then stays stopped until pair/migrate
+    /// has imported the vote history from there
+    #[arg(long, value_name = "HOST")]
+    pub voted_on: Option<String>,
+
+    /// Ledger folder of the old validator on that machine [default: the one in --flags, or /mnt/ledger]
+    #[arg(long, value_name = "DIR", requires = "voted_on")]
+    pub old_ledger: Option<String>,
+
+    /// With `auto`, the standby takes over by itself when the owner fails [default: off]
+    #[arg(long, value_enum)]
+    pub failover: Option<FailoverMode>,
+
+    /// Keep at most this many shreds in the ledger [default: 200000000]
+    #[arg(long, value_name = "SHREDS", num_args = 0..=1, default_missing_value = "200000000")]
+    pub limit_ledger_size: Option<i64>,
+
+    /// Port that serves only /metrics and /health [default: 9899]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub metrics_port: Option<u16>,
+
+    /// Endpoint of an existing etcd; give every member
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -77,7 +120,7 @@ pub struct PairInitArgs {
     #[arg(long, value_name = "FILE", requires = "etcd_endpoint")]
     pub etcd_cacert_file: Option<PathBuf>,
 
-    /// A client certificate that it takes (PEM)
+    /// A client certificate that it accepts (PEM)
     #[arg(long, value_name = "FILE", requires = "etcd_endpoint")]
     pub etcd_cert_file: Option<PathBuf>,
 

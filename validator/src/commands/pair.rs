@@ -1,22 +1,28 @@
-//! `validator pair`: two machines and what lies between them, set up and looked at as one thing.
+//! `validator pair`: sets up two validators and their etcd, and checks them together.
 
 mod addresses;
 mod answers;
+mod asker;
 mod check;
+mod cluster;
 #[cfg(test)]
 mod etcd_tests;
 mod init;
 mod machine;
+mod old_flags;
+mod settings;
+mod validate;
 
 #[cfg(test)]
 mod tests;
 
 use {super::failover::rehearse, crate::args::PairCommand, std::path::Path, tandem_env::exit::Failure};
 
-/// Sets a pair up, or looks at it.
+/// Runs a subcommand of `validator pair`.
 pub fn pair(ledger: &Path, command: &PairCommand) -> Result<(), Failure> {
     match command {
         PairCommand::Init(args) => init::init(args),
+        PairCommand::Validate { dir } => validate::on_machine(dir),
         PairCommand::Check(args) => check::check(ledger, args),
         PairCommand::Rehearse(args) => rehearse(ledger, args),
     }

@@ -1,170 +1,328 @@
-//! What `pair init` must know, from its flags or from whoever sits at the terminal; checked before anything is written.
+//! Collects and checks what `pair init` must know: from its flags, then from the old flags, then by asking.
+//!
+//! The six required questions keep their order, and all others follow them, so that piped answers stay valid.
 
 use {
-    crate::{args::PairInitArgs, commands::read_keypair},
+    super::{
+        asker::{Asker, yes_or_no},
+        cluster::Cluster,
+        old_flags::{OldFlags, expand_home},
+    },
+    crate::{
+        args::{FailoverMode, PairInitArgs},
+        commands::read_keypair,
+    },
     std::{
-        io::{self, BufRead, IsTerminal, Write},
         net::IpAddr,
         path::{Path, PathBuf},
     },
-    tandem_env::exit::{Failure, Status},
+    tandem_env::exit::Failure,
     tandem_types::{Pubkey, Signer},
 };
 
+/// The checked description of a new pair. All paths of keys and certificates are absolute.
 pub struct Answers {
     pub primary: String,
     pub secondary: String,
+    pub user: String,
     pub etcd: Etcd,
     pub identity: PathBuf,
+    /// The identity's public key.
+    pub address: Pubkey,
+    pub secondary_identity: Option<PathBuf>,
     pub vote_account: Pubkey,
-    pub entrypoints: Vec<String>,
+    /// The authorized voters other than the identity.
+    pub voters: Vec<PathBuf>,
+    pub cluster: Cluster,
+    pub old_validator: OldValidator,
+    /// `None` if the operator has not chosen.
+    pub failover: Option<FailoverMode>,
+    /// Says how old flags were used, and what was filled in.
+    pub notes: Vec<String>,
 }
 
 pub enum Etcd {
-    /// One member on each of the two machines, and one on this.
-    New {
-        third: String,
-    },
-    There {
-        endpoints: Vec<String>,
-        authority: PathBuf,
-        certificate: PathBuf,
-        key: PathBuf,
-    },
+    /// A new cluster with one member on each validator and one on a third machine.
+    New { third: String },
+    /// An etcd that the operator runs already.
+    Existing { endpoints: Vec<String>, authority: PathBuf, certificate: PathBuf, key: PathBuf },
+}
+
+/// Where `pair/migrate` looks for the identity's vote history.
+pub struct OldValidator {
+    /// `None` if the operator has not said that the identity has voted before.
+    pub host: Option<String>,
+    pub ledger: String,
+    /// The folder of `--tower`, or an empty text.
+    pub tower: String,
+}
+
+struct Key {
+    path: PathBuf,
+    address: Pubkey,
 }
 
 impl Answers {
-    /// Whoever sits at the terminal is asked for what the flags do not say.
-    pub fn of(args: &PairInitArgs) -> Result<Self, Failure> {
-        if !is_user(&args.user) {
-            return Err(Failure::usage(format!("--user: {:?} is no user name", args.user))
-                .remedy("name the user as whom ssh logs in, such as root or ubuntu"));
+    /// Asks for whatever neither `args` nor `old` says.
+    pub fn collect(args: &PairInitArgs, old: &OldFlags, asker: &mut Asker) -> Result<Self, Failure> {
+        let given_user = args.user.as_deref().map(|name| asker.required("--user", Some(name), "", user)).transpose()?;
+        let question = "Name or address of the machine that votes first";
+        let primary = asker.required("--primary", args.primary.as_deref(), question, |text| host(text, &[]))?;
+        let question = "Name or address of the machine that stands by";
+        let secondary =
+            asker.required("--secondary", args.secondary.as_deref(), question, |text| host(text, &[&primary]))?;
+        let etcd = etcd(args, &[&primary, &secondary], asker)?;
+
+        let mut notes = Vec::new();
+        let identity = identity(args, old, asker)?;
+        let vote_account = vote_account(args, old, asker, &identity.address)?;
+        let mut cluster = Cluster::choose(args, old, asker, &mut notes)?;
+        let voters = voters(args, old, asker, &identity, &mut notes)?;
+        let secondary_identity =
+            args.secondary_identity.as_ref().map(|path| key(&path.to_string_lossy())).transpose()?;
+        if secondary_identity.as_ref().is_some_and(|own| [identity.address, vote_account].contains(&own.address)) {
+            return Err(Failure::usage("--secondary-identity is the key of the identity or of the vote account")
+                .remedy("leave the flag out, and a new unstaked key is created"));
         }
-        let asker = Asker { is_there: io::stdin().is_terminal() };
-        let host = |flag: &str, given: &Option<String>, question: &str| {
-            let host = asker.answer(flag, given.clone(), question)?;
-            if is_host(&host) { Ok(host) } else { Err(no_host(flag, &host)) }
-        };
-        let primary = host("--primary", &args.primary, "Name or address of the machine that votes first")?;
-        let secondary = host("--secondary", &args.secondary, "Name or address of the machine that stands by")?;
-        let etcd = match (&args.etcd_cacert_file, &args.etcd_cert_file, &args.etcd_key_file) {
-            (Some(authority), Some(certificate), Some(key)) => Etcd::There {
-                endpoints: args.etcd_endpoint.clone(),
-                authority: there(authority)?,
-                certificate: there(certificate)?,
-                key: there(key)?,
-            },
-            _none => Etcd::New {
-                third: host(
-                    "--third",
-                    &args.third,
-                    "Name or address of a third machine, for etcd's third member; a small one will do",
-                )?,
-            },
-        };
-        let mut hosts = vec![&primary, &secondary];
-        if let Etcd::New { third } = &etcd {
-            hosts.push(third);
+
+        let old_validator = old_validator(args, old, asker, &primary, &secondary)?;
+        let mut failover = args.failover;
+        if failover.is_none() && !old.table.contains_key("failover") {
+            let wanted =
+                asker.optional("Should the standby take over by itself when the owner fails? [y/N]", yes_or_no);
+            failover = wanted.map(|is_wanted| if is_wanted { FailoverMode::Auto } else { FailoverMode::Off });
         }
-        if (1..hosts.len()).any(|index| hosts[..index].contains(&hosts[index])) {
-            return Err(Failure::usage(format!("{} are not different machines", words(&hosts)))
-                .remedy("what one machine loses the others must keep: name each once"));
-        }
-        let identity = args.identity.as_ref().map(|path| path.display().to_string());
-        let identity = asker.answer("--identity", identity, "Keypair file of the identity of the vote account")?;
-        read_keypair(Path::new(&identity))?;
-        let account = asker.answer("--vote-account", args.vote_account.clone(), "Vote account: address or file")?;
-        let entrypoints = match args.entrypoint.as_slice() {
-            [] => {
-                let question = "Gossip address of a node of the cluster, as HOST:PORT";
-                vec![asker.answer("--entrypoint", None, question)?]
-            }
-            given => given.to_vec(),
-        };
-        if let Some(wrong) = entrypoints.iter().find(|entrypoint| !is_host_and_port(entrypoint)) {
-            return Err(Failure::usage(format!("--entrypoint: {wrong:?} is not HOST:PORT"))
-                .remedy("write it as entrypoint.testnet.solana.com:8001 or 10.0.0.9:8001"));
-        }
+        let user = given_user.or_else(|| asker.optional("User for ssh, root or one who may use sudo [root]", user));
+        cluster.ask_for_known_validators(asker, &mut notes);
         Ok(Self {
-            vote_account: address(&account)?,
-            identity: there(Path::new(&identity))?,
+            user: user.unwrap_or_else(|| "root".to_owned()),
+            identity: identity.path,
+            address: identity.address,
+            secondary_identity: secondary_identity.map(|own| own.path),
             primary,
             secondary,
             etcd,
-            entrypoints,
+            vote_account,
+            voters,
+            cluster,
+            old_validator,
+            failover,
+            notes,
         })
     }
 
-    /// The machines and their hosts.
+    /// Returns the name and the host of each machine.
     pub fn machines(&self) -> Vec<(&'static str, &str)> {
         let third = match &self.etcd {
             Etcd::New { third } => Some(("third", third.as_str())),
-            Etcd::There { .. } => None,
+            Etcd::Existing { .. } => None,
         };
         [("primary", self.primary.as_str()), ("secondary", &self.secondary)].into_iter().chain(third).collect()
     }
 }
 
-struct Asker {
-    is_there: bool,
+fn etcd(args: &PairInitArgs, validators: &[&str], asker: &mut Asker) -> Result<Etcd, Failure> {
+    if let (Some(authority), Some(certificate), Some(key)) =
+        (&args.etcd_cacert_file, &args.etcd_cert_file, &args.etcd_key_file)
+    {
+        return Ok(Etcd::Existing {
+            endpoints: args.etcd_endpoint.clone(),
+            authority: absolute(authority)?,
+            certificate: absolute(certificate)?,
+            key: absolute(key)?,
+        });
+    }
+    let question = "Name or address of a third machine, for etcd's third member; a small one will do";
+    Ok(Etcd::New { third: asker.required("--third", args.third.as_deref(), question, |text| host(text, validators))? })
 }
 
-impl Asker {
-    /// What was given, or what somebody types.
-    fn answer(&self, flag: &str, given: Option<String>, question: &str) -> Result<String, Failure> {
-        if let Some(given) = given {
-            return Ok(given);
+fn identity(args: &PairInitArgs, old: &OldFlags, asker: &mut Asker) -> Result<Key, Failure> {
+    let given = args.identity.as_ref().map(|path| path.to_string_lossy().into_owned());
+    // In the flags of a standby, `identity` is an unstaked key and the staked one is the authorized voter.
+    let is_standby = old.value("no-check-vote-account").is_some_and(|value| value == "true");
+    let named = match old.values("authorized-voter").as_slice() {
+        [voter] if is_standby => Some(voter.clone()),
+        [_, _, ..] if is_standby => None,
+        _ => old.value("identity"),
+    };
+    let source = Source { flag: "--identity", given: given.as_deref(), named, old };
+    source.read(asker, "Keypair file of the identity of the vote account", key)
+}
+
+fn vote_account(args: &PairInitArgs, old: &OldFlags, asker: &mut Asker, identity: &Pubkey) -> Result<Pubkey, Failure> {
+    let parse = |text: &str| {
+        let address = text.parse().or_else(|_| key(text).map(|key| key.address))?;
+        if address == *identity {
+            return Err(Failure::usage(format!("{text} is the identity itself"))
+                .remedy("give the vote account's own address or keypair file"));
         }
-        let missing = || Failure::usage(format!("{flag} is missing: {}", question.to_lowercase()));
-        if !self.is_there {
-            return Err(missing().remedy("give it; at a terminal it would be asked for"));
-        }
-        print!("{question}: ");
-        io::stdout().flush().map_err(Failure::failed)?;
-        let mut line = String::new();
-        io::stdin().lock().read_line(&mut line).map_err(Failure::failed)?;
-        match line.trim() {
-            "" => Err(missing()),
-            answer => Ok(answer.to_owned()),
+        Ok(address)
+    };
+    let named = old.value("vote-account");
+    let source = Source { flag: "--vote-account", given: args.vote_account.as_deref(), named, old };
+    source.read(asker, "Vote account: address or file", parse)
+}
+
+/// The places from which a key can come.
+struct Source<'a> {
+    flag: &'a str,
+    given: Option<&'a str>,
+    /// The value in the old flags.
+    named: Option<String>,
+    old: &'a OldFlags,
+}
+
+impl Source<'_> {
+    fn read<T>(
+        self,
+        asker: &mut Asker,
+        question: &str,
+        parse: impl Fn(&str) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (None, Some(named)) = (self.given, &self.named) else {
+            return asker.required(self.flag, self.given, question, parse);
+        };
+        match asker.piped_ahead(&parse).map_or_else(|| parse(&self.old.locate(named)), Ok) {
+            Ok(value) => Ok(value),
+            Err(failure) => asker.instead(unusable(self.old, self.flag, &failure), question, parse),
         }
     }
 }
 
-fn no_host(flag: &str, host: &str) -> Failure {
-    Failure::usage(format!("{flag}: {host:?} is neither a host name nor an address"))
-        .remedy("write it as tandem-1.example or 10.0.0.1, without scheme and port")
+fn unusable(old: &OldFlags, flag: &str, failure: &Failure) -> Failure {
+    Failure::usage(format!("{flag} in {}: {}", old.file.display(), failure.what))
+        .remedy(format!("copy the key file to this machine, and give it with {flag} FILE"))
 }
 
-/// It goes into scripts and files of other programs as it is.
-fn is_host(host: &str) -> bool {
-    let is_name = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-');
-    host.parse::<IpAddr>().is_ok() || !host.is_empty() && !host.starts_with(['-', '.']) && is_name(host)
-}
-
-/// The name goes to ssh as an argument, where a leading dash would make it an option.
-fn is_user(user: &str) -> bool {
-    !user.is_empty() && !user.starts_with('-') && user.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
-}
-
-fn is_host_and_port(text: &str) -> bool {
-    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port != 0);
-    let is_bare_host = |host: &str| is_host(&host.trim_matches(['[', ']']).replace('_', "x"));
-    text.rsplit_once(':').is_some_and(|(host, port)| is_bare_host(host) && is_port(port))
-}
-
-fn address(text: &str) -> Result<Pubkey, Failure> {
-    match text.parse() {
-        Ok(address) => Ok(address),
-        Err(_) => read_keypair(Path::new(text)).map(|keypair| keypair.pubkey()),
+fn voters(
+    args: &PairInitArgs,
+    old: &OldFlags,
+    asker: &mut Asker,
+    identity: &Key,
+    notes: &mut Vec<String>,
+) -> Result<Vec<PathBuf>, Failure> {
+    let given = args.authorized_voter.iter().map(|path| key(&path.to_string_lossy()));
+    let mut keys = given.collect::<Result<Vec<_>, _>>()?;
+    let named = old.values("authorized-voter");
+    if !keys.is_empty() && !named.is_empty() {
+        notes.push(format!("replaced --authorized-voter {} with the keys that you gave", named.join(" ")));
     }
+    for path in named.iter().filter(|_| args.authorized_voter.is_empty()) {
+        let is_identity =
+            old.value("identity").as_ref() == Some(path) || Path::new(path).file_name() == identity.path.file_name();
+        match key(&old.locate(path)) {
+            Ok(voter) => keys.push(voter),
+            Err(_) if is_identity => {}
+            Err(failure) => {
+                let why = unusable(old, "--authorized-voter", &failure);
+                keys.push(asker.instead(why, "Keypair file of that authorized voter", key)?);
+            }
+        }
+    }
+    let mut seen = vec![identity.address];
+    keys.retain(|voter| {
+        let is_new = !seen.contains(&voter.address);
+        seen.push(voter.address);
+        is_new
+    });
+    if !keys.is_empty() && args.identity.is_none() && args.authorized_voter.is_empty() {
+        notes.push(
+            "copied --authorized-voter; if that key is the staked identity, as on a hot spare, start over and give it \
+             with --identity"
+                .to_owned(),
+        );
+    }
+    Ok(keys.into_iter().map(|voter| voter.path).collect())
 }
 
-/// Links to it must hold wherever they lie.
-fn there(path: &Path) -> Result<PathBuf, Failure> {
-    path.canonicalize()
-        .map_err(|error| Failure::new(Status::Usage, format!("{}: {error}", path.display())).remedy("check that path"))
+fn old_validator(
+    args: &PairInitArgs,
+    old: &OldFlags,
+    asker: &mut Asker,
+    primary: &str,
+    secondary: &str,
+) -> Result<OldValidator, Failure> {
+    let parse_host = |text: &str| {
+        if text.eq_ignore_ascii_case(secondary) {
+            return Err(Failure::usage(format!("{text} is the secondary, which must run beside the old validator"))
+                .remedy("swap the primary and the secondary"));
+        }
+        host(text, &[])
+    };
+    let parse_folder = |text: &str| {
+        if (text.starts_with('/') || text.starts_with("~/")) && !text.contains(char::is_control) {
+            return Ok(text.to_owned());
+        }
+        Err(Failure::usage(format!("{text:?} is not a full path")).remedy("write it as /mnt/ledger"))
+    };
+    let folder = |name: &str| old.value(name).and_then(|text| parse_folder(&text).ok());
+    let mut found = OldValidator {
+        host: None,
+        ledger: folder("ledger").unwrap_or_else(|| "/mnt/ledger".to_owned()),
+        tower: folder("tower").unwrap_or_default(),
+    };
+    if let Some(given) = &args.voted_on {
+        found.host = Some(asker.required("--voted-on", Some(given), "", parse_host)?);
+        let ledger = args.old_ledger.as_deref().unwrap_or(&found.ledger);
+        found.ledger = asker.required("--old-ledger", Some(ledger), "", parse_folder)?;
+    } else if asker.optional("Has this identity voted before? [y/N]", yes_or_no) == Some(true) {
+        let answer = asker.optional(&format!("Machine on which it votes now or voted last [{primary}]"), parse_host);
+        found.host = Some(answer.unwrap_or_else(|| primary.to_owned()));
+        let answer = asker.optional(&format!("Ledger folder on that machine [{}]", found.ledger), parse_folder);
+        found.ledger = answer.unwrap_or(found.ledger);
+    }
+    Ok(found)
 }
 
-fn words(hosts: &[&String]) -> String {
-    hosts.iter().map(|host| host.as_str()).collect::<Vec<_>>().join(", ")
+/// Accepts a host that is none of `others`.
+fn host(text: &str, others: &[&str]) -> Result<String, Failure> {
+    if !is_host(text) || text.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified() || address.is_multicast())
+    {
+        return Err(Failure::usage(format!("{text:?} is neither a host name nor an address of a machine"))
+            .remedy("write it as tandem-1.example or 10.0.0.1, without user, scheme and port"));
+    }
+    if others.iter().any(|other| other.eq_ignore_ascii_case(text)) {
+        return Err(Failure::usage(format!("{}, {text} are not different machines", others.join(", ")))
+            .remedy("name each machine once: etcd must survive the loss of any one"));
+    }
+    Ok(text.to_owned())
+}
+
+/// Accepts only text that is safe in scripts and in the files of other programs.
+pub fn is_host(host: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty() && !label.starts_with('-') && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
+    let name = host.strip_suffix('.').unwrap_or(host);
+    // A name never ends in a number, so 10.0.0.256 is a mistyped address.
+    let ends_in_number = name.rsplit('.').next().is_some_and(|last| last.chars().all(|c| c.is_ascii_digit()));
+    host.parse::<IpAddr>().is_ok() || name.split('.').all(is_label) && !ends_in_number
+}
+
+/// Accepts a user name. It goes to ssh as an argument, where a leading dash would make it an option.
+fn user(name: &str) -> Result<String, Failure> {
+    if name.is_empty()
+        || name.starts_with('-')
+        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
+    {
+        return Err(Failure::usage(format!("{name:?} is no user name"))
+            .remedy("name the user as whom ssh logs in, such as root or ubuntu"));
+    }
+    Ok(name.to_owned())
+}
+
+fn key(text: &str) -> Result<Key, Failure> {
+    let path = expand_home(text);
+    if text == "-" || path.exists() && !path.is_file() {
+        return Err(Failure::usage(format!("{text} is not a regular file"))
+            .remedy("give the keypair file, which is copied to both validators"));
+    }
+    let address = read_keypair(&path)?.pubkey();
+    Ok(Key { path: absolute(&path)?, address })
+}
+
+/// Returns the absolute path of an existing file, for a link that must work from any folder.
+fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+    let resolved = expand_home(&path.to_string_lossy()).canonicalize();
+    resolved.map_err(|error| Failure::usage(format!("{}: {error}", path.display())).remedy("check that path"))
 }

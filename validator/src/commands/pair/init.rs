@@ -1,16 +1,18 @@
-//! `validator pair init`: a folder for each machine, and the commands that bring them there.
+//! `validator pair init`: writes a folder for each machine, and the scripts that install those folders.
 
 use {
     super::{
         answers::{Answers, Etcd},
-        machine::{etcd_defaults, validator_toml},
+        asker::Asker,
+        machine::{etcd_defaults, validator_toml, voter_file},
+        old_flags::OldFlags,
+        settings::Settings,
+        validate,
     },
     crate::{
-        args::{CertsInitArgs, Cli, PairInitArgs},
+        args::{CertsInitArgs, PairInitArgs},
         commands::certs,
-        flags_file::{expand, flags_in, to_toml},
     },
-    clap::Parser,
     std::{
         fs::{self, Permissions},
         os::unix::fs::{PermissionsExt, symlink},
@@ -23,114 +25,129 @@ use {
     tandem_types::Keypair,
 };
 
-/// Writes the folder whole, or not at all.
+/// Writes the pair's folder, and prints what was decided and what to do next.
 pub fn init(args: &PairInitArgs) -> Result<(), Failure> {
+    println!("{}", create(args, &mut Asker::at_terminal())?);
+    Ok(())
+}
+
+/// Writes the whole folder or nothing, and returns the report for the operator.
+pub fn create(args: &PairInitArgs, asker: &mut Asker) -> Result<String, Failure> {
     if args.dir.exists() {
-        return Err(Failure::refused(format!("{} is there already", args.dir.display())).remedy(format!(
+        return Err(Failure::refused(format!("{} exists already", args.dir.display())).remedy(format!(
             "name another with --dir; for new certificates: validator certs renew --dir {}, then copy and install again",
             args.dir.join(CERTS).display()
         )));
     }
-    let answers = Answers::of(args)?;
-    let more = args.flags.as_deref().map(own_flags).transpose()?.unwrap_or_default();
-    // Whole or not at all: what is half made would be taken for a pair.
+    let old = args.flags.as_deref().map(OldFlags::read).transpose()?.unwrap_or_default();
+    let answers = Answers::collect(args, &old, asker)?;
+    let settings = [true, false].map(|is_primary| Settings::new(args, &answers, &old, is_primary));
+
     let unfinished = args.dir.with_extension("unfinished");
-    let folder = Folder { at: unfinished.clone(), last: args.dir.clone() };
     if unfinished.exists() {
-        // Of a run that was ended.
+        // An interrupted run has left it.
         fs::remove_dir_all(&unfinished).map_err(|error| named(&unfinished, &error))?;
     }
     fs::create_dir_all(&unfinished).map_err(|error| named(&unfinished, &error))?;
-    let written = folder.write(args, &answers, &more);
+    let written = Folder { at: unfinished.clone() }.write(&answers, &settings);
     let finished = written.and_then(|()| fs::rename(&unfinished, &args.dir).map_err(|error| named(&args.dir, &error)));
     if finished.is_err() {
-        let _the_first_error_is_told = fs::remove_dir_all(&unfinished);
+        let _the_first_error_is_reported = fs::remove_dir_all(&unfinished);
     }
     finished?;
-    tell(&args.dir, &answers);
-    Ok(())
+    Ok([decisions(&answers, &old, &settings), next_steps(&args.dir, &answers)].concat().join("\n"))
 }
 
 struct Folder {
     at: PathBuf,
-    /// Where it will lie.
-    last: PathBuf,
 }
 
 impl Folder {
-    fn write(&self, args: &PairInitArgs, answers: &Answers, more: &str) -> Result<(), Failure> {
+    fn write(&self, answers: &Answers, settings: &[Settings; 2]) -> Result<(), Failure> {
         fs::set_permissions(&self.at, Permissions::from_mode(0o700)).map_err(|error| named(&self.at, &error))?;
         let machines = answers.machines();
-        let secondary = match &args.secondary_identity {
-            Some(path) => path.canonicalize().map_err(|error| named(path, &error))?,
-            None => {
-                let path = self.at.join(SECONDARY_KEYPAIR);
-                tandem_identity::write_keypair_file(&Keypair::new(), &path)
-                    .map_err(|error| Failure::caused(Status::Failed, &error))?;
-                Path::new("../..").join(SECONDARY_KEYPAIR)
-            }
-        };
         if let Etcd::New { .. } = answers.etcd {
-            certs::make(&CertsInitArgs {
-                dir: self.at.join(CERTS),
-                members: machines.iter().map(|(_, host)| (*host).to_owned()).collect(),
-                machines: VALIDATORS.map(str::to_owned).to_vec(),
-                days: 365,
-                ca_days: 3_650,
-                force: false,
-            })?;
+            self.etcd(&machines)?;
         }
-        let token = format!("tandem-{}", random_instance_id());
-        for (number, (name, _)) in (1..).zip(&machines) {
+        for (name, settings) in VALIDATORS.into_iter().zip(settings) {
+            self.validator(name, answers, settings)?;
+        }
+        for (name, _) in &machines {
             self.script(&format!("{name}/install"), include_str!("../../../../packaging/pair/machine"))?;
-            if let Etcd::New { .. } = answers.etcd {
-                self.text(&format!("{name}/etcd/default"), &etcd_defaults(name, &machines, &token))?;
-                for (link, file) in [("etcd-ca", "etcd-ca"), ("member", &format!("etcd-{number}"))] {
-                    self.link(&format!("{name}/etcd/{link}.pem"), &certificate(file))?;
-                }
-                self.link(&format!("{name}/etcd/member-key.pem"), &certificate(&format!("etcd-{number}-key")))?;
-            }
-            if VALIDATORS.contains(name) {
-                self.validator(name, answers, &secondary, more)?;
-            }
         }
-        let places = machines.iter().map(|(name, host)| format!("{name} {}@{host}\n", args.user));
+        let places = machines.iter().map(|(name, host)| format!("{name} {}@{host}\n", answers.user));
         self.text("machines", &places.collect::<String>())?;
-        for (name, script) in [
-            ("copy", include_str!("../../../../packaging/pair/copy")),
-            ("install", include_str!("../../../../packaging/pair/install")),
-            ("check", include_str!("../../../../packaging/pair/check")),
-        ] {
-            self.script(name, script)?;
+
+        let old = &answers.old_validator;
+        let host = old.host.as_ref().unwrap_or(&answers.primary);
+        let lines = [format!("{}@{host}", answers.user), answers.address.to_string(), old.ledger.clone()];
+        self.text("old-validator", &format!("{}\n{}\n", lines.join("\n"), old.tower))?;
+        if old.host.is_some() {
+            self.text("primary/wait-for-migration", "While this file exists, install does not start the primary.\n")?;
+        }
+        self.text("remote.sh", include_str!("../../../../packaging/pair/remote.sh"))?;
+        self.text("history.sh", include_str!("../../../../packaging/pair/history.sh"))?;
+        self.script("copy", include_str!("../../../../packaging/pair/copy"))?;
+        self.script("install", include_str!("../../../../packaging/pair/install"))?;
+        self.script("migrate", include_str!("../../../../packaging/pair/migrate"))?;
+        self.script("check", include_str!("../../../../packaging/pair/check"))
+    }
+
+    fn etcd(&self, machines: &[(&str, &str)]) -> Result<(), Failure> {
+        certs::make(&CertsInitArgs {
+            dir: self.at.join(CERTS),
+            members: machines.iter().map(|(_, host)| (*host).to_owned()).collect(),
+            machines: VALIDATORS.map(str::to_owned).to_vec(),
+            days: 365,
+            ca_days: 3_650,
+            force: false,
+        })?;
+        let token = format!("tandem-{}", random_instance_id());
+        for (number, (name, _)) in (1..).zip(machines) {
+            self.text(&format!("{name}/etcd/default"), &etcd_defaults(name, machines, &token))?;
+            self.link(&format!("{name}/etcd/etcd-ca.pem"), &certificate("etcd-ca"))?;
+            self.link(&format!("{name}/etcd/member.pem"), &certificate(&format!("etcd-{number}")))?;
+            self.link(&format!("{name}/etcd/member-key.pem"), &certificate(&format!("etcd-{number}-key")))?;
         }
         Ok(())
     }
 
-    fn validator(&self, name: &str, answers: &Answers, secondary: &Path, more: &str) -> Result<(), Failure> {
+    fn validator(&self, name: &str, answers: &Answers, settings: &Settings) -> Result<(), Failure> {
         let file = |file: &str| format!("{name}/tandem/{file}");
         let is_primary = name == VALIDATORS[0];
-        self.text(&file("validator.toml"), &validator_toml(answers, is_primary, more))?;
+        self.text(&file("validator.toml"), &validator_toml(answers, is_primary, settings))?;
         self.text(&file("flags"), "FLAGS=--config /etc/tandem/validator.toml\n")?;
+        self.text(&format!("{name}/sysctl.conf"), include_str!("../../../../packaging/tandem-validator.sysctl"))?;
         let (authority, pair) = match &answers.etcd {
             Etcd::New { .. } => (certificate("etcd-ca"), [certificate(name), certificate(&format!("{name}-key"))]),
-            Etcd::There { authority, certificate, key, .. } => (authority.clone(), [certificate.clone(), key.clone()]),
+            Etcd::Existing { authority, certificate, key, .. } => {
+                (authority.clone(), [certificate.clone(), key.clone()])
+            }
         };
         self.link(&file("etcd-ca.pem"), &authority)?;
         self.link(&file("validator.pem"), &pair[0])?;
         self.link(&file("validator-key.pem"), &pair[1])?;
         self.link(&file("validator-keypair.json"), &answers.identity)?;
-        if !is_primary {
-            self.link(&file(SECONDARY_KEYPAIR), secondary)?;
+        for (index, voter) in answers.voters.iter().enumerate() {
+            self.link(&file(&voter_file(index)), voter)?;
         }
-        // As the start will read it.
-        let written = self.at.join(file("validator.toml"));
-        let words = ["validator".into(), "--config".into(), written.into_os_string()];
-        let wrong = |error: String| {
-            let place = self.last.join(file("validator.toml"));
-            Failure::usage(format!("{}: {error}", place.display())).remedy("correct the flags that were given")
-        };
-        let words = expand(words.to_vec()).map_err(|failure| wrong(failure.what))?;
-        Cli::try_parse_from(words).map(drop).map_err(|error| wrong(error.to_string()))
+        if !is_primary {
+            self.link(&file(SECONDARY_KEYPAIR), &self.secondary_identity(answers)?)?;
+        }
+        validate::before_copying(&self.at.join(name).join("tandem")).map_err(|failure| Failure {
+            what: format!("the {name} could not start with these flags: {}", failure.what),
+            ..failure
+        })
+    }
+
+    /// Returns the target of the link to the secondary's own key, and creates that key if none was given.
+    fn secondary_identity(&self, answers: &Answers) -> Result<PathBuf, Failure> {
+        if let Some(given) = &answers.secondary_identity {
+            return Ok(given.clone());
+        }
+        tandem_identity::write_keypair_file(&Keypair::new(), &self.at.join(SECONDARY_KEYPAIR))
+            .map_err(|error| Failure::caused(Status::Failed, &error))?;
+        Ok(Path::new("../..").join(SECONDARY_KEYPAIR))
     }
 
     fn text(&self, name: &str, text: &str) -> Result<(), Failure> {
@@ -144,7 +161,7 @@ impl Folder {
         fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(|error| named(&path, &error))
     }
 
-    /// Keys lie in one place only.
+    /// Creates a symbolic link, so that each key is stored only once.
     fn link(&self, name: &str, to: &Path) -> Result<(), Failure> {
         let path = self.ready(name)?;
         symlink(to, &path).map_err(|error| named(&path, &error))
@@ -158,61 +175,69 @@ impl Folder {
     }
 }
 
-/// From a machine's folder.
+/// Returns the path of a certificate, relative to a subfolder of a machine's folder.
 fn certificate(name: &str) -> PathBuf {
     Path::new("../..").join(CERTS).join(format!("{name}.pem"))
-}
-
-/// The lines of the operator's own flags that the pair does not decide.
-fn own_flags(file: &Path) -> Result<String, Failure> {
-    let text =
-        tandem_limits::read_text(file).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
-    let is_toml = file.extension().is_some_and(|extension| extension == "toml");
-    let text = if is_toml { text } else { to_toml(flags_in(file, &text)?)? };
-    let table: toml::Table = text.parse().map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
-    // Tables are for people, and there is one for these.
-    let flags = table.into_iter().flat_map(|(name, value)| match value {
-        toml::Value::Table(subject) => subject.into_iter().collect(),
-        single => vec![(name, single)],
-    });
-    let is_own = |(name, _): &(String, _)| !DECIDED.contains(&name.as_str()) && !name.starts_with("etcd-");
-    Ok(flags.filter(is_own).map(|(name, value)| format!("{name} = {value}\n")).collect())
 }
 
 fn named(path: &Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("{}: {error}", path.display()))
 }
 
-fn tell(dir: &Path, answers: &Answers) {
-    let dir = dir.display();
-    println!("{dir}/ has a folder for each machine. It holds keys: keep it to yourself, and off the machines.\n");
-    println!(
-        "First, on each machine: apt install etcd-server; on the two validators the package of Tandem, too. Then, here:\n"
-    );
-    println!("  {dir}/copy       bring each machine its folder, by ssh");
-    println!("  {dir}/install    put everything in its place there, and start it");
-    println!("  {dir}/check      look at the pair from both machines\n");
-    println!(
-        "The flags of a validator are in {dir}/primary/tandem/validator.toml and {dir}/secondary/tandem/validator.toml: change them there, copy and install."
-    );
-    if let Etcd::New { .. } = answers.etcd {
-        println!(
-            "Certificates expire in 365 days: `validator certs renew --dir {dir}/{CERTS}`, copy, install; nothing restarts."
-        );
+/// Lists the keys, and each flag that was kept, changed, dropped or added.
+fn decisions(answers: &Answers, old: &OldFlags, [primary, secondary]: &[Settings; 2]) -> Vec<String> {
+    let mut lines = vec![
+        format!("Identity: {} ({})", answers.address, answers.identity.display()),
+        format!("Vote account: {}", answers.vote_account),
+    ];
+    lines.extend(answers.voters.iter().map(|voter| format!("Authorized voter: {}", voter.display())));
+    lines.push("\nBoth validators:".to_owned());
+    let is_same = |(name, value): &(&String, &toml::Value)| secondary.kept.get(*name) == Some(*value);
+    let kept: Vec<String> = primary.kept.iter().filter(is_same).map(|(name, _)| format!("--{name}")).collect();
+    if !kept.is_empty() {
+        lines.push(format!("  kept {}", kept.join(" ")));
     }
+    let is_shared = |note: &&String| primary.notes.contains(note) && secondary.notes.contains(note);
+    let shared = old.notes.iter().chain(&answers.notes).chain(primary.notes.iter().filter(is_shared));
+    lines.extend(shared.map(|note| format!("  {note}")));
+    for (name, settings) in VALIDATORS.into_iter().zip([primary, secondary]) {
+        let mut own = settings.notes.iter().filter(|note| !is_shared(note)).peekable();
+        if own.peek().is_some() {
+            lines.push(format!("Only the {name}:"));
+            lines.extend(own.map(|note| format!("  {note}")));
+        }
+    }
+    lines
+}
+
+fn next_steps(dir: &Path, answers: &Answers) -> Vec<String> {
+    let dir = dir.display();
+    let mut lines = vec![
+        format!("\n{dir}/ has a folder for each machine. It holds keys: keep it private."),
+        "Install etcd-server on each machine, and the Tandem package on the two validators. Then run:\n".to_owned(),
+        format!("  {dir}/copy       copy each folder to its machine over ssh"),
+        format!("  {dir}/install    check the files there, install them, and start the services"),
+    ];
+    if let Some(host) = &answers.old_validator.host {
+        lines.push(format!("  {dir}/migrate    move the identity from the old validator on {host}"));
+    }
+    lines.push(format!("  {dir}/check      check the pair from both machines\n"));
+    if answers.old_validator.host.is_none() {
+        lines.push(format!(
+            "If this identity has voted before, the pair needs its vote history: run `{dir}/migrate USER@HOST LEDGER` \
+             after install."
+        ));
+    }
+    lines
+        .push(format!("To change a flag, edit {dir}/primary/tandem/validator.toml and the secondary's, then install."));
+    if let Etcd::New { .. } = answers.etcd {
+        lines.push(format!(
+            "Certificates expire in 365 days. Run `validator certs renew --dir {dir}/{CERTS}` and install before that."
+        ));
+    }
+    lines
 }
 
 const CERTS: &str = "certs";
 const VALIDATORS: [&str; 2] = ["primary", "secondary"];
 const SECONDARY_KEYPAIR: &str = "secondary-validator-keypair.json";
-/// By the answers.
-const DECIDED: [&str; 8] = [
-    "identity",
-    "vote-account",
-    "authorized-voter",
-    "no-check-vote-account",
-    "entrypoint",
-    "tower-storage",
-    "tower",
-    "config",
-];

@@ -1,12 +1,16 @@
-//! What lies in one machine's folder.
+//! The text of one machine's configuration files.
 
 use {
-    super::answers::{Answers, Etcd},
+    super::{
+        answers::{Answers, Etcd},
+        settings::Settings,
+    },
     crate::commands::certs::{CLIENT_NAME, https},
     std::fmt::Write,
+    toml::{Table, Value},
 };
 
-/// The environment of Debian's etcd service. `token`: no member of another cluster can be taken for one of this.
+/// Returns the environment file of Debian's etcd service. `token` keeps members of other etcd clusters out.
 pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str) -> String {
     let peer = |(name, host): &(&str, &str)| format!("{name}={}", https(host, 2380));
     let own = hosts.iter().find(|(other, _)| *other == name).map_or("", |(_, host)| host);
@@ -50,8 +54,13 @@ pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str) -> String 
     text
 }
 
-/// The file of --config. `more`: lines of the operator's own.
-pub fn validator_toml(answers: &Answers, is_primary: bool, more: &str) -> String {
+/// Returns the name in /etc/tandem of the authorized voter with this index.
+pub fn voter_file(index: usize) -> String {
+    format!("authorized-voter-keypair-{}.json", index + 1)
+}
+
+/// Returns the text of `validator.toml`.
+pub fn validator_toml(answers: &Answers, is_primary: bool, settings: &Settings) -> String {
     let (endpoints, follows_owner) = match &answers.etcd {
         Etcd::New { .. } => {
             let mut endpoints: Vec<String> = answers.machines().iter().map(|(_, host)| https(host, 2379)).collect();
@@ -59,36 +68,44 @@ pub fn validator_toml(answers: &Answers, is_primary: bool, more: &str) -> String
             endpoints.swap(0, usize::from(!is_primary));
             (endpoints, "etcd-leader-follows-owner = true\n")
         }
-        Etcd::There { endpoints, .. } => (endpoints.clone(), ""),
+        Etcd::Existing { endpoints, .. } => (endpoints.clone(), ""),
     };
-    let identity = match is_primary {
-        true => "identity = \"/etc/tandem/validator-keypair.json\"\n",
-        false => {
-            "identity = \"/etc/tandem/secondary-validator-keypair.json\"\nno-check-vote-account = true\n\
-             authorized-voter = [\"/etc/tandem/validator-keypair.json\"]\n"
-        }
+    let mut voters: Vec<String> =
+        (0..answers.voters.len()).map(|index| format!("/etc/tandem/{}", voter_file(index))).collect();
+    let mut keys = if is_primary {
+        "identity = \"/etc/tandem/validator-keypair.json\"\n".to_owned()
+    } else {
+        voters.insert(0, "/etc/tandem/validator-keypair.json".to_owned());
+        "identity = \"/etc/tandem/secondary-validator-keypair.json\"\nno-check-vote-account = true\n".to_owned()
     };
-    let entrypoints: Vec<String> = answers.entrypoints.iter().map(|entrypoint| format!("{entrypoint:?}")).collect();
-    let has = |flag: &str| more.lines().any(|line| line.split(' ').next() == Some(flag));
-    let ledger = if has("ledger") { "" } else { "ledger = \"/var/lib/tandem\"\n" };
-    // `wait-for-restart-window` asks it.
-    let rpc = if has("rpc-port") { "" } else { "rpc-port = 8899\nprivate-rpc = true\n" };
-    let more = if more.is_empty() { String::new() } else { format!("\n[more]\n{more}") };
+    if !voters.is_empty() {
+        keys += &format!("authorized-voter = {}\n", Value::from(voters));
+    }
+    let more = if settings.kept.is_empty() { String::new() } else { format!("\n[more]\n{}", lines(&settings.kept)) };
     format!(
-        "# Written by `validator pair init`. Any flag of the validator can stand here under its own name: `validator --help` has them.\n\
-         {ledger}{identity}vote-account = \"{}\"\n\
-         # The machines promote themselves when the owner is dead: failover = \"auto\"\n\n\
+        "# Written by `validator pair init`. Any flag of `validator --help` can be set here under its own name.\n\
+         # Section headers are ignored.\n\
+         {}{keys}vote-account = \"{}\"\n\n\
+         [takeover]\n\
+         # With failover set to auto, the standby takes over by itself when the owner fails.\n\
+         {}\n\
          [store]\n\
          tower-storage = \"etcd\"\n\
-         etcd-endpoint = {:?}\n\
+         etcd-endpoint = {}\n\
          {follows_owner}\
          etcd-cacert-file = \"/etc/tandem/etcd-ca.pem\"\n\
          etcd-cert-file = \"/etc/tandem/validator.pem\"\n\
          etcd-key-file = \"/etc/tandem/validator-key.pem\"\n\n\
          [network]\n\
-         entrypoint = [{}]\n{rpc}{more}",
+         {}{more}",
+        lines(&settings.ledger),
         answers.vote_account,
-        endpoints.join(","),
-        entrypoints.join(", "),
+        lines(&settings.takeover),
+        Value::from(endpoints.join(",")),
+        lines(&settings.network),
     )
+}
+
+fn lines(table: &Table) -> String {
+    table.iter().map(|(name, value)| format!("{name} = {value}\n")).collect()
 }

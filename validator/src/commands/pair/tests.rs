@@ -1,9 +1,9 @@
 use {
-    super::*,
-    crate::args::{Cli, Command, PairInitArgs},
+    super::{asker::Asker, *},
+    crate::args::{Cli, Command, Failback, FailoverMode, OnLoss, PairInitArgs, RunArgs},
     clap::Parser,
     std::{fs, path::PathBuf},
-    tandem_types::Keypair,
+    tandem_types::{Keypair, Signer},
 };
 
 struct Desk {
@@ -13,7 +13,7 @@ struct Desk {
 impl Desk {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        for key in ["identity.json", "vote.json"] {
+        for key in ["identity.json", "vote.json", "voter.json"] {
             tandem_identity::write_keypair_file(&Keypair::new(), &folder.path().join(key)).unwrap();
         }
         Self { folder }
@@ -31,6 +31,28 @@ impl Desk {
             Some(Command::Pair { command: PairCommand::Init(args) }) => *args,
             other => panic!("{other:?}"),
         }
+    }
+
+    /// Runs `pair init` with these piped answers, and returns its report.
+    fn init(&self, line: &str, answers: &str) -> Result<String, Failure> {
+        init::create(&self.args(line), &mut Asker::piped(&answers.replace('@', &self.path("").display().to_string())))
+    }
+
+    fn script(&self, flags: &str) {
+        fs::write(self.path("start.sh"), format!("#!/bin/bash\nexec agave-validator {flags}\n")).unwrap();
+    }
+
+    /// Returns the flags with which the primary and the secondary would start.
+    fn flags(&self) -> [RunArgs; 2] {
+        ["primary", "secondary"].map(|name| {
+            let file = self.path(&format!("pair/{name}/tandem/validator.toml"));
+            let words = crate::flags_file::expand(vec!["validator".into(), "--config".into(), file.into()]);
+            Cli::parse_from(words.unwrap()).run
+        })
+    }
+
+    fn address(&self, key: &str) -> String {
+        tandem_identity::read_keypair_file(&self.path(key)).unwrap().pubkey().to_string()
     }
 }
 
@@ -53,9 +75,11 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     for toml in [&primary, &secondary] {
         assert!(toml.contains("\netcd-leader-follows-owner = true\n"), "{toml}");
         assert!(
-            toml.contains("[more]\nledger = \"/mnt/ledger\"\nlog = \"~/log\"\nprivate-rpc = true\nrpc-port = 8899\n"),
+            toml.contains("[more]\nledger = \"/mnt/ledger\"\nlog = \"~/log\"\n")
+                && toml.contains("\nprivate-rpc = true\nrpc-port = 8899\n"),
             "{toml}"
         );
+        assert!(toml.contains("\nminimal-rpc-api = true\n") && toml.contains("\nmetrics-port = 9899\n"), "{toml}");
         assert!(!toml.contains("old.json") && !toml.contains("/var/lib") && !toml.contains("x:1"), "{toml}");
     }
     assert!(secondary.contains("no-check-vote-account = true") && !primary.contains("no-check-vote-account"));
@@ -98,8 +122,15 @@ fn what_cannot_be_is_refused_before_anything_is_written() {
         (format!("{ALL} --user=-v"), "is no user name"),
         (format!("{ALL} --entrypoint nonsense"), "is not HOST:PORT"),
         (format!("{ALL} --entrypoint a.example:99999"), "is not HOST:PORT"),
+        (format!("{ALL} --entrypoint https://api.testnet.solana.com"), "but a URL"),
+        (ALL.replace("10.0.0.3", "10.0.0.256"), "neither a host name nor an address"),
+        (ALL.replace("vote.json", "identity.json"), "is the identity itself"),
+        (format!("{ALL} --secondary-identity @/identity.json"), "is the key of the identity"),
+        (format!("{ALL} --voted-on b.example"), "swap the primary and the secondary"),
+        (format!("{ALL} --cluster devnet -n entrypoint.testnet.solana.com:8001"), "two clusters"),
+        (format!("{ALL} --metrics-port 8899"), "8899"),
     ] {
-        let refused = init::init(&desk.args(&wrong)).expect_err(why);
+        let refused = desk.init(&wrong, "").expect_err(why);
         assert!(refused.to_string().contains(why), "{refused}");
     }
     // Over several lines, and in a table of its own.
@@ -111,5 +142,171 @@ fn what_cannot_be_is_refused_before_anything_is_written() {
     let refused = init::init(&desk.args(&format!("{ALL} --flags @/own.toml"))).expect_err("a typing error");
     assert!(refused.to_string().contains("rpc-port"), "{refused}");
     let left: Vec<_> = fs::read_dir(desk.folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-    assert_eq!(left.len(), 3, "{left:?}");
+    assert_eq!(left.len(), 4, "{left:?}");
+}
+
+const HOSTS: &str = "--dir @/pair --primary 10.0.0.1 --secondary 10.0.0.2 --third 10.0.0.3";
+const KEYS: &str = "--identity /home/sol/identity.json --vote-account vote.json";
+const SIX_ANSWERS: &str = "10.0.0.1\n10.0.0.2\n10.0.0.3\n@identity.json\n@vote.json\n10.0.0.4:8001\n";
+
+#[test]
+fn only_a_source_without_the_full_rpc_api_gets_the_minimal_one() {
+    for (name, text, is_minimal) in [
+        ("config.toml", "[gossip]\nentrypoints = [\"a:1\"]\n[ledger]\npath = \"/mnt/l\"\n[rpc]\nport = 8899\n", true),
+        ("start.sh", "agave-validator --ledger /mnt/l\n", true),
+        ("start.sh", "agave-validator --ledger /mnt/l --rpc-port 8899 --full-rpc-api\n", false),
+        ("flags", "FLAGS=--ledger /mnt/l --rpc-port 8899\n", false),
+        ("tandem.conf", "ledger = \"/mnt/l\"\nrpc-port = 8899\n", false),
+    ] {
+        let desk = Desk::new();
+        fs::write(desk.path(name), text).unwrap();
+        desk.init(&format!("{ALL} --flags @/{name}"), "").expect(text);
+        assert_eq!(desk.flags().map(|flags| flags.minimal_rpc_api), [is_minimal; 2], "{text}");
+    }
+}
+
+#[test]
+fn keys_and_entrypoints_come_from_the_script() {
+    let desk = Desk::new();
+    desk.script(&format!("{KEYS} --authorized-voter voter.json -n a:1 -n b:2 -n c:3 --full-rpc-api --no-xdp"));
+    let report = desk.init(&format!("{HOSTS} --flags @/start.sh"), "").unwrap();
+    assert!(report.contains(&desk.address("identity.json")) && report.contains("dropped --no-xdp"), "{report}");
+    for (name, flags) in ["primary", "secondary"].into_iter().zip(desk.flags()) {
+        assert_eq!(flags.entrypoint, ["a:1", "b:2", "c:3"]);
+        assert_eq!(flags.vote_account, Some(desk.address("vote.json")));
+        let voter = flags.authorized_voter.last().unwrap().strip_prefix("/etc").unwrap().display();
+        assert_eq!(desk.address(&format!("pair/{name}/{voter}")), desk.address("voter.json"));
+    }
+    assert!(!report.contains("minimal-rpc-api"), "{report}");
+}
+
+#[test]
+fn a_script_that_cannot_work_is_refused() {
+    let desk = Desk::new();
+    for (flags, why) in [
+        ("--authorized-voter /nowhere/other.json", "--authorized-voter FILE"),
+        ("--incremental-snapshot-archive-path /mnt/i", "all snapshot archives share one folder"),
+        ("--dynamic-port-range 8000-8003", "too small"),
+        ("--known-validator nonsense", "nonsense"),
+        ("-n entrypoint.devnet.solana.com:8001 --expected-genesis-hash 11111111111111111111111111111111", "devnet"),
+    ] {
+        desk.script(&format!("{KEYS} -n a:1 {flags}"));
+        let refused = desk.init(&format!("{HOSTS} --flags @/start.sh"), "").expect_err(why);
+        assert!(refused.to_string().contains(why) && !desk.path("pair").exists(), "{refused}");
+    }
+}
+
+#[test]
+fn each_machine_gets_its_own_addresses() {
+    let desk = Desk::new();
+    desk.script(&format!(
+        "{KEYS} -n a:1 --gossip-host 10.0.0.1 --bind-address 10.0.0.1 --public-tpu-address 10.0.0.1:9000 \
+         --public-tvu-address 203.0.113.7:9001 --rpc-port 8899 --rpc-bind-address 192.168.1.5 --no-snapshot-fetch"
+    ));
+    let report = desk.init(&format!("{HOSTS} --flags @/start.sh"), "").unwrap();
+    let [primary, secondary] = desk.flags();
+    for (flags, host) in [(&primary, "10.0.0.1"), (&secondary, "10.0.0.2")] {
+        assert_eq!((flags.gossip_host.as_deref(), &*flags.bind_address[0]), (Some(host), host));
+        assert_eq!(flags.public.public_tpu_address, Some(format!("{host}:9000")));
+    }
+    assert!(primary.public.public_tvu_address.is_some() && secondary.public.public_tvu_address.is_none());
+    assert_eq!(secondary.rpc_bind_address.as_deref(), Some("127.0.0.1"), "a private port must not become public");
+    assert!(primary.fetch.no_snapshot_fetch && !secondary.fetch.no_snapshot_fetch);
+    for said in ["changed --gossip-host 10.0.0.1 to 10.0.0.2", "dropped --public-tvu-address", "dropped --no-snapshot"]
+    {
+        assert!(report.split("Only the secondary:").nth(1).unwrap().contains(said), "{said}: {report}");
+    }
+
+    // The script is of a machine that does not become part of the pair.
+    fs::remove_dir_all(desk.path("pair")).unwrap();
+    desk.init(&format!("{HOSTS} --flags @/start.sh --voted-on 10.0.0.9"), "").unwrap();
+    let [primary, _] = desk.flags();
+    assert!(primary.public.public_tvu_address.is_none() && !primary.fetch.no_snapshot_fetch);
+}
+
+#[test]
+fn a_public_cluster_is_filled_in_however_it_is_named() {
+    let published = Cli::parse_from(["validator", "--cluster", "testnet"]).run.with_cluster_defaults();
+    for how in ["--cluster testnet", "-n testnet", "-n entrypoint.testnet.solana.com:8001"] {
+        let desk = Desk::new();
+        desk.init(&format!("{HOSTS} --identity @/identity.json --vote-account @/vote.json {how}"), "").unwrap();
+        for flags in desk.flags() {
+            assert_eq!(flags.entrypoint.len(), if how.contains(':') { 1 } else { 3 }, "{how}");
+            assert_eq!(flags.expected_genesis_hash, published.expected_genesis_hash);
+            assert_eq!(flags.fetch.known_validator, published.fetch.known_validator);
+        }
+    }
+}
+
+#[test]
+fn six_piped_answers_give_a_pair_that_keeps_a_handover() {
+    let desk = Desk::new();
+    let report = desk.init("--dir @/pair", SIX_ANSWERS).unwrap();
+    assert!(report.contains("warning: without a known validator"), "{report}");
+    for flags in desk.flags() {
+        assert_eq!((flags.failback, flags.on_identity_loss), (Failback::Sticky, OnLoss::Standby));
+        assert_eq!((flags.failover, flags.limit_ledger_size), (FailoverMode::Off, Some(200_000_000)));
+    }
+    assert!(!desk.path("pair/primary/wait-for-migration").exists());
+}
+
+#[test]
+fn piped_answers_still_win_over_the_script() {
+    let desk = Desk::new();
+    desk.script("--identity voter.json --vote-account vote.json -n a:1");
+    desk.init("--dir @/pair --flags @/start.sh", SIX_ANSWERS).unwrap();
+    assert_eq!(desk.address("pair/primary/tandem/validator-keypair.json"), desk.address("identity.json"));
+    assert_eq!(desk.flags()[0].entrypoint, ["10.0.0.4:8001"]);
+}
+
+#[test]
+fn a_wrong_answer_is_asked_again() {
+    let desk = Desk::new();
+    let known = desk.address("voter.json");
+    let answers = format!(
+        "10.0.0.256\n\n10.0.0.1\r\n10.0.0.1\n10.0.0.2\n10.0.0.3\n@none.json\n@identity.json\n@identity.json\n@vote.json\n\
+         https://a.example\n10.0.0.4:8001\nperhaps\ny\n10.0.0.2\n10.0.0.9\nledger\n/data/ledger\ny\n-v\nubuntu\nx\n{known}"
+    );
+    desk.init("--dir @/pair", &answers).unwrap();
+    let read = |name: &str| fs::read_to_string(desk.path(name)).unwrap();
+    assert_eq!(read("pair/machines"), "primary ubuntu@10.0.0.1\nsecondary ubuntu@10.0.0.2\nthird ubuntu@10.0.0.3\n");
+    let identity = desk.address("identity.json");
+    assert_eq!(read("pair/old-validator"), format!("ubuntu@10.0.0.9\n{identity}\n/data/ledger\n\n"));
+    assert!(desk.path("pair/primary/wait-for-migration").exists());
+    for flags in desk.flags() {
+        assert_eq!((flags.failover, flags.fetch.known_validator), (FailoverMode::Auto, vec![known.clone()]));
+    }
+}
+
+#[test]
+fn a_complete_command_line_is_asked_nothing() {
+    let desk = Desk::new();
+    desk.init(ALL, "y\n\n\ny\n").unwrap();
+    assert!(!desk.path("pair/primary/wait-for-migration").exists());
+}
+
+#[test]
+fn a_leading_tilde_is_the_home_folder() {
+    let Some(home) = std::env::var_os("HOME") else { return println!("SKIPPED: HOME is not set") };
+    assert_eq!(old_flags::expand_home("~/id.json"), Path::new(&home).join("id.json"));
+    assert_eq!(old_flags::expand_home("a/~/id.json"), Path::new("a/~/id.json"));
+}
+
+#[test]
+fn an_edited_file_is_checked_as_a_start_would_check_it() {
+    let desk = Desk::new();
+    desk.init(ALL, "").unwrap();
+    let folder = desk.path("pair/secondary/tandem");
+    validate::on_machine(&folder).unwrap();
+    let good = fs::read_to_string(folder.join("validator.toml")).unwrap();
+    for (line, why) in [
+        ("rpc_port = 1", "rpc_port"),
+        ("gossip-port = 8899", "collide"),
+        ("bind-address = \"192.0.2.77\"", "cannot use that address"),
+        ("faucet-keypair = \"/nowhere/key.json\"", "/nowhere/key.json"),
+    ] {
+        fs::write(folder.join("validator.toml"), format!("{line}\n{good}")).unwrap();
+        let refused = validate::on_machine(&folder).expect_err(line);
+        assert!(refused.to_string().contains(why), "{refused}");
+    }
 }

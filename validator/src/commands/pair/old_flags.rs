@@ -1,0 +1,94 @@
+//! Reads the flags of the operator's old validator from the file that `pair init --flags` names.
+
+use {
+    crate::{
+        args::Cli,
+        flags_file::{flags_in, is_tandem_toml, to_toml},
+    },
+    clap::CommandFactory,
+    std::{
+        env,
+        path::{Path, PathBuf},
+    },
+    tandem_env::exit::Failure,
+    toml::{Table, Value},
+};
+
+/// The old validator's flags. The default stands for no file.
+#[derive(Default)]
+pub struct OldFlags {
+    pub file: PathBuf,
+    /// The values, by the main name of each flag.
+    pub table: Table,
+    /// True if the old validator served no JSON-RPC. The port that the pair needs then gets only the minimal methods.
+    pub had_no_rpc: bool,
+    /// Says what the conversion has left out.
+    pub notes: Vec<String>,
+}
+
+impl OldFlags {
+    /// Reads a start script, a unit, or the TOML file of Tandem or Firedancer.
+    pub fn read(file: &Path) -> Result<Self, Failure> {
+        let file = expand_home(&file.to_string_lossy());
+        let wrong = |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", file.display()));
+        let text = tandem_limits::read_text(&file).map_err(|error| wrong(&error))?;
+        let text = text.trim_start_matches('\u{feff}');
+        let mut old = Self { file: file.clone(), ..Self::default() };
+        let toml = if is_tandem_toml(text) {
+            text.to_owned()
+        } else {
+            let flags = flags_in(&file, text)?;
+            old.had_no_rpc = !flags.iter().any(|flag| flag == "--full-rpc-api" || flag.starts_with("--rpc-port"));
+            let toml = to_toml(flags)?;
+            let left_out = toml.lines().filter_map(|line| line.strip_prefix("# "));
+            old.notes = left_out.map(|line| format!("dropped --{line}")).collect();
+            toml
+        };
+        let command = Cli::command();
+        for (name, value) in toml.parse::<Table>().map_err(|error| wrong(&error))? {
+            let entries = match value {
+                Value::Table(section) => section.into_iter().collect(),
+                single => vec![(name, single)],
+            };
+            for (name, value) in entries {
+                let has_alias = |arg: &&clap::Arg| arg.get_all_aliases().is_some_and(|all| all.contains(&&*name));
+                let main_name = command.get_arguments().find(has_alias).and_then(clap::Arg::get_long);
+                if old.table.insert(main_name.unwrap_or(&name).to_owned(), value).is_some() {
+                    return Err(wrong(&format!("`{name}` is set twice")));
+                }
+            }
+        }
+        Ok(old)
+    }
+
+    /// Returns all values of a flag as text.
+    pub fn values(&self, name: &str) -> Vec<String> {
+        self.table.get(name).map(texts).unwrap_or_default()
+    }
+
+    /// Returns the first value of a flag as text.
+    pub fn value(&self, name: &str) -> Option<String> {
+        self.values(name).into_iter().next()
+    }
+
+    /// Finds a key file that the old flags name. They may come from another machine, so a file that is not at its path
+    /// is also looked for beside them.
+    pub fn locate(&self, path: &str) -> String {
+        let (named, folder) = (expand_home(path), self.file.parent().unwrap_or(Path::new("")));
+        let beside = named.file_name().map(|name| folder.join(name));
+        let found = [Some(folder.join(&named)), Some(named), beside].into_iter().flatten().find(|path| path.is_file());
+        found.map_or_else(|| path.to_owned(), |found| found.to_string_lossy().into_owned())
+    }
+}
+
+/// Returns a value, or the items of a list, as text.
+pub fn texts(value: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    value.as_array().map_or_else(|| vec![text(value)], |values| values.iter().map(text).collect())
+}
+
+/// Replaces a leading `~/` or `$HOME/` as a shell would.
+pub fn expand_home(path: &str) -> PathBuf {
+    let rest = ["~/", "$HOME/", "${HOME}/"].iter().find_map(|home| path.strip_prefix(home));
+    rest.zip(env::var_os("HOME")).map_or_else(|| path.into(), |(rest, home)| Path::new(&home).join(rest))
+}

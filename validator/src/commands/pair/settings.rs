@@ -1,0 +1,233 @@
+//! Decides one validator's flags: which of the old flags are kept, changed or dropped, and which are added.
+
+use {
+    super::{
+        answers::{Answers, Etcd},
+        old_flags::{OldFlags, texts},
+    },
+    crate::args::{FailoverMode, PairInitArgs},
+    std::net::{IpAddr, Ipv4Addr},
+    toml::{Table, Value},
+};
+
+/// One validator's flags apart from keys and etcd, by the sections of `validator.toml`.
+#[derive(Default)]
+pub struct Settings {
+    pub ledger: Table,
+    pub takeover: Table,
+    pub network: Table,
+    /// The old flags that this machine keeps, possibly with another value.
+    pub kept: Table,
+    /// Reports each change to the operator.
+    pub notes: Vec<String>,
+}
+
+/// Says how a machine relates to the one that the old flags were written for.
+struct Machine<'a> {
+    host: &'a str,
+    is_primary: bool,
+    /// True if the old validator runs on this machine.
+    is_old: bool,
+    /// The hosts of all other machines, including the old validator's.
+    others: Vec<&'a str>,
+}
+
+impl Settings {
+    /// Returns the flags of the primary or of the secondary.
+    pub fn new(args: &PairInitArgs, answers: &Answers, old: &OldFlags, is_primary: bool) -> Self {
+        let host = if is_primary { &answers.primary } else { &answers.secondary };
+        let old_host = answers.old_validator.host.as_ref().unwrap_or(&answers.primary);
+        let mut others: Vec<&str> = answers.machines().into_iter().map(|(_, host)| host).collect();
+        others.push(old_host);
+        others.retain(|other| !other.eq_ignore_ascii_case(host));
+        let machine = Machine { host, is_primary, is_old: host.eq_ignore_ascii_case(old_host), others };
+
+        let mut settings = Self::default();
+        for (name, value) in old.table.iter().filter(|(name, _)| !ANSWERED.contains(&name.as_str())) {
+            match why_dropped(name, value, answers, &machine) {
+                Some(why) => settings.notes.push(format!("dropped --{name}: {why}")),
+                None if ADDRESSES.contains(&name.as_str()) => settings.move_address(name, value, &machine),
+                None => drop(settings.kept.insert(name.clone(), value.clone())),
+            }
+        }
+        settings.add_ledger(args);
+        settings.add_takeover(answers);
+        settings.add_network(args, answers, old);
+        settings
+    }
+
+    /// Keeps a flag that holds an address only as far as the address is this machine's.
+    fn move_address(&mut self, name: &str, value: &Value, machine: &Machine<'_>) {
+        let before = texts(value);
+        let mut after: Vec<String> = before.iter().filter_map(|text| machine.own_address(name, text)).collect();
+        after.dedup();
+        if after.is_empty() && ["rpc-bind-address", "metrics-bind-address"].contains(&name) {
+            // Without the flag the port would be open on every address.
+            after.push(Ipv4Addr::LOCALHOST.to_string());
+        }
+        let (from, to) = (before.join(" "), after.join(" "));
+        let is_everywhere = before.iter().all(|text| means_any_machine(text));
+        if after.is_empty() {
+            self.notes.push(format!("dropped --{name} {from}: that is another machine's address"));
+            return;
+        } else if after != before {
+            self.notes.push(format!("changed --{name} {from} to {to}"));
+        } else if !is_everywhere {
+            self.notes.push(format!("kept --{name} {from}"));
+        }
+        let value = if value.is_array() { after.into() } else { to.into() };
+        self.kept.insert(name.to_owned(), value);
+    }
+
+    fn add_ledger(&mut self, args: &PairInitArgs) {
+        if !self.kept.contains_key("ledger") {
+            self.ledger.insert("ledger".to_owned(), "/var/lib/tandem".into());
+        }
+        for name in ["ledger", "accounts", "snapshots", "log"] {
+            let paths = self.kept.get(name).map(texts).unwrap_or_default();
+            for path in paths.iter().filter(|path| !path.starts_with('/') && *path != "-") {
+                let base = if path.starts_with('~') { "the home of the user sol" } else { "/var/lib/tandem" };
+                self.notes.push(format!("--{name} {path} now starts from {base}"));
+            }
+        }
+        let given = args.limit_ledger_size.map(Value::from);
+        let limit = self.choose("limit-ledger-size", given, LEDGER_SHREDS.into(), "the ledger cannot grow for ever");
+        self.ledger.extend(limit);
+    }
+
+    fn add_takeover(&mut self, answers: &Answers) {
+        let given = answers.failover.map(|mode| Value::from(if mode == FailoverMode::Auto { "auto" } else { "off" }));
+        let chosen = [
+            self.choose("failover", given, "off".into(), "set it to auto, and the standby takes over by itself"),
+            self.choose("failback", None, "sticky".into(), "a handover stays in place when the primary restarts"),
+            self.choose("on-identity-loss", None, "standby".into(), "the old owner keeps running as a standby"),
+            self.choose("on-store-loss", None, "standby".into(), "the owner resumes when etcd is back"),
+        ];
+        self.takeover.extend(chosen.into_iter().flatten());
+    }
+
+    fn add_network(&mut self, args: &PairInitArgs, answers: &Answers, old: &OldFlags) {
+        let cluster = &answers.cluster;
+        self.network.insert("entrypoint".to_owned(), cluster.entrypoints.clone().into());
+        self.network.extend(cluster.genesis_hash.clone().map(|hash| ("expected-genesis-hash".to_owned(), hash.into())));
+        // A validator cannot vouch for its own snapshots.
+        let own = answers.address.to_string();
+        let known: Vec<String> = cluster.known_validators.iter().filter(|known| **known != own).cloned().collect();
+        if known.len() < cluster.known_validators.len() {
+            self.notes.push(format!("dropped --known-validator {own}: that is the pair's own identity"));
+        }
+        if !known.is_empty() {
+            self.network.insert("known-validator".to_owned(), known.into());
+        }
+
+        if !self.kept.contains_key("rpc-port") {
+            let port = self.choose("rpc-port", None, self.free_port(8899).into(), "wait-for-restart-window needs it");
+            self.network.extend(port);
+            if !self.kept.contains_key("public-rpc-address") {
+                let private = self.choose("private-rpc", None, true.into(), "JSON-RPC is not announced");
+                self.network.extend(private);
+            }
+        }
+        if old.had_no_rpc {
+            let minimal = self.choose("minimal-rpc-api", None, true.into(), "the old flags have no --full-rpc-api");
+            self.network.extend(minimal);
+        }
+        let (given, default) = (args.metrics_port.map(|port| i64::from(port).into()), self.free_port(METRICS_PORT));
+        let metrics = self.choose("metrics-port", given, default.into(), "open it only to your Prometheus");
+        self.network.extend(metrics);
+    }
+
+    /// Returns the setting to add: the given value, or the default unless an old flag is kept.
+    fn choose(&mut self, name: &str, given: Option<Value>, default: Value, why: &str) -> Option<(String, Value)> {
+        let Some(given) = given else {
+            if self.kept.contains_key(name) {
+                return None;
+            }
+            self.notes.push(format!("added {name} = {default}: {why}"));
+            return Some((name.to_owned(), default));
+        };
+        if let Some(before) = self.kept.remove(name) {
+            self.notes.push(format!("changed --{name} {before} to {given}"));
+        }
+        Some((name.to_owned(), given))
+    }
+
+    /// Returns the first port from `first` on that is not next to one of the old flags' TCP ports.
+    fn free_port(&self, first: i64) -> i64 {
+        let names = ["gossip-port", "rpc-port", "dashboard-port", "metrics-port", "pair-address", "dynamic-port-range"];
+        let values = names.iter().filter_map(|name| self.kept.get(*name)).flat_map(texts).collect::<Vec<_>>();
+        let used: Vec<i64> =
+            values.iter().flat_map(|text| text.split([':', '-'])).filter_map(|port| port.parse().ok()).collect();
+        (first..).find(|port| used.iter().all(|used| used.abs_diff(*port) > 1)).unwrap_or(first)
+    }
+}
+
+impl Machine<'_> {
+    /// Returns what `HOST` or `HOST:PORT` becomes on this machine, or `None` if this machine's value is unknown.
+    fn own_address(&self, name: &str, text: &str) -> Option<String> {
+        let has_port = name.starts_with("public-") || name == "pair-address";
+        let (host, port) = text.rfind(':').filter(|_| has_port).map_or((text, ""), |colon| text.split_at(colon));
+        if host.eq_ignore_ascii_case(self.host) {
+            return Some(text.to_owned());
+        }
+        if self.others.iter().any(|other| other.eq_ignore_ascii_case(host)) {
+            // A machine's own name often resolves to a loopback address there, so only an address is put in.
+            return self.host.parse::<Ipv4Addr>().ok().map(|own| format!("{own}{port}"));
+        }
+        (self.is_old || means_any_machine(host)).then(|| text.to_owned())
+    }
+}
+
+fn means_any_machine(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified() || address.is_loopback())
+}
+
+fn why_dropped(name: &str, value: &Value, answers: &Answers, machine: &Machine<'_>) -> Option<&'static str> {
+    let is_empty_machine = !machine.is_old;
+    match name {
+        "etcd-write-timeout" => None,
+        "etcd-domain-name" | "etcd-mirror-agave-keys" if matches!(answers.etcd, Etcd::Existing { .. }) => None,
+        "tower" | "tower-storage" | "leave-etcd" => Some("the pair keeps its vote history in etcd"),
+        _ if name.starts_with("etcd-") => Some("the pair has its own etcd settings"),
+        "no-check-vote-account" => Some("the pair sets it on the secondary only"),
+        "no-voting" => Some("a pair votes"),
+        "config" => Some("a configuration file cannot name another one"),
+        "adopt-chain-tower" if !machine.is_primary => Some("it is for the first start of the primary"),
+        "no-snapshot-fetch" | "no-genesis-fetch" if is_empty_machine => {
+            Some("this machine starts with an empty ledger")
+        }
+        "use-snapshot-archives-at-startup" if is_empty_machine && value.as_str() == Some("never") => {
+            Some("this machine must start from a snapshot archive")
+        }
+        _ => None,
+    }
+}
+
+/// `Answers` has taken these flags over.
+const ANSWERED: [&str; 7] = [
+    "identity",
+    "vote-account",
+    "authorized-voter",
+    "cluster",
+    "entrypoint",
+    "expected-genesis-hash",
+    "known-validator",
+];
+
+/// The values of these flags are addresses of the machine itself.
+pub const ADDRESSES: [&str; 10] = [
+    "gossip-host",
+    "bind-address",
+    "rpc-bind-address",
+    "metrics-bind-address",
+    "dashboard-bind-address",
+    "pair-address",
+    "public-rpc-address",
+    "public-tpu-address",
+    "public-tpu-forwards-address",
+    "public-tvu-address",
+];
+
+/// The limit that agave uses for `--limit-ledger-size` without a number.
+const LEDGER_SHREDS: i64 = 200_000_000;
+const METRICS_PORT: i64 = 9899;
