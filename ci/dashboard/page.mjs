@@ -1,118 +1,135 @@
-// A planned handover and a forced one, seen in a browser and in a terminal.
+// Watches a handover, a dead standby and a failover on the dashboard and in `validator monitor`.
 // Usage: node page.mjs VALIDATOR FOLDER BASE_PORT [PICTURES]
 import assert from 'node:assert/strict'
-import { execFile, spawn } from 'node:child_process'
-import { openSync, readFileSync } from 'node:fs'
-import { promisify } from 'node:util'
 import { chromium } from 'playwright-core'
+import { checkLayoutAndKeyboard, checkUnusualAnswers, checkValues, settledReports } from './panels.mjs'
+import { Machine, TIMEOUT_MS, run, until } from './playground.mjs'
 
 const [validator, folder, base, pictures] = process.argv.slice(2)
-const run = promisify(execFile)
+const [primary, secondary] = ['primary', 'secondary'].map((name) => new Machine(name, { validator, folder, basePort: Number(base) }))
 const started = Date.now()
 const say = (text) => console.log(`[${String(Math.round((Date.now() - started) / 1000)).padStart(4)} s] ${text}`)
-// The nodes' hundreds follow etcd's: two voters, the primary, the secondary.
-const page_of = { primary: Number(base) + 360, secondary: Number(base) + 460 }
-const ledger = (name) => `${folder}/${name}`
-const keypair = `${folder}/keys/validator-keypair.json`
-const takeOver = () => run(validator, ['--ledger', ledger('secondary'), 'set-identity', keypair])
 
 const { stdout: program } = await run('sh', ['-c', 'command -v chromium'])
 const browser = await chromium.launch({
   executablePath: program.trim(),
   args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync']
 })
-const page = await browser.newPage({ viewport: { width: 1180, height: 900 } })
-const origin = `http://127.0.0.1:${page_of.secondary}`
-const asked = new Set()
-page.on('request', (request) => asked.add(new URL(request.url()).origin))
-const wrong = []
-page.on('pageerror', (error) => wrong.push(error.message))
+const [origins, errors] = [new Set(), []]
 
-const headline = (pattern, timeout = 30_000) => page.waitForFunction(
-  (source) => new RegExp(source).test(document.getElementById('headline').textContent), pattern, { timeout })
-const take = async (name) => { if (pictures) await page.screenshot({ path: `${pictures}/${name}.png`, fullPage: true }) }
-const screen = async (keys, seconds = 0) => (await run('python3', ['screen.py', keys, String(seconds), validator, '--ledger', ledger('secondary'), 'monitor'])).stdout
-const rowsWithVotes = () => page.$$eval('#strip tr', (rows) => rows.filter((row) => /[●○·]/.test(row.textContent)).length)
-
-await page.goto(origin + '/')
-await headline('primary.* votes, last for slot')
-assert.equal(await page.locator('.machine').count(), 2)
-say('the page shows both machines, and who votes')
-await page.waitForFunction(() => document.querySelectorAll('#strip td').length > 60, null, { timeout: 60_000 })
-
-await takeOver()
-await headline('secondary.* votes, last for slot')
-await page.waitForFunction(() => [...document.querySelectorAll('#strip tr')].filter((row) => /[●○]/.test(row.textContent)).length >= 2, null, { timeout: 30_000 })
-await new Promise((resolve) => setTimeout(resolve, 4_000))
-await take('page-planned')
-say('a planned handover is seen as it happens: the votes go on in the other row')
-
-// By keyboard alone.
-await page.focus('#scroll')
-for (const key of ['ArrowLeft', 'ArrowLeft', 'ArrowRight']) await page.keyboard.press(key)
-assert.match(await page.textContent('#slot'), /^Slot [\d,]+: .*; the identity was with /)
-await page.reload()
-
-// Whoever loses the identity ends, as it should. Started again the primary takes it back, and the secondary stands by.
-const again = (name) => {
-  const lines = readFileSync(`${folder}/../dev.log`, 'utf8').split('\n')
-  const command = lines.findLast((line) => line.startsWith('  "') && line.includes(`"${ledger(name)}"`))
-  assert.ok(command, 'the playground says how to start it again')
-  const log = openSync(`${folder}/${name}-again.log`, 'a')
-  return spawn('sh', ['-c', `exec ${command.trim()}`], { stdio: ['ignore', log, log] })
+// Opens the secondary's dashboard in a new window.
+async function open (options, prepare) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 900 }, ...options })
+  page.setDefaultTimeout(TIMEOUT_MS)
+  page.on('request', (request) => request.url().startsWith('data:') || origins.add(new URL(request.url()).origin))
+  page.on('pageerror', (error) => errors.push(error.message))
+  await prepare?.(page)
+  await page.goto(`${secondary.dashboard}/`)
+  return page
 }
-const primary = again('primary')
-await headline('This machine does not answer', 60_000)
-await new Promise((resolve) => setTimeout(resolve, 1_000))
-const secondary = again('secondary')
-await headline('primary.* votes, last for slot')
-say('the page outlives its machine, and goes on with it')
-await page.waitForFunction(() => document.querySelectorAll('.machine').length === 2 && document.querySelectorAll('#strip td').length > 60, null, { timeout: 60_000 })
-const planned = await screen('p')
-assert.match(planned, /A handover to this machine would/)
-assert.match(planned, /STANDBY.*ACTIVE/)
+
+// Takes a picture of the page from its top to the end of the element `last`.
+async function takePicture (name, last, options) {
+  if (!pictures) return
+  const page = await open(options)
+  await page.waitForSelector('#epoch')
+  const { y, height } = await page.locator(last).boundingBox()
+  const clip = { x: 0, y: 0, width: page.viewportSize().width, height: y + height + 10 }
+  await page.screenshot({ path: `${pictures}/${name}.png`, fullPage: true, clip })
+  await page.close()
+}
+
+await secondary.waitUntilStandby()
+const page = await open()
+const shows = (selector, pattern) => until(`${selector} matches ${pattern}`,
+  async () => (await page.locator(selector).allTextContents()).some((text) => pattern.test(text)))
+const votes = (machine) => shows('#headline', new RegExp(`${machine.name} votes, last for slot`))
+const hasReadyStandby = () => shows('[data-check=standby] h3', /Standby: (OK|warning)/)
+
+await votes(primary)
+await until('the page shows two machines', async () => await page.locator('.machine').count() === 2)
+await shows('#strip tr', /^primary.*([●○].*){20}/)
+say('the page shows both machines, and which one votes')
+
+await secondary.takeOver()
+await votes(secondary)
+await shows('#strip tr', /^secondary.*[●○]/)
+await primary.restart('--failback', 'sticky')
+await primary.waitUntilStandby()
+await hasReadyStandby()
+say('after a handover the votes go on in the other row, and the old owner stands by')
+
+const reports = await settledReports(secondary)
+await checkValues(open, secondary, reports)
+say('the panels agree with JSON-RPC')
+await checkLayoutAndKeyboard(open, reports)
+await checkUnusualAnswers(open, reports)
+say('the page works by keyboard and on a phone, shows a start, and keeps host names as text')
+if (pictures) await shows('#level', /Healthy/)
+await takePicture('dashboard', '.columns.of-epoch', { colorScheme: 'dark' })
+
+await primary.stop('SIGKILL')
+await shows('[data-check=standby]', /Standby: failing.*What to do/)
+await shows('#level', /ALARM/)
+assert.match(await page.title(), /ALARM/)
+await takePicture('dashboard-alarm', '#tiles')
+await primary.restart('--failback', 'sticky')
+await primary.waitUntilStandby()
+await hasReadyStandby()
+say('a dead standby raises the alarm until it is back')
+
+await primary.takeOver()
+await shows('#headline', /This machine does not answer/)
+assert.equal(await page.locator('#checks li').count(), 0, 'no old check stays on the page')
+await secondary.restart()
+await secondary.waitUntilStandby()
+await votes(primary)
+await shows('#unseen', /This process has not seen [\d,]+ slots of this epoch/)
+await shows('#blocks tr', /\d/)
+say('the page outlives its machine, and then says which slots the new process has not seen')
+
+const planned = await secondary.screen('wait=STANDBY.*ACTIVE', 'keys=p', 'wait=A handover to this machine would')
 say('the screen shows the plan')
 
-const hold = async () => JSON.parse((await run(validator, ['--ledger', ledger('secondary'), 'failover', 'hold', 'show', '--output', 'json'])).stdout)
-await screen('tophy')
+const hold = async () => JSON.parse(await secondary.command('failover', 'hold', 'show', '--output', 'json'))
+await secondary.screen('keys=to', 'wait=To confirm', 'keys=p', 'wait=Cancelled', 'keys=h', 'wait=To confirm', 'keys=y', 'wait=Cancelled')
 assert.equal((await hold()).held, false)
-assert.doesNotMatch(await page.textContent('#headline'), /secondary[^;]* votes, last for slot/)
-assert.match(await screen('o#', 5), /forbidden on both machines until \d/)
-const { hold: { at, until } } = await hold()
-assert.equal(until - at, 3_600_000)
-await headline('automatic failover is on hold')
-await screen('o#', 5)
+assert.equal((await secondary.report('pair')).node.role, 'STANDBY')
+await secondary.screen('keys=o', 'confirm', 'wait=forbidden on both machines until \\d')
+const { hold: held } = await hold()
+assert.equal(held.until - held.at, 3_600_000)
+await shows('#headline', /automatic failover is on hold/)
+await secondary.screen('wait=on hold', 'keys=o', 'confirm', 'wait=allowed again')
 assert.equal((await hold()).held, false)
 say('typed words change nothing, and a confirmed hold ends after an hour')
 
-primary.kill('SIGKILL')
-await headline('primary.* is silent')
-const silent = await screen('h')
-assert.match(silent, /is silent/)
-assert.match(silent, /To confirm, type \d+ and Enter/)
-say('a machine that has died is shown as silent, on the page and on the screen')
+await primary.stop('SIGKILL')
+await shows('#headline', /primary.* is silent/)
+await shows('#strip tr', /^primary.*✕/)
+const silent = await secondary.screen('wait=is silent', 'keys=h', 'wait=To confirm, type \\d+ and Enter')
+say('a dead owner is shown as silent, on the page and on the screen')
 
-const forced = await screen('h#', 6)
-assert.match(forced, /ACTIVE/)
-await headline('secondary.* votes, last for slot')
-await new Promise((resolve) => setTimeout(resolve, 5_000))
-await take('page-forced')
-assert.ok(await rowsWithVotes() >= 2)
-say('the code on the screen has taken over')
+await secondary.screen('keys=h', 'confirm', 'wait=secondary.* votes, last for slot')
+await votes(secondary)
+await shows('#strip tr', /^secondary.*[●○]/)
+await shows('#handovers tr:first-child [data-label="Votes missed"]', /^(at least )?[1-9][\d,]*$/)
+say('the code on the screen takes over, and the page shows the votes that the failover cost')
 
-assert.deepEqual([...asked], [origin], 'no outside address is asked for anything')
-assert.deepEqual(wrong, [])
-const foreign = await fetch(`${origin}/pair.json`, { method: 'POST' })
-assert.equal(foreign.status, 405)
+assert.deepEqual([...origins], [secondary.dashboard], 'no outside address is asked for anything')
+assert.deepEqual(errors, [])
+for (const path of ['pair.json', 'epoch.json']) {
+  assert.equal((await fetch(`${secondary.dashboard}/${path}`, { method: 'POST' })).status, 405)
+}
 
 if (pictures) {
-  await page.setViewportSize({ width: 760, height: 500 })
+  const terminal = await browser.newPage({ viewport: { width: 720, height: 500 } })
   for (const [name, text] of [['screen-planned', planned], ['screen-silent', silent]]) {
-    await page.setContent('<body style="margin:0;background:#14171a;color:#e8eaec"><pre style="margin:0;padding:14px;font:14px/1.25 monospace"></pre>')
-    await page.locator('pre').evaluate((element, shown) => { element.textContent = shown }, text)
-    await page.locator('pre').screenshot({ path: `${pictures}/${name}.png` })
+    await terminal.setContent('<body style="margin:0;background:#14171a;color:#e8eaec"><pre style="margin:0;padding:14px;font:14px/1.25 monospace"></pre>')
+    await terminal.locator('pre').evaluate((element, shown) => { element.textContent = shown }, text)
+    await terminal.locator('pre').screenshot({ path: `${pictures}/${name}.png` })
   }
 }
 await browser.close()
-secondary.kill('SIGTERM')
-say('the pair, seen')
+// The folder is removed next, so the process must have stopped writing to it.
+await secondary.stop('SIGTERM')
+say('all checks passed')

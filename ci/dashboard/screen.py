@@ -1,9 +1,12 @@
-"""Shows the screen of a program that wants a terminal of 80 columns: presses keys, and prints the text that stands there at last.
+"""Runs a program in a terminal of 80 columns, performs steps on it, and prints the text that it shows at the end.
 
-Usage: screen.py KEYS SECONDS PROGRAM [ARGUMENT …]   one key after each second; SECONDS at least
-The key # types the confirmation code that the screen shows, and Enter.
+Usage: screen.py STEP... -- PROGRAM [ARGUMENT...]
+Steps: wait=PATTERN  waits until the screen matches the regular expression
+       keys=TEXT     types the text
+       confirm       waits for the confirmation code on the screen, and types it and Enter
 """
 
+import codecs
 import fcntl
 import os
 import pty
@@ -15,18 +18,21 @@ import termios
 import time
 
 COLUMNS, LINES = 80, 30
+# Only a failing test waits this long.
+TIMEOUT_SECONDS = 120
 
 
 class Screen:
-    """As much of a terminal as our screen uses."""
+    """Emulates the escape sequences that `validator monitor` uses."""
 
     def __init__(self) -> None:
         self.lines: list[list[str]] = [[" "] * COLUMNS for _ in range(LINES)]
         self.row = self.column = 0
         self.rest = ""
+        self.decoder = codecs.getincrementaldecoder("utf-8")(errors="replace")
 
-    def feed(self, text: str) -> None:
-        text = self.rest + text
+    def feed(self, output: bytes) -> None:
+        text = self.rest + self.decoder.decode(output)
         at = 0
         while at < len(text):
             sequence = re.compile(r"\x1b\[([?0-9;]*)([A-Za-z])").match(text, at)
@@ -56,37 +62,57 @@ class Screen:
         return "\n".join("".join(line).rstrip() for line in self.lines)
 
 
-def main(keys: str, seconds: float, program: list[str]) -> int:
+def read(terminal: int, seconds: float) -> bytes | None:
+    """Returns the output that arrives within the time, or None once the program has exited."""
+    if not select.select([terminal], [], [], seconds)[0]:
+        return b""
+    try:
+        return os.read(terminal, 65536) or None
+    except OSError:
+        return None
+
+
+def wait_for(pattern: str, terminal: int, screen: Screen) -> re.Match[str]:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not (found := re.search(pattern, screen.text())):
+        output = read(terminal, 1)
+        if output is None or time.monotonic() > deadline:
+            sys.exit(f"the screen never matched {pattern!r}:\n{screen.text()}")
+        screen.feed(output)
+    return found
+
+
+def main(steps: list[str], program: list[str]) -> int:
     child, terminal = pty.fork()
     if child == 0:
-        # The size is there before the program asks for it.
-        time.sleep(0.2)
+        fcntl.ioctl(0, termios.TIOCSWINSZ, struct.pack("HHHH", LINES, COLUMNS, 0, 0))
         os.execvp(program[0], program)
-    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", LINES, COLUMNS, 0, 0))
-    screen, started, pressed = Screen(), time.monotonic(), 0
-    while (now := time.monotonic() - started) < max(seconds, len(keys) + 1.5):
-        if pressed < len(keys) and now > pressed + 1:
-            code = re.search(r"type (\d+) and Enter", screen.text())
-            if keys[pressed] != "#":
-                os.write(terminal, keys[pressed].encode())
-                pressed += 1
-            elif code:
-                os.write(terminal, f"{code[1]}\n".encode())
-                pressed += 1
-        if select.select([terminal], [], [], 0.1)[0]:
-            screen.feed(os.read(terminal, 65536).decode(errors="replace"))
-    shown = screen.text()
+    screen = Screen()
+    # The last line of the first frame shows that the program reads single keys.
+    wait_for("q quit", terminal, screen)
+    for step in steps:
+        name, _, value = step.partition("=")
+        if name == "wait":
+            wait_for(value, terminal, screen)
+        elif name == "keys":
+            os.write(terminal, value.encode())
+        elif name == "confirm":
+            code = wait_for(r"type (\d+) and Enter", terminal, screen)[1]
+            os.write(terminal, f"{code}\n".encode())
+        else:
+            sys.exit(f"unknown step: {step}")
+    # The program finishes its frame before it reads the key, and leaves the alternate screen when it exits.
     os.write(terminal, b"q")
-    # What comes after it must not hold it up.
-    while select.select([terminal], [], [], 2)[0]:
-        try:
-            os.read(terminal, 65536)
-        except OSError:
-            break
-    _, status = os.waitpid(child, 0)
-    print(shown)
-    return os.waitstatus_to_exitcode(status)
+    rest = b""
+    while (output := read(terminal, TIMEOUT_SECONDS)) is not None:
+        if not output:
+            sys.exit("the program did not exit after the key q")
+        rest += output
+    screen.feed(rest.partition(b"\x1b[?1049l")[0])
+    print(screen.text())
+    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1], float(sys.argv[2]), sys.argv[3:]))
+    split = sys.argv.index("--")
+    sys.exit(main(sys.argv[1:split], sys.argv[split + 1 :]))

@@ -43,7 +43,7 @@ use {
     sockets::Ports,
     stages::Parts,
     std::{
-        sync::{Arc, OnceLock, atomic::AtomicU64},
+        sync::{Arc, atomic::AtomicU64},
         time::{Duration, SystemTime},
     },
     tandem_admin::{
@@ -94,7 +94,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     startup.begin("opening the accounts");
     let announcer = announce::Announcer::start(&config.ledger, &startup, runtime.handle())?;
     let clients = runtime::start_for_clients()?;
-    let page = Arc::new(dashboard::Content { startup: startup.clone(), pair: OnceLock::new() });
+    let page = Arc::new(dashboard::Content::new(startup.clone()));
     dashboard::serve(&config, page.clone(), &clients)?;
     let accounts = start::StartAccounts::open(&config, &startup)?;
     let kv = store::open(&config, &runtime)?;
@@ -190,6 +190,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let strip = views.clone();
     let strip = Box::new(move || strip.figures.strip.newest());
     let pair_view = Arc::new(PairView::new(views.status.clone(), desk.clone(), strip));
+    page.record_epoch(&config, &views, &kv, desk.clone(), &clients);
     page.pair.get_or_init(|| pair_view.clone());
 
     // From here on the identity may be claimed, and whoever ends the node must have it released.

@@ -34,6 +34,8 @@ pub enum Genesis {
     FastSlotsOfAgave44,
     /// Alpenglow with the stand-ins for the tip programs, and short epochs. The pair leads a third of the windows.
     Tips,
+    /// Like `Tips`, with epochs of the usual length.
+    TipsLongEpochs,
 }
 
 impl Genesis {
@@ -44,7 +46,7 @@ impl Genesis {
             Self::Weighty | Self::WeightyAlpenglow => Self::WeightyAlpenglow,
             Self::Rotating | Self::ShortEpochs | Self::ShortAlpenglow => Self::ShortAlpenglow,
             Self::SmallVoter | Self::SmallVoterAlpenglow => Self::SmallVoterAlpenglow,
-            Self::FastSlots | Self::FastSlotsOfAgave44 | Self::Tips => self,
+            Self::FastSlots | Self::FastSlotsOfAgave44 | Self::Tips | Self::TipsLongEpochs => self,
         }
     }
 
@@ -74,7 +76,7 @@ pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) 
     command.args(["validator-keypair", "vote-account-keypair", "stake-keypair"].map(key));
     let mut stakes = match plan {
         Genesis::Weighty | Genesis::WeightyAlpenglow => WEIGHTY_STAKES,
-        Genesis::FastSlots | Genesis::FastSlotsOfAgave44 | Genesis::Tips => FAST_SLOTS_STAKES,
+        Genesis::FastSlots | Genesis::FastSlotsOfAgave44 | Genesis::Tips | Genesis::TipsLongEpochs => FAST_SLOTS_STAKES,
         Genesis::Usual
         | Genesis::Alpenglow
         | Genesis::SmallVoter
@@ -98,9 +100,11 @@ pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) 
             let fast_handover = agave_feature_set::alpenglow_fast_leader_handover::id().to_string();
             command.args(FAST_SLOTS_FLAGS).args(["--agave-release", "4.4", "--deactivate-feature", &fast_handover]);
         }
-        Genesis::Tips => {
+        Genesis::Tips | Genesis::TipsLongEpochs => {
             command.args(crate::block_engine::tip_programs::genesis_flags(&genesis.with_file_name("tip-programs"))?);
-            command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string());
+            if plan == Genesis::Tips {
+                command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string());
+            }
         }
         Genesis::ShortAlpenglow => _ = command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string()),
         Genesis::SmallVoter | Genesis::SmallVoterAlpenglow => {

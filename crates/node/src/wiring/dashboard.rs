@@ -1,8 +1,15 @@
-//! The page of --dashboard-port: the pair in a browser. It shows and changes nothing, and asks no other address for anything.
+//! Serves the page of --dashboard-port and its two JSON documents. The page is read-only and asks no other address.
+
+mod chain;
+mod epoch;
+mod history;
+mod sampler;
+mod votes;
 
 use {
-    super::connection_limit::ConnectionLimit,
+    super::{connection_limit::ConnectionLimit, store::Store},
     crate::config::Config,
+    epoch::EpochView,
     hyper::{
         Method, Request, Response, StatusCode,
         body::{Body, Bytes, Frame},
@@ -11,6 +18,7 @@ use {
         service::service_fn,
     },
     hyper_util::rt::{TokioIo, TokioTimer},
+    sampler::Sampler,
     std::{
         convert::Infallible,
         net::IpAddr,
@@ -19,24 +27,56 @@ use {
         task::{Context, Poll},
         time::Duration,
     },
-    tandem_admin::{pair::PairView, startup::Startup},
+    tandem_admin::{desk::Desk, pair::PairView, startup::Startup},
     tandem_env::exit::Failure,
-    tokio::{net::TcpListener, runtime::Runtime, task::spawn_blocking, time::timeout},
+    tandem_views::Views,
+    tokio::{net::TcpListener, runtime::Runtime, sync::Mutex, task::spawn_blocking, time::timeout},
 };
 
-/// Holds what the page shows: the progress of the start, and the pair once the node runs.
+/// Holds what the page shows: the progress of the start, and the pair and the epoch once the node runs.
 pub struct Content {
-    pub startup: Startup,
+    startup: Startup,
     pub pair: OnceLock<Arc<PairView>>,
+    epoch: OnceLock<Arc<Mutex<EpochView>>>,
 }
 
+impl Content {
+    /// Returns the content of a node that is still starting.
+    pub fn new(startup: Startup) -> Self {
+        Self { startup, pair: OnceLock::new(), epoch: OnceLock::new() }
+    }
+
+    /// Starts to record the epoch's history on `runtime`, if the dashboard is enabled.
+    pub fn record_epoch(
+        &self,
+        config: &Config,
+        views: &Arc<Views>,
+        store: &Store,
+        desk: Option<Arc<Desk>>,
+        runtime: &Runtime,
+    ) {
+        if config.network.dashboard.is_none() {
+            return;
+        }
+        let (views, store, sampler) = (Arc::downgrade(views), store.clone(), Arc::new(Sampler::default()));
+        let view = EpochView::new(views.clone(), sampler.clone(), config.ledger.clone(), desk);
+        self.epoch.get_or_init(|| Arc::new(Mutex::new(view)));
+        runtime.spawn(async move {
+            while views.upgrade().map(|views| sampler.sample(&views, &store)).is_some() {
+                tokio::time::sleep(POLL_EVERY).await;
+            }
+        });
+    }
+}
+
+/// Listens on --dashboard-port, if it is set.
 pub fn serve(config: &Config, content: Arc<Content>, runtime: &Runtime) -> Result<(), Failure> {
     let Some(address) = config.network.dashboard else { return Ok(()) };
     let listener = runtime.block_on(TcpListener::bind(address)).map_err(|error| {
         Failure::failed(format!("listening on {address} for the dashboard: {error}"))
             .remedy("choose another --dashboard-port")
     })?;
-    tracing::info!("the pair in a browser: http://{address}/");
+    tracing::info!("the dashboard is at http://{address}/");
     runtime.spawn(accept(listener, content, address.ip()));
     Ok(())
 }
@@ -65,10 +105,10 @@ async fn accept(listener: TcpListener, content: Arc<Content>, bound: IpAddr) {
 
 async fn answer<B>(request: &Request<B>, content: &Content, bound: IpAddr) -> Response<Text> {
     if ![Method::GET, Method::HEAD].contains(request.method()) {
-        return text(StatusCode::METHOD_NOT_ALLOWED, "text/plain", "this page shows, and takes no orders\n");
+        return text(StatusCode::METHOD_NOT_ALLOWED, "text/plain", "the dashboard is read-only\n");
     }
     if !is_asked_here(request.headers(), bound) {
-        return text(StatusCode::MISDIRECTED_REQUEST, "text/plain", "ask by address, or as localhost\n");
+        return text(StatusCode::MISDIRECTED_REQUEST, "text/plain", "use an IP address or localhost in the URL\n");
     }
     match (request.uri().path(), content.pair.get().cloned()) {
         ("/", _) => text(StatusCode::OK, "text/html; charset=utf-8", PAGE),
@@ -77,11 +117,21 @@ async fn answer<B>(request: &Request<B>, content: &Content, bound: IpAddr) -> Re
             Ok(report) => text(StatusCode::OK, "application/json", report),
             Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "no report\n"),
         },
-        _ => text(StatusCode::NOT_FOUND, "text/plain", "there is / and /pair.json\n"),
+        ("/epoch.json", _) => match epoch_json(content).await {
+            Some(report) => text(StatusCode::OK, "application/json", report),
+            None => text(StatusCode::SERVICE_UNAVAILABLE, "application/json", content.startup.to_json()),
+        },
+        _ => text(StatusCode::NOT_FOUND, "text/plain", "the paths are /, /pair.json and /epoch.json\n"),
     }
 }
 
-/// A page of somebody else's, whose name points here for a moment, could read along in the operator's browser: it would ask under that name.
+/// Viewers wait for the lock without a thread, so the report takes at most one blocking thread from JSON-RPC.
+async fn epoch_json(content: &Content) -> Option<Bytes> {
+    let mut view = content.epoch.get()?.clone().lock_owned().await;
+    spawn_blocking(move || view.json()).await.ok()?
+}
+
+/// Prevents DNS rebinding: a dashboard on a loopback address answers only to an IP address or to `localhost`.
 fn is_asked_here(headers: &HeaderMap, bound: IpAddr) -> bool {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = match host.strip_prefix('[') {
@@ -101,7 +151,7 @@ fn text(status: StatusCode, kind: &str, body: impl Into<Bytes>) -> Response<Text
     response.body(Text(Some(body.into()))).expect("invariant: all headers are ours")
 }
 
-/// A body that is there already.
+/// A response body that is complete in memory.
 struct Text(Option<Bytes>);
 
 impl Body for Text {
@@ -117,9 +167,25 @@ impl Body for Text {
     }
 }
 
-const PAGE: &str = include_str!("dashboard.html");
+/// The scripts become one module. Each exports what later ones use, and names what it uses in a `global` comment.
+const PAGE: &str = concat!(
+    include_str!("dashboard/page/head.html"),
+    "<style>\n",
+    include_str!("dashboard/page/style.css"),
+    "</style>\n",
+    include_str!("dashboard/page/body.html"),
+    "<script type=\"module\">\n",
+    include_str!("dashboard/page/text.js"),
+    include_str!("dashboard/page/charts.js"),
+    include_str!("dashboard/page/pair.js"),
+    include_str!("dashboard/page/epoch.js"),
+    include_str!("dashboard/page/main.js"),
+    "</script>\n",
+);
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
                       img-src data:; frame-ancestors 'none'";
+/// The node keeps only its newest finalized slots, and replay passes many of them in a second while it catches up.
+const POLL_EVERY: Duration = Duration::from_millis(200);
 const VIEWERS_MAX: usize = 32;
 const CONNECTION_MAX: Duration = Duration::from_secs(600);
 
@@ -135,7 +201,7 @@ mod tests {
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let content = Content { startup: Startup::default(), pair: OnceLock::new() };
+        let content = Content::new(Startup::default());
         tokio::spawn(accept(listener, Arc::new(content), address.ip()));
         let mut connections = Vec::new();
         for _ in 0..=100 {
@@ -159,5 +225,6 @@ mod tests {
         assert!(!asked("evil.example:8080", "127.0.0.1"));
         assert!(asked("tandem-1.example:8080", "10.0.0.1"), "it was opened to others");
         assert!(!PAGE.contains("http://") && !PAGE.contains("https://"), "no other address");
+        assert!(!PAGE.contains("innerHTML") && !PAGE.contains("insertAdjacentHTML"), "text never becomes markup");
     }
 }

@@ -1,0 +1,170 @@
+//! Builds `/epoch.json`: the cluster, the validator's accounts, the epoch's history and the data of the charts.
+
+use {
+    super::{
+        chain::{self, Cluster, Validator},
+        history::{Bucket, Handover, SlotCounts, SlotRecords},
+        sampler::{Sample, Sampler},
+        votes::SLOTS_MAX,
+    },
+    hyper::body::Bytes,
+    serde::Serialize,
+    std::{
+        collections::VecDeque,
+        io,
+        path::{Path, PathBuf},
+        sync::{Arc, Weak},
+        time::{Duration, Instant},
+    },
+    tandem_admin::{
+        desk::{Desk, report::HistoryEntry},
+        earnings::{self, BlockEarnings, EarningsTotal},
+    },
+    tandem_env::wall_clock,
+    tandem_types::{Epoch, Slot},
+    tandem_views::Views,
+};
+
+/// Builds the report on request, and keeps it for a moment so that many viewers cost no more than one.
+pub struct EpochView {
+    views: Weak<Views>,
+    sampler: Arc<Sampler>,
+    ledger: PathBuf,
+    desk: Option<Arc<Desk>>,
+    /// The store's history as it was last read. It stays while the store does not answer.
+    claims: Vec<HistoryEntry>,
+    /// The last answer, and the time until which it is reused.
+    cached: Option<(Bytes, Instant)>,
+}
+
+/// Everything in the report is as of the finalized slot, except `next_leader_slots` and `samples`.
+#[derive(Debug, Serialize)]
+struct EpochReport {
+    at_unix_ms: u64,
+    cluster: Cluster,
+    validator: Option<Validator>,
+    epoch: Epoch,
+    first_slot: Slot,
+    slots_in_epoch: u64,
+    finalized_slot: Slot,
+    /// The measured slot time, or the cluster's target until enough slots have passed.
+    slot_ms: f64,
+    /// Counts the identity's leader slots in the whole epoch.
+    leader_slots: usize,
+    /// Lists the first slot of each of the next leader windows.
+    next_leader_slots: Vec<Slot>,
+    total: SlotCounts,
+    buckets: Vec<Bucket>,
+    handovers: Vec<Handover>,
+    earnings: EpochEarnings,
+    samples: VecDeque<Sample>,
+}
+
+/// Describes the blocks that this machine has made in the epoch, also before its last restart.
+#[derive(Debug, Serialize)]
+struct EpochEarnings {
+    total: EarningsTotal,
+    /// Lists the newest blocks, the newest last.
+    blocks: Vec<BlockEarnings>,
+    /// Says why some or all blocks are missing.
+    error: Option<String>,
+}
+
+impl EpochView {
+    /// `desk` is `None` if the vote store is not etcd.
+    pub fn new(views: Weak<Views>, sampler: Arc<Sampler>, ledger: PathBuf, desk: Option<Arc<Desk>>) -> Self {
+        Self { views, sampler, ledger, desk, claims: Vec::new(), cached: None }
+    }
+
+    /// Returns the report as JSON, or `None` once the node has stopped. It may wait for the disk and for etcd.
+    pub fn json(&mut self) -> Option<Bytes> {
+        if let Some((json, _)) = self.cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
+            return Some(json.clone());
+        }
+        if let Some(Ok(history)) = self.desk.as_ref().map(|desk| desk.history()) {
+            self.claims = history.entries;
+        }
+        let (views, started) = (self.views.upgrade()?, Instant::now());
+        let json = Bytes::from(serde_json::to_vec(&self.report(&views)).expect("invariant: all its keys are texts"));
+        // A validator with very many blocks refreshes less often, so that viewers take a small share of one core.
+        let fresh_for = (started.elapsed() * 20).clamp(Duration::from_secs(1), Duration::from_secs(20));
+        self.cached = Some((json.clone(), Instant::now() + fresh_for));
+        Some(json)
+    }
+
+    fn report(&self, views: &Views) -> EpochReport {
+        let (recorded, banks) = (self.sampler.recorded(), views.chain.load_full());
+        let (bank, epoch) = (&banks.finalized, banks.finalized.epoch());
+        let identity = views.vote_account.and_then(|account| bank.identity_of(&account));
+        let (leader_slots, leader_slots_from) = chain::past_leader_slots(bank, identity.as_ref());
+        let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
+        let first_slot = bank.epoch_schedule().get_first_slot_in_epoch(epoch);
+        // The sampler may be a few slots behind the bank, and those slots must not count as unseen.
+        let end = Some(recorded.votes.end()).filter(|end| *end > 0).unwrap_or(Slot::MAX).min(bank.slot() + 1);
+        let slots = first_slot.max(end.saturating_sub(SLOTS_MAX as u64))..end.max(first_slot);
+        let (blocks, error) = read_blocks(&self.ledger, epoch);
+        let mut total = EarningsTotal::default();
+        blocks.iter().for_each(|block| total.add(block));
+        let next_windows = |identity| chain::next_leader_windows(&banks.processed, &identity, banks.processed.slot());
+        EpochReport {
+            at_unix_ms: wall_clock().0,
+            cluster: Cluster::from_bank(bank),
+            validator: views.vote_account.and_then(|account| Validator::from_bank(bank, &account)),
+            epoch,
+            first_slot,
+            slots_in_epoch: bank.epoch_schedule().get_slots_in_epoch(epoch),
+            finalized_slot: bank.slot(),
+            slot_ms: recorded.slot_ms().unwrap_or(bank.ns_per_slot() as f64 / 1e6),
+            leader_slots: identity.map_or(0, |identity| chain::scheduled_slots(bank, &identity, epoch).len()),
+            next_leader_slots: identity.map_or_else(Vec::new, next_windows),
+            total: records.count(slots.clone()),
+            buckets: records.buckets(slots, &blocks),
+            handovers: records.handovers(&self.claims),
+            earnings: EpochEarnings {
+                total,
+                blocks: blocks[blocks.len().saturating_sub(BLOCKS_MAX)..].to_vec(),
+                error,
+            },
+            samples: recorded.samples,
+        }
+    }
+}
+
+fn read_blocks(ledger: &Path, epoch: Epoch) -> (Vec<BlockEarnings>, Option<String>) {
+    match earnings::read(ledger, epoch) {
+        Ok((blocks, 0)) => (blocks, None),
+        Ok((blocks, unreadable)) => (blocks, Some(format!("Unreadable lines in the earnings file: {unreadable}."))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), None),
+        Err(error) => (Vec::new(), Some(format!("The earnings file cannot be read: {error}."))),
+    }
+}
+
+const BLOCKS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::stages::testing::{leader, world},
+        tandem_types::Signer,
+    };
+
+    #[test]
+    fn the_report_reads_the_bank_and_the_blocks_of_earlier_runs() {
+        let (world, _readers, _ledger) = world();
+        let (views, ledger) = (&world.shared.views, world.folder.path());
+        for slot in 0..100 {
+            let block = BlockEarnings { slot, is_finalized: true, tips: 2, ..BlockEarnings::default() };
+            earnings::append(ledger, &block).unwrap();
+        }
+        let view = EpochView::new(Arc::downgrade(views), Arc::default(), ledger.to_owned(), None);
+        let report = view.report(views);
+        let validator = report.validator.unwrap();
+        assert_eq!((validator.identity, validator.identity_lamports), (leader().pubkey().to_string(), 1 << 40));
+        assert_eq!((report.cluster.name, report.cluster.stake_lamports), (None, validator.stake_lamports));
+        assert_eq!((report.leader_slots as u64, &report.next_leader_slots[..2]), (report.slots_in_epoch, &[4, 8][..]));
+        assert_eq!((report.total.produced, report.total.skipped, report.total.unseen), (1, 0, 1));
+        let EpochEarnings { total, blocks, error } = report.earnings;
+        assert_eq!((total.tips, blocks.len(), blocks[0].slot, error), (200, BLOCKS_MAX, 36, None));
+    }
+}

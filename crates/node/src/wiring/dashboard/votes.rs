@@ -1,0 +1,117 @@
+//! Remembers for each finalized slot whether the vote account's vote landed, in one byte a slot.
+
+use {
+    std::collections::VecDeque,
+    tandem_admin::pair::{SlotLine, VoteFate},
+    tandem_types::Slot,
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum VoteOutcome {
+    /// This process has no record of the slot.
+    Unseen,
+    /// The chain has not decided yet, or it recorded no validator's vote for the slot.
+    Undecided,
+    Landed,
+    Missed,
+}
+
+/// Holds the outcomes of the newest [`SLOTS_MAX`] slots.
+#[derive(Clone, Default)]
+pub struct VoteOutcomes {
+    first_slot: Slot,
+    outcomes: VecDeque<VoteOutcome>,
+}
+
+impl VoteOutcomes {
+    /// Copies the newest finalized slots, which must be in ascending order. A later call corrects an earlier one.
+    /// Tower BFT never reports a missed vote, so there a block counts as missed if no vote for it has landed in time.
+    pub fn record(&mut self, lines: &[SlotLine], votes_by_tower: bool) {
+        let newest = lines.last().map_or(0, |line| line.slot);
+        for line in lines {
+            let is_overdue = votes_by_tower && line.has_block && line.slot.saturating_add(DECIDED_AFTER) <= newest;
+            let outcome = match line.vote {
+                Some(VoteFate::Counted | VoteFate::Paid) => VoteOutcome::Landed,
+                Some(VoteFate::Lost) => VoteOutcome::Missed,
+                None if is_overdue => VoteOutcome::Missed,
+                None => VoteOutcome::Undecided,
+            };
+            self.set(line.slot, outcome);
+        }
+    }
+
+    /// Returns the outcome of any slot.
+    pub fn at(&self, slot: Slot) -> VoteOutcome {
+        let outcome = slot.checked_sub(self.first_slot).and_then(|index| self.outcomes.get(index as usize));
+        outcome.copied().unwrap_or(VoteOutcome::Unseen)
+    }
+
+    /// Returns the slot after the newest one that is recorded.
+    pub fn end(&self) -> Slot {
+        self.first_slot + self.outcomes.len() as u64
+    }
+
+    fn set(&mut self, slot: Slot, outcome: VoteOutcome) {
+        if self.outcomes.is_empty() || slot.saturating_sub(self.end()) >= SLOTS_MAX as u64 {
+            *self = Self { first_slot: slot, outcomes: VecDeque::new() };
+        }
+        while self.end() <= slot {
+            if self.outcomes.len() == SLOTS_MAX {
+                self.outcomes.pop_front();
+                self.first_slot += 1;
+            }
+            self.outcomes.push_back(VoteOutcome::Unseen);
+        }
+        if let Some(index) = slot.checked_sub(self.first_slot) {
+            self.outcomes[index as usize] = outcome;
+        }
+    }
+}
+
+/// A vote's outcome no longer changes once this many later slots are finalized.
+pub const DECIDED_AFTER: u64 = 32;
+/// Covers more than two epochs of 432,000 slots, as the SlotHistory sysvar does.
+pub const SLOTS_MAX: usize = 1 << 20;
+
+#[cfg(test)]
+pub mod tests {
+    use {super::*, std::ops::Range};
+
+    /// Returns slots that all have a block and the same outcome.
+    pub fn lines(slots: Range<Slot>, vote: Option<VoteFate>) -> Vec<SlotLine> {
+        slots.map(|slot| SlotLine { slot, owner: None, leads: false, has_block: true, vote }).collect()
+    }
+
+    #[test]
+    fn slots_that_were_never_reported_are_unseen() {
+        let mut votes = VoteOutcomes::default();
+        votes.record(&lines(10..12, None), false);
+        votes.record(&lines(11..12, Some(VoteFate::Paid)), false);
+        votes.record(&lines(13..14, Some(VoteFate::Lost)), false);
+        use VoteOutcome::*;
+        assert_eq!(
+            Vec::from_iter((9..15).map(|slot| votes.at(slot))),
+            [Unseen, Undecided, Landed, Unseen, Missed, Unseen]
+        );
+    }
+
+    #[test]
+    fn under_tower_bft_an_old_block_without_a_vote_is_missed() {
+        let (mut votes, mut slots) = (VoteOutcomes::default(), lines(0..40, None));
+        slots[1].has_block = false;
+        votes.record(&slots, true);
+        use VoteOutcome::*;
+        assert_eq!([0, 1, 7, 8].map(|slot| votes.at(slot)), [Missed, Undecided, Missed, Undecided]);
+    }
+
+    #[test]
+    fn memory_is_bounded() {
+        let mut votes = VoteOutcomes::default();
+        for slot in [0, 900_000, 1_800_000, 1 << 60] {
+            votes.record(&lines(slot..slot + 1, Some(VoteFate::Counted)), false);
+            assert!(votes.outcomes.capacity() <= SLOTS_MAX);
+            assert_eq!(votes.at(slot), VoteOutcome::Landed);
+        }
+        assert_eq!(votes.at(0), VoteOutcome::Unseen);
+    }
+}
