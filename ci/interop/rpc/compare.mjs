@@ -2,7 +2,7 @@
 // Usage: node compare.mjs AGAVE_URL OUR_URL LEADER_URL LEADER_PID KEYS_DIR
 //
 // While the cluster makes blocks, both are subscribed to, and a history is made (load.mjs). Then the leader is stopped for good: the chain stands still, and two
-// nodes that agree on it can be compared to the last digit. What differs all the same is in explained.json, each entry with its reason, and in the book.
+// nodes that agree on it can be compared to the last digit. What differs all the same is in explained.json, each entry with its reason, and in docs/reference/rpc.md.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import http from 'node:http';

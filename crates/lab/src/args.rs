@@ -47,6 +47,10 @@ pub struct DevArgs {
     #[arg(long, conflicts_with_all = ["failover_demo", "handovers", "kills", "tower_bft"])]
     pub block_engine: bool,
 
+    /// With --block-engine, use epochs of 8,192 slots instead of 64
+    #[arg(long, requires = "block_engine")]
+    pub long_epochs: bool,
+
     /// Write the report as JSON to FILE
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,
@@ -88,7 +92,7 @@ impl DevArgs {
     /// What the cluster begins with.
     pub fn genesis(&self) -> Genesis {
         if self.block_engine {
-            return Genesis::Tips;
+            return if self.long_epochs { Genesis::TipsLongEpochs } else { Genesis::Tips };
         }
         if self.tower_bft { Genesis::Usual } else { Genesis::Alpenglow }
     }
@@ -187,13 +191,16 @@ mod tests {
         assert_eq!(genesis("dev"), Genesis::Alpenglow);
         assert_eq!(genesis("dev --alpenglow"), Genesis::Alpenglow);
         assert_eq!(genesis("dev --tower-bft"), Genesis::Usual);
+        assert_eq!(genesis("dev --block-engine --long-epochs"), Genesis::TipsLongEpochs);
     }
 
     /// Every `validator dev …` line of the book parses.
     #[test]
     fn what_the_book_shows_can_be_typed() {
-        let pages =
-            [include_str!("../../../docs/book/src/playground.md"), include_str!("../../../docs/book/src/standby.md")];
+        let pages = [
+            include_str!("../../../docs/book/src/playground.md"),
+            include_str!("../../../docs/reference/playground.md"),
+        ];
         let lines = pages.iter().flat_map(|page| page.lines()).filter_map(|line| line.strip_prefix("validator "));
         let lines: Vec<&str> = lines.filter(|line| line.starts_with("dev")).collect();
         lines.iter().for_each(|line| drop(parse(line).unwrap_or_else(|error| panic!("{line}: {error}"))));
