@@ -15,7 +15,7 @@ use {
     solana_precompile_error::PrecompileError,
     solana_program_runtime::{
         loaded_programs::{MAX_LOADED_ENTRY_COUNT, ProgramRuntimeEnvironment},
-        program_cache_entry::{DELAY_VISIBILITY_SLOT_OFFSET, ProgramCacheEntry},
+        program_cache_entry::{DELAY_VISIBILITY_SLOT_OFFSET, ProgramCacheEntry, ProgramCacheEntryType},
     },
     solana_sdk_ids::{bpf_loader_upgradeable, native_loader},
     solana_svm_callback::{AccountLoadCallback, InvokeContextCallback, TransactionProcessingCallback},
@@ -176,6 +176,18 @@ impl Bank {
     /// Which rules a program must obey that is deployed in this block.
     pub(crate) fn environment_of_deployments(&self) -> ProgramRuntimeEnvironment {
         self.processor.deployment_env_override().unwrap_or(&self.processor.program_runtime_environment).clone()
+    }
+
+    /// Returns the memory that the compiled programs in the program cache use. All forks share that cache.
+    pub fn program_cache_bytes(&self) -> usize {
+        let cache = &self.processor.global_program_cache;
+        let entries =
+            cache.read().expect("invariant: no panic while the program cache is held").get_flattened_entries();
+        let bytes = |entry: &ProgramCacheEntry| match &entry.program {
+            ProgramCacheEntryType::Loaded(executable) => executable.mem_size(),
+            _not_compiled => 0,
+        };
+        entries.iter().map(|(_, entry)| bytes(entry)).sum()
     }
 
     /// Before this bank becomes the root (bank.rs:prune_program_cache).

@@ -235,6 +235,11 @@ impl History {
         self.write().unfiled.remove(&slot);
     }
 
+    /// Returns the estimated memory of the blocks that are kept in memory.
+    pub fn bytes(&self) -> usize {
+        self.read().bytes
+    }
+
     /// Blocks that the disk was too slow for, since the start.
     pub fn lost(&self) -> u64 {
         self.read().lost

@@ -1,5 +1,6 @@
 //! The figures an operator watches, as `GET /metrics` shows them.
 
+mod caches;
 mod earnings;
 mod solana;
 mod storage;
@@ -62,6 +63,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     problems(&mut page, &status.problems);
     storage::disks(&mut page, &views.figures.disks.load());
     storage::read_cache(&mut page, &root);
+    caches::add(&mut page, &root, &views.history);
     earnings::add(&mut page, &views.figures, &status);
     show_links(&mut page, links);
     slots(&mut page, &views.figures);

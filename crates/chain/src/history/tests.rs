@@ -28,7 +28,7 @@ fn the_oldest_leave_when_it_is_full() {
     for slot in 1..=20 {
         add(&history, slot);
     }
-    assert!(history.read().bytes <= 4000);
+    assert!((1..=4000).contains(&history.bytes()));
     assert!(history.block(1).is_none());
     assert!(history.transaction(&Signature::from([1; 64]), |_| true).is_none());
     assert!(history.transaction(&Signature::from([20; 64]), |_| true).is_some());

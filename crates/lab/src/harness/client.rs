@@ -125,17 +125,18 @@ impl Client {
     pub fn counter(&self, name: &str) -> Result<u64, Failure> {
         let (text, prefix) = match self.release_log {
             None => (self.process.log(), format!(" {name}=")),
-            Some(_) => (self.metrics_page().map_err(Failure::failed)?, format!("\n{name} ")),
+            Some(_) => (metrics_page(self.rpc_address).map_err(Failure::failed)?, format!("\n{name} ")),
         };
         let number = |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok();
         Ok(text.split(&prefix).skip(1).filter_map(number).sum())
     }
+}
 
-    fn metrics_page(&self) -> io::Result<String> {
-        let (mut stream, mut page) = (TcpStream::connect(self.rpc_address)?, String::new());
-        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        stream.read_to_string(&mut page)?;
-        Ok(page)
-    }
+/// Returns the metrics page of the Tandem node with this JSON-RPC address.
+pub fn metrics_page(address: SocketAddr) -> io::Result<String> {
+    let (mut stream, mut page) = (TcpStream::connect(address)?, String::new());
+    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+    stream.read_to_string(&mut page)?;
+    Ok(page)
 }

@@ -2,18 +2,28 @@
 
 use {
     std::{fs, os::unix::fs::MetadataExt, path::Path, time::Duration},
-    tandem_lab::harness::cluster::Node,
+    tandem_lab::harness::{client::metrics_page, cluster::Node},
 };
 
-/// Names each figure, and says by how much it may exceed a fifth more than before. That covers noise in small values.
-const FIGURES: [(&str, u64); 6] = [
-    ("memory in MB", 0),
-    ("disk in MB", 0),
-    ("open files", 0),
-    ("threads", 0),
-    ("processor ms for an epoch", 100),
-    ("handover in ms", 100),
+/// Names each figure, and says how much it may grow from the second third of the run to the last. The caches are not
+/// judged, because they have limits of their own that a run of this length does not reach.
+const FIGURES: [(&str, Option<Growth>); 9] = [
+    ("memory in MB", None),
+    ("block cache in MB", None),
+    ("program cache in MB", None),
+    ("other memory in MB", Some(Growth { percent: 10, noise: 0 })),
+    ("disk in MB", Some(Growth { percent: 20, noise: 0 })),
+    ("open files", Some(Growth { percent: 20, noise: 0 })),
+    ("threads", Some(Growth { percent: 20, noise: 0 })),
+    ("processor ms for an epoch", Some(Growth { percent: 20, noise: 100 })),
+    ("handover in ms", Some(Growth { percent: 20, noise: 100 })),
 ];
+
+struct Growth {
+    percent: u64,
+    /// An absolute allowance for noise in small values.
+    noise: u64,
+}
 
 #[derive(Default)]
 pub struct Resources {
@@ -28,8 +38,16 @@ impl Resources {
         let stat = fs::read_to_string(process.join("stat")).unwrap();
         let field = |at: usize| stat.rsplit_once(") ").unwrap().1.split(' ').nth(at).unwrap().parse::<u64>().unwrap();
         let before = std::mem::replace(&mut self.processor_ms, 10 * (field(11) + field(12)));
+        let page = metrics_page(node.rpc_address).unwrap();
+        let gauge = |name: &str| page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
+        let [blocks, programs] =
+            ["tandem_block_cache_bytes", "tandem_program_cache_bytes"].map(|name| gauge(name).unwrap());
+        let resident = field(21) * 4_096;
         let sample = [
-            field(21) * 4_096 / 1_000_000,
+            resident / 1_000_000,
+            blocks / 1_000_000,
+            programs / 1_000_000,
+            resident.saturating_sub(blocks + programs) / 1_000_000,
             bytes_in(&node.ledger) / 1_000_000,
             fs::read_dir(process.join("fd")).unwrap().count() as u64,
             field(17),
@@ -40,19 +58,18 @@ impl Resources {
         Vec::from_iter(FIGURES.iter().zip(sample).map(|((name, _), value)| format!("{name} {value}"))).join(", ")
     }
 
-    /// Prints the medians of each third of the run, and returns the figures that grew in the last one. Caches fill in
-    /// the first third.
+    /// Prints the medians of each third of the run, and returns the figures that grew too much in the last one.
     pub fn report_growth(&self) -> Vec<String> {
         let mut grown = Vec::new();
         println!("| median of the secondary | first third | second | last |");
-        for (at, (name, noise)) in FIGURES.into_iter().enumerate() {
+        for (at, (name, allowed)) in FIGURES.into_iter().enumerate() {
             let [first, second, last] = [0, 1, 2].map(|third| {
                 let samples = &self.samples[self.samples.len() * third / 3..self.samples.len() * (third + 1) / 3];
                 let mut values = Vec::from_iter(samples.iter().map(|sample| sample[at]));
                 *values.select_nth_unstable(samples.len() / 2).1
             });
             println!("| {name} | {first} | {second} | {last} |");
-            if last > second + second / 5 + noise {
+            if allowed.is_some_and(|Growth { percent, noise }| last > second + second * percent / 100 + noise) {
                 grown.push(format!("{name} grew from {second} to {last}"));
             }
         }

@@ -1,0 +1,11 @@
+//! The sizes of the caches that fill slowly after a start. They tell a full cache from a memory leak.
+
+use {tandem_bank::Bank, tandem_chain::History, tandem_telemetry::Page};
+
+/// Adds the memory of the program cache and of the recent blocks.
+pub fn add(page: &mut Page, root: &Bank, history: &History) {
+    let signed = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
+    page.gauge("program_cache_bytes", "Memory that compiled programs use", signed(root.program_cache_bytes()));
+    let help = "Estimated memory of the recent blocks that are kept for JSON-RPC";
+    page.gauge("block_cache_bytes", help, signed(history.bytes()));
+}
