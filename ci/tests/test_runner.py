@@ -34,7 +34,7 @@ await() {
 }
 eval "$BEHAVIOUR"
 """
-SYSTEM_TOOLS = "bash cat dirname env grep mktemp paste realpath rm seq sleep touch uname wc"
+SYSTEM_TOOLS = "bash cat chrt dirname env grep mktemp nice paste realpath renice rm seq sleep touch uname wc"
 
 
 class RunnerTest(unittest.TestCase):
@@ -113,6 +113,18 @@ class RunnerTest(unittest.TestCase):
             esac"""
         )
         self.assertLess(self.calls().index("deny ended"), self.calls().index("nextest run"))
+
+    def test_cluster_steps_overlap_and_the_background_yields_to_the_foreground(self):
+        self.run_ci(
+            "faults",
+            "guide",
+            behaviour="""case $call in
+              ci/faults*) echo "faults at $(nice)" >>"$TREE/calls"; await 'guide at' ;;
+              ci/guide*) echo "guide at $(nice)" >>"$TREE/calls"; await 'faults at' ;;
+            esac""",
+        )
+        self.assertIn(f"faults at {os.nice(0)}\n", self.calls())
+        self.assertIn(f"guide at {min(os.nice(0) + 5, 19)}\n", self.calls())
 
     def test_a_failing_background_step_fails_the_run_and_shows_its_output(self):
         output = self.run_ci(behaviour="[[ $call != *'cargo deny'* ]] || { echo banned >&2; exit 3; }", status=1)

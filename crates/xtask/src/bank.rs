@@ -38,8 +38,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     };
     let mut survivors = Vec::new();
     for tested in planted::of_the_gates(&root)?.into_iter().filter(|tested| tested.bug.contains(&args.only)) {
-        // The validator has no library. Selecting it only gives the dependencies the features of a whole build.
-        if !is_seen(&tested, &scratch, &target, &["-p", "tandem-validator"])? {
+        if !is_seen(&tested, &scratch, &target)? {
             survivors.push(tested.bug);
         }
     }

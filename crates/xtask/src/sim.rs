@@ -13,6 +13,10 @@ use {
     },
 };
 
+/// Selecting the validator gives each dependency the features that it has in a build of the whole workspace, so cargo
+/// reuses that build. The validator itself is not compiled, because none of its targets is selected.
+const WORKSPACE_FEATURES: [&str; 2] = ["-p", "tandem-validator"];
+
 /// What is passed on; the simulator's own help says more.
 #[derive(clap::Args)]
 pub struct Args {
@@ -52,24 +56,25 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         let arguments: Vec<String> = seeds.into_iter().chain(args.tower_bft.then(|| "--tower-bft".into())).collect();
         return coverage::run(&root, &target(&root)?, &arguments);
     }
-    let mut command = cargo("run");
-    command.args(["--quiet", "-p", "tandem-sim"]);
     let mut survivors = Vec::new();
-    if args.mutants {
+    let mut command = if args.mutants {
         let root = tidy::root()?;
         let target = target(&root)?;
         let scratch = planted::scratch(&root, &target)?;
         let tested = planted::tested(&root)?;
         let is_wanted = |bug: &str| args.only.as_ref().is_none_or(|only| bug.contains(only));
         for tested in tested.into_iter().filter(|tested| is_wanted(&tested.bug)) {
-            if !is_seen(&tested, &scratch, &target, &[])? {
+            if !is_seen(&tested, &scratch, &target)? {
                 survivors.push(tested.bug);
             }
         }
-        command.current_dir(scratch).env("CARGO_TARGET_DIR", &target);
-        command.args(["--features", "mutants"]);
-    }
-    command.arg("--").args(seeds);
+        Command::new(build_planted_simulator(&scratch, &target)?)
+    } else {
+        let mut command = cargo("run");
+        command.args(["--quiet", "-p", "tandem-sim", "--"]);
+        command
+    };
+    command.args(seeds);
     if args.mutants {
         command.arg("--mutants");
     }
@@ -98,13 +103,23 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether the test that is to see a planted bug holds without it, and fails with it.
-/// `cargo_args` are added to `cargo test`.
-pub(crate) fn is_seen(tested: &Tested, scratch: &Path, target: &Path, cargo_args: &[&str]) -> anyhow::Result<bool> {
+/// Builds the simulator in the scratch copy, and returns the path of its executable.
+fn build_planted_simulator(scratch: &Path, target: &Path) -> anyhow::Result<PathBuf> {
+    let mut command = cargo("build");
+    command.args(["--quiet", "-p", "tandem-sim", "--bin", "tandem-sim", "--features", "tandem-sim/mutants"]);
+    // Selecting a test adds the features of the dev-dependencies, which the workspace's build has too.
+    command.args(WORKSPACE_FEATURES).args(["--test", "seeds"]);
+    let status = command.current_dir(scratch).env("CARGO_TARGET_DIR", target).status().context("starting cargo")?;
+    ensure!(status.success(), "the simulator does not build with the planted bugs");
+    Ok(target.join("debug/tandem-sim"))
+}
+
+/// Returns whether the test for a planted bug passes without the bug and fails with it.
+pub(crate) fn is_seen(tested: &Tested, scratch: &Path, target: &Path) -> anyhow::Result<bool> {
     let Tested { bug, package, test } = tested;
     let holds_with = |planted: &str| {
         let mut command = cargo("test");
-        command.args(["--quiet", "--lib", "-p", package]).args(cargo_args).args(["--", "--exact", test]);
+        command.args(["--quiet", "--lib", "-p", package]).args(WORKSPACE_FEATURES).args(["--", "--exact", test]);
         command.current_dir(scratch);
         let ran = command.env("CARGO_TARGET_DIR", target).env("PLANTED", planted).output().context("starting cargo")?;
         let said = String::from_utf8_lossy(&ran.stdout);
