@@ -155,7 +155,7 @@ pub enum Command {
     },
     /// Change what a running validator logs (RUST_LOG syntax)
     SetLogFilter {
-        /// For example `info`, `solana=warn` or `info,solana_core::replay_stage=debug`
+        /// The new log filter, such as `info`, `solana=warn` or `info,solana_core::replay_stage=debug`
         filter: String,
     },
     /// Show, export, import, verify or compare an identity's vote history (its tower under Tower BFT)

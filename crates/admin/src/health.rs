@@ -44,7 +44,7 @@ pub struct Check {
     pub level: Level,
     /// Gives the evidence, or says what is wrong.
     pub text: String,
-    /// Says what to do. A check that is fine has none.
+    /// Tells the operator how to fix the problem. A green check has no remedy.
     pub remedy: Option<String>,
 }
 

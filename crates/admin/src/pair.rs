@@ -73,7 +73,7 @@ pub struct MachineLine {
     /// The commit that its binary was built from, if it reports one.
     #[serde(default)]
     pub commit: Option<String>,
-    /// When a SILENT machine was last heard of.
+    /// The time at which a machine with the role SILENT was last heard from.
     #[serde(default)]
     pub absent_since_unix_ms: Option<u64>,
     /// Lists what the machine has found wrong with itself.

@@ -97,7 +97,7 @@ pub struct PresenceRecord {
     /// The commit that the machine's binary was built from. Earlier versions leave out this and the next fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// When the process started, by its own wall clock. It tells two processes with the same `host` apart.
+    /// The start time of the process by its own wall clock, which tells two processes with the same `host` apart.
     #[serde(default)]
     pub started_at: UnixMillis,
     /// Names the kind of each entry of `problems`, in the same order.

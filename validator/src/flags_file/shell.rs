@@ -38,12 +38,12 @@ const STEP: usize = 128;
 /// Limits how deep commands, function calls, sourced files and expansions nest, all together.
 const DEPTH_MAX: usize = 64;
 
-/// Whether a command succeeds. `None` means that only running it would tell.
+/// Says whether a shell command succeeds. `None` means that only running the command would tell.
 type Outcome = Result<Option<bool>, Failure>;
 
 pub struct Shell {
     pub state: State,
-    /// What has been found so far.
+    /// Collects the validator's start command and the notes that the script has yielded so far.
     pub start: Start,
     open: Open,
     script: Rc<Script>,

@@ -1,4 +1,4 @@
-//! What `doctor` and a start say about a real etcd whose TLS is set up differently from ours.
+//! Tests the errors of `doctor` and of a start when a real etcd's TLS setup does not match ours.
 
 use {
     super::*,

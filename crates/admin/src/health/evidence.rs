@@ -36,14 +36,14 @@ pub struct Evidence {
 /// The machine that should be voting.
 #[derive(Clone, Debug)]
 pub(super) enum Owner {
-    /// It is not this machine, and no shared store names another one. Only the chain shows whether anybody votes.
+    /// The owner is not this machine, and etcd names no other. Only the chain shows whether the identity votes.
     Unknown,
     /// No running validator has claimed the identity.
     Vacant,
     Down {
         host: String,
     },
-    /// It has claimed the identity and may not vote yet.
+    /// The owner has claimed the identity, but is not allowed to vote yet.
     Preparing {
         host: String,
         role: String,
@@ -68,7 +68,7 @@ pub(super) enum Chain {
     AwaitsSupermajority,
 }
 
-/// What the latest confirmed blocks contain of the vote account's votes.
+/// Summarizes whether the vote account's votes have landed in the latest confirmed blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Votes {
     /// The last slot that the vote account has voted for, if that vote is recent.
@@ -117,7 +117,7 @@ pub(super) struct Candidate {
     pub is_automatic: bool,
     /// The problem that would cost it votes or blocks as the owner.
     pub unfit: Option<Problem>,
-    /// Says why it could not take over at this moment.
+    /// Says why the standby could not take over at this moment.
     pub obstacle: Option<Obstacle>,
     /// Is true if it has been ready, or has been the owner, since its process started.
     pub was_ready: bool,

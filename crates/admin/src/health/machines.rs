@@ -26,13 +26,13 @@ pub(super) struct Machines(BTreeMap<String, Machine>);
 
 pub(super) struct Machine {
     pub record: PresenceRecord,
-    /// When its record last changed, by this machine's two clocks.
+    /// The time at which the machine's presence record last changed, by our monotonic and wall clocks.
     heard_at: (Tick, UnixMillis),
     /// The time of the first read of etcd that lacked its record.
     missing_since: Option<Tick>,
     pub is_down: bool,
     was_ready: bool,
-    /// When it was last the active owner or a ready standby, or else when its process was first seen.
+    /// The time at which the machine was last the active owner or a ready standby, or else was first seen.
     ready_at: Tick,
 }
 

@@ -2,7 +2,7 @@
 
 use {super::evidence::Votes, std::collections::VecDeque, tandem_types::Slot};
 
-/// What one confirmed block shows of the vote account.
+/// Describes the vote account's state in one confirmed block.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockSample {
     pub slot: Slot,

@@ -15,7 +15,7 @@ use {
     tandem_types::{Slot, Tick},
 };
 
-/// What a node knows at one moment.
+/// Holds the node's current state, from which the health verdict is computed.
 pub struct Observation<'a> {
     pub now: Tick,
     pub node: &'a NodeStatus,
@@ -42,7 +42,7 @@ pub struct HealthWatch {
     started_at: Option<Tick>,
     caught_up_at: Option<Tick>,
     has_seen_voting: bool,
-    /// When a block was last confirmed, or when the wait for the next one began anew.
+    /// The time of the last confirmed block, or the time at which the wait for the next one was restarted.
     progress_at: Option<Tick>,
     term: Option<u64>,
     /// The current owner answers only for the slots after this one.

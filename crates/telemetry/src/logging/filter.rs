@@ -1,6 +1,6 @@
 //! Translates a log filter that was written for agave, such as `solana=info`, to this program's modules.
 //!
-//! As in agave, a directive applies to every module whose name starts with its target, and the longest target wins.
+//! A log filter's directive applies to each module whose name starts with its target. The longest target wins.
 
 use {
     std::collections::BTreeMap,

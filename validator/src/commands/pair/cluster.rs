@@ -15,7 +15,7 @@ pub struct Cluster {
     pub known_validators: Vec<String>,
 }
 
-/// What the operator has named: a public cluster, entrypoints, or both.
+/// Holds the operator's choice of a public cluster, entrypoints, or both.
 #[derive(Default)]
 struct Choice {
     public: Option<PublicCluster>,

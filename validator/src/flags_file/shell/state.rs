@@ -86,7 +86,7 @@ pub struct State {
     pub variables: BTreeMap<String, Variable>,
     /// The value of all other variables.
     others: Value,
-    /// False after `exit`, `exec`, `return` and the like.
+    /// Says whether the script can reach this point, which it cannot after `exit`, `exec` or `return`.
     pub is_reached: bool,
 }
 

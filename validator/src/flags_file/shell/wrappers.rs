@@ -30,7 +30,7 @@ const WRAPPERS: [(&str, &str, usize); 24] = [
     ("timeout", "-k -s --kill-after --signal", 1),
 ];
 
-/// What a wrapper does besides starting its command.
+/// Describes how a wrapper such as `sudo` or `taskset` changes the command that it starts.
 #[derive(Default)]
 pub struct Wrapped<'a> {
     pub command: &'a [Field],

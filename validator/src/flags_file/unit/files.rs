@@ -31,7 +31,7 @@ pub struct Unit {
     directives: Vec<Directive>,
     /// The file's name without `.service`.
     name: String,
-    /// Whether a user's own systemd runs the unit. It is `None` if the file does not show that.
+    /// Says whether the unit is a systemd user unit. It is `None` if the file does not show that.
     is_of_user: Option<bool>,
     /// The home folder of that user.
     pub user_home: PathBuf,

@@ -8,7 +8,7 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// What the finalized chain and this process know about slots.
+/// Holds the outcomes of the identity's votes and leader slots in finalized slots.
 pub struct SlotRecords<'a> {
     pub votes: &'a VoteOutcomes,
     /// Lists the identity's finalized leader slots in ascending order, whichever machine led them.
