@@ -29,7 +29,7 @@ use {
 pub fn register(table: &mut Table) {
     table.quick("getHealth", |params, context| {
         params.none()?;
-        check_health(context).map(|()| "ok")
+        health_reply((context.health)()).map(|()| "ok")
     });
     table.quick("getVersion", |params, context| {
         params.none()?;
@@ -111,8 +111,8 @@ pub fn version(context: &Context) -> RpcVersionInfo {
     RpcVersionInfo { solana_core: AGAVE_RELEASE.to_owned(), feature_set: Some(context.feature_set) }
 }
 
-pub fn check_health(context: &Context) -> Reply<()> {
-    match (context.health)() {
+pub fn health_reply(health: Health) -> Reply<()> {
+    match health {
         Health::Ok => Ok(()),
         Health::Behind { slots } => Err(unhealthy(Some(slots))),
         Health::Unknown | Health::Unhealthy => Err(unhealthy(None)),

@@ -1,9 +1,9 @@
 //! Sending and simulating transactions; the faucet.
 
 use {
-    super::{accounts, cluster::check_health},
+    super::{accounts, cluster::health_reply},
     crate::{
-        context::{Context, Submission},
+        context::{Context, Health, Submission},
         encode,
         error::{Reply, internal, invalid, preflight, refused},
         params::{bank, bank_of, message, parse, transaction, with_context},
@@ -28,6 +28,10 @@ use {
     tandem_entry::verify_signatures,
     tandem_types::{Hash, Pubkey, Signature, TransactionError, VersionedTransaction},
 };
+
+/// How far a node may be behind and still run a preflight. This is agave's default `--health-check-slot-distance`.
+/// `getHealth` is stricter, because operators read it to learn whether this machine could take over.
+const PREFLIGHT_SLOTS_BEHIND_MAX: u64 = 128;
 
 pub fn register(table: &mut Table) {
     table.quick("getLatestBlockhash", |params, context| {
@@ -121,7 +125,7 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
     }
     let (signature, message_hash) = (*prepared.signature(), *prepared.message_hash());
     if !config.skip_preflight {
-        check_health(context)?;
+        check_preflight_health(context)?;
         let simulation = bank.simulate(&prepared, false);
         if let Some(error) = simulation.err.clone() {
             // Agave leaves balances and addresses out here.
@@ -329,6 +333,13 @@ fn airdrop(context: &Context, to: &str, lamports: u64, config: RpcRequestAirdrop
             repeats_max: None,
         },
     )
+}
+
+fn check_preflight_health(context: &Context) -> Reply<()> {
+    match (context.health)() {
+        Health::Behind { slots } if slots <= PREFLIGHT_SLOTS_BEHIND_MAX => Ok(()),
+        health => health_reply(health),
+    }
 }
 
 /// solana-clock: MAX_PROCESSING_AGE.

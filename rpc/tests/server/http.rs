@@ -167,13 +167,26 @@ fn what_preflight_refuses_is_not_sent() {
     forged.signatures[0] = Default::default();
     let error = node.error("sendTransaction", json!([base64(&forged), config]));
     assert_eq!((&error["code"], &error["data"]["err"]), (&json!(-32002), &json!("SignatureFailure")));
-    *node.health.lock().unwrap() = Health::Behind { slots: 40 };
+    *node.health.lock().unwrap() = Health::Behind { slots: 129 };
     let error = node.error("sendTransaction", json!([base64(&node.transfer(key(50), SOL)), config]));
-    assert_eq!((&error["code"], &error["data"]), (&json!(-32005), &json!({ "numSlotsBehind": 40 })));
+    assert_eq!((&error["code"], &error["data"]), (&json!(-32005), &json!({ "numSlotsBehind": 129 })));
     assert!(node.submitted.lock().unwrap().is_empty());
     let unchecked = json!({ "encoding": "base64", "skipPreflight": true });
     node.result("sendTransaction", json!([base64(&forged), unchecked]));
     assert_eq!(node.submitted.lock().unwrap().len(), 1);
+}
+
+#[test]
+fn a_node_that_is_a_few_slots_behind_accepts_transactions() {
+    let node = Node::start();
+    node.block(&[]);
+    let config = json!({ "encoding": "base64", "preflightCommitment": "processed" });
+    for slots in [9, 128] {
+        *node.health.lock().unwrap() = Health::Behind { slots };
+        assert_eq!(node.error("getHealth", json!([]))["code"], -32005);
+        node.result("sendTransaction", json!([base64(&node.transfer(key(50), SOL + slots)), config]));
+    }
+    assert_eq!(node.submitted.lock().unwrap().len(), 2);
 }
 
 #[test]
