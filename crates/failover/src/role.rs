@@ -49,7 +49,8 @@ pub struct RoleShell {
     adopted_vote: Option<BlockKey>,
     last_vote: Option<Slot>,
     chain: ChainStatus,
-    quarantined: Option<String>,
+    /// The reason for the quarantine that was last logged, without its numbers.
+    quarantine_cause: Option<String>,
     /// What the vote account says against this node, and whom it named when that was said.
     objection: Option<(String, Option<Pubkey>)>,
     auto: Auto,
@@ -71,7 +72,7 @@ impl RoleShell {
             adopted_vote: None,
             last_vote: None,
             chain: ChainStatus::default(),
-            quarantined: None,
+            quarantine_cause: None,
             objection: None,
             auto: Auto::new(auto),
         }
@@ -198,11 +199,13 @@ impl RoleShell {
 
     /// A standby that could not take over must not look like one that can.
     fn tell_quarantine(&mut self, port: &mut impl RolePort) {
-        if self.machine.quarantine() == self.quarantined.as_deref() {
+        // A reason may name the identity's newest vote, which changes while another client still votes.
+        let cause = self.machine.quarantine().map(|reason| reason.replace(|it: char| it.is_ascii_digit(), ""));
+        if cause == self.quarantine_cause {
             return;
         }
-        self.quarantined = self.machine.quarantine().map(str::to_owned);
-        match &self.quarantined {
+        self.quarantine_cause = cause;
+        match self.machine.quarantine() {
             Some(reason) => {
                 port.count("quarantines");
                 tracing::error!(

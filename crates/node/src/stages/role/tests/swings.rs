@@ -264,3 +264,16 @@ fn a_key_that_another_node_speaks_under_is_refused() {
     assert!(permit.valid() && bench.wanted().is_empty(), "it votes on");
     bench.status("ACTIVE");
 }
+
+#[test]
+fn a_quarantine_is_reported_once_while_only_its_slot_changes() {
+    let mut bench = bench();
+    let mut quarantine = |reason: &str| {
+        bench.tell(RoleInput::Event(Event::StoreQuarantined { reason: reason.to_owned() }));
+        assert_eq!(bench.status("STANDBY").quarantine.as_deref(), Some(reason));
+        bench.world.shared.views.counters.all()["quarantines"]
+    };
+    assert_eq!(quarantine("this identity has voted up to slot 99"), 1);
+    assert_eq!(quarantine("this identity has voted up to slot 100"), 1);
+    assert_eq!(quarantine("the store has another id"), 2);
+}
