@@ -11,6 +11,7 @@ mod development;
 mod error;
 mod genesis;
 mod programs;
+mod public_clusters;
 mod slot_zero;
 
 pub use begin::{Beginning, say_begins};
@@ -21,6 +22,7 @@ pub use development::{
 pub use error::GenesisError;
 pub use genesis::{ARCHIVE_FILE, GENESIS_BYTES_MAX, GENESIS_FILE, Genesis};
 pub use programs::{Program, standard_programs};
+pub use public_clusters::{DEVNET_GENESIS_HASH, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH};
 pub use slot_zero::SlotZero;
 pub use solana_genesis_config::GenesisConfig;
 pub use tandem_epoch::{AgaveRelease, gate_ids};

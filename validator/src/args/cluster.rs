@@ -3,7 +3,11 @@
 //! All values are from the example command lines of "Available Solana Clusters" in agave's documentation
 //! (anza-xyz/agave, docs/src/clusters/available.md at commit 0392f2c908e5a038564ea7ec8cfc302266119632).
 
-use {super::RunArgs, clap::ValueEnum};
+use {
+    super::RunArgs,
+    clap::ValueEnum,
+    tandem_genesis::{DEVNET_GENESIS_HASH, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH},
+};
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PublicCluster {
@@ -57,7 +61,7 @@ impl RunArgs {
 const TESTNET: ClusterSettings = ClusterSettings {
     name: "testnet",
     rpc_url: "https://api.testnet.solana.com",
-    genesis_hash: "4uhcVJyU9pJkvQyS88uRDiswHXSCkY3zQawwpjk2NsNY",
+    genesis_hash: TESTNET_GENESIS_HASH,
     entrypoints: &[
         "entrypoint.testnet.solana.com:8001",
         "entrypoint2.testnet.solana.com:8001",
@@ -75,7 +79,7 @@ const TESTNET: ClusterSettings = ClusterSettings {
 const DEVNET: ClusterSettings = ClusterSettings {
     name: "devnet",
     rpc_url: "https://api.devnet.solana.com",
-    genesis_hash: "EtWTRABZaYq6iMfeYKouRu166VU2xqa1wcaWoxPkrZBG",
+    genesis_hash: DEVNET_GENESIS_HASH,
     entrypoints: &[
         "entrypoint.devnet.solana.com:8001",
         "entrypoint2.devnet.solana.com:8001",
@@ -94,7 +98,7 @@ const DEVNET: ClusterSettings = ClusterSettings {
 const MAINNET_BETA: ClusterSettings = ClusterSettings {
     name: "mainnet-beta",
     rpc_url: "https://api.mainnet-beta.solana.com",
-    genesis_hash: "5eykt4UsFv8P8NJdTREpY1vzqKqZKvdpKuc147dw2N9d",
+    genesis_hash: MAINNET_BETA_GENESIS_HASH,
     entrypoints: &[
         "entrypoint.mainnet-beta.solana.com:8001",
         "entrypoint2.mainnet-beta.solana.com:8001",

@@ -6,6 +6,7 @@ use {
     solana_account::ReadableAccount,
     solana_slot_history::{Check, SlotHistory},
     tandem_bank::Bank,
+    tandem_genesis::{DEVNET_GENESIS_HASH, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH},
     tandem_types::{Epoch, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
@@ -89,9 +90,6 @@ pub fn past_leader_slots(bank: &Bank, identity: Option<&Pubkey>) -> (Vec<LeaderS
     (slots.map(|slot| LeaderSlot { slot, has_block: history.check(slot) == Check::Found }).collect(), from)
 }
 
-const PUBLIC_CLUSTERS: [(&str, &str); 3] = [
-    ("mainnet-beta", "5eykt4UsFv8P8NJdTREpY1vzqKqZKvdpKuc147dw2N9d"),
-    ("testnet", "4uhcVJyU9pJkvQyS88uRDiswHXSCkY3zQawwpjk2NsNY"),
-    ("devnet", "EtWTRABZaYq6iMfeYKouRu166VU2xqa1wcaWoxPkrZBG"),
-];
+const PUBLIC_CLUSTERS: [(&str, &str); 3] =
+    [("mainnet-beta", MAINNET_BETA_GENESIS_HASH), ("testnet", TESTNET_GENESIS_HASH), ("devnet", DEVNET_GENESIS_HASH)];
 const WINDOWS_MAX: usize = 8;
