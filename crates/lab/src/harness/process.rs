@@ -52,6 +52,11 @@ impl Process {
         self.child.id()
     }
 
+    /// Returns the processor time that the process has used, or `None` if it is gone.
+    pub fn processor_time(&self) -> Option<Duration> {
+        crate::sampler::usage(self.pid()).map(|(hundredths, _)| Duration::from_millis(10 * hundredths))
+    }
+
     pub fn try_wait(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }

@@ -38,19 +38,28 @@ const SLOTS_NEAR: u64 = 8;
 #[ignore = "it takes ten minutes; `ci/beside-agave catching-up` runs it"]
 fn tandem_catches_up_beside_agave() {
     let Some(agave) = Agave::unpack().unwrap() else { return println!("skipped: there is no ../shared/peer") };
-    println!("| client | transactions in a missed block | loss each way | caught up after |");
+    println!("| client | transactions a block | loss | first block after | caught up after | processor |");
     for client in env::var("TANDEM_TEST_CLIENTS").as_deref().unwrap_or("tandem,agave").split(',') {
         let Some(network) = network_of(&HOSTS) else { return };
         let mut cluster = Cluster::start(&agave, network, client);
         for case in env::var("TANDEM_TEST_CASES").as_deref().unwrap_or(CASES).split(',') {
             let (blocks, percent) = case.split_once(':').unwrap();
             let transactions = cluster.leave_behind(blocks == "full");
-            let took = cluster.catch_up(percent.parse::<f64>().unwrap() / 100.0);
-            let time = took.map_or("over 60 s".to_owned(), |took| format!("{took:.1?}"));
-            println!("| {client} | {} | {percent} % | {time} |", transactions / SLOTS_BEHIND);
-            assert!(took.is_some() || client == "agave");
+            let times = cluster.catch_up(percent.parse::<f64>().unwrap() / 100.0);
+            let cells = [times.first_block, times.caught_up, Some(times.processor)]
+                .map(|time| time.map_or("over 60 s".to_owned(), |time| format!("{:.1} s", time.as_secs_f64())));
+            println!("| {client} | {} | {percent} % | {} |", transactions / SLOTS_BEHIND, cells.join(" | "));
+            assert!(times.caught_up.is_some() || client == "agave");
         }
     }
+}
+
+/// Shows where the follower's time went after the line was restored.
+#[derive(Default)]
+struct Times {
+    first_block: Option<Duration>,
+    caught_up: Option<Duration>,
+    processor: Duration,
 }
 
 struct Cluster {
@@ -128,17 +137,20 @@ impl Cluster {
         transactions() - before
     }
 
-    fn catch_up(&self, loss: f64) -> Option<Duration> {
+    fn catch_up(&self, loss: f64) -> Times {
+        let processor_time = || self.processes[FOLLOWER].processor_time().unwrap();
+        let (stuck_at, used_before) = (self.slot(FOLLOWER), processor_time());
         self.set_loss(loss);
         self.network.heal().unwrap();
-        let healed_at = Instant::now();
-        while healed_at.elapsed() < Duration::from_secs(60) {
+        let (healed_at, mut times) = (Instant::now(), Times::default());
+        while times.caught_up.is_none() && healed_at.elapsed() < Duration::from_secs(60) {
             thread::sleep(Duration::from_millis(100));
-            if self.is_near() {
-                return Some(healed_at.elapsed());
+            if times.first_block.is_none() && self.slot(FOLLOWER) > stuck_at {
+                times.first_block = Some(healed_at.elapsed());
             }
+            times.caught_up = self.is_near().then(|| healed_at.elapsed());
         }
-        None
+        Times { processor: processor_time() - used_before, ..times }
     }
 
     fn set_loss(&self, loss: f64) {
