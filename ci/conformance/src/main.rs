@@ -85,8 +85,7 @@ fn main() -> ExitCode {
     thread::scope(|scope| {
         for _ in 0..options.threads.max(1) {
             scope.spawn(|| {
-                loop {
-                    let Some(seed) = options.seeds.0.get(next.fetch_add(1, Relaxed)).copied() else { break };
+                while let Some(seed) = options.seeds.0.get(next.fetch_add(1, Relaxed)).copied() {
                     let result = panic::catch_unwind(|| run(seed, &options))
                         .unwrap_or_else(|_| Err("a panic, which is on the error output".into()));
                     match &result {
