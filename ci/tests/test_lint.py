@@ -50,6 +50,10 @@ class LintTest(unittest.TestCase):
         result = self.lint(files, exempt=["old"])
         self.assertEqual(result.returncode, 0, result.stdout)
 
+    def test_scripts_that_a_fuzzer_generated_are_skipped(self):
+        result = self.lint({"fuzz/corpus/config/0152": BAD_SHELL, "fuzz/artifacts/config/crash-1": BAD_SHELL})
+        self.assertEqual(result.returncode, 0, result.stdout)
+
     def test_the_exempt_list_cannot_grow_or_name_missing_files(self):
         self.assert_refused(self.lint({}, exempt=["gone.sh"]), "gone.sh is gone")
         files = {f"{number}.sh": BAD_SHELL for number in range(100)}
