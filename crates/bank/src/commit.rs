@@ -71,6 +71,7 @@ impl Bank {
         self.count(batch.txs, &results);
         self.store_results(batch.txs, &results);
         self.keep_statuses(batch.txs, &results);
+        self.evict_closed_programs(&results);
         batch
             .txs
             .iter()

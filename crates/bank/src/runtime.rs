@@ -18,6 +18,7 @@ use {
         program_cache_entry::{DELAY_VISIBILITY_SLOT_OFFSET, ProgramCacheEntry, ProgramCacheEntryType},
     },
     solana_sdk_ids::{bpf_loader_upgradeable, native_loader},
+    solana_svm::transaction_processing_result::TransactionProcessingResult,
     solana_svm_callback::{AccountLoadCallback, InvokeContextCallback, TransactionProcessingCallback},
     solana_svm_feature_set::SVMFeatureSet,
     solana_syscalls::create_program_runtime_environment,
@@ -188,6 +189,21 @@ impl Bank {
             _not_compiled => 0,
         };
         entries.iter().map(|(_, entry)| bytes(entry)).sum()
+    }
+
+    /// Frees the compiled code of the programs that a batch has closed, which would otherwise stay until the cache is
+    /// full. The SVM reads from the accounts whether a program exists, so a fork that still has it compiles it again.
+    pub(crate) fn evict_closed_programs(&self, results: &[TransactionProcessingResult]) {
+        let executed = results.iter().filter_map(|result| result.as_ref().ok()?.executed_transaction());
+        let modified = executed.filter(|tx| tx.was_successful()).flat_map(|tx| &tx.programs_modified_by_tx);
+        let mut closed = modified
+            .filter(|(_, entry)| matches!(entry.program, ProgramCacheEntryType::Closed))
+            .map(|(program_id, _)| *program_id)
+            .peekable();
+        if closed.peek().is_some() {
+            let cache = &self.processor.global_program_cache;
+            cache.write().expect("invariant: no panic while the program cache is held").remove_programs(closed);
+        }
     }
 
     /// Before this bank becomes the root (bank.rs:prune_program_cache).

@@ -72,9 +72,11 @@ fn a_pair_runs_beside_agave_for_many_epochs() {
     let transfers = load.finish(LIMIT, |_, _| {});
     chain.wait_until_finalized(last).unwrap();
     let blocks: BTreeSet<u64> = chain.rpc.call("getBlocks", serde_json::json!([1, last])).unwrap();
-    let made = leader_slots.iter().filter(|slot| blocks.contains(slot)).count();
+    let skipped = Vec::from_iter(leader_slots.iter().filter(|slot| !blocks.contains(slot)));
+    let made = leader_slots.len() - skipped.len();
     println!("{epochs} handovers in {} different epochs, {restarts} restarts, {work}", handover_epochs.len());
     println!("agave has finalized blocks in {made} of the pair's {} leader slots", leader_slots.len());
+    println!("skipped leader slots: {skipped:?}");
 
     let (mut judge, expected) = (Judge::default(), bank_hashes(&dir.join("agave.log")));
     for index in [PRIMARY, SECONDARY] {

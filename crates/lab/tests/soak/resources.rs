@@ -5,13 +5,13 @@ use {
     tandem_lab::harness::{client::metrics_page, cluster::Node},
 };
 
-/// Names each figure, and says how much it may grow from the second third of the run to the last. The caches are not
-/// judged, because they have limits of their own that a run of this length does not reach.
+/// Names each figure, and says how much it may grow from the second third of the run to the last. The block cache is
+/// not judged, because it fills up to a limit that a run of this length does not reach.
 const FIGURES: [(&str, Option<Growth>); 9] = [
     ("memory in MB", None),
     ("block cache in MB", None),
-    ("program cache in MB", None),
-    ("other memory in MB", Some(Growth { percent: 10, noise: 0 })),
+    ("program cache in MB", Some(Growth { percent: 0, noise: 2 })),
+    ("memory without the block cache in MB", Some(Growth { percent: 5, noise: 0 })),
     ("disk in MB", Some(Growth { percent: 20, noise: 0 })),
     ("open files", Some(Growth { percent: 20, noise: 0 })),
     ("threads", Some(Growth { percent: 20, noise: 0 })),
@@ -34,10 +34,11 @@ pub struct Resources {
 impl Resources {
     /// Takes a sample, and returns it as text.
     pub fn sample(&mut self, node: &Node, handover: Duration) -> String {
-        let process = Path::new("/proc").join(node.process.as_ref().unwrap().pid().to_string());
+        let running = node.process.as_ref().unwrap();
+        let process = Path::new("/proc").join(running.pid().to_string());
         let stat = fs::read_to_string(process.join("stat")).unwrap();
         let field = |at: usize| stat.rsplit_once(") ").unwrap().1.split(' ').nth(at).unwrap().parse::<u64>().unwrap();
-        let before = std::mem::replace(&mut self.processor_ms, 10 * (field(11) + field(12)));
+        let before = std::mem::replace(&mut self.processor_ms, running.processor_time().unwrap().as_millis() as u64);
         let page = metrics_page(node.rpc_address).unwrap();
         let gauge = |name: &str| page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
         let [blocks, programs] =
@@ -47,7 +48,7 @@ impl Resources {
             resident / 1_000_000,
             blocks / 1_000_000,
             programs / 1_000_000,
-            resident.saturating_sub(blocks + programs) / 1_000_000,
+            resident.saturating_sub(blocks) / 1_000_000,
             bytes_in(&node.ledger) / 1_000_000,
             fs::read_dir(process.join("fd")).unwrap().count() as u64,
             field(17),

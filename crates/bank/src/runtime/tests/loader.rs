@@ -229,6 +229,29 @@ fn the_gate_changes_nothing_in_the_life_of_a_program() {
 }
 
 #[test]
+fn a_closed_program_leaves_the_cache_and_still_runs_on_another_fork() {
+    let (deployed, deployment) = (open_bank(&[]), Deployment::new(&Program::new()));
+    assert_eq!(deployment.send(&deployed).status, Ok(()));
+    finish(&deployed);
+    let (closing, other) = (Bank::child(&deployed, 2), Bank::child(&deployed, 3));
+    let (program_id, program_data) = (deployment.program_id, deployment.program_data_address());
+    let call = Instruction::new_with_bytes(program_id, &[], Vec::new());
+    let close = loader::close_any(&program_data, &wallet(1), Some(&wallet(2)), Some(&program_id));
+    let first_call = send(&closing, std::slice::from_ref(&call));
+    assert_eq!(first_call.status, Ok(()));
+    let cached = closing.program_cache_bytes();
+    assert!(cached > 0);
+
+    assert_eq!(send(&closing, &[close.clone(), call.clone()]).status, Err(UnsupportedProgramId));
+    assert_eq!(closing.program_cache_bytes(), cached, "a transaction that failed has closed nothing");
+    assert_eq!(send(&closing, &[close]).status, Ok(()));
+    assert_eq!(closing.program_cache_bytes(), 0);
+
+    assert_eq!(send(&other, std::slice::from_ref(&call)), first_call);
+    assert_eq!(send(&closing, &[call]).status, Err(UnsupportedProgramId));
+}
+
+#[test]
 fn the_gate_keeps_the_ban_on_old_sbpf_versions() {
     let [without, with] = [Off, Active]
         .map(|state| open_bank(&[(PREFUNDED_PROGRAM_DATA, state), (disable_sbpf_v0_v1_v2_deployment::ID, Active)]));
