@@ -115,7 +115,7 @@ upgrade_standby() {
 upgrade() {
   [[ -d $work/system/srv/older ]] || { echo 'SKIPPED upgrade: --older was not given'; return; }
   downgrade 2
-  hand_over_to 2
+  hand_over_to 2 'cd /etc/tandem'
   downgrade 1
   until_true 180 'the older primary has caught up' reports 1 '"caught_up":true'
   votes 'the older pair' "$account"
