@@ -22,6 +22,8 @@ mod late_account;
 mod log_reader;
 #[path = "refusals/new_gates.rs"]
 mod new_gates;
+#[path = "refusals/released.rs"]
+mod released;
 #[path = "refusals/signals.rs"]
 mod signals;
 #[path = "refusals/snapshots.rs"]

@@ -8,14 +8,6 @@ use {
 const CHECK_ACCOUNTS: &str = "-l @ledger ledger check-accounts";
 const STATS: &str = "-l @ledger ledger stats";
 
-/// Returns a bench with the ledger folder that release 5d4af12 wrote.
-fn released_ledger() -> Bench {
-    let bench = empty_bench();
-    let archive = fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/ledger-5d4af12.tar.zst")).unwrap();
-    tar::Archive::new(zstd::Decoder::new(archive).unwrap()).unpack(bench.folder()).unwrap();
-    bench
-}
-
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let read = |path: PathBuf| match path.is_dir() {
         true => files(&path),
@@ -47,7 +39,7 @@ fn assert_flips_are_named(bench: &Bench, checkpoint: usize) -> usize {
 
 #[test]
 fn a_released_ledger_opens_whole_and_its_damage_is_named_before_and_after_the_upgrade() {
-    let bench = released_ledger();
+    let bench = released::ledger_of("5d4af12");
     let before = files(&bench.path("ledger"));
     let checked = bench.json(CHECK_ACCOUNTS);
     assert_eq!((&checked["slot"], &checked["accounts"]), (&29.into(), &324.into()), "{checked}");
