@@ -45,7 +45,7 @@ pub struct Bells {
     pub courier: Doorbell,
     /// Nothing rings it but the node's end.
     pub accounts: Doorbell,
-    /// The same: it looks for itself what there is to write.
+    /// This stage polls for blocks to write. The root stage rings when a root waits for one of them.
     pub history: Doorbell,
     pub snapshots: Doorbell,
     /// No link leads to this stage. Its client rings, and so does a change of ownership or of the settings.

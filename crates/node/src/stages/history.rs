@@ -1,5 +1,5 @@
-//! Writes the history of blocks and transactions to disk, beside everything else: replay hands its blocks to memory (`History`), and this stage comes for
-//! them. Nobody waits for it; how much may wait for it is said there.
+//! Writes the transaction history to disk. Replay adds its blocks to `History`, which bounds their memory, and this
+//! stage polls for them. Only the root stage waits for it, and for a limited time (see `roots.rs`).
 
 #[cfg(test)]
 mod tests;

@@ -199,7 +199,9 @@ impl Parts<'_> {
         spawn("block-engine", Box::new(engine), &bells.block_engine)?;
         let earnings = EarningsStage { views: shared.views.clone(), ledger: config.ledger.clone() };
         spawn("earnings", Box::new(earnings), &bells.earnings)?;
-        spawn("roots", Box::new(RootStage { orders: readers.roots, out: RootsOut::of(writers) }), &bells.roots)?;
+        let roots =
+            RootStage::new(readers.roots, RootsOut::of(writers), shared.views.history.clone(), bells.history.clone());
+        spawn("roots", Box::new(roots), &bells.roots)?;
         spawn("accounts", Box::new(AccountsStage::new(root.forks().clone(), exit.clone())), &bells.accounts)?;
         if let Some(writer) = history {
             spawn("history", Box::new(HistoryStage::new(shared.clone(), writer)), &bells.history)?;

@@ -48,7 +48,8 @@ impl Case {
     fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
         let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, ballots: votes, producer, .. } =
             readers;
-        let roots = RefCell::new(RootStage { orders: roots, out: RootsOut::of(&world.writers) });
+        let (history, history_bell) = (world.shared.views.history.clone(), world.bells.history.clone());
+        let roots = RefCell::new(RootStage::new(roots, RootsOut::of(&world.writers), history, history_bell));
         Self {
             world,
             ledger,
