@@ -33,7 +33,16 @@ export async function settledReports (machine) {
     const epoch = await machine.report('epoch')
     const isSettled = epoch.handovers.at(-1).is_cost_final && epoch.earnings.total.tips > 0 && epoch.samples.length > 2
     return isSettled && balances.has(epoch.finalized_slot) &&
-      { epoch, pair: await machine.report('pair'), balances: balances.get(epoch.finalized_slot) }
+      { epoch, pair: await currentPairReport(machine), balances: balances.get(epoch.finalized_slot) }
+  })
+}
+
+// Returns a pair report whose tip is no older than any earlier answer. The node caches this report for half a second.
+async function currentPairReport (machine) {
+  const slot = await machine.rpc('getSlot', { commitment: 'processed' })
+  return until(`the pair report has reached slot ${slot}`, async () => {
+    const pair = await machine.report('pair')
+    return pair.node?.tip >= slot && pair
   })
 }
 
