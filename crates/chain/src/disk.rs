@@ -9,7 +9,8 @@
 //! ```
 //! Files of our own, as the ledger has them, for the same reasons: written once, deleted by slot, nothing to compact, nothing in memory.
 //!
-//! A block is written when it is frozen, long before it is final: a process that is killed then has lost none that its next start does not replay.
+//! A block is written when it is frozen. The node writes a root's accounts only after its blocks, unless this disk is
+//! full or slow, so a killed process loses only blocks that its next start replays.
 //! What lies above the root at a start is thrown away; replay brings it again. Only the files of `index` are synced, so that this writer never
 //! makes the disk busy while a vote waits for it: a power cut may leave gaps of half a minute.
 

@@ -1,8 +1,8 @@
 //! The history of blocks and transactions: what `getBlock`, `getTransaction` and `getSignaturesForAddress` read.
 //!
-//! The newest blocks are in memory, bounded by bytes: the oldest leave first. With a disk behind it nothing is forgotten before it is there: whoever
-//! writes (`DiskWriter`) asks `unwritten` and `unfiled` for work, so that nobody waits for the disk. One that is too slow for `UNFILED_MAX` times the
-//! memory loses blocks, which are counted.
+//! The newest blocks are kept in memory, up to a number of bytes. With a disk, a block stays in memory until it is
+//! written. The writer polls `unwritten` and `unfiled` for work, so replay does not wait for the disk. If unwritten
+//! blocks exceed `UNFILED_MAX` times that memory, the oldest are dropped and counted.
 
 #[cfg(test)]
 mod tests;

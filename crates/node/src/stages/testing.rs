@@ -10,8 +10,9 @@ use {
         stage::{Progress, Stage},
         topology::Readers,
     },
-    std::{convert::Infallible, path::PathBuf},
+    std::{convert::Infallible, path::PathBuf, sync::Arc},
     tandem_bank::Bank,
+    tandem_chain::BlockRecord,
     tandem_entry::{Entry, create_ticks},
     tandem_ledger::Ledger,
     tandem_net::UdpPort,
@@ -51,6 +52,17 @@ impl World {
     /// All ticks of a block on `parent`, as the protocol wants them.
     pub fn entries(&self, parent: &Bank, slot: Slot) -> Vec<Entry> {
         create_ticks((slot - parent.slot()) * TICKS, 0, parent.last_blockhash())
+    }
+
+    /// Freezes an empty block on `parent`, and adds it to the transaction history as a root.
+    pub fn add_rooted_block(&self, parent: &Arc<Bank>) -> Arc<Bank> {
+        let bank = Bank::child(parent, parent.slot() + 1);
+        self.entries(parent, bank.slot()).iter().for_each(|entry| bank.register_tick(&entry.hash));
+        bank.freeze();
+        let history = &self.shared.views.history;
+        history.add(BlockRecord::new(&bank, Vec::new()));
+        history.root(&[(bank.slot(), bank.clock().unix_timestamp)]);
+        bank
     }
 
     pub fn shred(&self, slot: Slot, parent: Slot, chained: BlockId, entries: &[Entry], last: bool) -> Shredded {

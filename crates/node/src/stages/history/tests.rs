@@ -3,7 +3,7 @@ use {
     crate::stages::testing::{World, settle, world},
     std::{fs, path::PathBuf, sync::Arc},
     tandem_bank::Bank,
-    tandem_chain::{BlockRecord, History},
+    tandem_chain::History,
     tandem_types::Slot,
 };
 
@@ -28,13 +28,7 @@ impl Case {
 
     /// The next block, final at once.
     fn block(&mut self) {
-        let bank = Bank::child(&self.tip, self.tip.slot() + 1);
-        self.world.entries(&self.tip, bank.slot()).iter().for_each(|entry| bank.register_tick(&entry.hash));
-        bank.freeze();
-        let history = &self.world.shared.views.history;
-        history.add(BlockRecord::new(&bank, Vec::new()));
-        history.root(&[(bank.slot(), bank.clock().unix_timestamp)]);
-        self.tip = bank;
+        self.tip = self.world.add_rooted_block(&self.tip);
     }
 
     /// What the next start finds.

@@ -4,7 +4,7 @@ use {
         history::HistoryStage,
         testing::{World, settle, world},
     },
-    tandem_chain::{BlockRecord, DiskWriter},
+    tandem_chain::DiskWriter,
 };
 
 /// A root stage and a history stage that share one transaction history, and that are stepped by hand.
@@ -30,14 +30,8 @@ impl Case {
 
     /// Freezes the next block and roots it at once, as replay does under Alpenglow.
     fn root_next_block(&mut self) {
-        let bank = Bank::child(&self.tip, self.tip.slot() + 1);
-        self.world.entries(&self.tip, bank.slot()).iter().for_each(|entry| bank.register_tick(&entry.hash));
-        bank.freeze();
-        let history = &self.world.shared.views.history;
-        history.add(BlockRecord::new(&bank, Vec::new()));
-        history.root(&[(bank.slot(), bank.clock().unix_timestamp)]);
-        self.world.writers.roots.waits().send(bank.clone()).unwrap();
-        self.tip = bank;
+        self.tip = self.world.add_rooted_block(&self.tip);
+        self.world.writers.roots.waits().send(self.tip.clone()).unwrap();
     }
 
     /// Steps the root stage, and returns whether it wrote the accounts of the root.
