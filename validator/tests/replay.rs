@@ -7,11 +7,11 @@ use {
         collections::{BTreeMap, HashSet},
         fs,
         ops::ControlFlow,
-        path::{Path, PathBuf},
+        path::Path,
     },
     tandem_accounts::{Accounts, FrozenAccounts, StoreError, Visit},
     tandem_bank::{RestoreError, RootView},
-    tandem_capture::{Capture, Golden, captures_folder, insert_shreds},
+    tandem_capture::{Capture, Golden, insert_shreds, test_capture},
     tandem_genesis::Genesis,
     tandem_lab::harness::Bench,
     tandem_ledger::{Ledger, LedgerReader, Options},
@@ -19,20 +19,20 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// In the middle of an epoch, with seven more to come.
-const FROM: Slot = 300;
+/// This slot is in the middle of an epoch, and two epoch boundaries follow.
+const FROM: Slot = 220;
 
 #[test]
 fn agaves_blocks_on_top_of_a_snapshot() {
-    let Some(capture) = captured("tower-all-features") else { return };
+    let capture = test_capture("tower-all-features");
     let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
     let golden = Capture::read(&capture, &mut |_| ()).unwrap();
-    // A stopped node of that cluster, whose state of slot 300 becomes an archive.
+    // This is the ledger of a stopped node of that cluster. Its state becomes an archive.
     let ledger = bench.path("ledger");
     let (mut writer, _) = Ledger::open(&ledger, Options::default()).unwrap();
     insert_shreds(&capture.join("shreds.bin.zst"), &mut writer, &mut |_| ()).unwrap();
     drop(writer);
-    fs::copy(capture.join("genesis.bin"), ledger.join("genesis.bin")).unwrap();
+    fs::write(ledger.join("genesis.bin"), golden.genesis.encode().unwrap()).unwrap();
     let made = bench.json(&format!("-l @ledger ledger create-snapshot --slot {FROM} --to @whole"));
     assert_eq!(made["bank_hash"], golden.golden[&FROM].hash);
 
@@ -40,7 +40,7 @@ fn agaves_blocks_on_top_of_a_snapshot() {
     let replay =
         |folder: &str, more: &str| format!("ledger replay --snapshot @{folder} --shreds {shreds} --output json {more}");
     let compared = compare(&bench.text(&replay("whole", "")), &golden.golden, FROM);
-    assert!(compared > 200, "{compared}");
+    assert!(compared > 100, "{compared}");
 
     // Without the accounts that no later block names, as a snapshot is that was cut out of a live cluster.
     let gone = cut(&bench.path("whole"), &bench.path("cut"), &golden.genesis, &golden.blocks.ledger);
@@ -49,31 +49,28 @@ fn agaves_blocks_on_top_of_a_snapshot() {
     let cut = compare(&bench.text(&replay("cut", "--skip-accounts-verification")), &golden.golden, FROM);
     assert_eq!(cut, compared);
 
-    bench.fails(&replay("whole", "--slot 300"), 1, &["no whole block that descends from slot 300", "--snapshot"]);
+    bench.fails(&replay("whole", "--slot 220"), 1, &["no whole block that descends from slot 220", "--snapshot"]);
     bench.fails("ledger replay --snapshot @whole", 2, &["--shreds"]);
-    let text = bench.text(&format!("ledger replay --snapshot @whole --shreds {shreds} --slot 301"));
-    assert!(text.contains(&golden.golden[&301].hash) && text.contains(&golden.golden[&301].lt_hash_checksum), "{text}");
+    let text = bench.text(&format!("ledger replay --snapshot @whole --shreds {shreds} --slot 221"));
+    assert!(text.contains(&golden.golden[&221].hash) && text.contains(&golden.golden[&221].lt_hash_checksum), "{text}");
 }
 
 /// The archives are agave's too.
 #[test]
 fn agaves_blocks_on_top_of_its_own_snapshot() {
-    let Some(capture) = captured("tower-all-features") else { return };
+    let capture = test_capture("tower-all-features");
     let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
+    let snapshots = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/snapshot/testdata");
     let line =
-        format!("ledger replay --snapshot {0}/snapshots --shreds {0}/shreds.bin.zst --output json", capture.display());
+        format!("ledger replay --snapshot {snapshots} --shreds {}/shreds.bin.zst --output json", capture.display());
     let golden = Capture::read(&capture, &mut |_| ()).unwrap().golden;
-    assert!(compare(&bench.text(&line), &golden, 300) > 200);
+    assert!(compare(&bench.text(&line), &golden, 300) > 30);
 }
 
 /// Of a cluster of agave 4.2.2, some of whose features have ids that nobody has now: a node could not follow it. All that the archives hold is whole.
 #[test]
-fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused() {
-    let folder = captures_folder().map(|folder| folder.with_file_name("captures").join("snapshots"));
-    let Some(folder) = folder.filter(|folder| folder.is_dir()) else {
-        println!("SKIPPED: no captures (set TANDEM_SHARED to the folder that holds captures/snapshots)");
-        return;
-    };
+fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused_needs_captures() {
+    let folder = test_capture("snapshots");
     let banks = fs::read_to_string(folder.join("banks.jsonl")).unwrap();
     let logged = |slot: Slot| {
         let mut banks = banks.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -98,14 +95,9 @@ fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused() {
 
 /// The same of its blocks: they are replayed as far as the rules are the same, and then it is said why.
 #[test]
-fn a_capture_of_a_cluster_that_is_gone_is_replayed_as_far_as_it_goes() {
-    let captures = captures_folder().map(|folder| folder.with_file_name("captures"));
+fn a_capture_of_a_cluster_that_is_gone_is_replayed_as_far_as_it_goes_needs_captures() {
     for name in ["forks-real-poh", "all-features-200ms", "stakes-programs-12-epochs"] {
-        let Some(folder) = captures.as_ref().map(|captures| captures.join(name)).filter(|folder| folder.is_dir())
-        else {
-            println!("SKIPPED {name}: no captures (set TANDEM_SHARED to the folder that holds captures/)");
-            continue;
-        };
+        let folder = test_capture(name);
         let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
         let line = format!("ledger verify --capture {} --output json", folder.display());
         let printed = bench.fails(&line, 1, &["whose rules this version does not have", "made by an older release"]);
@@ -113,14 +105,6 @@ fn a_capture_of_a_cluster_that_is_gone_is_replayed_as_far_as_it_goes() {
         let [equal, compared] = ["equal", "compared"].map(|name| report[name].as_u64().unwrap());
         assert!(equal + 1 == compared && equal > 90, "{name}: {printed}");
     }
-}
-
-fn captured(name: &str) -> Option<PathBuf> {
-    let folder = captures_folder().map(|folder| folder.join(name)).filter(|folder| folder.is_dir());
-    if folder.is_none() {
-        println!("SKIPPED {name}: no captures (set TANDEM_SHARED to the folder that holds captures-4.4.0/)");
-    }
-    folder
 }
 
 /// Every bank that agave logged after `from`, and whose block is whole, is there and equal. How many there are.

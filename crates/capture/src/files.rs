@@ -31,15 +31,12 @@ pub struct Capture {
     pub blocks: Blocks,
 }
 
-/// The folder of captures of the agave that we match, if there is one on this machine. Those of 4.2.2 differ from their first block on in which an
-/// encoding is used that today's vote program refuses.
-pub fn captures_folder() -> Option<PathBuf> {
-    let shared = match std::env::var_os("TANDEM_SHARED") {
-        Some(folder) => PathBuf::from(folder),
-        None => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared"),
-    };
-    let captures = shared.join("captures-4.4.0");
-    captures.is_dir().then_some(captures)
+/// Returns the folder of a capture for a test. It is in this crate's `testdata`, or else below `$TANDEM_CAPTURES`.
+pub fn test_capture(name: &str) -> PathBuf {
+    let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name);
+    let outside = std::env::var_os("TANDEM_CAPTURES").map(|folder| Path::new(&folder).join(name));
+    let found = [committed].into_iter().chain(outside).find(|folder| folder.is_dir());
+    found.unwrap_or_else(|| panic!("there is no capture {name}; set TANDEM_CAPTURES to the folder that has it"))
 }
 
 impl Capture {
@@ -48,7 +45,7 @@ impl Capture {
         if !folder.is_dir() {
             return Err(CaptureError::NoFolder(folder.to_owned()));
         }
-        let genesis = Genesis::load(&folder.join("genesis.bin"))?;
+        let genesis = Genesis::load(folder)?;
         let golden = read_golden(&folder.join("banks.jsonl"))?;
         let blocks = Blocks::read(&folder.join("shreds.bin.zst"), progress)?;
         Ok(Self { genesis, golden, blocks })

@@ -2,7 +2,7 @@
 //! Owns: reading a capture, the order of its replay, the comparison.   Never knows: networks, votes, the command line.
 //! In: a folder.  Out: `Report`.  Invariant: a bank counts as equal only if every field that agave logged is.
 //! Read first: `replay.rs`, then `files.rs`, `shreds.rs`.
-//! Must match: shared/captures/README.md in what the files are.
+//! Must match: the format of the files in `testdata/README.md`.
 
 mod error;
 mod files;
@@ -11,7 +11,7 @@ mod shreds;
 
 pub use {
     error::CaptureError,
-    files::{Capture, Golden, captures_folder},
+    files::{Capture, Golden, test_capture},
     replay::{Difference, Field, How, Report},
     shreds::{Blocks, insert_shreds},
 };

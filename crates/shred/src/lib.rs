@@ -2,7 +2,7 @@
 //! Owns: the byte layout, merkle proofs, erasure coding, cutting our blocks up, putting others' together.   Never knows: where shreds come from, disks, sockets.
 //! In: packets of unknown honesty, or our own entries.  Out: validated shreds, recovered shreds, entry bytes, or a `Reject`.
 //! Read first: `layout.rs`, then `shred.rs`; `shredder.rs` is the leader's side, `recover.rs` and `deshred.rs` the receiver's.
-//! Must match: agave ledger/src/shred/*.rs and ledger/src/shredder.rs (v4.4.0); golden data: tests/captures.rs.
+//! Must match: agave ledger/src/shred/*.rs and ledger/src/shredder.rs (v4.4.0); crates/capture tests it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block_tree;

@@ -1,17 +1,11 @@
-//! Golden data: ledgers made by agave (README.md of the captures). From genesis.bin alone we must find the shred version
-//! of the cluster, the last blockhash agave's bank 0 had, the very shreds of slot 0 up to the signature agave throws away,
-//! and the block id that slot 1 names.
-//!
-//! The folder is `$TANDEM_SHARED/captures`, or `../shared/captures` beside the workspace. Without it the tests say so
-//! and pass.
+//! From a capture's genesis alone we must find the cluster's shred version, the last blockhash of bank 0, the shreds of
+//! slot 0 apart from their signature, and the block id that slot 1 names.
 
 use {
+    crate::{OLDER, TOWER, slots},
     solana_account::AccountSharedData,
-    std::{
-        fs::{self, File},
-        io::{BufReader, Read},
-        path::{Path, PathBuf},
-    },
+    std::{fs, path::Path},
+    tandem_capture::test_capture,
     tandem_epoch::{EpochFeatures, EpochStakes, LeaderSchedule, MAX_ADMITTED_VOTE_ACCOUNTS, StakeMath, StakesCache},
     tandem_genesis::Genesis,
     tandem_shred::Shred,
@@ -19,29 +13,21 @@ use {
 };
 
 #[test]
-fn all_features_200ms() {
-    check("all-features-200ms");
+fn slot_zero_is_that_of_agave_4_4() {
+    check(TOWER);
 }
 
 #[test]
-fn forks_real_poh() {
-    check("forks-real-poh");
-}
-
-#[test]
-fn stakes_programs_12_epochs() {
-    check("stakes-programs-12-epochs");
+fn slot_zero_is_that_of_agave_4_2_needs_captures() {
+    OLDER.into_iter().for_each(check);
 }
 
 /// Two validators with 80 % and 20 % of the stake: each shred is signed by whom the schedule names. The stakes of epoch 2 are
 /// those at the end of epoch 0, which are the genesis' as well.
 #[test]
-fn leaders_of_the_first_epochs_signed_their_shreds() {
-    let Some(folder) = captures().map(|folder| folder.join("forks-real-poh")) else {
-        println!("SKIPPED leaders: no captures; set TANDEM_SHARED to the folder that holds `captures`");
-        return;
-    };
-    let genesis = Genesis::load(&folder.join("genesis.bin")).expect("a genesis made by agave");
+fn leaders_of_the_first_epochs_signed_their_shreds_needs_captures() {
+    let folder = test_capture(OLDER[0]);
+    let genesis = Genesis::load(&folder).expect("a genesis made by agave");
     let accounts: Vec<(Pubkey, AccountSharedData)> =
         genesis.config.accounts.iter().map(|(key, account)| (*key, account.clone().into())).collect();
     let math = StakeMath { new_rate_activation_epoch: Some(0) };
@@ -59,30 +45,26 @@ fn leaders_of_the_first_epochs_signed_their_shreds() {
         LeaderSchedule::new(epoch, schedule.get_slots_in_epoch(epoch), &stakes).expect("validators with stake")
     });
     let mut signed_by = std::collections::BTreeMap::<Pubkey, usize>::new();
-    for_each_shred(&folder, |shred| {
+    for shred in shreds(&folder) {
         let (epoch, index) = schedule.get_epoch_and_slot_index(shred.slot());
-        let Some(leaders) = schedules.get(epoch as usize) else { return false };
+        let Some(leaders) = schedules.get(epoch as usize) else { break };
         // Slot 0 is signed by a key that was thrown away.
         if shred.slot() > 0 {
             let leader = leaders.slot_leader(index).identity;
             assert!(shred.verify(&leader), "slot {} is not signed by {leader}", shred.slot());
             *signed_by.entry(leader).or_default() += 1;
         }
-        true
-    });
+    }
     println!("shreds by leader: {signed_by:?}");
     assert_eq!(signed_by.len(), 2, "both validators led");
 }
 
 fn check(name: &str) {
-    let Some(folder) = captures().map(|folder| folder.join(name)) else {
-        println!("SKIPPED {name}: no captures; set TANDEM_SHARED to the folder that holds `captures`");
-        return;
-    };
-    let genesis = Genesis::load(&folder.join("genesis.bin")).expect("a genesis made by agave");
+    let folder = test_capture(name);
+    let genesis = Genesis::load(&folder).expect("a genesis made by agave");
     assert_eq!(genesis.hash, genesis.config.hash());
     let zero = genesis.slot_zero();
-    let shreds = first_shreds(&folder);
+    let shreds: Vec<Shred> = shreds(&folder).take_while(|shred| shred.slot() <= 1).collect();
     let of_slot = |slot| shreds.iter().filter(move |shred| shred.slot() == slot);
 
     // create_new_ledger stores the data shreds of slot 0 only.
@@ -109,37 +91,6 @@ fn unsigned(shred: &Shred) -> Vec<u8> {
     shred.payload()[64..].to_vec()
 }
 
-fn first_shreds(folder: &Path) -> Vec<Shred> {
-    let mut shreds = Vec::new();
-    for_each_shred(folder, |shred| {
-        let wanted = shred.slot() <= 1;
-        shreds.extend(wanted.then_some(shred));
-        wanted
-    });
-    shreds
-}
-
-/// Ascending by slot, as long as `each` wants more.
-fn for_each_shred(folder: &Path, mut each: impl FnMut(Shred) -> bool) {
-    let file = File::open(folder.join("shreds.bin.zst")).expect("the capture's shreds");
-    let mut decoder = zstd::Decoder::new(BufReader::new(file)).expect("zstd");
-    decoder.window_log_max(27).expect("the window the captures were made with");
-    loop {
-        let mut len = [0; 4];
-        decoder.read_exact(&mut len).expect("more slots follow");
-        let mut payload = vec![0; u32::from_le_bytes(len) as usize];
-        decoder.read_exact(&mut payload).expect("a whole shred");
-        if !each(Shred::parse(payload).expect("a valid shred")) {
-            return;
-        }
-    }
-}
-
-fn captures() -> Option<PathBuf> {
-    let shared = match std::env::var_os("TANDEM_SHARED") {
-        Some(folder) => PathBuf::from(folder),
-        None => Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3)?.join("shared"),
-    };
-    let folder = shared.join("captures");
-    folder.is_dir().then_some(folder)
+fn shreds(folder: &Path) -> impl Iterator<Item = Shred> {
+    slots(folder).flat_map(|(_, payloads)| payloads).map(|payload| Shred::parse(payload).expect("a valid shred"))
 }

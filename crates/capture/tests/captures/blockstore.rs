@@ -1,26 +1,35 @@
-//! Ledgers that agave wrote, put into ours in any order.
-//!
-//! The captures lie outside this repository: in `shared/captures` beside it, or where TANDEM_SHARED says. Without them these
-//! tests say that they were skipped.
+//! The shreds of a capture go into our blockstore in any order.
 
 use {
-    rand_order::shuffle,
-    std::{collections::BTreeMap, fs, io::Read, path::PathBuf},
+    crate::{OLDER, TOWER, slots},
+    rand::{SeedableRng, rngs::SmallRng, seq::SliceRandom},
+    std::{collections::BTreeMap, fs},
+    tandem_capture::test_capture,
     tandem_ledger::{Ledger, Options, Source},
     tandem_shred::{Shred, ShredKind},
     tandem_types::{Slot, UnixMillis},
 };
 
 #[test]
-fn every_capture_in_shuffled_order() {
-    let Some(captures) = captures() else { return };
-    for capture in captures {
+fn shreds_of_agave_4_4_are_stored_in_any_order_and_recovered() {
+    check_shuffled_order(&[TOWER]);
+    check_recovery_from_any_half(&[TOWER]);
+}
+
+#[test]
+fn shreds_of_agave_4_2_are_stored_in_any_order_and_recovered_needs_captures() {
+    check_shuffled_order(&OLDER);
+    check_recovery_from_any_half(&OLDER);
+}
+
+fn check_shuffled_order(names: &[&str]) {
+    for capture in names.iter().map(|name| test_capture(name)) {
         let shreds = read_shreds(&capture);
         let full = full_slots(&capture);
         let dir = tempfile::tempdir().expect("a temporary folder");
         let (mut ledger, reader) = Ledger::open(dir.path(), Options::default()).expect("opens");
         let mut order: Vec<Shred> = shreds.into_values().flatten().collect();
-        shuffle(&mut order, 7);
+        order.shuffle(&mut SmallRng::seed_from_u64(7));
         let total = order.len();
         for part in order.chunks(8192) {
             let report = ledger.insert(part.to_vec(), Source::Turbine, UnixMillis(1)).expect("inserts");
@@ -54,10 +63,8 @@ fn every_capture_in_shuffled_order() {
     }
 }
 
-#[test]
-fn captured_sets_recover_from_any_half() {
-    let Some(captures) = captures() else { return };
-    for capture in captures {
+fn check_recovery_from_any_half(names: &[&str]) {
+    for capture in names.iter().map(|name| test_capture(name)) {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let (mut ledger, reader) = Ledger::open(dir.path(), Options::default()).expect("opens");
         let mut sets = 0;
@@ -69,7 +76,7 @@ fn captured_sets_recover_from_any_half() {
                 continue;
             }
             let data: Vec<Shred> = shreds.iter().filter(|shred| shred.is_data()).cloned().collect();
-            shuffle(&mut shreds, slot);
+            shreds.shuffle(&mut SmallRng::seed_from_u64(slot));
             let mut left = BTreeMap::new();
             shreds.retain(|shred| {
                 let count: &mut usize = left.entry(shred.fec_set_index()).or_default();
@@ -90,55 +97,13 @@ fn captured_sets_recover_from_any_half() {
     }
 }
 
-fn captures() -> Option<Vec<PathBuf>> {
-    let shared = std::env::var_os("TANDEM_SHARED").map(PathBuf::from);
-    let shared = shared.unwrap_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared"));
-    let folder = shared.join("captures");
-    let mut found: Vec<PathBuf> = fs::read_dir(&folder)
-        .map(|entries| entries.flatten().map(|entry| entry.path()).filter(|path| path.join("shreds.bin.zst").exists()))
-        .map(Iterator::collect)
-        .unwrap_or_default();
-    if found.is_empty() {
-        println!("skipped: no captures in {} (set TANDEM_SHARED)", folder.display());
-        return None;
-    }
-    found.sort();
-    Some(found)
-}
-
 fn read_shreds(capture: &std::path::Path) -> BTreeMap<Slot, Vec<Shred>> {
-    let file = fs::File::open(capture.join("shreds.bin.zst")).expect("exists");
-    let mut decoder = zstd::Decoder::new(file).expect("zstd");
-    decoder.window_log_max(27).expect("written with --long=27");
-    let mut bytes = Vec::new();
-    decoder.read_to_end(&mut bytes).expect("decodes");
-    let mut shreds: BTreeMap<Slot, Vec<Shred>> = BTreeMap::new();
-    let mut rest = &bytes[..];
-    while let Some((length, after)) = rest.split_first_chunk::<4>() {
-        let (payload, after) = after.split_at(u32::from_le_bytes(*length) as usize);
-        let shred = Shred::parse_slice(payload).expect("agave's own shred");
-        shreds.entry(shred.slot()).or_default().push(shred);
-        rest = after;
-    }
-    shreds
+    let parse = |payload| Shred::parse(payload).expect("agave's own shred");
+    slots(capture).map(|(slot, payloads)| (slot, payloads.into_iter().map(parse).collect())).collect()
 }
 
 fn full_slots(capture: &std::path::Path) -> Vec<Slot> {
     let lines = fs::read_to_string(capture.join("banks.jsonl")).expect("exists");
     let banks = lines.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
     banks.filter(|bank| bank["full"] == true).filter_map(|bank| bank["slot"].as_u64()).collect()
-}
-
-mod rand_order {
-    /// A fixed shuffle from a seed; splitmix64 is enough for an order.
-    pub fn shuffle<T>(items: &mut [T], seed: u64) {
-        let mut state = seed;
-        for at in (1..items.len()).rev() {
-            state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-            let mut mixed = state;
-            mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-            items.swap(at, ((mixed ^ (mixed >> 31)) % (at as u64 + 1)) as usize);
-        }
-    }
 }

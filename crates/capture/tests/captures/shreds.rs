@@ -1,20 +1,16 @@
-//! Golden data: ledgers made by agave (captures/README.md of the folder that holds them). Every shred of a capture goes
-//! through our parsing, recovery, deshredding, entry checks, and back: cutting the same entries up again must give the
-//! very bytes agave's leader made.
-//!
-//! They are in `$TANDEM_SHARED`, or in `../shared` beside the workspace. Without it the tests say so and pass.
+//! Every shred of a capture goes through our parsing, recovery, deshredding and entry checks. Shredding the same
+//! entries again must give the bytes that agave's leader made.
 
 use {
+    crate::{ALPENGLOW, OLDER, TOWER, slots},
     rand::{SeedableRng, rngs::SmallRng, seq::SliceRandom},
-    solana_genesis_config::GenesisConfig,
     std::{
         collections::{BTreeMap, HashMap},
         convert::Infallible,
-        fs::File,
-        io::{BufReader, ErrorKind, Read},
-        path::PathBuf,
     },
+    tandem_capture::test_capture,
     tandem_entry::{TickVerifier, check_transaction, decode_entries, encode_entries, verify_chain, verify_together},
+    tandem_genesis::Genesis,
     tandem_shred::{
         Body, Cursor, Deshredder, Policy, SET_DATA_BYTES_LAST, Shred, ShredKind, Shredder, SlotRules, Violation,
         block_id, check_and_recover, max_slot, recover, shred_version,
@@ -24,30 +20,28 @@ use {
 
 #[test]
 fn a_chain_of_today() {
-    check_capture("captures-4.4.0/tower-all-features", Tail::Today);
+    check_capture(TOWER, Tail::Today);
 }
 
 #[test]
-fn forks_and_a_real_hash_chain() {
-    check_capture("captures/forks-real-poh", Tail::Before);
+fn forks_and_a_real_hash_chain_needs_captures() {
+    check_capture(OLDER[0], Tail::Before);
 }
 
 #[test]
-fn every_captured_set_obeys_simd_0504_but_for_the_tails_of_old_leaders() {
-    let captures = [
-        ("captures-4.4.0/tower-all-features", Tail::Today),
-        ("captures-4.4.0/alpenglow-2-epochs", Tail::Today),
-        ("captures/all-features-200ms", Tail::Before),
-        ("captures/forks-real-poh", Tail::Before),
-        ("captures/stakes-programs-12-epochs", Tail::Before),
-    ];
-    for (name, tail) in captures {
-        let Some(folder) = shared().map(|folder| folder.join(name)) else {
-            println!("SKIPPED {name}: no captures; set TANDEM_SHARED to the folder that holds them");
-            continue;
-        };
+fn every_set_of_todays_leaders_obeys_simd_0504() {
+    check_simd_0504(&[TOWER, ALPENGLOW], Tail::Today);
+}
+
+#[test]
+fn every_set_of_older_leaders_but_their_tails_obeys_simd_0504_needs_captures() {
+    check_simd_0504(&OLDER, Tail::Before);
+}
+
+fn check_simd_0504(names: &[&str], tail: Tail) {
+    for name in names {
         let (mut valid, mut old_tails) = (0, 0);
-        for_each_slot(&folder, |slot, payloads| {
+        for (slot, payloads) in slots(&test_capture(name)) {
             let mut sets: BTreeMap<u32, Vec<Shred>> = BTreeMap::new();
             for shred in payloads.into_iter().map(|payload| Shred::parse(payload).expect("a shred")) {
                 sets.entry(shred.fec_set_index()).or_default().push(shred);
@@ -64,7 +58,7 @@ fn every_captured_set_obeys_simd_0504_but_for_the_tails_of_old_leaders() {
                     valid += 1;
                 }
             }
-        });
+        }
         println!("{name}: {valid} valid sets, {old_tails} short sets before a slot's resigned one");
         assert!(valid > 100, "{name} was not really read");
     }
@@ -79,19 +73,16 @@ enum Tail {
 }
 
 fn check_capture(name: &str, tail: Tail) {
-    let Some(folder) = shared().map(|folder| folder.join(name)) else {
-        println!("SKIPPED {name}: no captures; set TANDEM_SHARED to the folder that holds them");
-        return;
-    };
+    let folder = test_capture(name);
     let mut capture = Capture::open(&folder, tail);
     let mut seen = Counts::default();
-    for_each_slot(&folder, |slot, shreds| {
+    for (slot, shreds) in slots(&folder) {
         seen.shreds += shreds.len();
         capture.check_slot(slot, &shreds, &mut seen);
-    });
+    }
     println!("{name}: {seen:?}");
     assert!(
-        seen.full_slots > 400 && seen.transactions > 0 && seen.recovered > 0 && seen.reshredded > 400,
+        seen.full_slots > 330 && seen.transactions > 0 && seen.recovered > 0 && seen.reshredded > 330,
         "{name} was not really read: {seen:?}"
     );
     assert_eq!(seen.banks_matched, capture.banks.len(), "{name}: every frozen bank with all its shreds is confirmed");
@@ -126,8 +117,7 @@ struct Capture {
 
 impl Capture {
     fn open(folder: &std::path::Path, tail: Tail) -> Self {
-        let bytes = std::fs::read(folder.join("genesis.bin")).expect("genesis.bin");
-        let genesis: GenesisConfig = bincode::deserialize(&bytes).expect("a genesis config");
+        let genesis = Genesis::load(folder).expect("a genesis made by agave").config;
         let genesis_hash = genesis.hash();
         // A vote account starts with its version and its node's key.
         let leaders = genesis
@@ -322,43 +312,4 @@ fn check_reshred(
 fn signed_part(shred: &Shred) -> &[u8] {
     let own = shred.payload().len() - if shred.resigned() { 64 } else { 0 };
     &shred.payload()[..own]
-}
-
-fn shared() -> Option<PathBuf> {
-    let shared = match std::env::var_os("TANDEM_SHARED") {
-        Some(folder) => PathBuf::from(folder),
-        None => PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared"),
-    };
-    Some(shared).filter(|folder| folder.join("captures").is_dir())
-}
-
-/// Calls `visit` with each slot's shreds, slots ascending.
-fn for_each_slot(folder: &std::path::Path, mut visit: impl FnMut(Slot, Vec<Vec<u8>>)) {
-    let file = BufReader::new(File::open(folder.join("shreds.bin.zst")).expect("shreds.bin.zst"));
-    let mut reader = zstd::Decoder::with_buffer(file).expect("zstd");
-    reader.window_log_max(27).expect("a window of 128 MiB");
-    let mut reader = BufReader::with_capacity(1 << 20, reader);
-    let mut current: Option<(Slot, Vec<Vec<u8>>)> = None;
-    loop {
-        let mut len = [0; 4];
-        match reader.read_exact(&mut len) {
-            Ok(()) => {}
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => break,
-            Err(error) => panic!("{error}"),
-        }
-        let mut shred = vec![0; u32::from_le_bytes(len) as usize];
-        reader.read_exact(&mut shred).expect("a whole shred");
-        let slot = tandem_shred::peek(&shred).expect("a shred").slot;
-        match &mut current {
-            Some((of, shreds)) if *of == slot => shreds.push(shred),
-            Some(_) | None => {
-                if let Some((of, shreds)) = current.replace((slot, vec![shred])) {
-                    assert!(of < slot, "slots ascend");
-                    visit(of, shreds);
-                }
-            }
-        }
-    }
-    let (slot, shreds) = current.expect("at least one shred");
-    visit(slot, shreds);
 }
