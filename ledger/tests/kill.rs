@@ -17,10 +17,11 @@ use {
 const DIR: &str = "TANDEM_LEDGER_KILL_DIR";
 const NOW: UnixMillis = UnixMillis(5);
 
-/// Not a test of its own: what the killed process runs. It says what it was told is done, and goes on until it is killed.
+/// Writes blocks and prints each one that the ledger has confirmed, until the process is killed.
 #[test]
+#[ignore = "this is the child process of killed_again_and_again"]
 fn child() {
-    let Some(dir) = std::env::var_os(DIR).map(PathBuf::from) else { return };
+    let dir = PathBuf::from(std::env::var_os(DIR).expect("the parent names a folder"));
     let (mut ledger, reader) = Ledger::open(&dir, Options::default()).expect("opens");
     let first = reader.highest_slot().map_or(1, |highest| highest + 1);
     for slot in first.. {
@@ -76,7 +77,7 @@ struct Told {
 
 fn run_and_kill(dir: &Path, after: Duration) -> Told {
     let mut child = Command::new(std::env::current_exe().expect("this test"))
-        .args(["--exact", "child", "--nocapture", "--test-threads=1"])
+        .args(["--ignored", "--exact", "child", "--nocapture", "--test-threads=1"])
         .env(DIR, dir)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

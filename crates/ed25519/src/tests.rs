@@ -44,30 +44,27 @@ fn in_all_ways(claims: &[Claim]) -> Vec<bool> {
     answers
 }
 
-/// Calls one backend directly with valid and invalid signatures in every lane, and prints whether it could run.
+/// Calls one backend directly with valid and invalid signatures in every lane.
 #[cfg(target_arch = "x86_64")]
-fn check_backend<F: field::Field<N>, const N: usize>(name: &str, backend: &equations::Lanes<F, N>) {
-    if !F::is_available() {
-        return println!("SIMD backend {name}: skipped, this processor lacks the instructions");
-    }
+fn check_backend<F: field::Field<N>, const N: usize>(backend: &equations::Lanes<F, N>) {
+    assert!(F::is_available(), "this processor lacks the instructions");
     let mut draw = Draw(9);
     let mut all: Vec<Signed> = (0..96).map(|_| draw.signed()).collect();
     all.iter_mut().step_by(3).for_each(|(_, _, message)| message.push(1));
     let claims: Vec<_> = all.iter().map(|(signature, signer, message)| Claim { signature, signer, message }).collect();
     assert_eq!(backend.verify_each(&claims), Some([false, true, true].repeat(32)));
-    println!("SIMD backend {name}: ran");
 }
 
 #[test]
 #[cfg(target_arch = "x86_64")]
-fn simd_backend_avx2_verifies_signatures() {
-    check_backend("ed25519-verify-avx2", &equations::FOUR);
+fn simd_backend_needs_avx2_verifies_signatures() {
+    check_backend(&equations::FOUR);
 }
 
 #[test]
 #[cfg(target_arch = "x86_64")]
-fn simd_backend_ifma_verifies_signatures() {
-    check_backend("ed25519-verify-avx512ifma", &equations::EIGHT);
+fn simd_backend_needs_avx512ifma_verifies_signatures() {
+    check_backend(&equations::EIGHT);
 }
 
 #[test]

@@ -162,10 +162,7 @@ mod tests {
             ("ecparam -name prime256v1 -genkey -noout", "BEGIN EC"),
             ("ecparam -name secp384r1 -genkey -noout", "BEGIN EC"),
         ] {
-            let Ok(output) = Command::new("openssl").args(made.split(' ')).output() else {
-                println!("SKIPPED an_authority_of_openssl_or_cfssl_signs: no openssl in PATH");
-                return;
-            };
+            let output = Command::new("openssl").args(made.split(' ')).output().expect("openssl is installed");
             let key = &String::from_utf8(output.stdout).unwrap();
             assert!(key.contains(form), "{made}");
             let pair = key_pair(key).unwrap();

@@ -1,4 +1,4 @@
-//! Against the real etcd, started by the tests. Where none is installed they print a line and pass.
+//! Tests the client against a real etcd, which each test starts.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -11,7 +11,7 @@ use {
     tandem_fence::kv::{Compare, Kv, KvError, Op, Txn, TxnReply, WatchEvent},
     tandem_lab::harness::{
         Signal,
-        etcd::{self, Etcd},
+        etcd::Etcd,
         pki::{ELSEWHERE, Pair, Pki},
     },
 };
@@ -19,15 +19,6 @@ use {
 const DEADLINE: Duration = Duration::from_secs(3);
 /// Is shorter than etcd's own request timeout, and long enough for a busy machine. The model tests the exact deadlines.
 const GIVES_UP_WITHIN: Duration = Duration::from_secs(3);
-
-macro_rules! cluster {
-    ($count:expr) => {{
-        if !etcd::is_installed(std::thread::current().name().unwrap_or("?")) {
-            return;
-        }
-        Etcd::alone($count).expect("etcd starts")
-    }};
-}
 
 /// The only member, with its data.
 fn restart(cluster: &mut Etcd) {
@@ -67,7 +58,7 @@ fn try_write(kv: &mut EtcdKv, key: &str, value: &str, deadline: Duration) -> Res
 
 #[test]
 fn transactions_compare_write_and_read_at_once() {
-    let cluster = cluster!(1);
+    let cluster = Etcd::alone(1).unwrap();
     let mut kv = EtcdKv::open(cluster.options()).unwrap();
 
     let claim = Txn {
@@ -121,7 +112,7 @@ fn transactions_compare_write_and_read_at_once() {
 
 #[test]
 fn a_hanging_member_costs_no_more_than_the_deadline() {
-    let cluster = cluster!(1);
+    let cluster = Etcd::alone(1).unwrap();
     let mut kv = EtcdKv::open(cluster.options()).unwrap();
     try_write(&mut kv, "/k", "1", DEADLINE).unwrap();
     cluster.signal(0, Signal::STOP);
@@ -161,7 +152,7 @@ fn nobody_there_is_unavailable_with_a_reason() {
 
 #[test]
 fn wrong_files_are_named_with_the_remedy() {
-    let cluster = cluster!(1);
+    let cluster = Etcd::alone(1).unwrap();
     let pki = pki(&cluster);
     let folder = cluster.plan().folder.clone();
     let other = Pki::create(&folder.join("other")).unwrap();
@@ -214,7 +205,7 @@ fn wrong_files_are_named_with_the_remedy() {
 
 #[test]
 fn new_certificate_files_are_used_without_a_restart() {
-    let mut cluster = cluster!(1);
+    let mut cluster = Etcd::alone(1).unwrap();
     let pki = pki(&cluster);
     let other = Pki::create(&cluster.plan().folder.join("mine")).unwrap();
     let (ca, Pair { cert: pem, key }) = (&other.ca, &other.client);
@@ -246,7 +237,7 @@ fn new_certificate_files_are_used_without_a_restart() {
 /// files were not does not, and says why.
 #[test]
 fn an_expired_certificate_matters_only_to_who_did_not_renew_it() {
-    let mut cluster = cluster!(1);
+    let mut cluster = Etcd::alone(1).unwrap();
     let valid = Duration::from_secs(6);
     let issued = Instant::now();
     let pki = pki(&cluster);
@@ -276,7 +267,7 @@ fn an_expired_certificate_matters_only_to_who_did_not_renew_it() {
 
 #[test]
 fn three_members_go_on_without_their_leader() {
-    let mut cluster = cluster!(3);
+    let mut cluster = Etcd::alone(3).unwrap();
     let mut kv = EtcdKv::open(cluster.options()).unwrap();
     assert_eq!(kv.check(DEADLINE).unwrap().members.len(), 3);
     let store_id = try_write(&mut kv, "/n", "0", DEADLINE).unwrap().store_id;
@@ -326,7 +317,7 @@ fn three_members_go_on_without_their_leader() {
 
 #[test]
 fn watches_see_changes_and_survive_a_restart() {
-    let mut cluster = cluster!(1);
+    let mut cluster = Etcd::alone(1).unwrap();
     let mut kv = EtcdKv::open(cluster.options()).unwrap();
     let watch = kv.watch("/w/");
     let next = || watch.recv_timeout(Duration::from_secs(8)).expect("an event");
@@ -355,7 +346,7 @@ fn watches_see_changes_and_survive_a_restart() {
 
 #[test]
 fn a_leased_key_lives_while_it_is_renewed() {
-    let cluster = cluster!(1);
+    let cluster = Etcd::alone(1).unwrap();
     let mut options = cluster.options();
     options.lease_ttl = Duration::from_secs(1);
     let mut kv = EtcdKv::open(options).unwrap();

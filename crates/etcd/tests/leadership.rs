@@ -4,10 +4,7 @@
 use {
     std::time::{Duration, Instant},
     tandem_etcd::{EtcdKv, LeadershipMove},
-    tandem_lab::harness::{
-        etcd::{self, Etcd},
-        process,
-    },
+    tandem_lab::harness::{etcd::Etcd, process},
 };
 
 /// Opens the store as the machine of `member` does, with that member first.
@@ -32,9 +29,6 @@ fn until(kv: &EtcdKv, is_good_moment: bool, wanted: LeadershipMove) {
 
 #[test]
 fn leadership_moves_to_the_first_endpoint_also_with_authentication() {
-    if !etcd::is_installed("leadership_moves_to_the_first_endpoint_also_with_authentication") {
-        return;
-    }
     let mut cluster = Etcd::alone(3).unwrap();
     let follower = (cluster.leader().unwrap() + 1) % 3;
     let kv = client_beside(&cluster, follower);

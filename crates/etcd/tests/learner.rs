@@ -7,7 +7,7 @@ use {
     tandem_fence::kv::{Kv, Op, Txn},
     tandem_lab::harness::{
         Ports, Process,
-        etcd::{self, Etcd, Plan},
+        etcd::{Etcd, Plan},
     },
 };
 
@@ -15,9 +15,6 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 #[test]
 fn a_learner_is_passed_over() {
-    if !etcd::is_installed("a_learner_is_passed_over") {
-        return;
-    }
     let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::take(1).unwrap());
     let plan = |members| Plan { members, ..Plan::new(folder.path(), ports.first(), None) };
     let (cluster, both) = (Etcd::start(plan(1)).unwrap(), plan(2));

@@ -7,7 +7,7 @@ use {
     std::time::Duration,
     tandem_etcd::EtcdKv,
     tandem_fence::{agave_keys::is_agave, records::Preference},
-    tandem_lab::harness::etcd::{self, Etcd},
+    tandem_lab::harness::etcd::Etcd,
     tandem_tower_storage::{
         ClaimRequest, Limits, Opening, PromiseStore, PromisedTowerVote, RecordError, StoreSnapshot, StoredTower,
         SystemPace, Tower, TowerSigner, TowerVoteDecision, TowerVoteKind,
@@ -135,9 +135,6 @@ impl Agave {
 
 #[test]
 fn agave_and_we_fence_each_other_and_hand_the_tower_on() {
-    if !etcd::is_installed("agave_and_we_fence_each_other_and_hand_the_tower_on") {
-        return;
-    }
     let cluster = Etcd::alone(1).unwrap();
     let mut ours = open(&cluster, 1);
     claim(&mut ours);

@@ -8,10 +8,7 @@ use {
     },
     tandem_etcd::EtcdKv,
     tandem_fence::kv::{Compare, Kv, Op, Txn, TxnReply},
-    tandem_lab::harness::{
-        etcd::{self, Etcd},
-        process,
-    },
+    tandem_lab::harness::{etcd::Etcd, process},
 };
 
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -24,9 +21,6 @@ fn put(value: &str) -> Op {
 /// An owner that slept while its store was exchanged for a backup that names it.
 #[test]
 fn a_write_for_the_store_of_before_does_not_happen_in_the_restored_one() {
-    if !etcd::is_installed("a_write_for_the_store_of_before_does_not_happen_in_the_restored_one") {
-        return;
-    }
     let (before, reply) = restored_with("another");
     assert!(reply.store_id != before.store_id, "{reply:?}");
 }
@@ -34,9 +28,6 @@ fn a_write_for_the_store_of_before_does_not_happen_in_the_restored_one() {
 /// The same where the operator has kept the cluster's token, and with it its id.
 #[test]
 fn nor_does_it_when_the_restored_one_has_the_id_of_before() {
-    if !etcd::is_installed("nor_does_it_when_the_restored_one_has_the_id_of_before") {
-        return;
-    }
     let (before, reply) = restored_with("tandem-dev");
     assert!(reply.store_id == before.store_id && reply.revision < before.revision, "{reply:?}");
 }

@@ -5,10 +5,7 @@ use {
     std::time::Duration,
     tandem_etcd::EtcdKv,
     tandem_fence::kv::{Kv, Op, Txn},
-    tandem_lab::harness::{
-        etcd::{self, Etcd},
-        process,
-    },
+    tandem_lab::harness::{etcd::Etcd, process},
 };
 
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -16,9 +13,6 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// The user is the common name of our certificate, `validator`.
 #[test]
 fn who_may_not_write_under_our_prefix_is_told_who_he_is_and_what_he_lacks() {
-    if !etcd::is_installed("who_may_not_write_under_our_prefix_is_told_who_he_is_and_what_he_lacks") {
-        return;
-    }
     let cluster = Etcd::alone(1).unwrap();
     let pki = cluster.plan().pki.clone().unwrap();
     let root = pki.issue("root", Duration::from_secs(3_600)).unwrap();

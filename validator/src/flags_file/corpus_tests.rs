@@ -88,11 +88,11 @@ impl Case {
         words.split_terminator('\0').map(str::to_owned).collect()
     }
 
-    /// Returns the command that systemd has parsed from the unit, or `None` if systemd is not installed.
-    fn command_of_systemd(&self) -> Option<Command> {
+    /// Returns the command that systemd has parsed from the unit.
+    fn command_of_systemd(&self) -> Command {
         let mut analyze = self.command("systemd-analyze");
         analyze.args(["verify", "--man=no"]).arg(&self.files[0].0).env("SYSTEMD_LOG_LEVEL", "debug");
-        let dump = String::from_utf8(analyze.output().ok()?.stdout).unwrap();
+        let dump = String::from_utf8(analyze.output().expect("systemd is installed").stdout).unwrap();
         let values = |text: &str, key: &str| -> Vec<String> {
             text.lines().filter_map(|line| line.trim_start().strip_prefix(key)).map(str::to_owned).collect()
         };
@@ -103,7 +103,7 @@ impl Case {
         if let Some(folder) = values(&dump, "WorkingDirectory: ").first().filter(|folder| *folder != "/") {
             command.current_dir(folder);
         }
-        Some(command)
+        command
     }
 }
 
@@ -129,10 +129,7 @@ fn the_flags_are_those_that_bash_and_systemd_pass() {
         if let [flags] = case.expected("flags")[..] {
             assert_eq!(case.read()[1..], shlex::split(flags).unwrap(), "{}", case.name);
         } else if file.extension().is_some_and(|extension| extension == "service") {
-            match case.command_of_systemd() {
-                Some(mut command) => assert_eq!(case.read(), case.run(&mut command), "{}", case.name),
-                None => println!("SKIPPED `{}`: no systemd-analyze in PATH", case.name),
-            }
+            assert_eq!(case.read(), case.run(&mut case.command_of_systemd()), "{}", case.name);
             units += 1;
         } else {
             for change in [str::to_owned, |text: &str| text.trim_end().to_owned()] {

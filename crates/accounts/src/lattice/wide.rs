@@ -243,10 +243,8 @@ mod tests {
     }
 
     #[test]
-    fn simd_backend_avx2_matches_blake3_at_every_length_and_split() {
-        if !is_x86_feature_detected!("avx2") {
-            return println!("SIMD backend lattice-hash-avx2: skipped, this processor lacks the instructions");
-        }
+    fn simd_backend_needs_avx2_matches_blake3_at_every_length_and_split() {
+        assert!(is_x86_feature_detected!("avx2"), "this processor lacks the instructions");
         let message: Vec<u8> = (0..70_000_u64).map(|at| (at * at / 251) as u8).collect();
         for length in (0..=2 * CHUNK_LEN + 1).chain([3 * CHUNK_LEN, 4 * CHUNK_LEN + 64, 16_384, 65_537, 70_000]) {
             let message = &message[..length];
@@ -258,6 +256,5 @@ mod tests {
                 assert!(hash == expected, "{length} bytes, cut at {first} and {second}");
             }
         }
-        println!("SIMD backend lattice-hash-avx2: ran");
     }
 }

@@ -226,10 +226,8 @@ mod tests {
 
     /// Random signatures never have digits that are all at their limits.
     #[test]
-    fn digits_at_their_limits_give_what_the_other_vectors_give() {
-        if !Eight::is_available() {
-            return eprintln!("skipped: this processor lacks AVX-512 IFMA");
-        }
+    fn simd_backend_needs_avx512ifma_digits_at_their_limits_give_what_the_other_vectors_give() {
+        assert!(Eight::is_available(), "this processor lacks the instructions");
         fn steps<F: Field<N>, const N: usize>(f: F, g: F) -> [F; 4] {
             [f.plus(&g), f.minus(&g), f.times(&g), f.square()]
         }

@@ -19,13 +19,13 @@ pub trait Limbs<const N: usize, const L: usize>: Field<N> {
 }
 
 #[test]
-fn simd_backend_avx2_field_matches_big_integers_at_the_limb_bounds() {
-    check_backend::<Four, 4, 10>("ed25519-field-avx2");
+fn simd_backend_needs_avx2_field_matches_big_integers_at_the_limb_bounds() {
+    check_backend::<Four, 4, 10>();
 }
 
 #[test]
-fn simd_backend_ifma_field_matches_big_integers_at_the_limb_bounds() {
-    check_backend::<Eight, 8, 5>("ed25519-field-avx512ifma");
+fn simd_backend_needs_avx512ifma_field_matches_big_integers_at_the_limb_bounds() {
+    check_backend::<Eight, 8, 5>();
 }
 
 /// The bounds of an operation, each as a number of reduced elements that were added up.
@@ -35,10 +35,8 @@ struct Terms {
     result: u64,
 }
 
-fn check_backend<F: Limbs<N, L>, const N: usize, const L: usize>(name: &str) {
-    if !F::is_available() {
-        return println!("SIMD backend {name}: skipped, this processor lacks the instructions");
-    }
+fn check_backend<F: Limbs<N, L>, const N: usize, const L: usize>() {
+    assert!(F::is_available(), "this processor lacks the instructions");
     let terms = |left, right, result| Terms { left, right, result };
     let modulus = modulus();
     let difference = |a: &BigUint, b: &BigUint| a + &modulus - b % &modulus;
@@ -52,7 +50,6 @@ fn check_backend<F: Limbs<N, L>, const N: usize, const L: usize>(name: &str) {
     let repack = |a: &F, _: &F| F::unpacked(a.packed().each_ref());
     check::<F, N, L>("packed and unpacked", terms(10, 1, 10), repack, |a, _| a.clone());
     check_conversions::<F, N, L>();
-    println!("SIMD backend {name}: ran");
 }
 
 /// Checks the value, the limb bounds and the canonical form of each result. Every lane gets different operands.

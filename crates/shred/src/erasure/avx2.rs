@@ -59,14 +59,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn simd_backend_avx2_multiplies_every_byte_by_every_factor_as_the_library_does() {
+    fn simd_backend_needs_avx2_multiplies_every_byte_by_every_factor_as_the_library_does() {
         let shards = Vec::from_iter((0..HALF).map(|row| Vec::from_iter((0..987).map(|at| (at * 7 + row * 31) as u8))));
         let rows = Rows::of(shards.iter().map(Vec::as_slice), 987);
         let factors = Vec::from_iter(0..=u8::MAX);
-        let Some(products) = multiply(&rows, factors.as_chunks().0) else {
-            return println!("SIMD backend reed-solomon-avx2: skipped, this processor lacks the instructions");
-        };
+        let products = multiply(&rows, factors.as_chunks().0).expect("this processor has AVX2");
         assert_eq!(products, rows.multiply_portably(factors.as_chunks().0));
-        println!("SIMD backend reed-solomon-avx2: ran");
     }
 }

@@ -108,10 +108,8 @@ mod tests {
     };
 
     #[test]
-    fn simd_backend_avx2_draws_what_the_portable_code_draws() {
-        if !is_available() {
-            return println!("SIMD backend turbine-shuffle-avx2: skipped, this processor lacks the instructions");
-        }
+    fn simd_backend_needs_avx2_draws_what_the_portable_code_draws() {
+        assert!(is_available(), "this processor lacks the instructions");
         // The counts give trees of three, four and five levels. With small weights, draws often equal a sum.
         for (count, largest) in [(500, 500), (3_000, u64::MAX / 18), (5_000, 1 << 40)] {
             let shuffle = WeightedShuffle::new((1..=count as u64).map(|rank| largest / rank));
@@ -127,6 +125,5 @@ mod tests {
                 assert!(simd.drawn.len() == count && simd.drawn == portable.drawn, "{count} items");
             }
         }
-        println!("SIMD backend turbine-shuffle-avx2: ran");
     }
 }

@@ -96,10 +96,8 @@ mod tests {
     }
 
     #[test]
-    fn simd_backend_avx512_draws_what_the_portable_code_draws() {
-        if !is_available() {
-            return println!("SIMD backend turbine-shuffle-avx512: skipped, this processor lacks the instructions");
-        }
+    fn simd_backend_needs_avx512dq_draws_what_the_portable_code_draws() {
+        assert!(is_available(), "this processor lacks the instructions");
         // These counts give trees of three, four and five levels.
         for count in [500, 3_000, 5_000] {
             let shuffle = WeightedShuffle::new((1..=count as u64).map(|rank| u64::MAX / 16 / rank));
@@ -115,6 +113,5 @@ mod tests {
                 assert!(simd.drawn.len() == count && simd.drawn == portable.drawn, "{count} items");
             }
         }
-        println!("SIMD backend turbine-shuffle-avx512: ran");
     }
 }

@@ -48,9 +48,6 @@ fn current_term(cluster: &Etcd, member: usize) -> u64 {
 
 #[test]
 fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election() {
-    if !etcd::is_installed("the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election") {
-        return;
-    }
     let mut cluster = Etcd::alone(3).unwrap();
     cluster.restart_with(&flags_of(&["--pre-vote", "--heartbeat", "--election"])).unwrap();
     let own = (cluster.leader().unwrap() + 1) % 3;
@@ -81,9 +78,6 @@ fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election(
 
 #[test]
 fn the_certificate_of_an_etcd_member_cannot_write_keys() {
-    if !etcd::is_installed("the_certificate_of_an_etcd_member_cannot_write_keys") {
-        return;
-    }
     let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::take(1).unwrap());
     let (dir, members, machines) = (folder.path().join("certs"), vec!["127.0.0.1".into()], vec!["primary".into()]);
     certs::make(&CertsInitArgs { dir: dir.clone(), members, machines, days: 1, ca_days: 9, force: false }).unwrap();

@@ -287,7 +287,7 @@ fn a_complete_command_line_is_asked_nothing() {
 
 #[test]
 fn a_leading_tilde_is_the_home_folder() {
-    let Some(home) = std::env::var_os("HOME") else { return println!("SKIPPED: HOME is not set") };
+    let home = std::env::var_os("HOME").expect("HOME is set");
     assert_eq!(old_flags::expand_home("~/id.json"), Path::new(&home).join("id.json"));
     assert_eq!(old_flags::expand_home("a/~/id.json"), Path::new("a/~/id.json"));
 }

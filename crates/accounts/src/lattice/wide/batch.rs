@@ -138,10 +138,8 @@ mod tests {
     };
 
     #[test]
-    fn simd_backend_avx2_sums_as_blake3_does_for_full_and_partly_filled_queues() {
-        if !is_x86_feature_detected!("avx2") {
-            return println!("SIMD backend lattice-sum-avx2: skipped, this processor lacks the instructions");
-        }
+    fn simd_backend_needs_avx2_sums_as_blake3_does_for_full_and_partly_filled_queues() {
+        assert!(is_x86_feature_detected!("avx2"), "this processor lacks the instructions");
         let mut rng = StdRng::seed_from_u64(1);
         let every_length: Vec<usize> = (1..=2 * CHUNK_LEN + 1).chain([4 * CHUNK_LEN, 70_000]).collect();
         let few = (0..=2 * LANES + 1).flat_map(|count| [64, 238, CHUNK_LEN + 1].map(|length| vec![length; count]));
@@ -161,6 +159,5 @@ mod tests {
                 lengths.first()
             );
         }
-        println!("SIMD backend lattice-sum-avx2: ran");
     }
 }

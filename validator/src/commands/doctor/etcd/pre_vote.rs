@@ -75,11 +75,8 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use {
-        super::*,
-        crate::commands::finding::Verdict,
-        std::time::Duration,
-        tandem_etcd::EtcdKv,
-        tandem_lab::harness::etcd::{self, Etcd},
+        super::*, crate::commands::finding::Verdict, std::time::Duration, tandem_etcd::EtcdKv,
+        tandem_lab::harness::etcd::Etcd,
     };
 
     #[test]
@@ -95,9 +92,6 @@ mod tests {
 
     #[test]
     fn a_real_etcd_without_pre_vote_is_named() {
-        if !etcd::is_installed("a_real_etcd_without_pre_vote_is_named") {
-            return;
-        }
         let mut cluster = Etcd::alone(2).unwrap();
         for (flag, verdict) in [("--pre-vote=false", Verdict::Warn), ("--pre-vote", Verdict::Ok)] {
             cluster.restart_with(&[flag.to_owned()]).unwrap();
