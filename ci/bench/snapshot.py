@@ -61,7 +61,7 @@ class Node:
     def __init__(self, args: argparse.Namespace, client: str, state: State) -> None:
         self.args, self.client, self.state = args, client, state
         self.ledger = state.folder / client
-        self.agave = args.peer / "bin-4.4.0/agave-validator"
+        self.agave = args.peer / "bin/agave-validator"
         self.process: subprocess.Popen[bytes] | None = None
         self.threads: dict[str, tuple[str, float]] = {}
         self.newest_slot = 0
@@ -147,7 +147,7 @@ def node_of(args: argparse.Namespace, client: str, state: State) -> Iterator[Nod
 
 def generate(args: argparse.Namespace, name: str, shape: list[int], epoch_slots: int) -> State:
     """Makes a state, unless the work folder has it from an earlier run."""
-    folder, programs = args.work / name, args.peer / "bin-4.4.0"
+    folder, programs = args.work / name, args.peer / "bin"
     if not (folder / "made").exists():
         genesis = [args.peer / "peer-genesis.sh", folder, "1", str(epoch_slots)]
         subprocess.run(genesis, env=os.environ | {"PEER_BIN": str(programs)}, capture_output=True, check=True)

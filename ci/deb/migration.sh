@@ -1,9 +1,9 @@
 # shellcheck shell=bash
 # The scenario `migration` of `booted`: an identity that votes on agave 4.4.0 moves to a new pair, is handed over,
 # upgraded and killed, and goes back to agave. At the end all its votes are audited.
-: "${work:?}" "${shared:?}"
-peer=$("$shared/peer/setup.sh")
-export PEER_BIN=$peer/bin-4.4.0
+: "${work:?}"
+peer=${TANDEM_PEER:?}
+export PEER_BIN=$peer/bin
 
 # A Tandem node holds almost all stake, so the cluster goes on whatever the identity does.
 start_cluster() {

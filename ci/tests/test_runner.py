@@ -1,7 +1,6 @@
-"""Tests the control flow of ci/test in a scratch tree, where every command that it calls is a stand-in."""
+"""Tests ci/test and .ci/run in a scratch tree, where every command that they call is a stand-in."""
 
 import os
-import shutil
 import signal
 import subprocess
 import tempfile
@@ -9,164 +8,141 @@ import time
 import unittest
 from pathlib import Path
 
-CI = Path(__file__).resolve().parent.parent
-COMMANDS = [
-    "bin/cargo",
-    "bin/python3",
-    "ci/alerts/run",
-    "ci/dashboard/run",
-    "ci/faults/run",
-    "ci/guide/run",
-    "ci/interop/run",
-    "ci/lint/run",
-    "ci/pair/run",
-    "ci/simd-backends",
-    "scripts/install-deps",
-    "target/debug/validator",
-]
+TOP = Path(__file__).resolve().parents[2]
+FULL = "ci/alerts/run ci/clippy ci/dashboard/run ci/faults/run ci/guide/run ci/lint/run target/debug/validator"
+RELEASE = "ci/conformance/run ci/fuzz ci/older/run"
+TOOLS = "bin/cargo bin/node bin/npm bin/python3 bin/unshare ci/interop/run ci/unpack-peer scripts/install-deps"
 # A stand-in records its call and then runs $BEHAVIOUR, in which `await TEXT` waits until the record contains TEXT.
 STAND_IN = """#!/usr/bin/env bash
 call="${0#"$TREE"/} $*"
 echo "$call" >>"$TREE/calls"
-await() {
-  for _ in $(seq 1200); do grep -qF "$1" "$TREE/calls" && return; sleep 0.05; done
-  exit 99
-}
-eval "$BEHAVIOUR"
+await() { for _ in $(seq 1200); do grep -qF "$1" "$TREE/calls" && return; sleep 0.05; done; exit 99; }
+eval "$BEHAVIOUR" || exit
+case $call in
+  bin/node*) echo v20.19.0 ;;
+  bin/unshare*) exit 1 ;;
+  *oneline*) printf '%s\\n' 'a plain' 'a cut_needs_root' 'tandem-validator::agave joins' ;;
+esac
 """
-SYSTEM_TOOLS = "bash cat chrt dirname env grep mktemp nice paste realpath renice rm seq sleep touch uname wc"
 
 
 class RunnerTest(unittest.TestCase):
     def setUp(self):
-        self.tree = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve()
-        for command in COMMANDS:
+        self.tree = Path(self.enterContext(tempfile.TemporaryDirectory())).resolve() / "clone"
+        for command in f"{FULL} {RELEASE} {TOOLS}".split():
             self.write(command, STAND_IN)
         self.write("scripts/prove-deps", "#!/bin/sh\nexit 1\n")
-        self.write("ci/test", (CI / "test").read_text())
-        self.write("calls", "")
-        for tool in SYSTEM_TOOLS.split():
-            (self.tree / "bin" / tool).symlink_to(shutil.which(tool))
+        for script in ["ci/test", ".ci/run", "ci/time-test"]:
+            self.write(script, (TOP / script).read_text())
 
-    def write(self, name, text):
+    def write(self, name, text=""):
         path = self.tree / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
         path.chmod(0o755)
 
-    def start(self, *arguments, behaviour=""):
+    def start(self, *arguments, behaviour="", script="ci/test", **env):
+        self.write("calls")
+        env |= {"PATH": f"{self.tree}/bin:/usr/bin:/bin", "TREE": self.tree, "HOME": self.tree, "BEHAVIOUR": behaviour}
+        # This test may itself run with SIGINT ignored, which a child would inherit.
+        command = ["env", "--default-signal=INT", self.tree / script, *arguments]
         return subprocess.Popen(
-            [self.tree / "ci/test", *arguments],
-            env={"PATH": str(self.tree / "bin"), "TREE": str(self.tree), "BEHAVIOUR": behaviour},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            start_new_session=True,
-            # This test may itself run with SIGINT ignored, which a child would inherit.
-            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # noqa: PLW1509 (there are no threads)
+            command, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True
         )
 
-    def run_ci(self, *arguments, behaviour="", status=0):
-        process = self.start(*arguments, behaviour=behaviour)
+    def run_ci(self, *arguments, status=0, **options):
+        process = self.start(*arguments, **options)
         output, _ = process.communicate(timeout=300)
         self.assertEqual(process.returncode, status, output)
-        self.assertEqual("== done" in output, status == 0 and "--help" not in arguments, output)
         return output
 
     def calls(self):
         return (self.tree / "calls").read_text()
 
-    def test_the_full_run_calls_every_check(self):
-        self.run_ci()
-        for call in [*COMMANDS, "cargo fmt", "xtask tidy", "cargo deny", "cargo build", "nextest run", "--mutants"]:
-            self.assertIn(call, self.calls())
+    def assert_has(self, text, *parts, but_not=()):
+        self.assertEqual([part for part in [*parts, *but_not] if part in text], list(parts), text)
 
-    def test_the_quick_run_leaves_out_the_slow_steps(self):
+    def test_each_tier_adds_checks(self):
         self.run_ci("--quick")
-        for call in ["cargo fmt", "ci/lint/run", "xtask tidy", "cargo build", "nextest run"]:
-            self.assertIn(call, self.calls())
-        for call in ["validator", "deny", "--mutants", "alerts"]:
-            self.assertNotIn(call, self.calls())
+        quick = ["cargo fmt", "ci/lint/run", "xtask tidy", "cargo build", "ci/clippy", "nextest run"]
+        self.assert_has(self.calls(), *quick, "--profile quick", but_not=["validator dev", "deny", "--examples"])
+        self.run_ci()
+        full = [*quick, *FULL.split(), "cargo deny", "--mutants", "--examples", "--two-cities", "--profile full"]
+        self.assert_has(self.calls(), *full, but_not=[*RELEASE.split(), "--profile release", "--profile quick"])
+        self.run_ci("--release")
+        self.assert_has(self.calls(), *full, *RELEASE.split(), "--profile release")
 
     def test_a_named_step_runs_with_only_what_it_needs(self):
-        self.run_ci("guide", "tidy")
-        calls = [call.split()[:2] for call in self.calls().splitlines()]
-        validator = str(self.tree / "target/debug/validator")
-        self.assertEqual(calls, [["bin/cargo", "xtask"], ["bin/cargo", "build"], ["ci/guide/run", validator]])
+        self.run_ci("guide")
+        self.assert_has(self.calls(), "install-deps", "cargo build", "ci/guide/run", but_not=["nextest", "fmt"])
 
-    def test_the_full_run_plays_faults_on_loopback_and_in_two_cities(self):
-        self.run_ci()
-        faults = [call for call in self.calls().splitlines() if call.startswith("ci/faults/run")]
-        self.assertEqual(["--two-cities" in call for call in faults], [False, False, True])
-
-    def test_help_and_unknown_arguments_run_nothing(self):
+    def test_help_and_bad_arguments_run_nothing(self):
         self.assertIn("demo-tower", self.run_ci("--help"))
-        for argument in ["--fast", "tset", ""]:
+        for argument in ["--fast", "tset", "", "--filter"]:
             self.assertIn("no step or option", self.run_ci("tidy", argument, status=2))
+        self.assertIn("does not exist", self.run_ci("tidy", TANDEM_PEER="/nowhere", status=2))
         self.assertEqual(self.calls(), "")
 
-    def test_background_steps_overlap_the_build_but_not_the_tests(self):
-        self.run_ci(
-            behaviour="""case $call in
-              *'cargo build'*) await 'cargo deny'; echo 'build ended' >>"$TREE/calls" ;;
-              *'cargo deny'*) await 'build ended'; sleep 0.3; echo 'deny ended' >>"$TREE/calls" ;;
-            esac"""
-        )
-        self.assertLess(self.calls().index("deny ended"), self.calls().index("nextest run"))
-
-    def test_cluster_steps_overlap_and_the_background_yields_to_the_foreground(self):
-        self.run_ci(
-            "faults",
-            "guide",
-            behaviour="""case $call in
-              ci/faults*) echo "faults at $(nice)" >>"$TREE/calls"; await 'guide at' ;;
-              ci/guide*) echo "guide at $(nice)" >>"$TREE/calls"; await 'faults at' ;;
-            esac""",
-        )
-        self.assertIn(f"faults at {os.nice(0)}\n", self.calls())
-        self.assertIn(f"guide at {min(os.nice(0) + 5, 19)}\n", self.calls())
-
-    def test_a_failing_background_step_fails_the_run_and_shows_its_output(self):
-        output = self.run_ci(behaviour="[[ $call != *'cargo deny'* ]] || { echo banned >&2; exit 3; }", status=1)
-        self.assertIn("banned", output.split("== passed steps")[1])
-        self.assertIn("== FAILED: deny", output)
-        self.assertNotIn("nextest run", self.calls())
+    def test_a_run_goes_on_after_failures_and_shows_them_all(self):
+        behaviour = "case $call in *'cargo deny'* | *'nextest run'*quick* | ci/guide*) echo broken $1; false ;; esac"
+        summary = self.run_ci("--quick", "deny", "guide", "faults", behaviour=behaviour, status=1).split("last lines", 1)
+        self.assert_has(summary[1], "broken deny", "broken nextest", "passed   faults", "== FAILED: deny tests guide (")
 
     def test_a_step_ends_at_its_first_failing_command(self):
-        for step, failing, later in [("format", "fmt --all", "conformance"), ("pair", "validator book", "readme")]:
-            output = self.run_ci(step, behaviour=f"[[ $call != *'{failing}'* ]]", status=1)
-            self.assertIn(f"== FAILED: {step}", output)
-            self.assertNotIn(later, self.calls())
+        self.run_ci("deny", behaviour="[[ $call != *'cargo install'* ]]", status=1)
+        self.assertNotIn("cargo deny", self.calls())
 
-    def test_a_failing_build_stops_the_run(self):
-        self.assertIn("== FAILED: build", self.run_ci(behaviour="[[ $call != *'cargo build'* ]]", status=1))
-        self.assertNotIn("nextest run", self.calls())
+    def test_a_failed_build_leaves_out_only_what_needs_it(self):
+        output = self.run_ci(behaviour="[[ $call != *'cargo build'* ]]", status=1)
+        self.assert_has(output, "tests: the build failed", "passed   deny", "== FAILED: build (")
 
-    def test_tools_are_installed_without_the_clippy_wrapper(self):
-        self.run_ci(
-            "--quick",
-            behaviour="""case $call in
-              *'cargo install'*) [[ -z ${RUSTC_WORKSPACE_WRAPPER:-} ]] ;;
-              *'cargo build'*) [[ $RUSTC_WORKSPACE_WRAPPER == */ci/compile-and-lint ]] ;;
-            esac""",
-        )
-        self.assertIn("cargo-nextest --version", self.calls())
+    def test_checks_that_did_not_run_are_listed_and_fail_if_named(self):
+        behaviour = "case $call in ci/guide*) echo no cfssl; exit 77 ;; ci/faults*) echo SKIPPED cut: no nft ;; esac"
+        listed = ["guide: no cfssl", "faults: cut: no nft", "pair: it needs root", "tests: a cut_needs_root: it needs"]
+        summary = self.run_ci(behaviour=behaviour).split("== steps")[1]
+        self.assert_has(summary, *listed, "agave joins: it needs agave", "skipped  guide", "partial  faults")
+        self.assert_has(self.calls(), "test(=cut_needs_root)", "test(=joins)", but_not=["test(=plain)"])
+        for named in [["guide"], ["pair"], ["partition"], ["--filter", "all()"]]:
+            self.assertIn("== FAILED", self.run_ci(*named, behaviour=behaviour, status=1))
 
-    @unittest.skipUnless(os.uname().machine == "x86_64", "the SIMD backends exist only on x86-64")
-    def test_simd_backends_are_reported_only_on_the_evidence_of_a_test(self):
-        self.write("ci/simd-backends", (CI / "simd-backends").read_text())
-        lines = "echo 'SIMD backend lattice-hash-avx2: ran'; echo 'SIMD backend turbine-shuffle-avx512: skipped'"
-        output = self.run_ci("simd", behaviour=lines, status=1)
-        self.assertIn("ran     lattice-hash-avx2", output)
-        self.assertIn("SKIPPED turbine-shuffle-avx512", output)
-        self.assertIn("no test reported on the backend ed25519-field-avx2", output)
+    def test_the_folder_beside_the_checkout_provides_agave_unless_it_is_turned_off(self):
+        self.write("../shared/peer/setup.sh")
+        self.write("target/peer/bin/agave-validator")
+        output = self.run_ci("tests", behaviour='echo "peer $TANDEM_PEER" >>"$TREE/calls"')
+        self.assert_has(self.calls() + output, "ci/unpack-peer", f"peer {self.tree}/target/peer", but_not=["joins"])
+        self.assertIn("joins: it needs agave", self.run_ci("tests", TANDEM_PEER=""))
+
+    def test_the_summary_has_the_times_of_steps_and_tests(self):
+        behaviour = """[[ $call != *'nextest run'* ]] || NEXTEST_BINARY_ID=a NEXTEST_TEST_NAME=busy ci/time-test \
+          bash -c 'ulimit -St 1; trap exit XCPU; while :; do :; done'"""
+        self.assertRegex(self.run_ci("tests", behaviour=behaviour), r"(?s) [1-9]  partial  tests\n.* [1-9]  a busy\n")
+
+    def test_lanes_overlap_at_their_priorities_and_timed_tests_run_alone(self):
+        behaviour = """case $call in
+          ci/faults*) await 'guide at'; await SCHED_IDLE; echo "faults at $(nice)" >>"$TREE/calls" ;;
+          ci/guide*) echo "guide at $(nice)" >>"$TREE/calls"; await 'faults at' ;;
+          ci/clippy*) chrt --pid $$ >>"$TREE/calls"; await 'faults at'; sleep 0.3; echo linted >>"$TREE/calls" ;;
+        esac"""
+        self.run_ci("faults", "guide", "clippy", "timed", behaviour=behaviour)
+        self.assert_has(self.calls(), f"faults at {os.nice(0)}\n", f"guide at {min(os.nice(0) + 5, 19)}\n")
+        self.assertLess(self.calls().index("linted"), self.calls().index("nextest run"))
 
     def test_ctrl_c_ends_the_background_steps_too(self):
-        process = self.start("format", "build", behaviour="exec sleep 600")
+        process = self.start("format", "tidy", behaviour="[[ $call != bin/cargo* ]] || exec sleep 600")
         deadline = time.monotonic() + 60
-        while self.calls().count("\n") < 2 and time.monotonic() < deadline:
+        while self.calls().count("bin/cargo") < 2 and time.monotonic() < deadline:
             time.sleep(0.05)
         os.killpg(process.pid, signal.SIGINT)
         # The output ends only when every process that inherited it has ended.
         process.communicate(timeout=60)
         self.assertEqual(process.returncode, 130)
+
+    def test_the_kept_build_folder_has_only_dependencies_when_a_run_begins(self):
+        debug = ".cache/tandem-ci/target/debug"
+        self.write(f"{debug}/deps/serde-11.d", "/home/a/.cargo/registry/src/index/serde/src/lib.rs")
+        kept = ["deps/libserde-11.rlib", ".fingerprint/serde-11/lib"]
+        ours = ["deps/cli-22.d", "deps/cli-22", ".fingerprint/tandem-lab-22/test", "validator", "../planted/Cargo.toml"]
+        for name in kept + ours:
+            self.write(f"{debug}/{name}")
+        output = self.run_ci("tidy", script=".ci/run", behaviour='find "$CARGO_TARGET_DIR" -type f')
+        self.assert_has(output, *kept, but_not=["-22", "debug/validator", "planted"])

@@ -92,7 +92,7 @@ def follow(leader: Who, follower: Who, loads: list[str]) -> None:
     more: list[str] = []
     if leader == "agave":
         # Its voter sends to those with stake, and to whom it is told.
-        command = [str(PEER / "bin-4.4.0/solana-keygen"), "pubkey", str(KEYS / "faucet.json")]
+        command = [str(PEER / "bin/solana-keygen"), "pubkey", str(KEYS / "faucet.json")]
         more = ["--votor-peer-overrides", subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()]
     first = Node(leader, 0, fresh(f"leader-{leader}"), more)
     second: Node | None = None

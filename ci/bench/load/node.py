@@ -62,7 +62,7 @@ class Node:
         environment = os.environ | {"RUST_LOG": LOG}
         if who == "agave":
             environment["LD_PRELOAD"] = str(PEER / "nofile_shim.so")
-        binary = OURS if who == "ours" else str(PEER / "bin-4.4.0/agave-validator")
+        binary = OURS if who == "ours" else str(PEER / "bin/agave-validator")
         self.began = time.time()
         with open(f"{self.ledger}.out", "wb") as out:
             self.process = subprocess.Popen([binary, *flags], env=environment, stdout=out, stderr=subprocess.STDOUT)
