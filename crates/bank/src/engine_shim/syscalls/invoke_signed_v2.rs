@@ -38,6 +38,13 @@ struct CpiAccount {
     is_signer: u8,
 }
 
+/// The account that an entry points to in the caller's input.
+struct SerializedAccount<'a> {
+    /// The key as it now stands in the input. The program may have overwritten it.
+    key: &'a Pubkey,
+    record_addr: u64,
+}
+
 /// The syscall `sol_invoke_signed_v2`.
 pub(super) struct InvokeSignedV2;
 
@@ -88,10 +95,10 @@ impl SyscallInvokeSigned for InvokeSignedV2 {
         entries_len: u64,
         context: &InvokeContext,
     ) -> Result<Vec<TranslatedAccount<'a>>, Error> {
-        let serialized_keys = read_serialized_keys(context, entries_addr, entries_len)?;
+        let entries = read_entries(context, entries_addr, entries_len)?;
         let caller = context.transaction_context.get_current_instruction_context()?;
         let callee = context.transaction_context.get_next_instruction_context()?;
-        let mut translated = Vec::with_capacity(serialized_keys.len());
+        let mut translated = Vec::with_capacity(entries.len());
         for (index_in_callee, passed) in (0..).zip(callee.instruction_accounts()) {
             if callee.is_instruction_account_duplicate(index_in_callee)?.is_some() {
                 continue;
@@ -104,12 +111,9 @@ impl SyscallInvokeSigned for InvokeSignedV2 {
                 charge_for_bytes(context, account.get_data().len() as u64)?;
                 continue;
             }
-            // The key is missing only if the program has overwritten it in its input.
-            if !serialized_keys.contains(&account.get_key()) {
-                ic_msg!(context, "Instruction references an unknown account {}", account.get_key());
-                return Err(InstructionError::MissingAccount.into());
-            }
-            let caller_account = map_record(context, record(context, index_in_caller)?)?;
+            let record = record(context, index_in_caller)?;
+            check_first_entry_with_key(context, &entries, account.get_key(), record)?;
+            let caller_account = map_record(context, record)?;
             charge_for_bytes(context, *caller_account.ref_to_len_in_vm)?;
             translated.push(TranslatedAccount {
                 index_in_caller,
@@ -141,21 +145,43 @@ fn flag(byte: u8) -> Result<bool, InstructionError> {
     bool::try_from(byte).map_err(|_| InstructionError::InvalidArgument)
 }
 
-/// Checks and charges the entries as if they were account infos, and returns the keys that the caller's input holds
-/// for them. `translate_instruction` has already limited their number.
-fn read_serialized_keys<'a>(
+/// Checks and charges the entries as if they were account infos, and returns the accounts that they point to.
+/// `translate_instruction` has already limited their number.
+fn read_entries<'a>(
     context: &'a InvokeContext,
     entries_addr: u64,
     entries_len: u64,
-) -> Result<Vec<&'a Pubkey>, Error> {
+) -> Result<Vec<SerializedAccount<'a>>, Error> {
     if entries_addr.saturating_add(entries_len * size_of::<CpiAccount>() as u64) >= MM_INPUT_START {
         return Err(CpiError::InvalidPointer.into());
     }
     let memory = context.memory_contexts.memory_mapping()?;
     let entries = translate_slice::<CpiAccount>(memory, entries_addr, entries_len, ALIGNED)?;
     charge_for_bytes(context, entries_len * ACCOUNT_INFO_BYTES)?;
-    let key = |entry: &CpiAccount| translate_type(memory, record(context, entry.index_in_caller)?.vm_key_addr, ALIGNED);
-    entries.iter().map(key).collect()
+    let read = |entry: &CpiAccount| {
+        let record = record(context, entry.index_in_caller)?;
+        Ok(SerializedAccount { key: translate_type(memory, record.vm_key_addr, ALIGNED)?, record_addr: record.vm_addr })
+    };
+    entries.iter().map(read).collect()
+}
+
+/// Checks that the first entry with an account's key points to that account's own record. agave looks accounts up by
+/// the keys in the input, so a program that has overwritten or swapped keys must fail here as it does there.
+fn check_first_entry_with_key(
+    context: &InvokeContext,
+    entries: &[SerializedAccount],
+    key: &Pubkey,
+    record: &SerializedAccountMetadata,
+) -> Result<(), Error> {
+    let Some(first) = entries.iter().find(|entry| entry.key == key) else {
+        ic_msg!(context, "Instruction references an unknown account {}", key);
+        return Err(InstructionError::MissingAccount.into());
+    };
+    if first.record_addr != record.vm_addr {
+        ic_msg!(context, "Invalid account info pointer `account': {:#x} != {:#x}", first.record_addr, record.vm_addr);
+        return Err(CpiError::InvalidPointer.into());
+    }
+    Ok(())
 }
 
 /// Returns where an account of the caller's instruction lies in the caller's serialized input.

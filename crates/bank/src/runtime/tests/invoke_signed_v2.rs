@@ -1,5 +1,6 @@
 //! `sol_invoke_signed_v2` (SIMD-0670), compared with `sol_invoke_signed_c`.
 
+mod changed_input;
 mod invalid_calls;
 
 use {
