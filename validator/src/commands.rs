@@ -5,6 +5,7 @@ mod authorized_voter;
 mod certs;
 mod check_accounts;
 mod check_snapshot;
+mod clock_offset;
 mod config;
 mod contact_info;
 mod create_snapshot;

@@ -17,7 +17,7 @@ use {
     tandem_fence::hints::HoldRecord,
     tandem_role::{StoreFacts, machine::Recovery},
     tandem_tower_storage::{ChainFork, Limits, NotForgotten, Opening, PromiseStore, StoreError, SystemPace},
-    tandem_types::{Hash, Pubkey, UnixMillis},
+    tandem_types::{Hash, Pubkey, Slot, UnixMillis},
     tokio::sync::oneshot,
 };
 
@@ -26,6 +26,8 @@ pub enum Question {
     Plan {
         identity: Option<Pubkey>,
         facts: Box<StoreFacts>,
+        /// The newest vote that the node knew of before `facts` were read.
+        known_vote: Option<Slot>,
         reply: oneshot::Sender<report::PlanReport>,
     },
     Recovery {

@@ -54,8 +54,9 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
     module.register_async_method("tandemFailoverPlan", |params, context, _| async move {
         let identity = params.sequence().optional_next::<String>()?;
         let identity = identity.and_then(|identity| identity.parse::<Pubkey>().ok());
+        let known_vote = ask::<Recovery>(&context, |reply| Question::Recovery { reply }).await?.newest_vote();
         let facts = Box::new(at_desk(&context, |desk| desk.facts()).await?);
-        let plan = ask::<PlanReport>(&context, |reply| Question::Plan { identity, facts, reply }).await?;
+        let plan = ask::<PlanReport>(&context, |reply| Question::Plan { identity, facts, known_vote, reply }).await?;
         Reply::Ok(PlanReport { problems: context.status.load().problems.clone(), ..plan })
     })?;
     module.register_async_method("tandemFailoverRecover", |_, context, _| async move {

@@ -185,7 +185,8 @@ impl World {
             life.seen.silent_since = None;
             return;
         };
-        let plan = machine.plan(&identity, &life.sight.candidate(&self.chain, None), &nothing_wrong());
+        let known_vote = machine.recovery().newest_vote();
+        let plan = machine.plan(&identity, &life.sight.candidate(&self.chain, None), &nothing_wrong(), known_vote);
         if plan.refused.iter().any(|(kind, ..)| *kind == RefusedKind::Quarantined) {
             life.seen.silent_since = None;
         } else if now - *life.seen.silent_since.get_or_insert(now) > TOLD_AFTER {

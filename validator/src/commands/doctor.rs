@@ -19,7 +19,7 @@ use {
     crate::args::{DoctorArgs, RunArgs},
     std::path::{Path, PathBuf},
     tandem_env::exit::Failure,
-    tandem_genesis::GENESIS_FILE,
+    tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE},
 };
 
 /// What is looked at.
@@ -80,7 +80,10 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     findings.extend(memory::look(&patient));
     let keys = files::look(&patient, &mut findings);
     etcd::look(&patient, &mut findings);
-    let identity = chain::pair_identity(&patient, node.as_ref(), &keys, &mut findings);
+    // The vote account is read before the vote history, because the validator may go on voting during this command.
+    let vote_account = chain::read_vote_account(&patient, &keys);
+    let on_chain = vote_account.as_ref().and_then(|read| read.as_ref().ok());
+    let identity = chain::pair_identity(&patient, node.as_ref(), &keys, on_chain, &mut findings);
     let promised = if awaits_genesis(&patient) {
         findings.push(Finding::warn(
             "vote history",
@@ -92,7 +95,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     } else {
         identity.and_then(|identity| promises::look(&patient, identity, &mut findings))
     };
-    chain::look(&patient, &keys, identity, promised.as_ref(), &mut findings);
+    chain::look(&patient, &keys, identity, vote_account, promised.as_ref(), &mut findings);
     Ok(findings)
 }
 
@@ -100,5 +103,6 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
 fn awaits_genesis(patient: &Patient<'_>) -> bool {
     let run = patient.run.with_cluster_defaults();
     let will_fetch = !run.entrypoint.is_empty() && !run.fetch.no_genesis_fetch;
-    will_fetch && run.expected_genesis_hash.is_none() && !patient.ledger.join(GENESIS_FILE).exists()
+    let has_genesis = [GENESIS_FILE, ARCHIVE_FILE].iter().any(|name| patient.ledger.join(name).exists());
+    will_fetch && run.expected_genesis_hash.is_none() && !has_genesis
 }

@@ -17,12 +17,13 @@ pub struct Gates {
 }
 
 impl Gates {
-    /// Three questions: the accounts, the epochs, and where the cluster is.
+    /// Reads the slot before the accounts. In the other order, a gate that activates between the two readings would
+    /// seem to leave the operator another epoch.
     pub fn ask(rpc: &RpcClient) -> Result<Self, RpcError> {
+        let slot = rpc.call("getSlot", json!([{ "commitment": "confirmed" }]))?;
         let confirmed = json!({ "encoding": "base64", "commitment": "confirmed" });
         let accounts: Vec<Value> = rpc.call("getProgramAccounts", json!([FEATURE_PROGRAM, confirmed]))?;
         let schedule = rpc.call("getEpochSchedule", json!([]))?;
-        let slot = rpc.call("getSlot", json!([{ "commitment": "confirmed" }]))?;
         let mut accounts: Vec<GateAccount> = accounts.iter().filter_map(read).collect();
         accounts.sort_by_key(|gate| (gate.activated_at.unwrap_or(Slot::MAX), gate.id));
         Ok(Self { accounts, slot, schedule })

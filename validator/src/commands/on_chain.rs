@@ -3,7 +3,7 @@
 use {
     serde_json::{Value, json},
     std::{fs, net::SocketAddr, path::Path, time::Duration},
-    tandem_admin::rpc_client::{RpcClient, RpcError},
+    tandem_admin::rpc_client::RpcClient,
     tandem_admin::{client::AdminClient, status::NodeStatus},
     tandem_env::exit::Failure,
     tandem_node::config::OPERATOR_RPC_PATH_FILE,
@@ -40,25 +40,37 @@ pub fn local_rpc(ledger: &Path, address: SocketAddr) -> RpcClient {
     client.and_then(|url| RpcClient::at(&url).ok()).unwrap_or_else(|| RpcClient::new(address))
 }
 
-/// The vote account: the one named, or the running validator's, or the only one of the identity.
-pub fn ask(
-    ledger: &Path,
-    url: Option<&str>,
-    vote_account: Option<Pubkey>,
-    identity: Option<&Pubkey>,
-) -> Result<OnChain, Failure> {
-    let rpc = rpc(ledger, url)?;
-    let named = vote_account.or_else(|| running(ledger)?.vote_account?.parse().ok());
-    let accounts: Value = rpc.call("getVoteAccounts", json!([])).map_err(|error: RpcError| Failure::failed(error))?;
-    let all = ["current", "delinquent"].into_iter().filter_map(|kind| accounts[kind].as_array()).flatten();
-    let matching = all.filter_map(read).find(|found| match named {
-        Some(named) => found.vote_account == named,
-        None => Some(&found.node) == identity,
-    });
-    matching.ok_or_else(|| {
-        let whom = named.map_or_else(|| "that identity".to_owned(), |named| format!("vote account {named}"));
-        Failure::failed(format!("the cluster has no staked {whom}")).remedy("check --vote-account and the node asked")
-    })
+/// The cluster's staked vote accounts at one moment.
+///
+/// Read them before the vote history that they are compared with. A vote is recorded before it is sent, so a healthy
+/// history has every vote of an earlier reading of the chain, but not every vote of a later one.
+pub struct VoteAccounts(Vec<OnChain>);
+
+impl VoteAccounts {
+    /// Asks the node for its current and delinquent vote accounts.
+    pub fn read(rpc: &RpcClient) -> Result<Self, Failure> {
+        let accounts: Value = rpc.call("getVoteAccounts", json!([])).map_err(Failure::failed)?;
+        let all = ["current", "delinquent"].into_iter().filter_map(|kind| accounts[kind].as_array()).flatten();
+        Ok(Self(all.filter_map(read).collect()))
+    }
+
+    /// Returns the vote account with this address, or an error if it has no stake.
+    pub fn by_address(self, vote_account: Pubkey) -> Result<OnChain, Failure> {
+        let found = self.0.into_iter().find(|found| found.vote_account == vote_account);
+        found.ok_or_else(|| not_staked(&format!("vote account {vote_account}")))
+    }
+
+    /// Returns the first staked vote account of this identity.
+    pub fn by_identity(self, identity: Pubkey) -> Result<OnChain, Failure> {
+        self.0
+            .into_iter()
+            .find(|found| found.node == identity)
+            .ok_or_else(|| not_staked("vote account of that identity"))
+    }
+}
+
+fn not_staked(what: &str) -> Failure {
+    Failure::failed(format!("the cluster has no staked {what}")).remedy("check --vote-account and the node asked")
 }
 
 /// The status of the validator here, if one answers.

@@ -114,6 +114,11 @@ impl<'a> Watch<'a> {
         let seconds_per_slot = self.seconds_per_slot();
         let wanted = slots_of(self.args.min_idle_time, seconds_per_slot);
         let (leader_slots, known_until) = self.leader_slots(&epoch_info)?;
+        // The idle time counts from now, and not from before the requests above.
+        let slot: Slot = self.rpc.call("getSlot", json!([{ "commitment": "processed" }]))?;
+        if slot >= known_until {
+            return Ok(Verdict::wait("the leader schedule of this epoch has not been read yet".to_owned()).at(slot));
+        }
         Ok(judge(slot, &leader_slots, known_until, wanted, seconds_per_slot))
     }
 

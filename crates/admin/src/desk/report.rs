@@ -249,7 +249,7 @@ impl RecoverReport {
         self.quarantined = self.quarantined.or(known.quarantine.clone());
         let has_record = self.store_has_record || self.store_last_vote.is_some();
         self.unrecorded = known.unrecorded.filter(|_| !has_record && self.quarantined.is_none()).map(str::to_owned);
-        let newest = known.seen_in_store.max(known.chain).max(known.gossip);
+        let newest = known.newest_vote();
         // As the role machine judges: a store that never had a tower is no older than anything.
         let older = |newest: &Slot| match self.store_last_vote {
             Some(vote) => vote < *newest,

@@ -44,6 +44,11 @@ pub struct Recovery {
 }
 
 impl Recovery {
+    /// Returns the newest vote that the store, the chain or gossip has shown to this node.
+    pub fn newest_vote(&self) -> Option<Slot> {
+        self.seen_in_store.max(self.chain).max(self.gossip)
+    }
+
     /// Whether the votes of a store that cannot be trusted may be forgotten, given that a person says `slot`. `Ok`: up to where there may have been any.
     /// A tower's bind no more by then; Alpenglow votes bind in their slot for ever, and an owner before us may have cast them as far as the cluster had come.
     pub fn accepts(&self, slot: Slot) -> Result<Slot, String> {
@@ -73,8 +78,7 @@ impl Recovery {
         if !self.stands_still {
             return Err("only a cluster of Alpenglow that stands still needs a word for the last vote, and this one goes on, or is none, or this node has not watched it for long enough (15 s)".into());
         }
-        let known = self.seen_in_store.max(self.chain).max(self.gossip);
-        if let Some(known) = known.filter(|known| slot < *known) {
+        if let Some(known) = self.newest_vote().filter(|known| slot < *known) {
             return Err(format!("slot {slot} was not the last: the identity has voted for {known}"));
         }
         // A typing error would keep the identity silent up to there.
@@ -106,9 +110,10 @@ impl Machine {
         matches!(self.state, State::Standby(None))
     }
 
-    /// `identity`: the one to become.
-    pub fn plan(&self, identity: &Pubkey, candidate: &Candidate, facts: &StoreFacts) -> Plan {
-        let in_store = self.objection_in_store(facts, candidate, self.config.require_tower, self.newest_known_vote());
+    /// Returns what a takeover of `identity` would do. `known_vote` is the newest vote that this node knew of before
+    /// `facts` were read. A vote that the owner has cast since then does not make the store look outdated.
+    pub fn plan(&self, identity: &Pubkey, candidate: &Candidate, facts: &StoreFacts, known_vote: Option<Slot>) -> Plan {
+        let in_store = self.objection_in_store(facts, candidate, self.config.require_tower, known_vote);
         let is_told = in_store.as_ref().is_some_and(|objection| objection.kind == RefusedKind::Quarantined);
         let refused = self
             .not_now()

@@ -2,27 +2,37 @@
 
 use {
     super::{Finding, Patient, etcd, features, files::KeysFound, running::Running},
-    crate::commands::{on_chain, tower::freshness},
+    crate::commands::{
+        clock_offset::clock_offset_ms,
+        on_chain::{self, OnChain, VoteAccounts},
+        tower::freshness,
+    },
     serde_json::{Value, json},
     tandem_admin::rpc_client::RpcClient,
-    tandem_env::wall_clock,
+    tandem_env::{exit::Failure, wall_clock},
     tandem_tower_storage::StoreSnapshot,
-    tandem_types::Pubkey,
+    tandem_types::{Pubkey, UnixMillis},
 };
+
+/// Returns the state of `--vote-account` on chain, or `None` without that flag.
+pub fn read_vote_account(patient: &Patient<'_>, keys: &KeysFound) -> Option<Result<OnChain, Failure>> {
+    let address = keys.vote_account?;
+    Some(on_chain::rpc(&patient.ledger, patient.url).and_then(|rpc| VoteAccounts::read(&rpc)?.by_address(address)))
+}
 
 /// The identity of the vote account: by the running node, by the cluster, or, of a node that insists to be it, its own.
 pub fn pair_identity(
     patient: &Patient<'_>,
     node: Option<&Running>,
     keys: &KeysFound,
+    on_chain: Option<&OnChain>,
     findings: &mut Vec<Finding>,
 ) -> Option<Pubkey> {
     let by_node = node.and_then(|node| node.status.pair_identity.as_ref()?.parse().ok());
-    let by_chain = || on_chain::ask(&patient.ledger, patient.url, Some(keys.vote_account?), None).ok();
     let own = || keys.identity.filter(|_| !patient.run.no_check_vote_account && keys.vote_account.is_some());
     // A secondary is given the primary's keypair to vote with.
     let by_voter = || keys.authorized_voters.first().copied();
-    let found = by_node.or_else(|| by_chain().map(|found| found.node)).or_else(own).or_else(by_voter);
+    let found = by_node.or(on_chain.map(|found| found.node)).or_else(own).or_else(by_voter);
     if found.is_none() {
         findings.push(Finding::warn(
             "vote account",
@@ -38,6 +48,7 @@ pub fn look(
     patient: &Patient<'_>,
     keys: &KeysFound,
     identity: Option<Pubkey>,
+    state: Option<Result<OnChain, Failure>>,
     promised: Option<&StoreSnapshot>,
     findings: &mut Vec<Finding>,
 ) {
@@ -58,8 +69,8 @@ pub fn look(
     };
     findings.push(clock(patient, &rpc));
     findings.push(features::look(&rpc));
-    let Some(vote_account) = keys.vote_account else { return };
-    match on_chain::ask(&patient.ledger, patient.url, Some(vote_account), None) {
+    let Some((vote_account, state)) = keys.vote_account.zip(state) else { return };
+    match state {
         Ok(state) => {
             findings.push(owner_of(patient, keys, &state));
             findings.extend(promised.map(|promised| freshness(&state, promised.last_vote())));
@@ -84,7 +95,7 @@ pub fn look(
     findings.extend(bls_key(&voter, vote_account, keys));
 }
 
-fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &on_chain::OnChain) -> Finding {
+fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &OnChain) -> Finding {
     let subject = format!("vote account {}", state.vote_account);
     let fact = format!("its identity is {}", state.node);
     let is_secondary = patient.run.no_check_vote_account || keys.authorized_voters.contains(&state.node);
@@ -161,20 +172,20 @@ fn voter_of(rpc: &RpcClient, vote_account: Pubkey) -> Option<Voter> {
 
 /// The cluster's own time, in whole seconds, is a median of what voters say.
 fn clock(patient: &Patient<'_>, rpc: &RpcClient) -> Finding {
-    let time = || -> Option<i64> {
-        let slot: u64 = rpc.call("getSlot", json!([{ "commitment": "confirmed" }])).ok()?;
-        rpc.call::<Option<i64>>("getBlockTime", json!([slot])).ok()?
-    };
-    let Some(chain) = time() else {
-        let remedy = "chronyc tracking, or timedatectl, say whether this machine's clock is synchronized";
-        return Finding::warn("clock", "not compared", "the node asked does not say the cluster's time", remedy);
-    };
-    let here = i64::try_from(wall_clock().0 / 1_000).unwrap_or(i64::MAX);
+    // This is asked first, so that an old block is not blamed on the clock when the node catches up in between.
     let is_caught_up = match patient.url {
         None => on_chain::running(&patient.ledger).is_some_and(|status| status.caught_up),
         Some(_) => rpc.call::<Value>("getHealth", json!([])).is_ok(),
     };
-    judge_clock(here.saturating_sub(chain), is_caught_up)
+    let asked_at = wall_clock();
+    let slot: Option<u64> = rpc.call("getSlot", json!([{ "commitment": "confirmed" }])).ok();
+    let answered_at = wall_clock();
+    let Some(seconds) = slot.and_then(|slot| rpc.call::<u64>("getBlockTime", json!([slot])).ok()) else {
+        let remedy = "chronyc tracking, or timedatectl, say whether this machine's clock is synchronized";
+        return Finding::warn("clock", "not compared", "the node asked does not say the cluster's time", remedy);
+    };
+    let block_time = UnixMillis(seconds.saturating_mul(1_000));
+    judge_clock(clock_offset_ms(asked_at..answered_at, block_time) / 1_000, is_caught_up)
 }
 
 /// `apart` is this machine's time minus that of the newest confirmed block of the node that was asked, in seconds.

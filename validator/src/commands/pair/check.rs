@@ -5,6 +5,7 @@ use {
     crate::{
         args::DoctorArgs,
         commands::{
+            clock_offset::clock_offset_ms,
             doctor,
             finding::{self, Finding},
         },
@@ -43,14 +44,15 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
     let (mut others, mut here) = (BTreeMap::new(), None);
     // Each machine says once a second that it is there, and when by its own clock.
     for _ in 0..SAMPLES {
+        let asked_at = wall_clock();
         let store: StoreReport = client.call("tandemFailoverStore", json!([]))?;
-        let now = i128::from(wall_clock().0);
+        let answered_at = wall_clock();
         for machine in store.machines {
             if machine.identity == status.identity {
                 here = Some(machine);
                 continue;
             }
-            let age = now - i128::from(machine.at.0);
+            let age = clock_offset_ms(asked_at..answered_at, machine.at);
             let youngest = others.entry(machine.identity.clone()).or_insert((age, machine.clone()));
             *youngest = (age.min(youngest.0), machine);
         }
@@ -70,11 +72,11 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
         findings.extend(here.as_ref().and_then(|here| compare_tips(here, machine)));
         findings.push(addresses::compare(ledger, &mut client, here.as_ref().map(|here| here.host.as_str()), machine));
     }
-    findings.push(takeover(&mut client, &status)?);
+    findings.push(takeover(&mut client)?);
     Ok(())
 }
 
-fn other(machine: &PresenceRecord, age_ms: i128) -> [Finding; 2] {
+fn other(machine: &PresenceRecord, age_ms: i64) -> [Finding; 2] {
     let subject = format!("other machine {}", machine.host);
     let build = describe_build(Some(&machine.version), machine.commit.as_deref());
     let fact = format!("{} at slot {}, {build}", machine.role, machine.tip);
@@ -124,7 +126,9 @@ fn compare_tips(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding
     ))
 }
 
-fn takeover(client: &mut AdminClient, status: &NodeStatus) -> Result<Finding, Failure> {
+fn takeover(client: &mut AdminClient) -> Result<Finding, Failure> {
+    // The role is read again, because it may have changed during the seconds of the checks before this one.
+    let status: NodeStatus = client.call("tandemStatus", json!([]))?;
     if status.role == "ACTIVE" {
         return Ok(Finding::ok("takeover", "this machine has the identity; ask the other whether it could take over"));
     }
@@ -147,9 +151,9 @@ fn takeover(client: &mut AdminClient, status: &NodeStatus) -> Result<Finding, Fa
 
 const SAMPLES: u32 = 6;
 const SAMPLE_EVERY: Duration = Duration::from_millis(400);
-const SAID_EVERY_MS: i128 = 1_000;
+const SAID_EVERY_MS: i64 = 1_000;
 /// What a busy machine and a slow store account for.
-const CLOCK_MS: i128 = 500;
+const CLOCK_MS: i64 = 500;
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@ use {
         args::TowerVerifyArgs,
         commands::{
             finding::{self, Finding},
-            on_chain::{self, OnChain},
+            on_chain::{self, OnChain, VoteAccounts},
             place::{Access, Place, address},
         },
     },
@@ -18,6 +18,8 @@ use {
 
 pub fn verify(ledger: &Path, args: &TowerVerifyArgs) -> Result<(), Failure> {
     let vote_account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
+    // The chain is read first, because the validator may go on voting during this command.
+    let accounts = on_chain::rpc(ledger, args.url.as_deref()).and_then(|rpc| VoteAccounts::read(&rpc));
     let mut findings = Vec::new();
     // Decoding is the check of signature, identity, form and lockouts.
     let found = match &args.file {
@@ -35,7 +37,7 @@ pub fn verify(ledger: &Path, args: &TowerVerifyArgs) -> Result<(), Failure> {
         None => stored(ledger, args, &mut findings)?,
     };
     if let Some((identity, last_vote)) = found
-        && let Some(finding) = against_the_chain(ledger, args, vote_account, &identity, last_vote)
+        && let Some(finding) = against_the_chain(ledger, args, accounts, vote_account, identity, last_vote)
     {
         findings.push(finding);
     }
@@ -78,12 +80,19 @@ fn stored(
 fn against_the_chain(
     ledger: &Path,
     args: &TowerVerifyArgs,
+    accounts: Result<VoteAccounts, Failure>,
     vote_account: Option<Pubkey>,
-    identity: &Pubkey,
+    identity: Pubkey,
     last_vote: Option<Slot>,
 ) -> Option<Finding> {
     let asked = args.url.is_some() || args.vote_account.is_some();
-    match on_chain::ask(ledger, args.url.as_deref(), vote_account, Some(identity)) {
+    let state = accounts.and_then(|accounts| {
+        match vote_account.or_else(|| on_chain::running(ledger)?.vote_account?.parse().ok()) {
+            Some(vote_account) => accounts.by_address(vote_account),
+            None => accounts.by_identity(identity),
+        }
+    });
+    match state {
         Ok(state) => Some(freshness(&state, last_vote)),
         Err(failure) if asked => Some(Finding::warn(
             "chain",

@@ -15,11 +15,11 @@ impl RoleStage {
     pub(super) fn question(&self, question: Question) -> Result<(), Failure> {
         let machine = self.shell.machine();
         match question {
-            Question::Plan { identity, facts, reply } => {
+            Question::Plan { identity, facts, known_vote, reply } => {
                 let brought = identity.as_ref().map(Brought::Name);
                 let candidate = chain::candidate(&self.wires.shared, &self.wires.vault, brought);
                 let identity = identity.or(machine.identity()).or(candidate.vote_account_node).unwrap_or_default();
-                let plan = machine.plan(&identity, &candidate, &facts);
+                let plan = machine.plan(&identity, &candidate, &facts, known_vote);
                 let mut report = report::PlanReport::of(identity, &plan);
                 if !self.wires.vault.knows_identity(&identity) {
                     let note = "take the identity's keypair from the command, because it is not on this node";

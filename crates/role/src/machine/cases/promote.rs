@@ -96,6 +96,16 @@ fn a_plan_says_what_set_identity_would() {
 }
 
 #[test]
+fn a_vote_that_is_cast_while_the_store_is_read_does_not_fail_the_plan() {
+    check(
+        "node secondary knows
+         chain tip=100 vote=98 gossip=100
+         plan owner=alpha term=1 rev=5 tower=98 known-before=98 => 4 steps
+         plan owner=alpha term=1 rev=5 tower=98 known-before=99 => 4 steps, refused Quarantined",
+    );
+}
+
+#[test]
 fn the_safe_slot_is_past_the_lockouts_of_the_newest_vote_known_from_anywhere() {
     check(
         "node secondary knows

@@ -180,7 +180,8 @@ impl Harness {
         match name {
             "cause" => Some(format!("{:?}", self.oracle.cause.expect("the identity was released"))),
             "plan" => {
-                let plan = machine.plan(&identity(), &candidate(words), &words.facts());
+                let known_vote = words.number("known-before").or(machine.recovery().newest_vote());
+                let plan = machine.plan(&identity(), &candidate(words), &words.facts(), known_vote);
                 let refused = plan.refused.iter().map(|(kind, _, _)| format!(", refused {kind:?}"));
                 Some(format!("{} steps{}", plan.steps.len(), refused.collect::<String>()))
             }
