@@ -12,12 +12,23 @@ use {
 
 /// Counts the bytes of the responses that wait. Clones share the count.
 #[derive(Clone)]
-pub struct ResponseMemory(Arc<Semaphore>);
+pub struct ResponseMemory {
+    room: Arc<Semaphore>,
+    /// Counts what a response has beyond `LARGE_BYTES`.
+    room_for_large: Arc<Semaphore>,
+}
 
 impl ResponseMemory {
     /// Lets waiting responses take `bytes_max` together.
     pub fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS))))
+        let room = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
+        Self { room_for_large: room.clone(), room }
+    }
+
+    /// Lets a large response continue in `other`. One call may ask for more than this whole memory, and must neither
+    /// fail for that nor keep ordinary calls from being answered.
+    pub fn with_overflow(self, other: &Self) -> Self {
+        Self { room_for_large: other.room.clone(), ..self }
     }
 }
 
@@ -52,7 +63,7 @@ impl ResponseText {
     /// Returns a writer that fails when `memory` is used up.
     pub fn writer<'a>(&'a mut self, memory: &'a ResponseMemory) -> impl Write {
         // Without this, each refused call would first encode as much as still fits, only to throw it away.
-        let pieces_max = if memory.0.available_permits() < SCARCE_BYTES { SCARCE_PIECES_MAX } else { usize::MAX };
+        let pieces_max = if memory.room.available_permits() < SCARCE_BYTES { SCARCE_PIECES_MAX } else { usize::MAX };
         Writer { text: self, memory, pieces_max }
     }
 
@@ -78,7 +89,9 @@ impl Write for Writer<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let ResponseText { pieces, last } = &mut *self.text;
         if last.len() >= PIECE_BYTES {
-            let permit = self.memory.0.clone().try_acquire_many_owned(PIECE_BYTES as u32);
+            let is_large = pieces.len() >= LARGE_BYTES / PIECE_BYTES;
+            let room = if is_large { &self.memory.room_for_large } else { &self.memory.room };
+            let permit = room.clone().try_acquire_many_owned(PIECE_BYTES as u32);
             let _permit =
                 permit.ok().filter(|_| pieces.len() < self.pieces_max).ok_or_else(|| io::Error::other(FULL))?;
             pieces.push(Bytes::from_owner(Piece { bytes: take(last), _permit }));
@@ -106,6 +119,7 @@ impl AsRef<[u8]> for Piece {
 }
 
 pub const PIECE_BYTES: usize = 64 << 10;
+const LARGE_BYTES: usize = 32 << 20;
 /// A response that begins with less free memory than this may take only 1 MiB of it.
 const SCARCE_BYTES: usize = 32 << 20;
 const SCARCE_PIECES_MAX: usize = (1 << 20) / PIECE_BYTES;
@@ -129,6 +143,15 @@ mod tests {
         let mut unsent = waiting.into_pieces();
         drop(unsent.next());
         assert!(written(2 * PIECE_BYTES).is_ok() && written(2 * PIECE_BYTES + 1).is_err());
+    }
+
+    #[test]
+    fn a_large_response_continues_in_the_overflow_until_that_is_full_too() {
+        let memory = ResponseMemory::new(3 * LARGE_BYTES).with_overflow(&ResponseMemory::new(4 * PIECE_BYTES));
+        let write = |text: &mut ResponseText, size: usize| text.writer(&memory).write_all(&vec![7; size]).is_ok();
+        let mut large = ResponseText::default();
+        assert!(write(&mut large, LARGE_BYTES + 5 * PIECE_BYTES) && !write(&mut large, 1));
+        assert!(write(&mut ResponseText::default(), 2 << 20), "an ordinary response still fits");
     }
 
     #[test]

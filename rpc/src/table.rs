@@ -48,7 +48,8 @@ impl<T> Work<T> {
 impl Table {
     /// Without any method yet; all will read `context`.
     pub fn new(context: Arc<Context>) -> Self {
-        let [responses, scan_responses] = [RESPONSE_BYTES_MAX, SCAN_RESPONSE_BYTES_MAX].map(ResponseMemory::new);
+        let scan_responses = ResponseMemory::new(LARGE_RESPONSE_BYTES_MAX);
+        let responses = ResponseMemory::new(RESPONSE_BYTES_MAX).with_overflow(&scan_responses);
         Self { context, methods: HashMap::new(), responses, scan_responses }
     }
 
@@ -172,7 +173,8 @@ const MINIMAL_METHODS: [&str; 12] = [
     "getVoteAccounts",
 ];
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// Scans may find 256 MiB of accounts, which take up to three times as much as JSON.
-const SCAN_RESPONSE_BYTES_MAX: usize = 1 << 30;
+/// Scans may find 256 MiB of accounts, which take up to three times as much as JSON. `getMultipleAccounts` may ask for
+/// 100 accounts of 10 MiB, which take 1,334 MiB in base64.
+const LARGE_RESPONSE_BYTES_MAX: usize = 1_400 << 20;
 /// Some microseconds of encoding.
 const QUICK_BYTES_MAX: usize = 16 << 10;

@@ -55,21 +55,45 @@ fn only_the_flags_of_agave_get_the_small_rpc_api() {
 }
 
 #[test]
-fn convert_and_show_refuse_what_a_start_refuses() {
+fn convert_and_show_refuse_what_no_start_could_use() {
     for (flags, named) in [
         ("--incremental-snapshot-archive-path /mnt/incremental", "--incremental-snapshot-archive-path"),
         ("--dynamic-port-range 8000-8004", "--dynamic-port-range"),
         ("--known-validator nobody", "--known-validator"),
         ("--entrypoint one.example", "--entrypoint"),
         ("--gossip-port 8899 --rpc-port 8899", "--gossip-port"),
-        ("--etcd-endpoint one.example:2379", "--etcd-endpoint"),
-        ("--vote-account vote.json --block-engine-url https://engine.example", "--block-engine-url"),
+        ("--failover auto --known-validator nobody", "--known-validator"),
+        ("--failover auto --no-voting", "--failover"),
         ("--turbo --nitro 1", "--turbo"),
     ] {
         let bench =
             bench_with("start.sh", &format!("#!/bin/sh\nexec agave-validator --identity id.json \\\n  {flags}\n"));
         for command in ["config convert start.sh", "config show --config start.sh"] {
             bench.fails(command, USAGE, &["start.sh:3: ", named]);
+        }
+    }
+}
+
+#[test]
+fn convert_and_show_warn_about_a_part_of_a_configuration() {
+    for (flags, key) in [
+        ("--failover auto", "failover"),
+        ("--failover auto --vote-account vote.json", "failover"),
+        ("--tower-storage etcd", "tower-storage"),
+        ("--tower-storage etcd --etcd-endpoint https://one.example:2379", "etcd-endpoint"),
+        ("--etcd-endpoint one.example:2379 --etcd-domain-name etcd.example", "etcd-endpoint"),
+        ("--etcd-cert-file cert.pem", "etcd-cert-file"),
+        ("--full-snapshot-interval-slots 100", "full-snapshot-interval-slots"),
+        ("--vote-account vote.json --block-engine-url https://engine.example", "block-engine-url"),
+    ] {
+        let bench = bench_with("start.sh", &format!("#!/bin/sh\nexec agave-validator {flags}\n"));
+        for command in
+            [&format!("config convert -- {flags}"), "config convert start.sh", "config show --config start.sh"]
+        {
+            let output = bench.run(command);
+            let [printed, said] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+            assert!(output.status.success() && printed.contains(key), "{flags}: {command}: {printed}{said}");
+            assert!(said.contains("warning: a start needs more flags"), "{flags}: {command}: {said}");
         }
     }
 }

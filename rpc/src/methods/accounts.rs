@@ -77,23 +77,28 @@ pub fn register(table: &mut Table) {
     });
 }
 
-pub(super) fn bytes(account: &Option<AccountSharedData>) -> usize {
+fn bytes(account: &Option<AccountSharedData>) -> usize {
     account.as_ref().map_or(0, |account| account.data().len())
 }
 
 /// Loads and encodes one account at a time while the response is written, because a hundred may have a gigabyte.
-struct Several {
-    bank: Arc<Bank>,
-    keys: Vec<Pubkey>,
-    encoding: UiAccountEncoding,
-    slice: Option<UiDataSliceConfig>,
+pub(super) struct Several {
+    pub bank: Arc<Bank>,
+    pub keys: Vec<Pubkey>,
+    /// The results of a simulation, which are shown in place of the bank's accounts.
+    pub changed: Vec<(Pubkey, Option<AccountSharedData>)>,
+    pub encoding: UiAccountEncoding,
+    pub slice: Option<UiDataSliceConfig>,
 }
 
 impl Serialize for Several {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { bank, keys, encoding, slice } = self;
-        let shown = |key| bank.account(key).map(|account| show(bank, key, &account, *encoding, *slice));
-        serializer.collect_seq(keys.iter().map(shown))
+        let Self { bank, keys, changed, encoding, slice } = self;
+        serializer.collect_seq(keys.iter().map(|key| {
+            let changed = changed.iter().find(|(other, _)| other == key);
+            let account = changed.map_or_else(|| bank.account(key), |(_, account)| account.clone())?;
+            Some(show(bank, key, &account, *encoding, *slice))
+        }))
     }
 }
 
@@ -106,7 +111,7 @@ fn several(
     if is_base58(encoding) {
         keys.iter().filter_map(|key| bank.account(key)).try_for_each(|account| check_base58(&account, slice))?;
     }
-    Ok(with_context(&bank.clone(), Several { bank, keys, encoding, slice }))
+    Ok(with_context(&bank.clone(), Several { bank, keys, changed: Vec::new(), encoding, slice }))
 }
 
 fn program_accounts(

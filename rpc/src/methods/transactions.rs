@@ -1,7 +1,7 @@
 //! Sending and simulating transactions; the faucet.
 
 use {
-    super::{accounts, cluster::health_reply},
+    super::{accounts::Several, cluster::health_reply},
     crate::{
         context::{Context, Health, Submission},
         encode,
@@ -9,7 +9,11 @@ use {
         params::{bank, bank_of, message, parse, transaction, with_context},
         table::{Table, Work},
     },
-    solana_account_decoder::{UiAccount, UiAccountEncoding},
+    serde::{
+        Serialize, Serializer,
+        ser::{Error, SerializeMap},
+    },
+    solana_account_decoder::UiAccountEncoding,
     solana_commitment_config::CommitmentConfig,
     solana_message::{
         AccountKeys, Message, SanitizedVersionedMessage, VersionedMessage, inner_instruction::InnerInstructionsList, v0,
@@ -24,6 +28,7 @@ use {
     solana_transaction_status::{
         UiInnerInstructions, UiTransactionEncoding, map_inner_instructions, parse_ui_inner_instructions,
     },
+    std::sync::Arc,
     tandem_bank::{Bank, PreparedTx, SimulationResult, Verify},
     tandem_entry::verify_signatures,
     tandem_types::{Hash, Pubkey, Signature, TransactionError, VersionedTransaction},
@@ -168,11 +173,7 @@ fn submit(context: &Context, submission: Submission) -> Reply<String> {
     Ok(signature)
 }
 
-fn simulate(
-    context: &Context,
-    text: &str,
-    config: RpcSimulateTransactionConfig,
-) -> Reply<Response<RpcSimulateTransactionResult>> {
+fn simulate(context: &Context, text: &str, config: RpcSimulateTransactionConfig) -> Reply<Response<Simulated>> {
     let inner_encoding = config.inner_instructions_encoding.unwrap_or(UiTransactionEncoding::JsonParsed);
     if ![UiTransactionEncoding::Json, UiTransactionEncoding::JsonParsed].contains(&inner_encoding) {
         return Err(invalid(format!(
@@ -194,7 +195,7 @@ fn simulate(
         Ok(prepared) => prepared,
         Err(error) => {
             let result = RpcSimulateTransactionResult { replacement_blockhash: replacement, ..failed(error) };
-            return Ok(with_context(&bank, result));
+            return Ok(with_context(&bank, Simulated { result, accounts: None }));
         }
     };
     let simulation = match is_signed {
@@ -203,20 +204,40 @@ fn simulate(
     };
     let accounts = config.accounts.map(|wanted| post_accounts(&bank, &prepared, &simulation, &wanted)).transpose()?;
     let result = RpcSimulateTransactionResult {
-        accounts,
         replacement_blockhash: replacement,
         ..simulated(simulation, &prepared, inner_encoding)
     };
-    Ok(with_context(&bank, result))
+    Ok(with_context(&bank, Simulated { result, accounts }))
 }
 
-/// The accounts a client wants to see as they would be after the transaction.
+/// The result of a simulation, whose accounts are encoded one at a time while the response is written.
+struct Simulated {
+    result: RpcSimulateTransactionResult,
+    accounts: Option<Several>,
+}
+
+impl Serialize for Simulated {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Some(accounts) = &self.accounts else { return self.result.serialize(serializer) };
+        let fields = serde_json::to_value(&self.result).map_err(S::Error::custom)?;
+        let mut map = serializer.serialize_map(None)?;
+        for (name, value) in fields.as_object().into_iter().flatten() {
+            match name.as_str() {
+                "accounts" => map.serialize_entry(name, accounts)?,
+                _ => map.serialize_entry(name, value)?,
+            }
+        }
+        map.end()
+    }
+}
+
+/// Returns the accounts that a client wants to see as they would be after the transaction.
 fn post_accounts(
-    bank: &Bank,
+    bank: &Arc<Bank>,
     prepared: &PreparedTx,
     simulation: &SimulationResult,
     wanted: &RpcSimulateTransactionAccountsConfig,
-) -> Reply<Vec<Option<UiAccount>>> {
+) -> Reply<Several> {
     let encoding = wanted.encoding.unwrap_or(UiAccountEncoding::Base64);
     if matches!(encoding, UiAccountEncoding::Binary | UiAccountEncoding::Base58) {
         return Err(invalid("base58 encoding not supported"));
@@ -225,27 +246,15 @@ fn post_accounts(
     if wanted.addresses.len() > most {
         return Err(invalid(format!("Too many accounts provided; max {most}")));
     }
-    if simulation.err.is_some() {
-        return Ok(vec![None; wanted.addresses.len()]);
-    }
-    let (mut found, mut bytes) = (Vec::new(), 0);
-    for text in &wanted.addresses {
-        let key: Pubkey = parse(text)?;
-        let after = simulation.post_accounts.iter().find(|(post, _)| *post == key).map(|(_, account)| account.clone());
-        let account = after.or_else(|| bank.account(&key));
-        bytes += accounts::bytes(&account);
-        if bytes > SIMULATED_ACCOUNT_BYTES_MAX {
-            return Err(invalid(format!("Too much account data requested; max {SIMULATED_ACCOUNT_BYTES_MAX} bytes")));
-        }
-        found.push(account.map(|account| (key, account)));
-    }
-    let encode = |(key, account)| accounts::encode(bank, &key, &account, encoding, None);
-    found.into_iter().map(|account| account.map(encode).transpose()).collect()
+    let (keys, changed) = if simulation.err.is_some() {
+        // A failed simulation shows null for each address, even for a malformed one.
+        (vec![Pubkey::default(); wanted.addresses.len()], vec![(Pubkey::default(), None)])
+    } else {
+        let changed = simulation.post_accounts.iter().map(|(key, account)| (*key, Some(account.clone())));
+        (wanted.addresses.iter().map(|text| parse(text)).collect::<Reply<_>>()?, changed.collect())
+    };
+    Ok(Several { bank: bank.clone(), keys, changed, encoding, slice: None })
 }
-
-/// A simulation returns as much account data as a transaction can load. All of it is encoded before the limit on
-/// responses applies.
-const SIMULATED_ACCOUNT_BYTES_MAX: usize = 64 << 20;
 
 fn simulated(
     simulation: SimulationResult,
@@ -338,7 +347,9 @@ fn airdrop(context: &Context, to: &str, lamports: u64, config: RpcRequestAirdrop
 fn check_preflight_health(context: &Context) -> Reply<()> {
     match (context.health)() {
         Health::Behind { slots } if slots <= PREFLIGHT_SLOTS_BEHIND_MAX => Ok(()),
-        health => health_reply(health),
+        // An owner that loses its own votes has a current bank, and can still forward transactions to the leaders.
+        Health::Ok | Health::Unhealthy => Ok(()),
+        health @ (Health::Behind { .. } | Health::Unknown) => health_reply(health),
     }
 }
 

@@ -177,16 +177,17 @@ fn what_preflight_refuses_is_not_sent() {
 }
 
 #[test]
-fn a_node_that_is_a_few_slots_behind_accepts_transactions() {
+fn a_node_that_is_a_few_slots_behind_or_loses_its_votes_accepts_transactions() {
     let node = Node::start();
     node.block(&[]);
     let config = json!({ "encoding": "base64", "preflightCommitment": "processed" });
-    for slots in [9, 128] {
-        *node.health.lock().unwrap() = Health::Behind { slots };
+    let states = [Health::Behind { slots: 9 }, Health::Behind { slots: 128 }, Health::Unhealthy];
+    for (lamports, health) in (SOL..).zip(states) {
+        *node.health.lock().unwrap() = health;
         assert_eq!(node.error("getHealth", json!([]))["code"], -32005);
-        node.result("sendTransaction", json!([base64(&node.transfer(key(50), SOL + slots)), config]));
+        node.result("sendTransaction", json!([base64(&node.transfer(key(50), lamports)), config]));
     }
-    assert_eq!(node.submitted.lock().unwrap().len(), 2);
+    assert_eq!(node.submitted.lock().unwrap().len(), 3);
 }
 
 #[test]

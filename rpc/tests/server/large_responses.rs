@@ -8,7 +8,7 @@ use {
     solana_message::VersionedMessage,
     std::{
         fs,
-        io::{Read, Write},
+        io::{self, Read, Write},
         net::TcpStream,
     },
 };
@@ -62,19 +62,24 @@ fn unread_batches_hold_one_response_each() {
     drop(unread);
 }
 
-#[test]
-fn a_response_past_the_memory_limit_is_a_clear_error() {
-    let (node, params) = (node_with_account(4 << 20), call(0, 100)["params"].clone());
-    let before = peak_kilobytes();
-    let error = node.error("getMultipleAccounts", params);
-    assert!(error["message"].as_str().unwrap().contains("memory for responses is full"), "{error}");
-    let grown = peak_kilobytes() - before;
-    assert!(grown < 200_000, "{grown} kB");
-    assert!(node.result("getMultipleAccounts", call(0, 1)["params"].clone())["value"][0].is_object());
+/// Returns the length of a response that must have a result, without keeping it in memory.
+fn result_len(node: &Node, request: &Value) -> u64 {
+    let post = agent().post(format!("http://{}/", node.address)).header("content-type", "application/json");
+    let mut body = post.send(request.to_string()).unwrap().into_body().into_reader();
+    let mut start = [0; 100];
+    body.read_exact(&mut start).unwrap();
+    assert!(start.starts_with(br#"{"jsonrpc":"2.0","result""#), "{}", String::from_utf8_lossy(&start));
+    100 + io::copy(&mut body, &mut io::sink()).unwrap()
 }
 
 #[test]
-fn a_simulation_returns_no_more_account_data_than_a_transaction_can_load() {
+fn ten_accounts_of_the_largest_size_arrive_in_one_response() {
+    let node = node_with_account(10 << 20);
+    assert!(result_len(&node, &call(0, 10)) > 10 * (10 << 20) / 3 * 4);
+}
+
+#[test]
+fn a_simulation_returns_more_account_data_than_a_transaction_can_load() {
     let node = node_with_account(4 << 20);
     let mut transaction = node.transfer(key(50), SOL);
     let VersionedMessage::Legacy(message) = &mut transaction.message else { panic!("not a legacy message") };
@@ -83,6 +88,6 @@ fn a_simulation_returns_no_more_account_data_than_a_transaction_can_load() {
     let addresses = |copies| json!({ "addresses": vec![key(90).to_string(); copies] });
     let params = |copies| json!([text, { "encoding": "base64", "accounts": addresses(copies) }]);
     assert_eq!(node.result("simulateTransaction", params(1))["value"]["accounts"][0]["space"], 4 << 20);
-    let error = node.error("simulateTransaction", params(17));
-    assert!(error["message"].as_str().unwrap().contains("Too much account data"), "{error}");
+    let request = json!({ "jsonrpc": "2.0", "id": 0, "method": "simulateTransaction", "params": params(17) });
+    assert!(result_len(&node, &request) > 17 * (4 << 20) / 3 * 4);
 }

@@ -8,7 +8,7 @@ use {
 
 #[derive(Subcommand, Debug)]
 pub enum ConfigCommand {
-    /// Show the flags that a start would use and where each comes from, and refuse flags that it would refuse
+    /// Show the flags that a start would use and where each comes from, and refuse flags that no start could use
     Show(Box<ConfigShowArgs>),
     /// Print the --config file for a start script, a systemd unit, Firedancer's config.toml or a command line
     Convert(ConvertArgs),

@@ -22,7 +22,7 @@ pub fn config(command: &ConfigCommand) -> Result<(), Failure> {
 
 fn show(args: &ConfigShowArgs) -> Result<(), Failure> {
     let flags = provenance(env::args_os().collect())?;
-    check_start(&args.run).map_err(|failure| {
+    check_start(&args.run, |failure| {
         let named = failure.what.split([' ', ':', ',']).next().and_then(|first| first.strip_prefix("--"));
         match flags.iter().find(|given| Some(given.flag.as_str()) == named).map(|given| &given.from) {
             Some(Origin::File { file, line }) => {
@@ -62,7 +62,7 @@ fn convert(args: &ConvertArgs) -> Result<(), Failure> {
     let words = expand_at(words.map(OsString::from).collect(), None)?;
     let toml = to_toml(without_config(&texts(&words[1..])).1)?;
     let cli = Cli::try_parse_from(words).map_err(Failure::usage)?;
-    check_start(&cli.run).map_err(|failure| conversion.locate(failure))?;
+    check_start(&cli.run, |failure| conversion.locate(failure))?;
     conversion.print_notes();
     print!("{}{toml}", conversion.comments());
     Ok(())
@@ -72,9 +72,45 @@ fn texts(words: &[OsString]) -> Vec<String> {
     words.iter().map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// Refuses the flags that a start would refuse on any machine. Key files, missing certificates and host names are not
-/// judged, because the flags may be meant for another machine. `doctor` checks those.
-fn check_start(args: &RunArgs) -> Result<(), Failure> {
+/// Refuses flags that no start could use, and warns if they only lack other flags: a file may be a part of a
+/// configuration, whose rest is on the command line. `locate` adds the file and line to a failure.
+fn check_start(args: &RunArgs, locate: impl Fn(Failure) -> Failure) -> Result<(), Failure> {
+    let check = |args: &RunArgs| read_with_throwaway_key(Path::new("ledger"), args).map(drop).map_err(&locate);
+    let args = for_any_machine(args).map_err(&locate)?;
+    if let Err(lacking) = check(&args) {
+        check(&completed(args))?;
+        eprintln!("warning: a start needs more flags than these: {lacking}");
+    }
+    Ok(())
+}
+
+/// Adds a stand-in for each flag that another flag can need.
+fn completed(mut args: RunArgs) -> RunArgs {
+    args.vote_account.get_or_insert_with(|| Pubkey::default().to_string());
+    args.snapshot.no_incremental_snapshots = true;
+    let tips = &mut args.leading;
+    tips.tip_payment_program_pubkey.get_or_insert_default();
+    tips.tip_distribution_program_pubkey.get_or_insert_default();
+    tips.merkle_root_upload_authority.get_or_insert_default();
+    tips.commission_bps.get_or_insert_default();
+
+    // No file can stand in for a missing certificate, so the endpoints are checked without TLS.
+    let store = &mut args.store;
+    store.tower_storage = TowerStorageKind::Etcd;
+    (store.etcd_cacert_file, store.etcd_cert_file, store.etcd_key_file) = (None, None, None);
+    store.etcd_endpoint.push("127.0.0.1:2379".to_owned());
+    for endpoint in &mut store.etcd_endpoint {
+        let address = endpoint.trim().trim_start_matches("https://");
+        if !address.contains("://") {
+            *endpoint = format!("http://{address}");
+        }
+    }
+    args
+}
+
+/// Replaces what only the validator's own machine can check: key files, missing certificates and host names. The flags
+/// may be meant for another machine, where `doctor` checks those.
+fn for_any_machine(args: &RunArgs) -> Result<RunArgs, Failure> {
     let mut args = args.with_cluster_defaults();
     let stand_in =
         |host: &mut String| *host = if host.parse::<IpAddr>().is_ok() { host.clone() } else { "127.0.0.1".to_owned() };
@@ -116,5 +152,5 @@ fn check_start(args: &RunArgs) -> Result<(), Failure> {
         args.store = Cli::parse_from(["validator"]).run.store;
         args.failover = FailoverMode::Off;
     }
-    read_with_throwaway_key(Path::new("ledger"), &args).map(drop)
+    Ok(args)
 }

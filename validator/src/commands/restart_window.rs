@@ -1,7 +1,10 @@
 //! `validator wait-for-restart-window`: when an identity may hand over or restart without losing leader slots.
 
 use {
-    super::{on_chain::local_rpc, read_keypair},
+    super::{
+        on_chain::{self, local_rpc},
+        read_keypair,
+    },
     crate::args::WaitArgs,
     serde_json::{Value, json},
     std::{
@@ -14,6 +17,7 @@ use {
         Running,
         client::AdminClient,
         rpc_client::{RpcClient, RpcError},
+        status::NodeStatus,
     },
     tandem_env::exit::{Failure, Status},
     tandem_types::{Pubkey, Signer, Slot},
@@ -61,6 +65,7 @@ pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Fai
 
 /// Whom to watch, and how.
 struct Watch<'a> {
+    ledger: &'a Path,
     running: Running,
     rpc: RpcClient,
     identity: String,
@@ -77,7 +82,7 @@ struct Verdict {
 }
 
 impl<'a> Watch<'a> {
-    fn new(ledger: &Path, args: &'a WaitArgs) -> Result<Self, Failure> {
+    fn new(ledger: &'a Path, args: &'a WaitArgs) -> Result<Self, Failure> {
         let mut client = AdminClient::connect(ledger)?;
         let running = client.running();
         let address: Option<SocketAddr> = client.call("rpcAddress", json!([]))?;
@@ -95,7 +100,7 @@ impl<'a> Watch<'a> {
                 own["identity"].as_str().unwrap_or_default().to_owned()
             }
         };
-        Ok(Self { running, rpc, identity, args })
+        Ok(Self { ledger, running, rpc, identity, args })
     }
 
     fn look(&self) -> Result<Verdict, RpcError> {
@@ -103,6 +108,7 @@ impl<'a> Watch<'a> {
         let slot = epoch_info["absoluteSlot"].as_u64().unwrap_or_default();
         if !self.args.skip_health_check
             && let Err(error) = self.rpc.call::<Value>("getHealth", json!([]))
+            && !on_chain::running(self.ledger).as_ref().is_some_and(is_caught_up_owner)
         {
             return Ok(Verdict::wait(format!("the node is not healthy: {error}")).at(slot));
         }
@@ -158,6 +164,12 @@ impl<'a> Watch<'a> {
         slots.sort_unstable();
         Ok((slots, known_until))
     }
+}
+
+/// An owner that has caught up fails `getHealth` while it loses votes or blocks. Waiting does not fix that, and a
+/// restart may.
+fn is_caught_up_owner(status: &NodeStatus) -> bool {
+    status.caught_up && status.role == "ACTIVE"
 }
 
 /// How agave 4.4 and this version refuse the schedule of an identity that leads no slot; before, it was an empty one.

@@ -33,6 +33,8 @@ pub struct Answers {
     pub vote_account: Pubkey,
     /// The authorized voters other than the identity.
     pub voters: Vec<PathBuf>,
+    /// Says for each authorized voter of the old flags that was left out why its file cannot be read here.
+    pub missing_voters: Vec<String>,
     pub cluster: Cluster,
     pub old_validator: OldValidator,
     /// `None` if the operator has not chosen.
@@ -77,7 +79,7 @@ impl Answers {
         let identity = identity(args, old, asker)?;
         let vote_account = vote_account(args, old, asker, &identity.address)?;
         let mut cluster = Cluster::choose(args, old, asker, &mut notes)?;
-        let voters = voters(args, old, asker, &identity, &mut notes)?;
+        let (voters, missing_voters) = voters(args, old, asker, &identity, &mut notes)?;
         let secondary_identity =
             args.secondary_identity.as_ref().map(|path| key(&path.to_string_lossy())).transpose()?;
         if secondary_identity.as_ref().is_some_and(|own| [identity.address, vote_account].contains(&own.address)) {
@@ -104,6 +106,7 @@ impl Answers {
             etcd,
             vote_account,
             voters,
+            missing_voters,
             cluster,
             old_validator,
             failover,
@@ -194,19 +197,21 @@ fn unusable(old: &OldFlags, flag: &str, failure: &Failure) -> Failure {
         .remedy(format!("copy the key file to this machine, and give it with {flag} FILE"))
 }
 
+/// Returns the key files of the authorized voters, and the reason for each one of the old flags that is left out.
 fn voters(
     args: &PairInitArgs,
     old: &OldFlags,
     asker: &mut Asker,
     identity: &Key,
     notes: &mut Vec<String>,
-) -> Result<Vec<PathBuf>, Failure> {
+) -> Result<(Vec<PathBuf>, Vec<String>), Failure> {
     let given = args.authorized_voter.iter().map(|path| key(&path.to_string_lossy()));
     let mut keys = given.collect::<Result<Vec<_>, _>>()?;
     let named = old.values("authorized-voter");
     if !keys.is_empty() && !named.is_empty() {
         notes.push(format!("replaced --authorized-voter {} with the keys that you gave", named.join(" ")));
     }
+    let mut missing = Vec::new();
     for path in named.iter().filter(|_| args.authorized_voter.is_empty()) {
         let is_identity =
             old.value("identity").as_ref() == Some(path) || Path::new(path).file_name() == identity.path.file_name();
@@ -214,8 +219,11 @@ fn voters(
             Ok(voter) => keys.push(voter),
             Err(_) if is_identity => {}
             Err(failure) => {
-                let why = unusable(old, "--authorized-voter", &failure);
-                keys.push(asker.instead(why, "Keypair file of that authorized voter", key)?);
+                let question = format!("Keypair file on this machine of the authorized voter {path} [add it later]");
+                match asker.optional_or_piped(&question, key) {
+                    Some(voter) => keys.push(voter),
+                    None => missing.push(unusable(old, "--authorized-voter", &failure).what),
+                }
             }
         }
     }
@@ -232,7 +240,7 @@ fn voters(
                 .to_owned(),
         );
     }
-    Ok(keys.into_iter().map(|voter| voter.path).collect())
+    Ok((keys.into_iter().map(|voter| voter.path).collect(), missing))
 }
 
 fn old_validator(

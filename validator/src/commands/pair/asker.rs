@@ -88,6 +88,12 @@ impl Asker {
         None
     }
 
+    /// Works like `optional`, but also asks after a complete command line if an answer has been piped in.
+    pub fn optional_or_piped<T>(&mut self, question: &str, parse: impl Fn(&str) -> Result<T, Failure>) -> Option<T> {
+        self.has_asked |= self.input.is_some() && (self.unused.is_some() || (self.has_waiting_input)());
+        self.optional(question, parse)
+    }
+
     /// Returns the next piped line if it answers a question that the old flags have made unnecessary. Earlier versions
     /// always asked those questions, and answers that were prepared for them still count.
     pub fn piped_ahead<T>(&mut self, parse: impl Fn(&str) -> Result<T, Failure>) -> Option<T> {

@@ -55,7 +55,9 @@ pub fn create(args: &PairInitArgs, asker: &mut Asker) -> Result<String, Failure>
         let _the_first_error_is_reported = fs::remove_dir_all(&unfinished);
     }
     finished?;
-    Ok([decisions(&answers, &old, &settings), next_steps(&args.dir, &answers)].concat().join("\n"))
+    Ok([decisions(&answers, &old, &settings), next_steps(&args.dir, &answers), left_to_do(&args.dir, &answers)]
+        .concat()
+        .join("\n"))
 }
 
 struct Folder {
@@ -235,6 +237,24 @@ fn next_steps(dir: &Path, answers: &Answers) -> Vec<String> {
             "Certificates expire in 365 days. Run `validator certs renew --dir {dir}/{CERTS}` and install before that."
         ));
     }
+    lines
+}
+
+/// Says how to add the authorized voters whose key files are not on this machine.
+fn left_to_do(dir: &Path, answers: &Answers) -> Vec<String> {
+    if answers.missing_voters.is_empty() {
+        return Vec::new();
+    }
+    let dir = dir.display();
+    let mut lines = vec!["\nLeft to do: add each authorized voter whose key file could not be read here.".to_owned()];
+    lines.extend(answers.missing_voters.iter().map(|reason| format!("  {reason}")));
+    lines.push(format!(
+        "Unless that key is the identity, the pair CANNOT VOTE without it. Before you install, do one of these:\n  \
+         Copy the key file to this machine, remove {dir}/, and run this command again with --authorized-voter FILE.\n  \
+         Or put it on both validators, readable by the user sol, and add its path to `authorized-voter` in\n  \
+         {dir}/primary/tandem/validator.toml and in the secondary's.\n\
+         {dir}/check compares the keys with the vote account."
+    ));
     lines
 }
 

@@ -181,10 +181,25 @@ fn keys_and_entrypoints_come_from_the_script() {
 }
 
 #[test]
+fn an_authorized_voter_that_is_not_on_this_machine_is_left_to_do() {
+    let desk = Desk::new();
+    desk.script(&format!("{KEYS} -n a:1 --authorized-voter /nowhere/other.json"));
+    let line = format!("{ALL} --flags @/start.sh");
+    for answers in ["", "\n"] {
+        let report = desk.init(&line, answers).unwrap();
+        let left = report.split_once("Left to do").expect(&report).1;
+        assert!(left.contains("/nowhere/other.json") && left.contains("--authorized-voter FILE"), "{left}");
+        validate::on_machine(&desk.path("pair/primary/tandem")).unwrap();
+        fs::remove_dir_all(desk.path("pair")).unwrap();
+    }
+    assert!(!desk.init(&line, "@voter.json\n").unwrap().contains("Left to do"));
+    assert_eq!(desk.address("pair/primary/tandem/authorized-voter-keypair-1.json"), desk.address("voter.json"));
+}
+
+#[test]
 fn a_script_that_cannot_work_is_refused() {
     let desk = Desk::new();
     for (flags, why) in [
-        ("--authorized-voter /nowhere/other.json", "--authorized-voter FILE"),
         ("--incremental-snapshot-archive-path /mnt/i", "all snapshot archives share one folder"),
         ("--dynamic-port-range 8000-8003", "too small"),
         ("--known-validator nonsense", "nonsense"),
