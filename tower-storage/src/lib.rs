@@ -32,9 +32,9 @@ pub use {
     ledger_notes::{LastRun, LastStores},
     pace::{Pace, SystemPace},
     store::{
-        BATCH_DECISIONS_MAX, Batch, Beater, ChainFork, Claim, ClaimRequest, IMPORT_HOST, LeaderSlotClaim, Limits,
-        Opening, PromiseStore, PromisedAt, PromisedTowerVote, PromisedVotes, Record, Recorded, RecordedBatch,
-        SignOfLife, Skipped, StoreSnapshot, StoredChain, announce, chain_flags, look,
+        BATCH_DECISIONS_MAX, Batch, Beater, ChainFork, Claim, ClaimRequest, Comparison, IMPORT_HOST, LeaderSlotClaim,
+        Limits, Opening, PromiseStore, PromisedAt, PromisedTowerVote, PromisedVotes, Record, Recorded, RecordedBatch,
+        SignOfLife, Skipped, StoreSnapshot, StoredChain, VoteFile, announce, chain_flags, look,
     },
     tower::{BadTower, LastVote, StoredTower, TowerSigner},
     votes::{Cast, Contradicts, VoteDecision},

@@ -17,6 +17,7 @@ mod hints;
 mod leader_slots;
 #[cfg(test)]
 mod memory_tests;
+mod merge;
 #[cfg(test)]
 mod mirror;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use {
     batch::{BATCH_DECISIONS_MAX, Batch, RecordedBatch},
     forks::{ChainFork, IMPORT_HOST, StoredChain, chain_flags},
     hints::{Beater, SignOfLife, Skipped, announce, look},
+    merge::{Comparison, VoteFile},
     promise::{LeaderSlotClaim, PromisedAt, PromisedTowerVote},
     snapshot::{Record, StoreSnapshot},
     votes::{PromisedVotes, Recorded},

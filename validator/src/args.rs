@@ -43,7 +43,7 @@ pub use {
     features::FeaturesArgs,
     genesis::GenesisArgs,
     index::{IndexArgs, Indexed},
-    leading::{BlockEngineArgs, BlocksArgs, LeadingArgs},
+    leading::{BlockEngineArgs, BlockProductionArgs, BlocksArgs, LeadingArgs},
     ledger::{
         CheckAccountsArgs, CheckSnapshotArgs, CreateSnapshotArgs, GenesisHashArgs, LedgerCommand, PurgeArgs,
         ReplayArgs, SlotArgs, SlotsArgs, VerifyArgs,
@@ -208,8 +208,9 @@ pub enum Command {
     RepairWhitelist(LabArgs),
     #[command(hide = true, disable_help_flag = true)]
     RepairShredFromPeer(LabArgs),
-    #[command(hide = true, disable_help_flag = true)]
-    ManageBlockProduction(LabArgs),
+    /// Change the pacing of block production until the validator restarts
+    #[command(hide = true)]
+    ManageBlockProduction(BlockProductionArgs),
     #[command(hide = true, disable_help_flag = true)]
     SetEventFilter(LabArgs),
     #[command(hide = true, disable_help_flag = true)]

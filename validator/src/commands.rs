@@ -57,7 +57,7 @@ pub use {
     features::features,
     genesis::genesis,
     lab::lab,
-    leading::{blocks, set_bam, set_block_engine, set_shred_receivers, set_stake_overrides},
+    leading::{blocks, manage_block_production, set_bam, set_block_engine, set_shred_receivers, set_stake_overrides},
     ledger::ledger,
     manual::{completions, manual},
     monitor::monitor,

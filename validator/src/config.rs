@@ -62,6 +62,7 @@ fn read_with_keys(
         on_store_loss: on_loss(args.on_store_loss),
         require_tower: args.require_tower,
         adopt_chain_tower: args.adopt_chain_tower,
+        is_history_optional: args.do_not_require_vote_history,
         intent_deadline: Duration::from_millis(args.intent_deadline),
         write_timeout: Duration::from_millis(args.etcd_write_timeout),
     };

@@ -79,7 +79,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Some(Command::Plugin(_)) => commands::unsupported("plugin"),
         Some(Command::RepairWhitelist(_)) => commands::unsupported("repair-whitelist"),
         Some(Command::RepairShredFromPeer(_)) => commands::unsupported("repair-shred-from-peer"),
-        Some(Command::ManageBlockProduction(_)) => commands::unsupported("manage-block-production"),
+        Some(Command::ManageBlockProduction(args)) => commands::manage_block_production(ledger, args),
         Some(Command::SetEventFilter(_)) => commands::unsupported("set-event-filter"),
         Some(Command::SetPublicAddress(_)) => commands::unsupported("set-public-address"),
         Some(Command::SetRelayerConfig(_)) => commands::unsupported("set-relayer-config"),

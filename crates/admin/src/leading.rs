@@ -4,13 +4,14 @@
 use {
     crate::methods::{AdminContext, AdminError, Reply},
     jsonrpsee::{RpcModule, core::RegisterMethodError, types::Params},
-    serde::{Deserialize, Serialize},
+    serde::{Deserialize, Serialize, de::IgnoredAny},
     std::{
         collections::{BTreeMap, HashMap},
         fs::File,
         io::Read,
         net::{SocketAddr, ToSocketAddrs},
         path::{Path, PathBuf},
+        time::Duration,
     },
     tandem_env::exit::Failure,
     tandem_types::Pubkey,
@@ -27,6 +28,8 @@ pub enum Setting {
     RetransmitShredReceivers(Vec<SocketAddr>),
     /// The transaction ports treat these nodes as if they had this stake.
     StakeOverrides(HashMap<Pubkey, u64>),
+    /// A block's compute units are released over this time. Zero turns pacing off.
+    PacingFillTime(Duration),
 }
 
 /// Applies a setting to the node, or says why not.
@@ -82,7 +85,7 @@ pub fn read_stake_overrides(path: &Path) -> Result<HashMap<Pubkey, u64>, String>
     struct Overrides {
         staked_map_id: Option<BTreeMap<String, u64>>,
         #[serde(flatten)]
-        others: BTreeMap<String, serde::de::IgnoredAny>,
+        others: BTreeMap<String, IgnoredAny>,
     }
     let failed = |cause: &dyn std::fmt::Display| format!("{}: {cause}", path.display());
     let mut text = String::new();
@@ -104,7 +107,8 @@ const OVERRIDES_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
     type Parse = fn(&Params<'_>) -> Reply<Setting>;
-    let methods: [(&'static str, Parse); 4] = [
+    let methods: [(&'static str, Parse); 5] = [
+        ("manageBlockProduction", pacing),
         ("setBlockEngineConfig", |params| {
             let mut params = params.sequence();
             let url = Some(params.next::<String>()?).filter(|url| !url.trim().is_empty());
@@ -135,6 +139,22 @@ pub(crate) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
     Ok(())
 }
 
+/// Takes the pacing from the parameters of `manageBlockProduction`. The three before it choose among agave's
+/// schedulers and worker counts, and are ignored as the same flags are at a start.
+fn pacing(params: &Params<'_>) -> Reply<Setting> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    enum Pacing {
+        Disabled,
+        FillTimeMillis(u64),
+    }
+    let (_, _, _, pacing): (IgnoredAny, IgnoredAny, IgnoredAny, Pacing) = params.parse()?;
+    Ok(Setting::PacingFillTime(match pacing {
+        Pacing::Disabled => Duration::ZERO,
+        Pacing::FillTimeMillis(millis) => Duration::from_millis(millis),
+    }))
+}
+
 fn receivers(params: &Params<'_>) -> Reply<Vec<SocketAddr>> {
     let list: String = params.sequence().next()?;
     if receiver_names(&list).count() > SHRED_RECEIVERS_MAX {
@@ -147,7 +167,7 @@ fn refused(reason: String) -> AdminError {
     refusal_of(Failure::refused(reason))
 }
 
-fn refusal_of(failure: Failure) -> AdminError {
+pub(crate) fn refusal_of(failure: Failure) -> AdminError {
     AdminError { status: failure.status as u8, reason: failure.what, remedy: failure.remedy }
 }
 

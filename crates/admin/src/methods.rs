@@ -4,7 +4,7 @@
 
 use {
     super::secret::KeyBytes,
-    crate::status::{HandoverReport, NodeStatus},
+    crate::status::{HandoverReport, ImportReport, NodeStatus},
     arc_swap::ArcSwap,
     jsonrpsee::{
         RpcModule,
@@ -16,15 +16,14 @@ use {
     std::{
         net::SocketAddr,
         path::{Path, PathBuf},
-        sync::{
-            Arc,
-            atomic::{AtomicBool, Ordering::Relaxed},
-        },
+        sync::Arc,
         time::{Duration, SystemTime, UNIX_EPOCH},
     },
     tandem_env::exit::{Failure, Status},
+    tandem_failover::IdentityFlags,
     tandem_identity::AuthorizedVoters,
-    tandem_types::{Keypair, Pubkey, Signer},
+    tandem_tower_storage::Comparison,
+    tandem_types::{Keypair, Pubkey, Signer, Slot, Term},
     tandem_wire::contact_info::ContactInfo,
     tokio::sync::oneshot,
 };
@@ -32,8 +31,20 @@ use {
 /// What the admin socket asks of the role stage. Each is answered exactly once.
 #[allow(clippy::large_enum_variant)] // A handful in the life of a node; a box would save nothing.
 pub enum RoleRequest {
-    SetIdentity { keypair: Keypair, require_tower: bool, reply: oneshot::Sender<Result<HandoverReport, AdminError>> },
-    Exit { reply: oneshot::Sender<()> },
+    /// `vote-history import` into a file store, whose lock this validator holds.
+    Import {
+        bytes: Vec<u8>,
+        watermark: Option<Slot>,
+        reply: oneshot::Sender<Result<(Comparison, Term), Failure>>,
+    },
+    SetIdentity {
+        keypair: Keypair,
+        flags: IdentityFlags,
+        reply: oneshot::Sender<Result<HandoverReport, AdminError>>,
+    },
+    Exit {
+        reply: oneshot::Sender<()>,
+    },
     Failover(Box<crate::desk::Question>),
 }
 
@@ -58,7 +69,8 @@ pub struct AdminContext {
     pub voters: AuthorizedVoters,
     pub set_log_filter: SetLogFilter,
     pub change_setting: crate::leading::ChangeSetting,
-    pub is_writing_snapshot: Arc<AtomicBool>,
+    /// Snapshots are enabled.
+    pub writes_snapshots: bool,
     /// Nothing when the store is no etcd, or there is no identity to hand over.
     pub failover: Option<Arc<crate::desk::Desk>>,
     pub pair: Arc<crate::pair::PairView>,
@@ -87,9 +99,7 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
     module.register_method("startProgress", |_, context, _| -> Reply<Value> {
         Ok(context.status.load().start_progress())
     })?;
-    module.register_method("isGeneratingSnapshots", |_, context, _| -> Reply<bool> {
-        Ok(context.is_writing_snapshot.load(Relaxed))
-    })?;
+    module.register_method("isGeneratingSnapshots", |_, context, _| -> Reply<bool> { Ok(context.writes_snapshots) })?;
     module.register_method("setLogFilter", |params, context, _| -> Reply<()> {
         let filter: String = params.sequence().next()?;
         (context.set_log_filter)(&filter).map_err(|reason| {
@@ -111,16 +121,19 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
         Ok(())
     })?;
     module.register_async_method("setIdentity", |params, context, _| async move {
-        let (path, require_tower) = identity_params::<PathBuf>(&params)?;
-        set_identity(&context, read_keypair(&path)?, require_tower).await.map(|_| ())
+        let (path, flags) = identity_params::<PathBuf>(&params)?;
+        set_identity(&context, read_keypair(&path)?, flags).await.map(|_| ())
     })?;
     module.register_async_method("setIdentityFromBytes", |params, context, _| async move {
-        let (bytes, require_tower) = identity_params::<KeyBytes>(&params)?;
-        set_identity(&context, keypair_from(&bytes)?, require_tower).await.map(|_| ())
+        let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
+        set_identity(&context, keypair_from(&bytes)?, flags).await.map(|_| ())
     })?;
     module.register_async_method("tandemSetIdentity", |params, context, _| async move {
-        let (bytes, require_tower) = identity_params::<KeyBytes>(&params)?;
-        set_identity(&context, keypair_from(&bytes)?, require_tower).await
+        let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
+        set_identity(&context, keypair_from(&bytes)?, flags).await
+    })?;
+    module.register_async_method("tandemImportVoteHistory", |params, context, _| async move {
+        import(&context, &params).await
     })?;
     module.register_method("validatorAdmissionTicketStatus", |_, context, _| ticket_status(context))?;
     module.register_method("tandemStatus", |_, context, _| -> Reply<NodeStatus> {
@@ -141,7 +154,7 @@ fn ticket_status(context: &AdminContext) -> Reply<Value> {
     Ok(json!({
         // As serde writes an address, which is what agave sends.
         "vote_account": vote_account.to_bytes(),
-        "voting_enabled": !context.voters.list().is_empty(),
+        "voting_enabled": context.voters.can_vote(),
         "current_epoch": standing.epoch,
         "in_current_epoch_vat": standing.counts,
         "current_epoch_vote_account_stake": standing.stake_lamports,
@@ -150,11 +163,21 @@ fn ticket_status(context: &AdminContext) -> Reply<Value> {
     }))
 }
 
-/// The key, and whether the store must have a record of votes, of either consensus. A third parameter (agave 4.2: `require_vote_history`) may follow,
-/// and says nothing more.
-fn identity_params<K: DeserializeOwned>(params: &Params<'_>) -> Reply<(K, bool)> {
+/// Parses the key, `require_tower` and, since agave 4.2, `require_vote_history`.
+fn identity_params<K: DeserializeOwned>(params: &Params<'_>) -> Reply<(K, IdentityFlags)> {
     let mut sequence = params.sequence();
-    Ok((sequence.next()?, sequence.optional_next::<bool>()?.unwrap_or(false)))
+    let (key, require_tower) = (sequence.next()?, sequence.optional_next()?.unwrap_or(false));
+    Ok((key, IdentityFlags { require_tower, may_adopt: sequence.optional_next()? == Some(false) }))
+}
+
+/// Merges the bytes of a vote history or tower file into the store.
+async fn import(context: &AdminContext, params: &Params<'_>) -> Reply<ImportReport> {
+    let (reply, answer) = oneshot::channel();
+    let (bytes, watermark) = params.parse()?;
+    (context.role)(RoleRequest::Import { bytes, watermark, reply }).map_err(|_| stopping())?;
+    let no_store = |_| invalid("this validator has no vote store open", Some("start it with --vote-account"));
+    let (comparison, term) = answer.await.map_err(no_store)?.map_err(super::leading::refusal_of)?;
+    Ok(ImportReport { is_written: comparison == Comparison::Adds, term: term.0 })
 }
 
 async fn exit(context: &AdminContext) -> Reply<()> {
@@ -163,9 +186,9 @@ async fn exit(context: &AdminContext) -> Reply<()> {
     done.await.map_err(|_| stopping())
 }
 
-async fn set_identity(context: &AdminContext, keypair: Keypair, require_tower: bool) -> Reply<HandoverReport> {
+async fn set_identity(context: &AdminContext, keypair: Keypair, flags: IdentityFlags) -> Reply<HandoverReport> {
     let (reply, mut answer) = oneshot::channel();
-    (context.role)(RoleRequest::SetIdentity { keypair, require_tower, reply }).map_err(|_| stopping())?;
+    (context.role)(RoleRequest::SetIdentity { keypair, flags, reply }).map_err(|_| stopping())?;
     let mut waited = tokio::time::timeout(HANDOVER_TIME_MAX, &mut answer).await;
     // With a tower from the chain it waits 512 slots for safety's sake. A takeover has an end of its own.
     while waited.is_err() && TAKING_OVER.contains(&context.status.load().role.as_str()) {

@@ -245,6 +245,20 @@ pub struct HandoverReport {
     pub phases_ms: BTreeMap<String, f64>,
     /// Blocks between the adopted tower's last vote and this node's tip: what the identity has not voted on yet.
     pub slots_missed: u64,
+    /// After stepping down, the path of the current vote history or tower file for agave.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vote_file: Option<String>,
+    /// Why a pair could not write that file. Its votes are safe in etcd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// The result of an import through a running validator.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ImportReport {
+    /// Is false if the store already had every vote of the file.
+    pub is_written: bool,
+    pub term: u64,
 }
 
 /// How this process stopped speaking for the identity.

@@ -10,10 +10,7 @@ use {
         io::{BufRead, BufReader, Write},
         net::SocketAddr,
         os::unix::{fs::PermissionsExt, net::UnixStream},
-        sync::{
-            Arc, Mutex,
-            atomic::{AtomicBool, Ordering::Relaxed},
-        },
+        sync::{Arc, Mutex},
         time::{Duration, UNIX_EPOCH},
     },
     tandem_env::exit::{Failure, Status},
@@ -32,7 +29,6 @@ struct Bench {
     asked: Arc<Mutex<Vec<(Pubkey, bool)>>>,
     vault: Arc<Vault>,
     status: Arc<ArcSwap<NodeStatus>>,
-    is_writing_snapshot: Arc<AtomicBool>,
     server: Option<AdminServer>,
     runtime: tokio::runtime::Runtime,
 }
@@ -48,7 +44,6 @@ impl Bench {
         let vault = Arc::new(Vault::new(key(1)));
         let asked = Arc::new(Mutex::new(Vec::new()));
         let status = Arc::new(ArcSwap::from_pointee(status()));
-        let is_writing_snapshot = Arc::new(AtomicBool::new(false));
         let mut contact = ContactInfo::new(key(1).pubkey(), 5_000_000, 7, Version::default());
         contact.set_socket(SocketTag::Gossip, SocketAddr::from(([127, 0, 0, 1], 8001))).expect("a good address");
         let context = AdminContext {
@@ -60,12 +55,12 @@ impl Bench {
             voters: vault.authorized_voters(),
             change_setting: Box::new(|_| Ok(())),
             set_log_filter: Box::new(|filter| if filter == "info" { Ok(()) } else { Err("no such level".into()) }),
-            is_writing_snapshot: is_writing_snapshot.clone(),
+            writes_snapshots: true,
             failover: None,
             pair: crate::pair::tests::view(),
         };
         let server = AdminServer::start(ledger.path(), context, 4, runtime.handle()).expect("listens");
-        Self { ledger, asked, vault, status, is_writing_snapshot, server: Some(server), runtime }
+        Self { ledger, asked, vault, status, server: Some(server), runtime }
     }
 
     fn client(&self) -> AdminClient {
@@ -98,8 +93,8 @@ impl Bench {
 fn role_stage(asked: Arc<Mutex<Vec<(Pubkey, bool)>>>) -> impl Fn(RoleRequest) -> Result<(), Failure> {
     move |request| {
         match request {
-            RoleRequest::SetIdentity { keypair, require_tower, reply } => {
-                asked.lock().expect("not poisoned").push((keypair.pubkey(), require_tower));
+            RoleRequest::SetIdentity { keypair, flags, reply } => {
+                asked.lock().expect("not poisoned").push((keypair.pubkey(), flags.require_tower));
                 let answer = if keypair.pubkey() == key(JUNK).pubkey() {
                     Err(AdminError { status: 9, reason: "no tower".into(), remedy: Some("import one".into()) })
                 } else {
@@ -108,7 +103,7 @@ fn role_stage(asked: Arc<Mutex<Vec<(Pubkey, bool)>>>) -> impl Fn(RoleRequest) ->
                 reply.send(answer).expect("somebody waits");
             }
             RoleRequest::Exit { reply } => reply.send(()).expect("somebody waits"),
-            RoleRequest::Failover(_) => panic!("nobody asks for this here"),
+            RoleRequest::Failover(_) | RoleRequest::Import { .. } => panic!("nobody asks for this here"),
         }
         Ok(())
     }
@@ -178,7 +173,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
         voters: bench.vault.authorized_voters(),
         change_setting: Box::new(|_| Ok(())),
         set_log_filter: Box::new(|_| Ok(())),
-        is_writing_snapshot: Default::default(),
+        writes_snapshots: false,
         failover: None,
         pair: crate::pair::tests::view(),
     };
@@ -197,8 +192,6 @@ fn agaves_methods_answer_in_agaves_shapes() {
     assert_eq!(bench.call("rpcAddress", json!([])), json!("127.0.0.1:8899"));
     assert_eq!(bench.call("startTime", json!([])), json!({ "secs_since_epoch": 1, "nanos_since_epoch": 500_000_000 }));
     assert_eq!(bench.call("startProgress", json!([])), json!("Running"));
-    assert_eq!(bench.call("isGeneratingSnapshots", json!([])), json!(false));
-    bench.is_writing_snapshot.store(true, Relaxed);
     assert_eq!(bench.call("isGeneratingSnapshots", json!([])), json!(true));
     assert_eq!(bench.call("exit", json!([])), Value::Null);
     assert_eq!(bench.call("setLogFilter", json!(["info"])), Value::Null);
@@ -311,7 +304,6 @@ fn what_agave_can_do_and_this_node_cannot_is_answered_with_the_reason() {
         ("setPublicTpuAddress", "--public-tpu-address"),
         ("setPublicTpuForwardsAddress", "--public-tpu-forwards-address"),
         ("setPublicTvuAddress", "--public-tvu-address"),
-        ("manageBlockProduction", "one way"),
         ("blockstorePurge", "--limit-ledger-size"),
     ] {
         let (status, text) = bench.refused(method, json!([]));

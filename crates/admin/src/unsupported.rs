@@ -35,12 +35,6 @@ pub const UNSUPPORTED: &[Unsupported] = &[
         remedy: "see `validator ledger` for what a slot has",
     },
     Unsupported {
-        methods: &["manageBlockProduction"],
-        command: "manage-block-production",
-        reason: "there is one way to produce blocks",
-        remedy: "nothing to do",
-    },
-    Unsupported {
         methods: &["setPublicTpuAddress", "setPublicTpuForwardsAddress", "setPublicTvuAddress"],
         command: "set-public-address",
         reason: "announced addresses are those of the start",

@@ -24,9 +24,10 @@ pub use {
     errand::Errand,
     lead::{LeadPort, LeadShell},
     promise::{MissedVote, PromisePort, PromiseSetup, PromiseShell},
-    role::{AutoSetup, Fitness, Outlook, RolePort, RoleShell},
+    role::{AutoSetup, Fitness, IdentityFlags, Outlook, RolePort, RoleShell},
     store_worker::{
-        Keeper, OpenStore, OwnerInfo, StoreRequest, StoreResult, StoreSetup, StoreWorker, When, first_look,
+        FileCommand, Keeper, OpenStore, OwnerInfo, StoreRequest, StoreResult, StoreSetup, StoreWorker, VoteFiles, When,
+        Written, first_look,
     },
     tower::{TowerPort, TowerShell},
     upcoming::UpcomingSlots,

@@ -1,7 +1,11 @@
 //! What the shells are told: the same orders in a running node and in the simulator.
 
 use {
-    crate::{store_worker::StoreResult, upcoming::UpcomingSlots, voter::VoteRequestId},
+    crate::{
+        store_worker::{FileCommand, StoreResult},
+        upcoming::UpcomingSlots,
+        voter::VoteRequestId,
+    },
     tandem_fence::{
         hints::{HoldRecord, ReleaseCause},
         kv::Revision,
@@ -82,6 +86,8 @@ pub enum StoreCommand {
         /// Whether the store's records stay as they are.
         reply: Reply<Result<bool, NotVouched>>,
     },
+    /// Writes or imports agave's vote history or tower file.
+    File(FileCommand),
     /// Votes and leader slots are refused from now on until `Resume`; answered when none is in flight.
     HaltVotes,
     Resume {

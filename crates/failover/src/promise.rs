@@ -234,7 +234,7 @@ impl<P: PromisePort> PromiseShell<P> {
             }
             (InFlight::Other, StoreResult::Event(event)) => self.port.tell_role(event),
             (InFlight::Other, StoreResult::Failed(error)) => self.report(&error),
-            (InFlight::Other, StoreResult::Vouched { event, answer }) => {
+            (InFlight::Other, StoreResult::Answered { event, answer }) => {
                 event.into_iter().try_for_each(|event| self.port.tell_role(event))?;
                 answer();
                 Ok(())

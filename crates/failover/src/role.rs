@@ -33,6 +33,15 @@ pub use {
     port::RolePort,
 };
 
+/// The flags of `set-identity`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct IdentityFlags {
+    /// `--require-tower`.
+    pub require_tower: bool,
+    /// `--do-not-require-vote-history`.
+    pub may_adopt: bool,
+}
+
 pub struct RoleShell {
     vault: Arc<Vault>,
     machine: Machine,
@@ -165,13 +174,15 @@ impl RoleShell {
         now: Tick,
         request: RequestId,
         keypair: Keypair,
-        require_tower: bool,
+        flags: IdentityFlags,
         port: &mut impl RolePort,
     ) -> Result<(), Failure> {
         let identity = keypair.pubkey();
         let candidate = port.candidate(Some(&keypair));
         self.unanswered.insert(request);
-        self.event(now, Event::SetIdentity(SetIdentity { request, identity, require_tower, candidate }), port)?;
+        let IdentityFlags { require_tower, may_adopt } = flags;
+        let asked = SetIdentity { request, identity, require_tower, may_adopt, candidate };
+        self.event(now, Event::SetIdentity(asked), port)?;
         self.keep_key(request, keypair);
         Ok(())
     }
@@ -200,12 +211,12 @@ impl RoleShell {
     /// A standby that could not take over must not look like one that can.
     fn tell_quarantine(&mut self, port: &mut impl RolePort) {
         // A reason may name the identity's newest vote, which changes while another client still votes.
-        let cause = self.machine.quarantine().map(|reason| reason.replace(|it: char| it.is_ascii_digit(), ""));
+        let cause = self.machine.reported_quarantine().map(|reason| reason.replace(|it: char| it.is_ascii_digit(), ""));
         if cause == self.quarantine_cause {
             return;
         }
         self.quarantine_cause = cause;
-        match self.machine.quarantine() {
+        match self.machine.reported_quarantine() {
             Some(reason) => {
                 port.count("quarantines");
                 tracing::error!(

@@ -2,6 +2,9 @@
 //! runs on a thread of its own, so that the promise shell can sign and answer meanwhile.
 
 mod commands;
+mod files;
+
+pub use files::{FileCommand, VoteFiles, Written};
 
 use {
     crate::orders::StoreCommand,
@@ -83,8 +86,8 @@ pub enum StoreResult {
     Claimed(Claim),
     /// Answers a command of the role shell.
     Event(RoleEvent),
-    /// Ends `failover recover`. `answer` tells the operator, and is called after the role shell has `event`.
-    Vouched { event: Option<RoleEvent>, answer: Box<dyn FnOnce() + Send> },
+    /// Ends an operator's command. `answer` tells the operator, and is called after the role shell has `event`.
+    Answered { event: Option<RoleEvent>, answer: Box<dyn FnOnce() + Send> },
     /// The store has refused something that nobody waits for.
     Failed(RecordError),
     /// There is nothing to report.
@@ -101,7 +104,7 @@ impl StoreResult {
             Self::TowerVote(Ok(vote)) => Some(vote.term()),
             Self::Claimed(claim) => Some(claim.term),
             Self::Written { batch: Err(_), .. } | Self::TowerVote(Err(_)) | Self::HistoryOpened { .. } => None,
-            Self::Event(_) | Self::Vouched { .. } | Self::Failed(_) | Self::Done => None,
+            Self::Event(_) | Self::Answered { .. } | Self::Failed(_) | Self::Done => None,
         }
     }
 }
@@ -122,6 +125,7 @@ pub struct StoreSetup {
 pub struct StoreWorker {
     setup: StoreSetup,
     open: Option<OpenedStore>,
+    files: Option<Box<dyn VoteFiles>>,
 }
 
 struct OpenedStore {
@@ -136,9 +140,21 @@ impl StoreWorker {
     /// Opens the store of `setup.identity`, if that is known.
     pub fn new(setup: StoreSetup) -> Result<Self, Failure> {
         let identity = setup.identity;
-        let mut worker = Self { setup, open: None };
+        let mut worker = Self { setup, open: None, files: None };
         identity.map_or(Ok(()), |identity| worker.open_store(identity))?;
         Ok(worker)
+    }
+
+    /// Lets the worker exchange votes with agave through files.
+    pub fn with_files(self, files: Box<dyn VoteFiles>) -> Self {
+        Self { files: Some(files), ..self }
+    }
+
+    /// Ends the worker. The store then has every vote that this process has sent.
+    pub fn stop(&mut self) {
+        if let (Some(mut open), Some(files)) = (self.open.take(), &mut self.files) {
+            files.stopped_voting(&mut open.store);
+        }
     }
 
     /// Performs a request, however long the store takes.
@@ -162,6 +178,12 @@ impl StoreWorker {
             },
             Task::Command(command) => self.command(command),
         };
+        if let (StoreResult::Written { .. } | StoreResult::TowerVote(_), Some(open), Some(files)) =
+            (&result, &self.open, &mut self.files)
+            && open.store.term().is_some()
+        {
+            files.voted(&open.identity);
+        }
         self.keep()?;
         Ok(result)
     }

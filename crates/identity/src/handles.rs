@@ -4,7 +4,7 @@
 use {
     crate::{BlockSigner, HashedVotes, NodeKey, Permit, Refusal, SignedTowerVote, Signing, Vault, VoteSigner},
     std::sync::Arc,
-    tandem_bls::Vote,
+    tandem_bls::{Vote, VoteHistory},
     tandem_tower_storage::{LeaderSlotClaim, PromisedTowerVote, PromisedVotes, TowerSigner},
     tandem_types::{Keypair, Pubkey, Signature, Signer, Slot},
     tandem_wire::tower_file::SavedTower,
@@ -72,6 +72,12 @@ impl VoteKeys {
         self.0.sign_votes(promised, permit, voter_of, hashed)
     }
 
+    /// Returns the bytes of agave's vote history file, or `None` if the identity's key is not here.
+    pub fn sign_history(&self, history: &VoteHistory) -> Option<Vec<u8>> {
+        let key = self.0.known_key(&history.node)?;
+        Some(history.write(|data| key.sign_message(data)))
+    }
+
     /// The key this node stands by under.
     pub fn standby(&self) -> Pubkey {
         self.0.standby()
@@ -111,6 +117,11 @@ impl AuthorizedVoters {
     /// Returns the public keys of the authorized voters.
     pub fn list(&self) -> Vec<Pubkey> {
         self.0.voters()
+    }
+
+    /// Returns whether any key may sign votes. The identity's own key counts.
+    pub fn can_vote(&self) -> bool {
+        !self.0.voting_keys().is_empty()
     }
 }
 

@@ -179,7 +179,7 @@ impl Vault {
         held.into_iter().find(|key| key.pubkey() == *identity).ok_or(Refusal::NoIdentityKey(*identity))
     }
 
-    fn known_key(&self, identity: &Pubkey) -> Option<Arc<SecretKey>> {
+    pub(crate) fn known_key(&self, identity: &Pubkey) -> Option<Arc<SecretKey>> {
         let voting = || self.voters.load().iter().find(|key| key.pubkey() == *identity).cloned();
         self.identity_key(identity).ok().or_else(voting)
     }

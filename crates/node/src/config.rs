@@ -126,6 +126,8 @@ pub struct Roles {
     pub on_store_loss: tandem_role::OnLoss,
     pub require_tower: bool,
     pub adopt_chain_tower: bool,
+    /// `--do-not-require-vote-history`. Unlike `adopt_chain_tower`, it still uses a file in the ledger folder.
+    pub is_history_optional: bool,
     pub intent_deadline: Duration,
     /// How long a record is retried before the store counts as lost.
     pub write_timeout: Duration,

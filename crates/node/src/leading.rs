@@ -24,8 +24,8 @@ pub struct LeadingState {
     /// The node cranks the tip programs, and can take bundles, only if this is set.
     pub tips: Option<TipPrograms>,
     pub builder_percent_max: u64,
-    pub pacing_fill_time: Option<Duration>,
-    /// The admin socket can replace this and the next three.
+    /// The admin socket can replace this and the next four.
+    pub pacing_fill_time: ArcSwapOption<Duration>,
     pub engine: ArcSwapOption<EngineChoice>,
     pub own_shred_receivers: ArcSwap<Vec<SocketAddr>>,
     pub retransmit_shred_receivers: ArcSwap<Vec<SocketAddr>>,
@@ -64,7 +64,7 @@ impl LeadingState {
         Self {
             tips: config.tips.map(TipPrograms::new),
             builder_percent_max: config.builder_percent_max,
-            pacing_fill_time: config.pacing_fill_time,
+            pacing_fill_time: config.pacing_fill_time.map(Arc::new).into(),
             engine: config.engine.clone().map(Arc::new).into(),
             own_shred_receivers: Arc::new(config.own_shred_receivers.clone()).into(),
             retransmit_shred_receivers: Arc::new(config.retransmit_shred_receivers.clone()).into(),
@@ -90,6 +90,7 @@ impl LeadingState {
             }
             Setting::OwnShredReceivers(addresses) => self.own_shred_receivers.store(addresses.into()),
             Setting::RetransmitShredReceivers(addresses) => self.retransmit_shred_receivers.store(addresses.into()),
+            Setting::PacingFillTime(time) => self.pacing_fill_time.store(Some(time.into())),
             Setting::StakeOverrides(stakes) => self.stake_overrides.store(stakes.into()),
         }
         Ok(())

@@ -248,7 +248,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
             voters: vault.authorized_voters(),
             set_log_filter: Box::new(logging::set_filter),
             change_setting: Box::new(move |setting| leading.change(setting)),
-            is_writing_snapshot: views.is_writing_snapshot.clone(),
+            writes_snapshots: config.write_snapshots.is_some(),
             failover: desk,
             pair: pair_view,
         },

@@ -1,6 +1,7 @@
 //! What goes into the role machine and what comes out.
 
 pub use crate::{
+    file_facts::FileFacts,
     refusal::{Refused, RefusedKind},
     state::{RoleState, Transition},
 };
@@ -236,6 +237,7 @@ pub struct StoreFacts {
     pub beat: Revision,
     /// A person has said that there need not be a tower (`failover recover`).
     pub accepted: bool,
+    pub file: FileFacts,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -252,6 +254,8 @@ pub struct SetIdentity {
     pub request: RequestId,
     pub identity: Pubkey,
     pub require_tower: bool,
+    /// `--do-not-require-vote-history`: this one claim may act as `--adopt-chain-tower` does.
+    pub may_adopt: bool,
     pub candidate: Candidate,
 }
 

@@ -9,6 +9,7 @@
 pub mod auto;
 pub mod config;
 pub mod event;
+mod file_facts;
 pub mod joining;
 pub mod machine;
 pub mod reach;

@@ -28,6 +28,8 @@ mod leader_gap;
 mod owner;
 mod plan;
 mod pursuit;
+mod quarantine;
+mod spare;
 mod standby;
 mod stepdown;
 mod suspicion;
@@ -46,8 +48,8 @@ use {
         ExitStatus,
         config::{Config, ConfiguredRole},
         event::{
-            ChainStatus, Effect, Event, HandoverReport, ReadId, Refused, RefusedKind, RequestId, RoleState,
-            SetIdentity, StoreFacts, Transition,
+            ChainStatus, Effect, Event, HandoverReport, ReadId, Refused, RefusedKind, RequestId, RoleState, StoreFacts,
+            Transition,
         },
     },
     join::Joined,
@@ -89,6 +91,10 @@ pub struct Machine {
     store_was_lost: bool,
     /// Why nothing is signed on the store's word, as of the last look at it.
     quarantine: Option<String>,
+    /// The quarantine comes from comparing the store with the chain, and not from the store itself.
+    is_behind_chain: bool,
+    /// An operator has made this node give up the identity, so another machine may vote without this store.
+    has_stepped_down: bool,
     /// Why nobody can know what this identity has said last, as was said last.
     blind: Option<&'static str>,
     /// Where the cluster was when that began, as far as this node could know: what the store has lost was voted before.
@@ -150,6 +156,8 @@ impl Machine {
             claim_unresolved: false,
             store_was_lost: false,
             quarantine: None,
+            is_behind_chain: false,
+            has_stepped_down: false,
             blind: None,
             doubted_at: None,
             accepted: false,
@@ -245,11 +253,16 @@ impl Machine {
                 self.takeover_chain(now, out);
             }
             Event::StoreRead { read, facts } => {
+                // A file may be replaced or removed, so only the store's own content is remembered.
+                let stored = facts.clone();
+                let facts = facts.after_merge();
                 if read == self.last_read {
                     // A standby finds it out before somebody needs it.
                     self.quarantine = self.doubt(facts.has_record, facts.last_vote, self.read_floor);
+                    self.quarantine = self.file_objection(&facts).or(self.quarantine.take());
+                    self.is_behind_chain = true;
                 }
-                self.learn(&facts);
+                self.learn(&stored);
                 self.standby_read(now, read, &facts, out);
                 self.takeover_read(now, &facts, out);
                 self.active_read(now, &facts, out);
@@ -261,6 +274,7 @@ impl Machine {
             }
             Event::StoreQuarantined { reason } => {
                 self.quarantine = Some(reason.clone());
+                self.is_behind_chain = false;
                 self.standby_quarantined(now, &reason, out);
                 self.owner_quarantined(now, &reason, out);
             }
@@ -283,7 +297,7 @@ impl Machine {
             Event::ClaimDone(claim) => self.claim_done(now, &claim, out),
             Event::ClaimRefused(facts) => {
                 self.learn(&facts);
-                self.claim_refused(now, &facts, out);
+                self.claim_refused(now, &facts.after_merge(), out);
             }
             Event::ClaimUnresolved { reason } => self.claim_unresolved(now, &reason, out),
             Event::TowerAdopted { last_vote, last_vote_replayed, free_from } => {
@@ -366,28 +380,6 @@ impl Machine {
         let (from, term) = (self.role(), self.term());
         self.state = state;
         out.push(Effect::Log(Transition { from, to: self.role(), term: self.term().or(term), why: why.to_string() }));
-    }
-
-    fn set_identity(&mut self, now: Tick, wish: SetIdentity, out: &mut Vec<Effect>) {
-        // The key comes with the wish, and the chain is looked at now and then only.
-        self.chain.candidate = wish.candidate;
-        if self.joined.join(&wish) {
-            return;
-        }
-        match &self.state {
-            State::Standby(_) => self.standby_set_identity(now, wish, out),
-            State::Active(_) => self.active_set_identity(now, wish, out),
-            State::Acquired(_)
-            | State::Recovered(_)
-            | State::CaughtUp(_)
-            | State::HaltLead(_)
-            | State::HaltVote(_)
-            | State::Locked(_) => {
-                let reason = format!("this node is in the middle of a change of role ({})", self.role());
-                refuse(wish.request, RefusedKind::Busy, &reason, "wait for it to end, then ask again", out);
-            }
-            State::Ended(_) => {}
-        }
     }
 }
 

@@ -52,7 +52,8 @@ impl World {
             life.seen.insists = Some(request);
         }
         self.note(node, "set-identity", u64::from(contested));
-        self.role(node, |shell, now, port| shell.set_identity(now, request, keypair, require_tower, port));
+        let flags = tandem_failover::IdentityFlags { require_tower, may_adopt: false };
+        self.role(node, |shell, now, port| shell.set_identity(now, request, keypair, flags, port));
     }
 
     /// Somebody reads what `failover recover` says on each machine that does not believe the store, and does it.

@@ -12,10 +12,11 @@ mod stored_data_tests;
 mod tests;
 
 use {
-    super::PromiseStore,
+    super::{Comparison, PromiseStore},
     crate::error::StoreError,
     resolve::{Resolved, listed, resolve},
     serde::{Deserialize, Serialize},
+    tandem_bls::VoteHistory,
     tandem_fence::{
         protocol::{ReadHistoryHead, StoreView},
         records::{ChainKey, ChainRecord},
@@ -171,6 +172,19 @@ impl PromiseStore {
             is_current: Some(at) == current,
         };
         Ok(chains.iter().zip(heads).enumerate().map(describe).collect())
+    }
+
+    /// Returns whether `history` is the export of another chain's votes, as a stop before a hard fork leaves it.
+    pub fn is_export_of_other_chain(&mut self, history: &VoteHistory) -> Result<bool, StoreError> {
+        let Resolved { chains, index, .. } = self.chain.resolved.clone();
+        for other in (0..chains.len()).filter(|other| *other != index) {
+            let keys = self.keys.clone().of_chain(ChainKey::of(&chains, other));
+            let recorded = self.inspect_history_at(&keys)?.filter(|recorded| recorded.closed == history.root);
+            if recorded.is_some_and(|recorded| recorded.compare(history) == Comparison::Same) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the list of chains that a claim writes, and warns if the history may be that of another restart.

@@ -7,7 +7,7 @@ use {
         records::{IntentRecord, OwnerRecord, WindowRecord},
         votes::HistoryHead,
     },
-    tandem_role::StoreFacts,
+    tandem_role::{StoreFacts, event::FileFacts},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -72,6 +72,7 @@ impl StoreSnapshot {
             intent: self.intent.clone(),
             beat: self.beat,
             accepted: self.accepted,
+            file: FileFacts::Nothing,
         }
     }
 }

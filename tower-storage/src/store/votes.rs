@@ -10,6 +10,7 @@ use {
     std::collections::BTreeSet,
     tandem_bls::Vote,
     tandem_fence::{
+        keys::Keys,
         kv::Revision,
         protocol::{
             ClaimLeaderSlot, CloseSlots, Held, HistoryView, InspectHistory, ReadHistory, ReadHistoryHead, RecordVotes,
@@ -202,7 +203,11 @@ impl PromiseStore {
 
     /// All that is on record and open, whoever owns the identity. `None`: nobody ever voted by votes here.
     pub fn inspect_history(&mut self) -> Result<Option<Recorded>, StoreError> {
-        let HistoryView { head, windows } = self.answered(InspectHistory::new(&self.keys))?;
+        self.inspect_history_at(&self.keys.clone())
+    }
+
+    pub(super) fn inspect_history_at(&mut self, keys: &Keys) -> Result<Option<Recorded>, StoreError> {
+        let HistoryView { head, windows } = self.answered(InspectHistory::new(keys))?;
         Ok(head.map(|Versioned { value: HistoryHead { closed, newest, .. }, .. }| {
             let book = Book { closed, newest, windows };
             Recorded { closed, newest, votes: book.open().collect() }

@@ -76,6 +76,30 @@ pub struct BlockEngineArgs {
     pub trust_block_engine_packets: bool,
 }
 
+/// Holds the flags of `validator manage-block-production`.
+#[derive(Args, Debug)]
+pub struct BlockProductionArgs {
+    /// Spread a block's compute units evenly over this time; 0 or `disabled` turns pacing off
+    #[arg(long, value_name = "MILLIS", value_parser = fill_time_millis)]
+    pub block_production_pacing_fill_time_millis: Option<u64>,
+
+    /// Accepted and ignored: there is one scheduler
+    #[arg(long, value_name = "METHOD")]
+    pub block_production_method: Option<String>,
+
+    /// Accepted and ignored: the number of workers follows the processor
+    #[arg(long, value_name = "NUM")]
+    pub block_production_num_workers: Option<String>,
+
+    /// Accepted and ignored, as in agave
+    #[arg(long, value_name = "STRUCT")]
+    pub transaction_structure: Option<String>,
+}
+
+fn fill_time_millis(text: &str) -> Result<u64, std::num::ParseIntError> {
+    if text == "disabled" { Ok(0) } else { text.parse() }
+}
+
 /// Holds the flags of `validator blocks`.
 #[derive(Args, Debug)]
 pub struct BlocksArgs {

@@ -29,17 +29,20 @@ impl OutputFormat {
                   finishes its slot, records its last vote and gives up the identity; after --intent-deadline this \
                   node takes it anyway. That is safe whatever state the owner is in. The command returns when this \
                   node may vote and produce blocks. With any other keypair, this node gives up the staked identity \
-                  and stands by under that key.")]
+                  and stands by under that key.\n\nA takeover merges agave's vote history or tower file from the \
+                  ledger folder. Stepping down finishes a leader window that has begun, and writes that file before \
+                  the command returns. If the command fails, do not switch to agave.")]
 pub struct SetIdentityArgs {
     /// Keypair file; read from standard input when left out
     pub identity: Option<PathBuf>,
 
-    /// Refuse to take over if the vote store has no vote history of that identity
+    /// Refuse to take over if neither the vote store nor the ledger folder has a vote history of that identity
     #[arg(long)]
     pub require_tower: bool,
 
-    /// Accepted for scripts written for agave 4.2: there is no vote history besides the tower
-    #[arg(long, hide = true)]
+    /// Take over although neither the vote store nor the ledger folder has a vote history. The node first waits, as
+    /// with --adopt-chain-tower
+    #[arg(long)]
     pub do_not_require_vote_history: bool,
 
     #[command(flatten)]

@@ -191,6 +191,10 @@ pub struct RunArgs {
     #[arg(long, help_heading = VOTE_STORE)]
     pub adopt_chain_tower: bool,
 
+    /// Act as --adopt-chain-tower if neither the vote store nor the ledger folder has a usable vote history
+    #[arg(long, help_heading = VOTE_STORE)]
+    pub do_not_require_vote_history: bool,
+
     /// Never vote
     #[arg(long, help_heading = IDENTITY)]
     pub no_voting: bool,

@@ -118,7 +118,7 @@ pub struct TowerExportArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub vote_account: Option<String>,
 
-    /// Overwrite the file
+    /// Overwrite the file. The one that the validator has written into its ledger folder is replaced without this flag
     #[arg(long)]
     pub force: bool,
 
@@ -129,9 +129,10 @@ pub struct TowerExportArgs {
 #[derive(Args, Debug)]
 #[command(
     after_help = "The import is refused for another identity or genesis, for a bad signature, and for votes that \
-                  are older than the stored ones or conflict with them. Without --take-from-owner, it is also \
+                  conflict with the stored ones, or are older and add nothing. Without --take-from-owner, it is also \
                   refused while a machine owns the identity. The import claims the identity, which fences any \
-                  owner, writes the votes and gives the identity up again."
+                  owner, writes the votes and gives the identity up again. A running validator with a file store \
+                  does that itself."
 )]
 pub struct TowerImportArgs {
     /// Agave's vote history or tower file, or an interchange file; a folder means agave's file in it

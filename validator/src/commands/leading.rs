@@ -1,7 +1,7 @@
 //! The commands that change block production on a running validator, and `validator blocks`.
 
 use {
-    crate::args::{BlockEngineArgs, BlocksArgs},
+    crate::args::{BlockEngineArgs, BlockProductionArgs, BlocksArgs},
     serde_json::{Value, json},
     std::path::Path,
     tandem_admin::{
@@ -16,6 +16,15 @@ use {
 pub fn set_block_engine(ledger: &Path, args: &BlockEngineArgs) -> Result<(), Failure> {
     let params = json!([args.block_engine_url, args.disable_block_engine_autoconfig, args.trust_block_engine_packets]);
     change_setting(ledger, "setBlockEngineConfig", params)
+}
+
+/// Runs `validator manage-block-production`.
+pub fn manage_block_production(ledger: &Path, args: &BlockProductionArgs) -> Result<(), Failure> {
+    let Some(millis) = args.block_production_pacing_fill_time_millis else {
+        return Err(Failure::refused("manage-block-production: there is one way to produce blocks")
+            .remedy("only --block-production-pacing-fill-time-millis can be changed"));
+    };
+    change_setting(ledger, "manageBlockProduction", json!([null, null, null, { "fill-time-millis": millis }]))
 }
 
 /// Runs `validator set-bam-config`.

@@ -21,8 +21,11 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
         let ledger = ledger.to_owned();
         thread::spawn(move || tell_how_far(&ledger));
     }
-    let report: HandoverReport =
-        client.call_with_key("tandemSetIdentity", &keypair, &[if args.require_tower { "true" } else { "false" }])?;
+    let flags = [args.require_tower, !args.do_not_require_vote_history].map(|flag| if flag { "true" } else { "false" });
+    let report: HandoverReport = client.call_with_key("tandemSetIdentity", &keypair, &flags)?;
+    if let Some(warning) = &report.warning {
+        eprintln!("warning: {warning}");
+    }
     if args.format.json() {
         println!("{}", serde_json::to_string(&report).map_err(Failure::failed)?);
         return Ok(());
@@ -35,6 +38,9 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
     );
     for (phase, ms) in &report.phases_ms {
         println!("  {phase:<12} {ms:>9.1} ms");
+    }
+    if let Some(file) = &report.vote_file {
+        println!("Agave can go on from {file}");
     }
     Ok(())
 }

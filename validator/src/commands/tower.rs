@@ -19,13 +19,10 @@ pub use {
 
 use {
     super::place::{Access, Place, store_failure},
-    crate::args::{TowerCommand, TowerExportArgs, TowerPlaceArgs},
+    crate::args::{TowerCommand, TowerPlaceArgs},
     interchange::Interchange,
     std::{fs, path::Path},
-    tandem_env::{
-        exit::{Failure, Status},
-        write_durably,
-    },
+    tandem_env::exit::{Failure, Status},
     tandem_tower_storage::{Record, StoreSnapshot, StoredTower},
     tandem_types::{Hash, Pubkey, Slot},
     tandem_wire::tower_file::{self, SavedTowerFile},
@@ -126,23 +123,6 @@ fn slot_or_none(slot: Option<Slot>) -> String {
 /// The store's record and watermark.
 fn read_store(source: &Source) -> Result<StoreSnapshot, Failure> {
     source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))
-}
-
-/// Where the file is to go, and what is said of it.
-fn write_file(args: &TowerExportArgs, name: &str, last_vote: Option<Slot>, bytes: &[u8]) -> Result<(), Failure> {
-    let is_folder = args.file.is_dir() || args.file.as_os_str().as_encoded_bytes().ends_with(b"/");
-    let file = if is_folder { args.file.join(name) } else { args.file.clone() };
-    if file.exists() && !args.force {
-        return Err(Failure::refused(format!("{} is there already", file.display()))
-            .remedy("write to another file, or overwrite it with --force"));
-    }
-    let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("{}: {error}", file.display()));
-    if is_folder {
-        fs::create_dir_all(&args.file).map_err(|error| failed(&error))?;
-    }
-    write_durably(&file, bytes).map_err(|error| Failure::caused(Status::Failed, &error))?;
-    println!("Wrote {} (last vote {}, {} bytes)", file.display(), slot_or_none(last_vote), bytes.len());
-    Ok(())
 }
 
 /// The tower that binds the identity.

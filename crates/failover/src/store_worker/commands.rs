@@ -4,10 +4,13 @@ use {
     super::{OpenedStore, StoreResult, StoreWorker},
     crate::orders::{NotVouched, Reply, StoreCommand, Vouch},
     tandem_env::exit::{Failure, Status},
-    tandem_fence::{hints::NoteRecord, records::IntentRecord},
-    tandem_role::event::{Event as RoleEvent, RefusedKind, StoreCall},
-    tandem_tower_storage::{ClaimError, ClaimRequest, StoreError},
-    tandem_types::Pubkey,
+    tandem_fence::{
+        hints::{NoteRecord, ReleaseCause},
+        records::IntentRecord,
+    },
+    tandem_role::event::{Event as RoleEvent, RefusedKind, StoreCall, StoreFacts},
+    tandem_tower_storage::{Claim, ClaimError, ClaimRequest, StoreError, StoreSnapshot},
+    tandem_types::{Pubkey, Slot},
 };
 
 impl StoreWorker {
@@ -15,7 +18,7 @@ impl StoreWorker {
         let event = match command {
             StoreCommand::Open { identity } => self.switch_store(identity),
             StoreCommand::Read { read } => match self.store().map(|store| store.read()) {
-                Some(Ok(snapshot)) => RoleEvent::StoreRead { read, facts: Box::new(snapshot.facts()) },
+                Some(Ok(snapshot)) => RoleEvent::StoreRead { read, facts: self.facts(&snapshot) },
                 Some(Err(error)) => store_event(StoreCall::Read(read), error),
                 None => no_store(StoreCall::Read(read)),
             },
@@ -24,13 +27,14 @@ impl StoreWorker {
                 let intent = IntentRecord { from, to, instance, deadline_ms, reason, term_seen };
                 match self.store().map(|store| store.write_intent(owner_revision, intent)) {
                     Some(Ok(None)) => RoleEvent::IntentWritten,
-                    Some(Ok(Some(snapshot))) => RoleEvent::ClaimRefused(Box::new(snapshot.facts())),
+                    Some(Ok(Some(snapshot))) => RoleEvent::ClaimRefused(self.facts(&snapshot)),
                     Some(Err(error)) => store_event(StoreCall::Intent, error),
                     None => no_store(StoreCall::Intent),
                 }
             }
             StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot } => {
                 let owner = &self.setup.owner;
+                let has_file = self.open.iter().zip(&self.files).any(|(open, files)| files.exists(&open.identity));
                 return self.claim(ClaimRequest {
                     owner_revision,
                     term_seen,
@@ -42,7 +46,7 @@ impl StoreWorker {
                     slot_at_claim: slot,
                     reason,
                     claimed_at: (self.setup.wall_clock)(),
-                    require_tower: owner.require_tower,
+                    require_tower: owner.require_tower && !has_file,
                 });
             }
             StoreCommand::AdoptChainTower { tower } => match self.store().map(|store| store.adopt_chain_tower(tower)) {
@@ -54,9 +58,21 @@ impl StoreWorker {
                 Err(error) => RoleEvent::ReleaseFailed { reason: error.to_string() },
             },
             StoreCommand::Vouch { vouch, reply } => return self.vouch(&vouch, reply),
+            StoreCommand::File(command) => {
+                let (Some(open), Some(files)) = (&mut self.open, &mut self.files) else { return StoreResult::Done };
+                return StoreResult::Answered { event: None, answer: files.command(&mut open.store, command) };
+            }
             StoreCommand::HaltVotes | StoreCommand::Resume { .. } => unreachable!("the promise shell holds the permit"),
         };
         StoreResult::Event(event)
+    }
+
+    fn facts(&mut self, snapshot: &StoreSnapshot) -> Box<StoreFacts> {
+        let mut facts = Box::new(snapshot.facts());
+        if let (Some(open), Some(files)) = (&mut self.open, &mut self.files) {
+            facts.file = files.inspect(&mut open.store, snapshot);
+        }
+        facts
     }
 
     fn switch_store(&mut self, identity: Pubkey) -> RoleEvent {
@@ -81,6 +97,9 @@ impl StoreWorker {
     /// Releases the identity. It is no error if this machine does not own it.
     fn release(&mut self, reason: String) -> Result<(), StoreError> {
         let Some(OpenedStore { store, .. }) = &mut self.open else { return Ok(()) };
+        if let Some(files) = self.files.as_mut().filter(|_| store.term().is_some()) {
+            files.stopped_voting(store);
+        }
         store.explain(reason);
         match store.release((self.setup.wall_clock)()) {
             Ok(()) | Err(StoreError::NotOwner | StoreError::Fenced { .. }) => Ok(()),
@@ -90,18 +109,36 @@ impl StoreWorker {
 
     fn claim(&mut self, request: ClaimRequest) -> StoreResult {
         let Some(store) = self.store() else { return StoreResult::Event(no_store(StoreCall::Claim)) };
+        let tip = request.slot_at_claim;
         StoreResult::Event(match store.claim(request) {
             Ok(claim) => {
                 store.reopen_given_back_slots();
-                return StoreResult::Claimed(claim);
+                return self.merge_file(claim, tip);
             }
-            Err(ClaimError::Refused(snapshot)) => RoleEvent::ClaimRefused(Box::new(snapshot.facts())),
+            Err(ClaimError::Refused(snapshot)) => RoleEvent::ClaimRefused(self.facts(&snapshot)),
             Err(error @ ClaimError::Unresolved { .. }) => RoleEvent::ClaimUnresolved { reason: error.to_string() },
             Err(error @ ClaimError::Quarantined { .. }) => RoleEvent::StoreQuarantined { reason: error.to_string() },
             Err(error @ (ClaimError::Unavailable { .. } | ClaimError::TowerMissing { .. })) => {
                 RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() }
             }
         })
+    }
+
+    /// Completes a claim with the votes of the file in the ledger folder, or gives it back.
+    fn merge_file(&mut self, claim: Claim, tip: Slot) -> StoreResult {
+        let (Some(open), Some(files)) = (&mut self.open, &mut self.files) else { return StoreResult::Claimed(claim) };
+        match files.claimed(&mut open.store, tip) {
+            Ok(None) => StoreResult::Claimed(claim),
+            Ok(Some(StoreSnapshot { tower, window, votes, .. })) => {
+                StoreResult::Claimed(Claim { tower, window, votes, ..claim })
+            }
+            Err(reason) => {
+                if let Err(error) = self.release(ReleaseCause::Failure.label(&reason)) {
+                    tracing::warn!("releasing a claim that cannot be used: {error}");
+                }
+                StoreResult::Event(RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason })
+            }
+        }
     }
 
     /// Performs `failover recover`: the operator ends a quarantine, as far as what this machine has seen allows it.
@@ -121,7 +158,7 @@ impl StoreWorker {
             }
         };
         let event = done.is_ok().then_some(RoleEvent::StoreVouched { tower_forgotten: !matches!(vouch, Vouch::Store) });
-        StoreResult::Vouched { event, answer: Box::new(move || reply(done)) }
+        StoreResult::Answered { event, answer: Box::new(move || reply(done)) }
     }
 }
 

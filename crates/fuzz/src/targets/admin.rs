@@ -60,7 +60,7 @@ fn start() -> (AdminServer, TempDir) {
         voters: vault.authorized_voters(),
         set_log_filter: Box::new(|_| Ok(())),
         change_setting: Box::new(|_| Ok(())),
-        is_writing_snapshot: Arc::default(),
+        writes_snapshots: false,
         failover: None,
     };
     (AdminServer::start(ledger.path(), context, 64, RUNTIME.handle()).unwrap(), ledger)

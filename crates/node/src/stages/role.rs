@@ -8,6 +8,7 @@ mod health;
 mod problems;
 mod questions;
 mod status;
+mod step_down;
 mod supermajority;
 #[cfg(test)]
 mod tests;
@@ -23,18 +24,22 @@ use {
     health::HealthSampler,
     problems::VoteCheck,
     std::{sync::Arc, time::Duration},
+    step_down::{Request, StepDowns},
     tandem_admin::RoleRequest,
     tandem_env::{Rx, Waits, exit::Failure, wall_clock},
-    tandem_failover::{Consensus, RoleShell},
+    tandem_failover::{
+        Consensus, FileCommand, RoleShell,
+        orders::{PromiseInput, StoreCommand},
+    },
     tandem_identity::Vault,
     tandem_net::TpuIdentity,
     tandem_role::{event::Event, machine::Machine},
-    tandem_types::{Keypair, Signer, Tick, UnixMillis},
-    wires::{Reply, Wires},
+    tandem_types::{Signer, Tick, UnixMillis},
+    wires::Wires,
 };
 
 pub use {
-    chain::ChainWatch as RoleChainWatch,
+    chain::{ChainWatch as RoleChainWatch, hash_of},
     errands::{Meet, Met},
     problems::is_failing_as_owner,
     status::CAUGHT_UP_SLOTS_MAX,
@@ -51,6 +56,8 @@ pub struct RoleStage {
     health: HealthSampler,
     commit: Option<&'static str>,
     started_at: UnixMillis,
+    /// Is present if the store stage keeps a file for agave.
+    step_downs: Option<StepDowns>,
 }
 
 /// How often the machine hears of the chain, and how often the status is published.
@@ -92,7 +99,14 @@ impl RoleStage {
             health: HealthSampler::default(),
             commit,
             started_at: wall_clock(),
+            step_downs: None,
         }
+    }
+
+    /// Makes `set-identity` to an unstaked key wait for agave's file. `is_shared` says that the store is etcd.
+    pub fn with_files(mut self, is_shared: bool) -> Self {
+        self.step_downs.get_or_insert_default().is_shared = is_shared;
+        self
     }
 
     fn take(&mut self, now: Tick, input: RoleInput) -> Result<(), Failure> {
@@ -116,13 +130,19 @@ impl RoleStage {
                 wires.exits.push(reply);
                 shell.event(now, Event::Shutdown, wires)
             }
-            RoleInput::Request(RoleRequest::SetIdentity { keypair, require_tower, reply }) => {
-                self.set_identity(now, keypair, require_tower, reply)
+            RoleInput::Request(RoleRequest::SetIdentity { keypair, flags, reply }) => {
+                self.receive_set_identity(now, Request { keypair, flags, reply })
+            }
+            RoleInput::Request(RoleRequest::Import { bytes, watermark, reply }) => {
+                let reply = Box::new(move |imported| drop(reply.send(imported)));
+                let import = StoreCommand::File(FileCommand::Import { bytes, watermark, reply });
+                wires.out.promise.send(PromiseInput::Store(import))
             }
         }
     }
 
-    fn set_identity(&mut self, now: Tick, keypair: Keypair, require_tower: bool, reply: Reply) -> Result<(), Failure> {
+    fn set_identity(&mut self, now: Tick, request: Request) -> Result<(), Failure> {
+        let Request { keypair, flags, reply } = request;
         // One that joins a takeover under way is told the times of that takeover.
         if !self.shell.is_asked() {
             self.wires.stopwatch.begin();
@@ -134,7 +154,7 @@ impl RoleStage {
         }
         let request = self.shell.next_request();
         self.wires.replies.insert(request, reply);
-        self.shell.set_identity(now, request, keypair, require_tower, &mut self.wires)
+        self.shell.set_identity(now, request, keypair, flags, &mut self.wires)
     }
 
     fn look_at_the_chain(&mut self, now: Tick) -> Result<(), Failure> {
@@ -158,6 +178,7 @@ impl Stage for RoleStage {
             self.health.sample_chain(now, &self.wires.shared.views);
             self.publish_status(now);
         }
+        self.poll_step_downs(now)?;
         self.shell.keep_watch(now, &mut self.wires)?;
         let progress = match self.inbox.pop() {
             Some(input) => {
@@ -175,7 +196,7 @@ impl Stage for RoleStage {
                 }
             }
         };
-        self.tell(now);
+        self.tell(now)?;
         Ok(progress)
     }
 }

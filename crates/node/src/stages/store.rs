@@ -1,6 +1,11 @@
 //! The store stage is the thread of the store worker (`crates/failover`). It is the only stage that waits for the
 //! promise store.
 
+mod judge;
+mod vote_file;
+
+pub use {judge::Judge, vote_file::FileSetup};
+
 use {
     crate::{
         stage::{Progress, Stage},
@@ -26,6 +31,11 @@ impl StoreStage {
         Ok(Self { requests, worker: StoreWorker::new(setup)?, out, shared: None })
     }
 
+    /// Lets the stage exchange votes with agave through a file in the ledger folder.
+    pub fn with_files(self, setup: FileSetup) -> Self {
+        Self { worker: self.worker.with_files(Box::new(vote_file::LedgerFiles::new(setup))), ..self }
+    }
+
     /// Lets the stage publish each write that proves ownership, which a login to the block engine needs.
     pub fn publishing_writes(self, shared: Shared) -> Self {
         Self { shared: Some(shared), ..self }
@@ -42,5 +52,9 @@ impl Stage for StoreStage {
         }
         self.out.results.answer(PromiseInput::Completed(Box::new(result)))?;
         Ok(Progress::Busy)
+    }
+
+    fn stop(&mut self) {
+        self.worker.stop();
     }
 }

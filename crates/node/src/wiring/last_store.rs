@@ -56,7 +56,7 @@ pub fn check(ledger: &Path, identity: &Pubkey, kind: Kind, leave_etcd: bool) -> 
         ))
         .remedy(
             "add --tower-storage etcd and its --etcd flags; or, if no machine uses that etcd for this identity any more, \
-             move its votes (`validator vote-history export`, then `import --tower DIR`) and add --leave-etcd once",
+             move its votes (`validator vote-history export`, then `import`) and add --leave-etcd once",
         ));
     }
     known.0.insert(name, kind.name().to_owned());

@@ -84,7 +84,7 @@ pub fn role_config_of(config: &Config, role: Role) -> role_config::Config {
         on_identity_loss: config.roles.on_identity_loss,
         on_store_loss: config.roles.on_store_loss,
         require_tower: config.roles.require_tower,
-        adopt_chain_tower: config.roles.adopt_chain_tower,
+        adopt_chain_tower: config.roles.adopt_chain_tower || config.roles.is_history_optional,
         store_is_exclusive: matches!(config.tower_storage, TowerStorage::File { .. }),
         intent_deadline: config.roles.intent_deadline,
         caught_up_slots_max: CAUGHT_UP_SLOTS_MAX,

@@ -26,7 +26,7 @@ use {
             roots::RootStage,
             shreds::ShredStage,
             snapshots::{SnapshotStage, Vouched},
-            store::StoreStage,
+            store::{FileSetup, Judge, StoreStage},
             tower::{TowerLinks, TowerStage},
             tpu::TpuStage,
             votor::{VotorLinks, VotorPorts, VotorStage},
@@ -130,11 +130,19 @@ impl Parts<'_> {
         let open = kv.opener(config, (shared.views.genesis_hash, fork), vote_account, instance);
         let (keys, identity) = (vault.vote_keys(), role.identity);
         let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
-        spawn(
-            "store",
-            Box::new(StoreStage::new(StoreOut::of(writers), readers.store, setup)?.publishing_writes(shared.clone())),
-            &bells.store,
-        )?;
+        let is_shared = matches!(kv, store::Store::Etcd { .. });
+        let files = FileSetup {
+            ledger: config.ledger.clone(),
+            tower_folder: kv.custom_folder(&config.ledger).map(Into::into),
+            judge: Judge { views: shared.views.clone(), is_alpenglow: root.is_alpenglow(), hard_fork: fork.last },
+            keys: keys.clone(),
+            instance,
+            is_shared,
+            is_primary: role.configured == role_config::ConfiguredRole::Primary,
+            adopts: config.roles.adopt_chain_tower,
+        };
+        let store = StoreStage::new(StoreOut::of(writers), readers.store, setup)?;
+        spawn("store", Box::new(store.with_files(files).publishing_writes(shared.clone())), &bells.store)?;
         let senders = VoteSenders { tower: ports.vote_sender.clone(), alpenglow: voters.clone() };
         let promise = PromiseStage::new(shared.clone(), PromiseOut::of(writers), readers.promise, senders, keys);
         spawn("promise", Box::new(promise), &bells.promise)?;
@@ -186,7 +194,7 @@ impl Parts<'_> {
             commit: config.commit,
         };
         let role_stage = RoleStage::new(shared.clone(), RoleOut::of(writers), readers.role, exit.clone(), setup);
-        spawn("role", Box::new(role_stage), &bells.role)?;
+        spawn("role", Box::new(role_stage.with_files(is_shared)), &bells.role)?;
 
         let (out, keys) = (ProducerOut::of(writers), vault.block_keys());
         let links =

@@ -6,6 +6,7 @@ mod fitness;
 mod leaving;
 mod order;
 mod promote;
+mod spare;
 mod start;
 mod states;
 mod takeover;

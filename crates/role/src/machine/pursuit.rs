@@ -18,6 +18,8 @@ pub(super) struct Pursuit {
     /// Where to turn back to, if nothing comes of it.
     pub previous: Option<Pubkey>,
     pub require_tower: bool,
+    /// See [`crate::event::SetIdentity::may_adopt`].
+    pub may_adopt: bool,
     pub why: Why,
     pub step: Step,
     pub started: Tick,

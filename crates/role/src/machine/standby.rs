@@ -6,6 +6,7 @@ use {
         account::misfit,
         pursuit::{Pursuit, Step, Why},
         refuse,
+        spare::{ADOPT, BRING_NEWER, COPY_AGAIN},
         unrecorded::LISTEN,
     },
     crate::{
@@ -69,6 +70,7 @@ impl Machine {
                 pursuit.request = Some(wish.request);
                 pursuit.why = Why::Operator;
                 pursuit.require_tower |= wish.require_tower;
+                pursuit.may_adopt = wish.may_adopt;
                 self.joined.lead(wish.request, wish.identity, pursuit.require_tower);
                 return;
             }
@@ -82,6 +84,7 @@ impl Machine {
         self.pursue(now, wish.identity, Some(wish.request), wish.require_tower, Why::Operator, out);
         if let State::Standby(Some(pursuit)) = &mut self.state {
             pursuit.previous = previous;
+            pursuit.may_adopt = wish.may_adopt;
         }
     }
 
@@ -138,8 +141,20 @@ impl Machine {
         let require_tower = require_tower || self.config.require_tower;
         let (previous, phases) = (None, Phases::default());
         let (started, mark, heard) = (now, now, (0, now));
-        let pursuit =
-            Pursuit { request, identity, previous, require_tower, why, step, started, mark, phases, floor, heard };
+        let pursuit = Pursuit {
+            request,
+            identity,
+            previous,
+            require_tower,
+            may_adopt: false,
+            why,
+            step,
+            started,
+            mark,
+            phases,
+            floor,
+            heard,
+        };
         self.state = State::Standby(Some(Box::new(pursuit)));
     }
 
@@ -369,18 +384,21 @@ impl Machine {
         require_tower: bool,
         floor: Option<Slot>,
     ) -> Option<Objection> {
+        if let Some(reason) = self.file_objection(facts) {
+            return Some(Objection { kind: RefusedKind::Quarantined, reason, remedy: COPY_AGAIN });
+        }
         if require_tower && !facts.has_record && !facts.has_earlier_chain {
             return Some(Objection {
                 kind: RefusedKind::TowerMissing,
                 reason: "the store has no votes of this identity on record".into(),
-                remedy: "bring its tower (`validator vote-history import`), or leave --require-tower away; nothing was claimed",
+                remedy: "copy its vote history or tower file into the ledger folder (or use `validator vote-history import`), or leave --require-tower away; nothing was claimed",
             });
         }
         if let Some(reason) = self.unexpected_void(facts.has_record, floor) {
             return Some(Objection { kind: RefusedKind::Quarantined, reason, remedy: ADOPT });
         }
         if let Some(reason) = self.older_than_known(facts.has_record, facts.last_vote, floor) {
-            return Some(Objection { kind: RefusedKind::Quarantined, reason, remedy: RECOVER });
+            return Some(Objection { kind: RefusedKind::Quarantined, reason, remedy: BRING_NEWER });
         }
         if let Some(reason) = self.blindness().filter(|_| !facts.has_record) {
             return Some(Objection { kind: RefusedKind::NoRecord, reason: reason.into(), remedy: LISTEN });
@@ -431,31 +449,8 @@ impl Machine {
     /// No tower, and yet the identity has voted: a new store, a lost one, or a wrong one. A person knows which.
     pub(super) fn unexpected_void(&self, has_record: bool, voted: Option<Slot>) -> Option<String> {
         let voted = voted?;
-        let is_known = has_record || self.config.adopt_chain_tower || self.accepted || self.tower_seen.is_some();
+        let is_known = has_record || self.may_adopt() || self.tower_seen.is_some();
         (!is_known).then(|| format!("the store has no record, but this identity has voted up to slot {voted}"))
-    }
-
-    /// While this node is far behind, it cannot tell how far the votes went that the store has lost.
-    pub(super) fn mark_doubt(&mut self) {
-        let is_there = self.chain.tip > 0 && self.chain.slots_behind <= self.config.caught_up_slots_max;
-        match (&self.quarantine, self.doubted_at) {
-            (None, _) => self.doubted_at = None,
-            (Some(_), None) if is_there => {
-                self.doubted_at = Some(self.highest_tip.max(self.chain.tip + self.chain.slots_behind));
-            }
-            (Some(_), _) => {}
-        }
-    }
-
-    /// What is known of the store begins anew. A primary does not claim by itself after that: the person who is there does.
-    pub(super) fn vouched(&mut self, now: Tick, tower_forgotten: bool) {
-        self.quarantine = None;
-        if tower_forgotten {
-            (self.tower_seen, self.accepted) = (None, true);
-        }
-        if let State::Standby(None) = &self.state {
-            self.poll_at = Some(now);
-        }
     }
 
     pub(super) fn ask(&mut self, facts: &StoreFacts, out: &mut Vec<Effect>) {
@@ -646,10 +641,6 @@ impl Machine {
         }
     }
 }
-
-pub(super) const ADOPT: &str = "if this identity never used this store, start once with --adopt-chain-tower; if its tower is \
-     elsewhere, bring it (`validator vote-history import`) or point this node at the right store; if it is lost, see `failover recover`; \
-     nothing was claimed";
 
 pub(super) const RECOVER: &str =
     "no vote is signed on its word; `failover recover` shows the slot from which voting is safe again";

@@ -99,7 +99,7 @@ impl Machine {
         let voted = self.chain.own_vote_on_chain.max(self.chain.own_vote_in_gossip);
         // A look at the store may be older than what we hear meanwhile, a claim may not: nobody has recorded a vote since.
         let older = self.older_than_known(claim.has_record, claim.last_vote, pursuit.floor.max(voted));
-        let refused = older.or_else(|| self.unexpected_void(claim.has_record, voted));
+        let refused = older.or_else(|| self.unexpected_void(claim.has_record || pursuit.may_adopt, voted));
         // A store whose tower was forgotten may have lost votes that nobody here has heard of.
         let may_have_voted = voted.is_some() || self.accepted;
         let source = match (claim.has_record, may_have_voted) {

@@ -58,6 +58,29 @@ impl Machine {
         }
     }
 
+    /// Passes `set-identity` to the present state.
+    pub(super) fn set_identity(&mut self, now: Tick, wish: SetIdentity, out: &mut Vec<Effect>) {
+        // The key comes with the wish, and the chain is looked at now and then only.
+        self.chain.candidate = wish.candidate;
+        if self.joined.join(&wish) {
+            return;
+        }
+        match &self.state {
+            State::Standby(_) => self.standby_set_identity(now, wish, out),
+            State::Active(_) => self.active_set_identity(now, wish, out),
+            State::Acquired(_)
+            | State::Recovered(_)
+            | State::CaughtUp(_)
+            | State::HaltLead(_)
+            | State::HaltVote(_)
+            | State::Locked(_) => {
+                let reason = format!("this node is in the middle of a change of role ({})", self.role());
+                refuse(wish.request, RefusedKind::Busy, &reason, "wait for it to end, then ask again", out);
+            }
+            State::Ended(_) => {}
+        }
+    }
+
     /// The key of another identity is one to stand by under.
     pub(super) fn active_set_identity(&mut self, now: Tick, wish: SetIdentity, out: &mut Vec<Effect>) {
         let State::Active(active) = &mut self.state else { return };
@@ -84,6 +107,7 @@ impl Machine {
         };
         let reason = format!("an operator set the identity to {}", wish.identity);
         let end = End::Standby(Some(name));
+        self.has_stepped_down = true;
         self.leave_politely(now, self.config.intent_deadline, end, &reason, out);
         self.set_release_cause(ReleaseCause::Operator, out);
         if let State::HaltLead(down) = &mut self.state {

@@ -69,7 +69,7 @@ pub const GROUPS: &[Group] = &[
     Group {
         fate: Fate::Unneeded,
         why: "these checks are not configurable",
-        flags: "do-not-require-vote-history no-poh-speed-test no-wait-for-vote-to-start-leader skip-poh-verify \
+        flags: "no-poh-speed-test no-wait-for-vote-to-start-leader skip-poh-verify \
              skip-preflight-health-check skip-seed-phrase-validation skip-startup-ledger-verification",
     },
     Group {

@@ -99,6 +99,7 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("accounts-db-read-cache-limit-mb", "the same in MiB"),
     ("bind-address", "only the first address is used"),
     ("block-production-pacing-fill-time-millis", "default: three quarters of the block's time"),
+    ("do-not-require-vote-history", "without a vote history, acts as `--adopt-chain-tower`"),
     ("dynamic-port-range", "16 ports are enough"),
     ("full-rpc-api", "is the default"),
     ("limit-ledger-size", "counts data shreds of rooted slots"),

@@ -1,46 +1,116 @@
 //! `validator vote-history export`.
 
 use {
-    super::{Interchange, Source, history, no_tower, write_file},
+    super::{Interchange, Source, history, no_tower, read_file, slot_or_none},
     crate::{
         args::{TowerExportArgs, TowerFormat},
-        commands::place::{Access, Place, address, store_failure},
+        commands::{
+            place::{Access, Place, address, store_failure},
+            read_keypair,
+        },
     },
-    std::path::Path,
-    tandem_env::exit::Failure,
-    tandem_tower_storage::{Record, StoreSnapshot},
-    tandem_types::Pubkey,
+    std::{fs, path::Path},
+    tandem_bls::history_file_name,
+    tandem_env::{
+        exit::{Failure, Status},
+        write_durably,
+    },
+    tandem_identity::signed_history,
+    tandem_tower_storage::{Comparison, PromiseStore, StoreSnapshot, VoteFile},
+    tandem_types::{Keypair, Pubkey, Slot},
     tandem_wire::tower_file,
 };
 
+/// A file that is ready to be written.
+struct Export {
+    /// Its name in a folder.
+    name: String,
+    bytes: Vec<u8>,
+    last_vote: Option<Slot>,
+}
+
+/// Runs `validator vote-history export`.
 pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
     let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
-    let place = &source.place;
     let vote_account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
     let mut store = source.open(Access::Look, vote_account)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     source.check_export(&mut store, &snapshot)?;
-    let is_owned = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
-    if let Some(Record::Votes(_)) = snapshot.record() {
-        history::export(place, args, &mut store)?;
-    } else {
-        signed_by(&snapshot, place.identity)?;
-        let tower = snapshot.tower.as_ref().ok_or_else(|| no_tower(place))?;
-        let watermark = snapshot.window.map(|window| window.watermark);
-        let name = tower_file::file_name(&place.identity);
-        let (name, bytes) = match args.format {
-            TowerFormat::Bin => (name, tower.bytes().to_vec()),
-            TowerFormat::Json => {
-                let file = Interchange::of(tower, &place.genesis_hash, &place.identity, vote_account, watermark);
-                (name.replace(".bin", ".json"), file.encode())
-            }
-        };
-        write_file(args, &name, tower.last_slot(), &bytes)?;
+    let keypair = if snapshot.votes.is_some() { Some(signing_key(args)?) } else { None };
+    let encode = |store: &mut PromiseStore, snapshot: &StoreSnapshot| {
+        let file = store.vote_file(snapshot).map_err(|error| store_failure(&error))?;
+        encode(file, snapshot, &source.place, (args.format, vote_account), keypair.as_ref())
+    };
+    let export = encode(&mut store, &snapshot)?;
+    let is_folder = args.file.is_dir() || args.file.as_os_str().as_encoded_bytes().ends_with(b"/");
+    let path = if is_folder { args.file.join(&export.name) } else { args.file.clone() };
+    if path.exists() && !args.force && !is_replaceable(&path, &ledger.join(&export.name), &mut store, &snapshot) {
+        return Err(Failure::refused(format!("{} is there already", path.display()))
+            .remedy("write to another file, or overwrite it with --force"));
     }
-    if is_owned {
+    if is_folder {
+        fs::create_dir_all(&args.file).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
+    }
+    write_durably(&path, &export.bytes).map_err(|error| Failure::caused(Status::Failed, &error))?;
+    println!("Wrote {} (last vote {}, {} bytes)", path.display(), slot_or_none(export.last_vote), export.bytes.len());
+    if snapshot.owner.as_ref().is_some_and(|owner| !owner.released) {
         println!("A machine owns the identity, so this file is out of date as soon as it votes again.");
     }
     Ok(())
+}
+
+/// Returns the identity's keypair. Agave reads only a vote history that the identity itself has signed.
+fn signing_key(args: &TowerExportArgs) -> Result<Keypair, Failure> {
+    if args.format == TowerFormat::Json {
+        return Err(Failure::usage("an interchange file holds a tower, but this identity votes by Alpenglow")
+            .remedy("remove --format to write agave's vote history file"));
+    }
+    let Some(path) = args.place.identity.as_deref().map(Path::new).filter(|path| path.exists()) else {
+        return Err(Failure::usage("a vote history is signed by its identity, and only an address is given")
+            .remedy("name the keypair file: --identity validator-keypair.json"));
+    };
+    read_keypair(path)
+}
+
+fn encode(
+    file: Option<VoteFile>,
+    snapshot: &StoreSnapshot,
+    place: &Place,
+    (format, vote_account): (TowerFormat, Option<Pubkey>),
+    keypair: Option<&Keypair>,
+) -> Result<Export, Failure> {
+    let last_vote = snapshot.last_vote();
+    let tower = match (file, keypair) {
+        (Some(VoteFile::History(history)), Some(keypair)) => {
+            let (name, bytes) = (history_file_name(&place.identity), signed_history(keypair, &history));
+            return Ok(Export { name, bytes, last_vote });
+        }
+        (Some(VoteFile::Tower(tower)), _) => tower,
+        _ => return Err(signed_by(snapshot, place.identity).err().unwrap_or_else(|| no_tower(place))),
+    };
+    let name = tower_file::file_name(&place.identity);
+    Ok(match format {
+        TowerFormat::Bin => Export { name, bytes: tower.bytes().to_vec(), last_vote },
+        TowerFormat::Json => {
+            let watermark = snapshot.window.map(|window| window.watermark);
+            let file = Interchange::of(&tower, &place.genesis_hash, &place.identity, vote_account, watermark);
+            Export { name: name.replace(".bin", ".json"), bytes: file.encode(), last_vote }
+        }
+    })
+}
+
+/// Returns whether `path` is the file that the validator keeps in its ledger folder, and has no vote that the store
+/// lacks. A newer file from agave must not be lost.
+fn is_replaceable(path: &Path, own: &Path, store: &mut PromiseStore, snapshot: &StoreSnapshot) -> bool {
+    let identity = Some(store.identity());
+    let is_own =
+        path.extension().is_some_and(|end| end == "bin") && path.canonicalize().ok() == own.canonicalize().ok();
+    let file = match snapshot.votes {
+        _ if !is_own => None,
+        Some(_) => history::read(path, identity).ok().flatten().map(VoteFile::History),
+        None => read_file(path, identity).ok().map(|file| VoteFile::Tower(Box::new(file.tower))),
+    };
+    file.is_some_and(|file| matches!(store.compare(snapshot, &file), Ok(Comparison::Same | Comparison::Older)))
 }
 
 /// A file of this name with another identity's signature would be refused wherever it is brought.

@@ -1,35 +1,32 @@
-//! Agave's vote history, in and out of the store: what a tower file is under Tower BFT.
+//! Reads agave's vote history file and imports it into the store.
 
 use {
-    super::{Chain, Source, slot_or_none, write_file},
+    super::{Chain, Source, slot_or_none},
     crate::{
-        args::{TowerExportArgs, TowerFormat, TowerImportArgs},
-        commands::{
-            place::{Access, Place, address, store_failure},
-            read_keypair,
-        },
+        args::TowerImportArgs,
+        commands::place::{Access, Place, address, store_failure},
     },
     serde_json::json,
-    std::{fs, path::Path},
-    tandem_bls::{HistoryError, Vote, VoteHistory, history_file_name},
+    std::{
+        fs,
+        path::{Path, PathBuf},
+    },
+    tandem_admin::status::ImportReport,
+    tandem_bls::{HistoryError, VoteHistory, history_file_name},
     tandem_env::exit::Failure,
-    tandem_identity::signed_history,
-    tandem_tower_storage::{PromiseStore, Recorded, StoreSnapshot, chain_flags},
-    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey},
+    tandem_tower_storage::{Comparison, PromiseStore, StoreSnapshot, VoteFile, chain_flags},
+    tandem_types::Pubkey,
 };
 
 /// The vote history in this file, or in this folder. `None`: it is something else.
 pub fn read(path: &Path, identity: Option<Pubkey>) -> Result<Option<VoteHistory>, Failure> {
-    let path = match identity.filter(|_| path.is_dir()) {
-        Some(identity) => path.join(history_file_name(&identity)),
-        None => path.to_path_buf(),
-    };
+    let path = path_in(path, identity);
     // What is wrong with the file itself is said by whoever takes it for a tower.
     let Ok(size) = fs::metadata(&path).map(|file| file.len()) else { return Ok(None) };
     if size > BYTES_MAX {
         return Err(Failure::refused(format!("{}: {size} bytes are too many for a vote history", path.display())));
     }
-    let Ok(bytes) = tandem_limits::read_file(&path, BYTES_MAX) else { return Ok(None) };
+    let Some(bytes) = read_bytes(&path, identity) else { return Ok(None) };
     let Some(identity) = identity.or_else(|| VoteHistory::node_of(&bytes)) else { return Ok(None) };
     match VoteHistory::read(&bytes, &identity) {
         Ok(history) => Ok(Some(history)),
@@ -39,55 +36,29 @@ pub fn read(path: &Path, identity: Option<Pubkey>) -> Result<Option<VoteHistory>
     }
 }
 
-/// Signed anew: agave reads only what the identity itself has signed.
-pub fn export(place: &Place, args: &TowerExportArgs, store: &mut PromiseStore) -> Result<(), Failure> {
-    if args.format == TowerFormat::Json {
-        return Err(Failure::usage("an interchange file holds a tower, but this identity votes by Alpenglow")
-            .remedy("remove --format to write agave's vote history file"));
-    }
-    let keypair = args.place.identity.as_deref().map(Path::new).filter(|path| path.exists());
-    let Some(keypair) = keypair else {
-        return Err(Failure::usage("a vote history is signed by its identity, and only an address is given")
-            .remedy("name the keypair file: --identity validator-keypair.json"));
-    };
-    let keypair = read_keypair(keypair)?;
-    let recorded = store.inspect_history().map_err(|error| store_failure(&error))?;
-    let Recorded { closed: root, newest, votes } = recorded.unwrap_or_default();
-    let mut history = VoteHistory { node: place.identity, root, ..VoteHistory::default() };
-    for vote in votes {
-        history.votes.entry(vote.slot()).or_default().push(vote);
-    }
-    let bytes = signed_history(&keypair, &history);
-    write_file(args, &history_file_name(&place.identity), newest, &bytes)
+fn path_in(path: &Path, identity: Option<Pubkey>) -> PathBuf {
+    identity
+        .filter(|_| path.is_dir())
+        .map_or_else(|| path.to_owned(), |identity| path.join(history_file_name(&identity)))
 }
 
-/// Puts it on record, unless that is newer.
+fn read_bytes(path: &Path, identity: Option<Pubkey>) -> Option<Vec<u8>> {
+    tandem_limits::read_file(path_in(path, identity), BYTES_MAX).ok()
+}
+
+/// Merges the votes into the store.
 pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> Result<(), Failure> {
     let identity = history.node;
-    let source = Source::find(ledger, &args.place, Place::of(ledger, &args.place, identity)?)?;
-    let account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
-    let mut store = source.open(Access::Write, account)?;
-    let snapshot = store.read().map_err(|error| store_failure(&error))?;
-    if store.vote_account().is_none() {
-        return Err(Failure::usage(format!(
-            "votes are stored by vote account, and this store does not know the vote account of {identity}"
-        ))
-        .remedy("name it with --vote-account"));
-    }
-    source.check_import(&mut store, history)?;
-    let recorded = store.inspect_history().map_err(|error| store_failure(&error))?.unwrap_or_default();
-    // An import that names its chain claims even if the votes are there, because the claim records the name.
-    let is_there = is_there(&recorded, history, args)? && !matches!(source.chain, Chain::Named(_));
+    let source = Source::find_for_import(ledger, &args.place, Place::of(ledger, &args.place, identity)?)?;
     let newest = history.newest();
-    let term = if is_there {
-        snapshot.owner.as_ref().map_or(0, |owner| owner.term.0)
+    let ImportReport { is_written, term } = if source.is_in_use && !matches!(source.chain, Chain::Named(_)) {
+        super::import::through_validator(ledger, &read_bytes(&args.file, Some(identity)).unwrap_or_default(), None)?
     } else {
-        super::import::may_claim(&snapshot, args.take_from_owner)?;
-        write(&mut store, &snapshot, history)?
+        import_here(&source, args, history)?
     };
     if args.format.json() {
         println!("{}", json!({ "identity": identity.to_string(), "lastVote": newest, "term": term }));
-    } else if is_there {
+    } else if !is_written {
         println!(
             "The store already has the vote history of {identity} (last vote {}): nothing was written",
             slot_or_none(newest)
@@ -107,37 +78,55 @@ pub fn import(ledger: &Path, args: &TowerImportArgs, history: &VoteHistory) -> R
     Ok(())
 }
 
-/// Whether the record has all that the file has. Refused, if the record is the newer one.
-fn is_there(recorded: &Recorded, history: &VoteHistory, args: &TowerImportArgs) -> Result<bool, Failure> {
-    if history.newest() < recorded.newest {
-        return Err(Failure::refused(format!(
-            "the last vote of {} is {}, but the stored one is {}",
-            args.file.display(),
-            slot_or_none(history.newest()),
-            slot_or_none(recorded.newest)
+fn import_here(source: &Source, args: &TowerImportArgs, history: &VoteHistory) -> Result<ImportReport, Failure> {
+    let account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
+    let mut store = source.open(Access::Write, account)?;
+    let snapshot = store.read().map_err(|error| store_failure(&error))?;
+    if store.vote_account().is_none() {
+        return Err(Failure::usage(format!(
+            "votes are stored by vote account, and this store does not know the vote account of {}",
+            history.node
         ))
-        .remedy("keep the stored vote history: an older one could lead to a double vote"));
+        .remedy("name it with --vote-account"));
     }
-    Ok(has_all(recorded, history))
+    source.check_import(&mut store, history)?;
+    let recorded = store.inspect_history().map_err(|error| store_failure(&error))?.unwrap_or_default();
+    let is_there = match recorded.compare(history) {
+        Comparison::Adds => false,
+        Comparison::Contradicts(why) => return Err(contradiction(&args.file, &why)),
+        Comparison::Same | Comparison::Older if history.newest() < recorded.newest => {
+            return Err(Failure::refused(format!(
+                "the last vote of {} is {}, but the stored one is {}",
+                args.file.display(),
+                slot_or_none(history.newest()),
+                slot_or_none(recorded.newest)
+            ))
+            .remedy("keep the stored vote history: an older one could lead to a double vote"));
+        }
+        // A file without votes still starts a history at its root.
+        Comparison::Same | Comparison::Older => recorded.newest.is_some(),
+    };
+    // An import that names its chain claims even if the votes are there, because the claim records the name.
+    if is_there && !matches!(source.chain, Chain::Named(_)) {
+        return Ok(ImportReport { is_written: false, term: snapshot.owner.map_or(0, |owner| owner.term.0) });
+    }
+    super::import::may_claim(&snapshot, args.take_from_owner)?;
+    Ok(ImportReport { is_written: true, term: write(&mut store, &snapshot, history)? })
 }
 
-/// Whether each vote of the file is on record, or in a slot that is closed there.
-pub(super) fn has_all(recorded: &Recorded, history: &VoteHistory) -> bool {
-    // A record without votes says nothing of what was said before.
-    let is_known = |vote: &Vote| vote.slot() < recorded.closed || recorded.votes.contains(vote);
-    recorded.newest.is_some() && history.votes.values().flatten().all(is_known)
+/// Builds the refusal of a file that contradicts the store.
+pub(super) fn contradiction(file: &Path, why: &str) -> Failure {
+    Failure::refused(format!("{} contradicts the vote store: {why}", file.display())).remedy(
+        "two validators have voted with this identity, or the file is from another chain; find out which, and remove \
+         the file once the cluster has finalized a later slot",
+    )
 }
 
 /// Under a claim of its own, whose term it returns.
 pub(super) fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
     let reason = format!("import of a vote history whose last vote is {}", slot_or_none(history.newest()));
     let claim = super::import::claim(store, snapshot, history.newest().unwrap_or(0), reason)?;
-    let said: Vec<Vote> = history.votes.values().flatten().copied().collect();
-    // Who led made his blocks before he voted for them, and no file says so: no block is made twice up to the end of that window.
-    let led = history.newest().map_or(0, |newest| (newest + 1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1));
-    let is_new = claim.window.is_none_or(|window| window.watermark < led);
-    let raised = if led > 0 && is_new { store.claim_leader_slot(led).map(drop) } else { Ok(()) };
-    let imported = raised.and_then(|()| store.import_votes(history.root, &said));
+    let imported = store.merge(&VoteFile::History(history.clone()), 0);
     let released = store.release(tandem_env::wall_clock());
     imported.map_err(|error| super::import::record_failure(&error))?;
     released.map(|()| claim.term.0).map_err(|error| store_failure(&error))

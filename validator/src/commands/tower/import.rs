@@ -8,17 +8,17 @@ use {
     },
     serde_json::json,
     std::path::Path,
+    tandem_admin::{client::AdminClient, status::ImportReport},
     tandem_env::{
         exit::{Failure, Status},
         wall_clock,
     },
-    tandem_fence::records::Preference,
     tandem_genesis::Genesis,
     tandem_tower_storage::{
         Claim, ClaimError, ClaimRequest, IMPORT_HOST, PromiseStore, Record, RecordError, Relation, StoreSnapshot,
         StoredTower, relation,
     },
-    tandem_types::{Pubkey, Slot, Term},
+    tandem_types::{Slot, Term},
 };
 
 pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
@@ -27,7 +27,8 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
         return history::import(ledger, args, &history);
     }
     let file = read_file(&args.file, identity)?;
-    let Source { place, .. } = Source::find(ledger, &args.place, Place::of(ledger, &args.place, file.identity)?)?;
+    let place = Place::of(ledger, &args.place, file.identity)?;
+    let Source { place, is_in_use, .. } = Source::find_for_import(ledger, &args.place, place)?;
     if let Some(other) = file.genesis_hash.filter(|found| *found != place.genesis_hash) {
         return Err(Failure::refused(format!(
             "{} is from the cluster with genesis {other}, but this store is for {}",
@@ -37,12 +38,14 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
         .remedy("name the ledger folder or the --genesis-hash of the cluster that the tower voted on"));
     }
     believable(&file, args)?;
-    let mut store = place.open(Access::Write, file.vote_account)?;
+    let mut store = place.open(if is_in_use { Access::Look } else { Access::Write }, file.vote_account)?;
     let snapshot = store.read().map_err(|error| store_failure(&error))?;
     takes_towers(ledger, &place, &snapshot, args)?;
     let is_there = is_there(snapshot.tower.as_ref(), &file, args)?;
     let term = if is_there {
         snapshot.owner.as_ref().map_or(Term(0), |owner| owner.term)
+    } else if is_in_use {
+        Term(through_validator(ledger, file.tower.bytes(), file.watermark)?.term)
     } else {
         may_claim(&snapshot, args.take_from_owner)?;
         write(&mut store, &snapshot, &file)?
@@ -60,6 +63,18 @@ pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
     }
     Ok(())
 }
+
+/// Has the running validator merge the file, because it holds the lock of the file store.
+pub(super) fn through_validator(ledger: &Path, bytes: &[u8], watermark: Option<Slot>) -> Result<ImportReport, Failure> {
+    if bytes.len() > SENT_BYTES_MAX {
+        return Err(Failure::refused(format!("{} bytes are too many for the running validator's socket", bytes.len()))
+            .remedy("copy the file into the ledger folder, where set-identity merges it"));
+    }
+    AdminClient::connect(ledger)?.call("tandemImportVoteHistory", json!([bytes, watermark]))
+}
+
+/// A request on the admin socket has at most 128 KiB, and a byte takes up to four characters.
+const SENT_BYTES_MAX: usize = 32_000;
 
 /// Under Alpenglow a tower binds nobody, and a store that has one would look as if somebody had voted by it.
 fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &TowerImportArgs) -> Result<(), Failure> {
@@ -132,19 +147,7 @@ pub(super) fn claim(
     slot: Slot,
     reason: String,
 ) -> Result<Claim, Failure> {
-    let request = ClaimRequest {
-        owner_revision: snapshot.owner_revision,
-        term_seen: snapshot.owner.as_ref().map_or(Term(0), |owner| owner.term),
-        previous_host: snapshot.owner.as_ref().map(|owner| owner.host.clone()),
-        host: IMPORT_HOST.to_owned(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        standby_identity: Pubkey::default().to_string(),
-        preference: Preference::Secondary,
-        slot_at_claim: slot,
-        reason,
-        claimed_at: wall_clock(),
-        require_tower: false,
-    };
+    let request = ClaimRequest::of_command(snapshot, IMPORT_HOST, slot, reason, wall_clock());
     store.claim(request).map_err(claim_failure)
 }
 

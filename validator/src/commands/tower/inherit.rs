@@ -1,85 +1,70 @@
-//! A start in the ledger folder that agave has left: its vote history is put on record, as an import would, and the file is set aside.
+//! Checks agave's vote history in the ledger folder before a start under the staked identity.
 //!
-//! It is out of date with the next vote. Left where it is, agave would go on from it one day, and so would this node after the loss of its store.
+//! The node merges the file when it claims the identity, because it can then compare the file with the chain. Only a
+//! move into or out of etcd merges it here: the other machine, or the node's memory of etcd, needs the votes earlier.
 
 use {
     super::{Chain, Source, history, slot_or_none, source::last_stores},
     crate::commands::place::{Access, Place, store_failure},
     std::{
-        fs::{self, File, TryLockError},
+        fs::{File, TryLockError},
         path::Path,
     },
     tandem_bls::{VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_node::config::{Config, TowerStorage},
-    tandem_tower_storage::ChainFork,
+    tandem_tower_storage::{ChainFork, Comparison, PromiseStore},
     tandem_types::{Pubkey, Signer},
-    tracing::{info, warn},
+    tandem_wire::tower_file,
+    tracing::info,
 };
 
-/// Before the node starts. Whether the chain knows of newer votes than the file is asked at the claim, as of any record.
+/// Refuses a start beside a running agave, or with a file that the claim would have to refuse.
 pub fn inherit_vote_history(config: &Config) -> Result<(), Failure> {
-    let file = config.ledger.join(history_file_name(&config.keys.identity.pubkey()));
+    let identity = config.keys.identity.pubkey();
+    let file = config.ledger.join(history_file_name(&identity));
+    let has_file = file.exists() || config.ledger.join(tower_file::file_name(&identity)).exists();
     // A secondary is started under a key that does not vote.
-    let account = config.vote_account.filter(|_| config.voting && config.check_vote_account && file.exists());
+    let account = config.vote_account.filter(|_| config.voting && config.check_vote_account && has_file);
     let Some(account) = account else { return Ok(()) };
     refuse_beside_agave(&config.ledger)?;
     // With that flag the operator says that there is nothing to go by but the chain.
-    if !config.roles.adopt_chain_tower
-        && let Outcome::Left { why } = put_on_record(config, account, &file)?
-    {
-        warn!("{} is not read: {why}; see `validator vote-history import --help`", file.display());
-        return Ok(());
-    }
-    let aside = file.with_extension("bin.superseded");
-    let moved = fs::rename(&file, &aside).and_then(|()| File::open(&config.ledger)?.sync_all());
-    moved.map_err(|error| Failure::failed(format!("setting {} aside: {error}", file.display())))?;
-    info!("{} is out of date from now on; `validator vote-history export` writes a new one for agave", aside.display());
-    Ok(())
+    if config.roles.adopt_chain_tower || !file.exists() { Ok(()) } else { check(config, account, &file) }
 }
 
-enum Outcome {
-    /// The record is as new as the file, or newer.
-    Known,
-    Left {
-        why: String,
-    },
-}
-
-fn put_on_record(config: &Config, account: Pubkey, file: &Path) -> Result<Outcome, Failure> {
-    let Ok(place) = Place::of_start(config) else {
-        return Ok(Outcome::Left { why: "its folder has no genesis that identifies its cluster".to_owned() });
-    };
+fn check(config: &Config, account: Pubkey, file: &Path) -> Result<(), Failure> {
+    // The node fetches a missing genesis, and refuses a file store where etcd was used before.
+    let Ok(place) = Place::of_start(config) else { return Ok(()) };
     let is_file_store = matches!(config.tower_storage, TowerStorage::File { .. });
     if is_file_store && !config.leave_etcd && last_stores(&config.ledger)?.is_shared(&place.identity) {
-        return Ok(Outcome::Left { why: "this ledger folder was last used with etcd, not a file store".to_owned() });
+        return Ok(());
     }
-    let history = history::read(file, Some(place.identity));
-    let chain = history.as_ref().ok().and_then(Option::as_ref).map(|history| chain_of(config, history)).transpose()?;
-    let source = Source { place, chain: chain.unwrap_or(Chain::Unknown) };
-    let mut store = source.open(Access::Write, Some(account))?;
-    let snapshot = store.read().map_err(|error| store_failure(&error))?;
-    let recorded = store.inspect_history().map_err(|error| store_failure(&error))?;
-    let history = match history {
-        Ok(Some(history)) => history,
-        Ok(None) => return Ok(Outcome::Left { why: "this user may not read it".to_owned() }),
-        Err(damaged) if recorded.is_some() => return Ok(Outcome::Left { why: damaged.what }),
-        Err(damaged) => return Err(damaged),
+    let merges_now = !is_file_store || config.leave_etcd;
+    let access = if merges_now { Access::Write } else { Access::Look };
+    let read = |store: &mut PromiseStore| {
+        let snapshot = store.read().map_err(|error| store_failure(&error))?;
+        store.inspect_history().map(|recorded| (snapshot, recorded)).map_err(|error| store_failure(&error))
     };
-    if config.restarted_at.is_some_and(|(fork, _)| history.root < fork && history.newest() <= Some(fork)) {
-        return Ok(Outcome::Left { why: "all its votes are from before the hard fork".to_owned() });
+    let mut source = Source { place, chain: Chain::Unknown, is_in_use: false };
+    let (_, last_used) = read(&mut source.open(Access::Look, Some(account))?)?;
+    let history = match history::read(file, Some(source.place.identity)) {
+        Ok(Some(history)) => history,
+        Err(damaged) if last_used.is_none() => return Err(damaged),
+        // The node warns of it.
+        Ok(None) | Err(_) => return Ok(()),
+    };
+    // This is how an orderly stop leaves it, also before a restart with a hard fork.
+    let is_own = last_used.is_some_and(|recorded| recorded.compare(&history) == Comparison::Same);
+    if is_own || config.restarted_at.is_some_and(|(fork, _)| history.root < fork && history.newest() <= Some(fork)) {
+        return Ok(());
     }
-    let recorded = recorded.unwrap_or_default();
-    if history.newest().is_none() || history.newest() < recorded.newest || history::has_all(&recorded, &history) {
-        return Ok(Outcome::Known);
-    }
-    if let Some(owner) = snapshot.owner.as_ref().filter(|owner| !owner.released) {
-        let what =
-            format!("{} has votes that the store lacks, and {} owns the identity there", file.display(), owner.host);
-        return Err(Failure::refused(what).remedy(
-            "make sure that nothing votes with this identity, then run `validator vote-history import \
-             --take-from-owner` with this file",
-        ));
+    source.chain = chain_of(config, &history)?;
+    let mut store = source.open(access, Some(account))?;
+    let (snapshot, recorded) = read(&mut store)?;
+    match recorded.unwrap_or_default().compare(&history) {
+        Comparison::Adds => {}
+        Comparison::Same | Comparison::Older => return Ok(()),
+        Comparison::Contradicts(why) => return Err(history::contradiction(file, &why)),
     }
     // Without a known chain the votes are stored as unconfirmed, and the validator refuses if they may be misplaced.
     let checked = if source.chain == Chain::Unknown { Ok(()) } else { source.check_import(&mut store, &history) };
@@ -89,9 +74,20 @@ fn put_on_record(config: &Config, account: Pubkey, file: &Path) -> Result<Outcom
              of its votes, and then move it out of the ledger folder",
         )
     })?;
+    if !merges_now {
+        return Ok(());
+    }
+    if let Some(owner) = snapshot.owner.as_ref().filter(|owner| !owner.released) {
+        let what =
+            format!("{} has votes that the store lacks, and {} owns the identity there", file.display(), owner.host);
+        return Err(Failure::refused(what).remedy(
+            "make sure that nothing votes with this identity, then run `validator vote-history import \
+             --take-from-owner` with this file",
+        ));
+    }
     history::write(&mut store, &snapshot, &history)?;
     info!("{} is on record: last vote {}", file.display(), slot_or_none(history.newest()));
-    Ok(Outcome::Known)
+    Ok(())
 }
 
 /// Returns the chain of a restart that is under way. The bank is not loaded yet, so only the flags can name it.

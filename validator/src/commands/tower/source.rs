@@ -17,6 +17,8 @@ use {
 pub struct Source {
     pub place: Place,
     pub chain: Chain,
+    /// The validator that runs in the ledger folder holds the lock of this file store.
+    pub is_in_use: bool,
 }
 
 /// What a command knows about the chain, from the most reliable source to the least.
@@ -34,13 +36,42 @@ pub enum Chain {
 impl Source {
     /// Resolves the store and the chain without creating or changing anything.
     pub fn find(ledger: &Path, args: &TowerPlaceArgs, place: Place) -> Result<Self, Failure> {
+        Self::resolve(ledger, args, place, Err)
+    }
+
+    /// Like [`Self::find`], but only warns if the validator uses another store: an import prepares the move to this one.
+    pub fn find_for_import(ledger: &Path, args: &TowerPlaceArgs, place: Place) -> Result<Self, Failure> {
+        Self::resolve(ledger, args, place, |other: Failure| {
+            let folder = ledger.join(DEFAULT_STORE);
+            eprintln!(
+                "warning: {}; the votes go into {}, which the validator uses only with --leave-etcd or without --tower",
+                other.what,
+                folder.display()
+            );
+            Ok(())
+        })
+    }
+
+    fn resolve(
+        ledger: &Path,
+        args: &TowerPlaceArgs,
+        place: Place,
+        on_other_store: impl FnOnce(Failure) -> Result<(), Failure>,
+    ) -> Result<Self, Failure> {
         let named = args.chain.named().map_err(Failure::usage)?;
         let last_run = LastRun::read(ledger, &place.genesis_hash).map_err(|error| {
             Failure::failed(format!("reading {}: {error}", LastRun::path(ledger).display()))
                 .remedy("let this user read it; if it is damaged, delete it: the validator writes it at each start")
         })?;
+        let mut is_in_use = false;
         if args.store.tower_storage == TowerStorageKind::File {
-            check_file_store(ledger, args, &place.identity, last_run.as_ref())?;
+            let uses_etcd = last_stores(ledger)?.is_shared(&place.identity);
+            check_file_store(ledger, args, (&place.identity, uses_etcd), last_run.as_ref()).or_else(on_other_store)?;
+            let folder = |named: Option<&Path>| named.unwrap_or(&ledger.join(DEFAULT_STORE)).canonicalize().ok();
+            is_in_use = last_run.as_ref().is_some_and(|run| {
+                let own = folder(run.store_folder.as_deref().map(Path::new));
+                run.is_running && !uses_etcd && own == folder(args.store.tower.as_deref())
+            });
         }
         let chain = match (named, last_run) {
             (Some(chain), _) => Chain::Named(chain),
@@ -48,7 +79,7 @@ impl Source {
             (None, Some(run)) => Chain::Remembered(run.chain),
             (None, None) => Chain::Unknown,
         };
-        Ok(Self { place, chain })
+        Ok(Self { place, chain, is_in_use })
     }
 
     /// Opens the store in the chain, if that is certain, and otherwise in the one where the identity was last used.
@@ -87,10 +118,9 @@ pub fn last_stores(ledger: &Path) -> Result<LastStores, Failure> {
 fn check_file_store(
     ledger: &Path,
     args: &TowerPlaceArgs,
-    identity: &Pubkey,
+    (identity, uses_etcd): (&Pubkey, bool),
     last_run: Option<&LastRun>,
 ) -> Result<(), Failure> {
-    let uses_etcd = last_stores(ledger)?.is_shared(identity);
     let validator = format!("the validator in {} keeps the vote history of {identity}", ledger.display());
     if let Some(folder) = &args.store.tower {
         if uses_etcd {
@@ -101,9 +131,9 @@ fn check_file_store(
     if uses_etcd {
         return Err(Failure::refused(format!("{validator} in etcd, and this command was not given that store"))
             .remedy(format!(
-                "give the validator's --config FILE, or --tower-storage etcd and its --etcd flags; to prepare for \
-                 --leave-etcd, name the file store with --tower {}",
-                ledger.join("tower-store").display()
+                "give the validator's --config FILE, or --tower-storage etcd and its --etcd flags; for the file \
+                 store, give --tower {}",
+                ledger.join(DEFAULT_STORE).display()
             )));
     }
     match last_run.and_then(|run| run.store_folder.as_deref()) {
@@ -119,6 +149,7 @@ fn differs(own: ChainFork, chains: &[StoredChain]) -> bool {
     chains.iter().any(|chain| chain.is_selected && (chain.fork != own.last || other_version(chain)))
 }
 
+const DEFAULT_STORE: &str = "tower-store";
 const LEDGER_DIFFERS: &str =
     "the validator in this ledger folder last ran in another chain than the store was last used in";
 

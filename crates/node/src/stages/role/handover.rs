@@ -59,6 +59,8 @@ impl Stopwatch {
             claimed_unix_nanos: self.claimed_unix_nanos,
             ms,
             phases_ms: self.phases.clone(),
+            vote_file: None,
+            warning: None,
         }
     }
 }

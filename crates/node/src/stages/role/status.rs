@@ -13,7 +13,7 @@ use {
         AdminError,
         status::{FailoverStatus, NodeStatus, StepDownReport, TwinReport},
     },
-    tandem_env::unix_nanos,
+    tandem_env::{exit::Failure, unix_nanos},
     tandem_role::event::{HandoverReport, Refused, RoleState, Transition},
     tandem_types::{Slot, Tick},
 };
@@ -42,7 +42,7 @@ impl RoleStage {
             peers: views.peers.load().len(),
             store: wires.store_name.clone(),
             objection: self.shell.objection().map(str::to_owned),
-            quarantine: machine.quarantine().map(str::to_owned),
+            quarantine: machine.reported_quarantine().map(str::to_owned),
             awaited_stake: views.awaited_stake.load().as_deref().copied(),
             standing: views.standing.load().as_deref().cloned(),
             twin: self.twin_report(now),
@@ -82,13 +82,13 @@ impl RoleStage {
 
 impl RoleStage {
     /// What the shell has to say of the last step.
-    pub(super) fn tell(&mut self, now: Tick) {
+    pub(super) fn tell(&mut self, now: Tick) -> Result<(), Failure> {
         for news in std::mem::take(&mut self.wires.news) {
             match news {
                 News::Transition(transition) => self.note(transition),
                 News::Answer(request, outcome) => {
                     let Some(reply) = self.wires.replies.remove(&request) else { continue };
-                    self.answer(now, reply, outcome);
+                    self.answer(now, reply, outcome)?;
                 }
                 News::End(status, reason) => {
                     // The main thread reads from the status that there is nothing left to release.
@@ -97,9 +97,10 @@ impl RoleStage {
                 }
             }
         }
+        Ok(())
     }
 
-    fn answer(&mut self, now: Tick, reply: Reply, outcome: Result<HandoverReport, Refused>) {
+    fn answer(&mut self, now: Tick, reply: Reply, outcome: Result<HandoverReport, Refused>) -> Result<(), Failure> {
         let answer = match outcome {
             Ok(report) => {
                 let identity = self.wires.vault.node().pubkey();
@@ -120,8 +121,12 @@ impl RoleStage {
         }
         // Whoever reads the status after the answer finds what the answer says.
         self.publish_status(now);
-        // The client may have gone.
-        let _ = reply.send(answer);
+        match answer {
+            Ok(report) => return self.confirm(now, report, reply),
+            // The client may have gone.
+            Err(refusal) => drop(reply.send(Err(refusal))),
+        }
+        Ok(())
     }
 
     /// What readers of the status want to know of the past.

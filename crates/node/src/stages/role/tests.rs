@@ -4,4 +4,8 @@ mod dead_runs;
 mod requests;
 mod swings;
 
-use super::*;
+use {super::*, tandem_types::Keypair};
+
+fn flags(require_tower: bool) -> tandem_failover::IdentityFlags {
+    tandem_failover::IdentityFlags { require_tower, may_adopt: false }
+}

@@ -73,6 +73,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
             on_store_loss: OnLoss::Exit,
             require_tower: false,
             adopt_chain_tower: false,
+            is_history_optional: false,
             intent_deadline: Duration::from_secs(2),
             write_timeout: Duration::from_secs(5),
         },

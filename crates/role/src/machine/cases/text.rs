@@ -290,6 +290,7 @@ impl Harness {
                     request: RequestId(self.requests),
                     identity: key,
                     require_tower: words.has("require-tower"),
+                    may_adopt: words.has("may-adopt"),
                     candidate: candidate(words),
                 })
             }

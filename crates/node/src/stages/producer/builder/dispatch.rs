@@ -27,7 +27,8 @@ impl BlockBuilder {
         let slot_time = Duration::from_nanos(params.tick_ns().saturating_mul(params.ticks_per_slot));
         let block_time = deadline.map_or(slot_time, |end| end.since(open.begun_at).min(slot_time));
         let limit = open.making.bank().block_limits().block_cost;
-        let paced = paced_cost(limit, now.since(open.begun_at), block_time, self.shared.leading.pacing_fill_time);
+        let fill_time = self.shared.leading.pacing_fill_time.load().as_deref().copied();
+        let paced = paced_cost(limit, now.since(open.begun_at), block_time, fill_time);
         while (self.workers.out() as u64) < room {
             match self.pool.next_batch(open.tips.open_queues(), paced) {
                 Ok(batch) => self.workers.give(Job { target: open.target.clone(), batch }),

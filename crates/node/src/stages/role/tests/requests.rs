@@ -196,7 +196,7 @@ impl Case {
 
     fn ask(&self, keypair: Keypair, require_tower: bool) -> oneshot::Receiver<Result<HandoverReport, AdminError>> {
         let (reply, answer) = oneshot::channel();
-        self.hear(RoleInput::Request(RoleRequest::SetIdentity { keypair, require_tower, reply }));
+        self.hear(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(require_tower), reply }));
         answer
     }
 

@@ -110,7 +110,7 @@ impl Bench {
     /// `set-identity`, with a store that nobody owns, until the answer. Returns what votes and blocks are signed with.
     fn promote(&mut self, term: u64) -> Permit {
         let (reply, mut answer) = oneshot::channel();
-        self.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: leader(), require_tower: false, reply }));
+        self.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: leader(), flags: flags(false), reply }));
         let read = self.wanted().into_iter().find_map(|command| match command {
             StoreCommand::Read { read } => Some(read),
             _other => None,
@@ -127,6 +127,7 @@ impl Bench {
             intent: None,
             beat: 0,
             accepted: false,
+            file: tandem_role::event::FileFacts::Nothing,
         };
         self.tell(RoleInput::Event(Event::StoreRead { read, facts: Box::new(facts) }));
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::Claim { .. }]));
@@ -241,7 +242,7 @@ fn a_key_that_was_refused_is_not_kept() {
     for _ in 0..3 {
         let (reply, mut answer) = oneshot::channel();
         let keypair = Keypair::new_from_array([77; 32]);
-        bench.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair, require_tower: false, reply }));
+        bench.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(false), reply }));
         let refused = answer.try_recv().expect("answered").expect_err("a stranger's identity");
         assert_eq!(refused.status, 5);
     }
@@ -257,7 +258,7 @@ fn a_key_that_another_node_speaks_under_is_refused() {
     contact.set_socket(SocketTag::Gossip, ([127, 0, 0, 2], 8_001).into()).expect("an address");
     bench.world.shared.views.peers.store(Arc::new(vec![contact]));
     let (reply, mut answer) = oneshot::channel();
-    bench.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: secondary, require_tower: false, reply }));
+    bench.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: secondary, flags: flags(false), reply }));
     let refused = answer.try_recv().expect("answered").expect_err("that one would be sent nothing any more");
     assert!(refused.reason.contains("127.0.0.2:8001"), "{refused:?}");
     assert!(refused.remedy.as_ref().is_some_and(|remedy| remedy.contains("solana-keygen new")), "{refused:?}");

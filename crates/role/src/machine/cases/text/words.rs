@@ -2,7 +2,7 @@
 
 use {
     super::{ME, intent},
-    crate::event::StoreFacts,
+    crate::event::{FileFacts, StoreFacts},
     std::collections::BTreeMap,
     tandem_fence::records::{Nonce, OwnerRecord, Preference},
     tandem_types::{InstanceId, Term, UnixMillis},
@@ -78,6 +78,12 @@ impl<'a> Words<'a> {
             intent: self.number("intent").map(|term| intent(false, 2000, term)),
             beat: self.number("beat").unwrap_or(0),
             accepted: self.has("accepted"),
+            file: match self.values.get("file").copied() {
+                None => FileFacts::Nothing,
+                Some("outdated") => FileFacts::Outdated("outdated".into()),
+                Some("unusable") => FileFacts::Unusable("unusable".into()),
+                Some(slot) => FileFacts::Adds { last_vote: slot.parse().ok() },
+            },
         }
     }
 }

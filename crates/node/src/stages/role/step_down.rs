@@ -1,0 +1,140 @@
+//! Runs `set-identity` so that agave can take over as soon as the command returns.
+//!
+//! Agave's file has no leader slots, so agave could make a second block for a slot of a window that was begun here. An
+//! owner therefore leads that window to its end, and answers when the window has passed and the file is written.
+
+use {
+    super::{RoleStage, wires::Reply},
+    crossbeam_channel::{Receiver, TryRecvError, bounded},
+    tandem_admin::{AdminError, status::HandoverReport},
+    tandem_env::exit::{Failure, Status},
+    tandem_failover::{
+        FileCommand, IdentityFlags, Written,
+        orders::{PromiseInput, StoreCommand},
+    },
+    tandem_role::event::RoleState,
+    tandem_types::{Keypair, NUM_CONSECUTIVE_LEADER_SLOTS, Signer, Tick},
+};
+
+/// The `set-identity` requests that wait before or after the role machine's part.
+#[derive(Default)]
+pub(super) struct StepDowns {
+    /// The store is etcd, so the votes are safe without the file.
+    pub is_shared: bool,
+    /// Waits for the last slot of a leader window, at most until that time.
+    deferred: Option<(Request, Tick)>,
+    answers: Vec<Answer>,
+}
+
+pub(super) struct Request {
+    pub keypair: Keypair,
+    pub flags: IdentityFlags,
+    pub reply: Reply,
+}
+
+struct Answer {
+    report: HandoverReport,
+    reply: Reply,
+    coming: Receiver<Written>,
+    written: Option<Written>,
+    /// A cluster that needs this identity's votes does not pass the window, so the wait for that ends at this time.
+    until: Tick,
+    since: Tick,
+}
+
+const LAST_IN_WINDOW: u64 = NUM_CONSECUTIVE_LEADER_SLOTS - 1;
+/// Each of the two waits lasts at most this many slot times.
+const WAIT_SLOTS_MAX: u32 = 8;
+
+impl RoleStage {
+    /// Passes the request to the role machine, unless it would end the owner's leader window early.
+    pub(super) fn receive_set_identity(&mut self, now: Tick, request: Request) -> Result<(), Failure> {
+        let until = self.end_of_wait(now);
+        let waits = self.is_inside_window() && self.shell.machine().identity() != Some(request.keypair.pubkey());
+        let Some(step_downs) = &mut self.step_downs else { return self.set_identity(now, request) };
+        match step_downs.deferred.take() {
+            None if waits => step_downs.deferred = Some((request, until)),
+            earlier => {
+                earlier.into_iter().try_for_each(|(earlier, _)| self.set_identity(now, earlier))?;
+                self.set_identity(now, request)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers a successful request. If the node stands by now, the answer waits for the file.
+    pub(super) fn confirm(&mut self, now: Tick, report: HandoverReport, reply: Reply) -> Result<(), Failure> {
+        let until = self.end_of_wait(now);
+        let Some(step_downs) = self.step_downs.as_mut().filter(|_| report.role == RoleState::Standby.to_string())
+        else {
+            // The client may have gone.
+            let _ = reply.send(Ok(report));
+            return Ok(());
+        };
+        let (done, coming) = bounded(1);
+        step_downs.answers.push(Answer { report, reply, coming, written: None, until, since: now });
+        let write = FileCommand::Write(Box::new(move |written| drop(done.send(written))));
+        self.wires.out.promise.send(PromiseInput::Store(StoreCommand::File(write)))
+    }
+
+    /// Continues the requests whose wait has ended.
+    pub(super) fn poll_step_downs(&mut self, now: Tick) -> Result<(), Failure> {
+        let (is_inside_window, tip) = (self.is_inside_window(), self.shell.chain_status().tip);
+        let Some(step_downs) = &mut self.step_downs else { return Ok(()) };
+        let is_due = |answer: &mut Answer| {
+            match answer.coming.try_recv() {
+                Ok(written) => answer.written = Some(written),
+                Err(TryRecvError::Empty) => return false,
+                // Either the result was taken before, or no store is open.
+                Err(TryRecvError::Disconnected) => {}
+            }
+            let led = answer.written.as_ref().and_then(|written| written.last_leader_slot);
+            now >= answer.until || led.is_none_or(|slot| tip >= slot | LAST_IN_WINDOW)
+        };
+        for answer in step_downs.answers.extract_if(.., is_due) {
+            answer.send(now, step_downs.is_shared);
+        }
+        match step_downs.deferred.take_if(|(_, until)| !is_inside_window || now >= *until) {
+            Some((request, _)) => self.set_identity(now, request),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether this node makes a block now that is not the last one of its window.
+    fn is_inside_window(&self) -> bool {
+        let chain = self.shell.chain_status();
+        self.shell.machine().role() == RoleState::Active
+            && chain.schedule.own_slots & 1 == 1
+            && (chain.tip + 1) % NUM_CONSECUTIVE_LEADER_SLOTS != LAST_IN_WINDOW
+    }
+
+    fn end_of_wait(&self, now: Tick) -> Tick {
+        now + self.shell.chain_status().schedule.slot_time.saturating_mul(WAIT_SLOTS_MAX)
+    }
+}
+
+impl Answer {
+    fn send(self, now: Tick, is_shared: bool) {
+        let Self { mut report, reply, written, since, .. } = self;
+        report.ms += now.since(since).as_secs_f64() * 1e3;
+        let answer = match written.map_or(Ok(None), |written| written.file) {
+            Ok(path) => Ok(HandoverReport { vote_file: path.map(|path| path.display().to_string()), ..report }),
+            Err(reason) if is_shared => {
+                let warning = format!("{reason}; the other machine of the pair can take over, but agave must not");
+                tracing::warn!("{warning}");
+                Ok(HandoverReport { warning: Some(warning), ..report })
+            }
+            Err(reason) => Err(AdminError {
+                status: Status::Failed as u8,
+                reason: format!("this node has stopped voting, but {reason}"),
+                remedy: Some(
+                    "do not switch to the other machine: fix the cause and repeat this command, or resume here with \
+                     the staked keypair"
+                        .to_owned(),
+                ),
+            }),
+        };
+        // The client may have gone.
+        let _ = reply.send(answer);
+    }
+}

@@ -1,0 +1,120 @@
+//! Judges a copied vote history or tower file against the store and this node's chain. It changes nothing.
+//!
+//! The file names neither a genesis nor a shred version. Only its slots and blocks tell which chain it is from.
+
+use {
+    crate::stages::role::hash_of,
+    std::sync::{Arc, atomic::Ordering::Relaxed},
+    tandem_bls::{Vote, VoteHistory},
+    tandem_state::block_tree,
+    tandem_tower_storage::{Comparison, PromiseStore, StoreError, StoreSnapshot, StoredTower, VoteFile},
+    tandem_types::{Hash, Slot},
+    tandem_views::Views,
+};
+
+/// Holds what this node knows of its chain.
+pub struct Judge {
+    pub views: Arc<Views>,
+    pub is_alpenglow: bool,
+    /// The slot of the last hard fork under Alpenglow, where the vote history begins anew.
+    pub hard_fork: Option<Slot>,
+}
+
+/// What a file is to the store. See [`Comparison`].
+pub(super) enum Verdict {
+    Adds(VoteFile),
+    Same,
+    Older,
+    Contradicts(String),
+    /// It is damaged, or from another identity or chain.
+    Bad(String),
+}
+
+/// No voter of this chain is this far ahead of a third of its stake.
+const SLOTS_AHEAD_MAX: Slot = 64;
+
+impl Judge {
+    /// Returns the identity's newest vote that the cluster has shown.
+    pub(super) fn vote_on_chain(&self) -> Option<Slot> {
+        let bank = self.views.chain.load().processed.clone();
+        let account = self.views.vote_account;
+        let landed = account.and_then(|account| bank.vote_accounts().get(&account)?.state().last_voted_slot());
+        landed.max(Some(self.views.own_vote_seen.load(Relaxed))).filter(|slot| *slot > self.hard_fork.unwrap_or(0))
+    }
+
+    /// Verifies the bytes of a file and compares its votes with the store, of which `snapshot` is the latest read.
+    pub(super) fn verdict(
+        &self,
+        store: &mut PromiseStore,
+        snapshot: &StoreSnapshot,
+        bytes: Vec<u8>,
+    ) -> Result<Verdict, StoreError> {
+        let identity = store.identity();
+        let decoded = if self.is_alpenglow {
+            VoteHistory::read(&bytes, &identity).map(VoteFile::History).map_err(|error| error.to_string())
+        } else {
+            let tower = StoredTower::decode(bytes, &identity);
+            tower.map(|tower| VoteFile::Tower(Box::new(tower))).map_err(|error| error.to_string())
+        };
+        let file = match decoded {
+            Ok(file) => file,
+            Err(cause) => return Ok(Verdict::Bad(cause)),
+        };
+        let comparison = store.compare(snapshot, &file)?;
+        if let (VoteFile::History(history), Some(fork)) = (&file, self.hard_fork)
+            && comparison != Comparison::Same
+            && (history.root < fork && history.newest() <= Some(fork) || store.is_export_of_other_chain(history)?)
+        {
+            return Ok(Verdict::Older);
+        }
+        Ok(match (comparison, self.sign_of_other_chain(&file)) {
+            (Comparison::Same, _) => Verdict::Same,
+            (Comparison::Older, _) => Verdict::Older,
+            (_, Some(sign)) => Verdict::Bad(format!(
+                "it is from another chain: {sign} (if it is not, stop this node and use `validator vote-history import`)"
+            )),
+            (Comparison::Adds, None) => Verdict::Adds(file),
+            (Comparison::Contradicts(why), None) => Verdict::Contradicts(why),
+        })
+    }
+
+    fn sign_of_other_chain(&self, file: &VoteFile) -> Option<String> {
+        let views = &self.views;
+        let bank = views.chain.load().processed.clone();
+        let (last_vote, others) = (file.last_vote()?, views.others_tip.load(Relaxed));
+        let tip = others.max(bank.slot());
+        if others > 0 && last_vote > tip.saturating_add(SLOTS_AHEAD_MAX) {
+            return Some(format!("its last vote is for slot {last_vote}, and the cluster is at slot {tip}"));
+        }
+        match file {
+            VoteFile::Tower(tower) => {
+                let vote = tower.last_vote().filter(|vote| vote.hash != Hash::default())?;
+                let own = hash_of(views, &bank, vote.slot).filter(|own| *own != vote.hash)?;
+                Some(format!("it votes for bank hash {} in slot {}, which has {own} here", vote.hash, vote.slot))
+            }
+            VoteFile::History(history) => self.misplaced_root(history).or_else(|| self.unknown_blocks(history)),
+        }
+    }
+
+    fn misplaced_root(&self, history: &VoteHistory) -> Option<String> {
+        let (fork, root) = (self.hard_fork?, history.root);
+        // No chain that restarts at the fork has a later root before this node has seen one.
+        let is_from_before = root < fork || root > fork && self.views.root.load(Relaxed) <= fork;
+        is_from_before.then(|| format!("its root {root} does not fit the hard fork at slot {fork}"))
+    }
+
+    /// One unknown block may be a leader's duplicate, so a single known block is enough to accept the file.
+    fn unknown_blocks(&self, history: &VoteHistory) -> Option<String> {
+        let ledger = &self.views.ledger;
+        let mut unknown = None;
+        for vote in history.votes.values().flatten() {
+            let Vote::Notarize { slot, block } = *vote else { continue };
+            match ledger.bank_hash(slot).and_then(|_| block_tree(ledger, slot)) {
+                Some(tree) if tree.id() == block => return None,
+                Some(_) => unknown = Some(slot),
+                None => {}
+            }
+        }
+        unknown.map(|slot| format!("it notarizes other blocks than this node has replayed, as in slot {slot}"))
+    }
+}

@@ -1,0 +1,361 @@
+//! Keeps agave's vote history or tower file in the ledger folder current, or absent.
+//!
+//! ```text
+//!   copied in ──► claim ──► merged ──► renamed to *.superseded ──► votes ──► written anew ──► release
+//! ```
+//!
+//! Each step is durable before the next one begins. So wherever the process dies, a file under agave's name has every
+//! vote that this machine has sent. The rules are in docs/failover.md, section 6.
+
+use {
+    super::judge::{Judge, Verdict},
+    std::{
+        fs, io,
+        path::{Path, PathBuf},
+        time::{Duration, Instant},
+    },
+    tandem_bls::history_file_name,
+    tandem_env::{
+        exit::{Failure, Status},
+        sync_folder, wall_clock, write_durably,
+    },
+    tandem_failover::{FileCommand, VoteFiles, Written},
+    tandem_identity::VoteKeys,
+    tandem_role::event::FileFacts,
+    tandem_tower_storage::{ClaimRequest, Comparison, IMPORT_HOST, PromiseStore, StoreSnapshot, VoteFile},
+    tandem_types::{InstanceId, Pubkey, Slot, Term},
+    tandem_wire::tower_file,
+};
+
+/// The settings of [`LedgerFiles`].
+pub struct FileSetup {
+    pub ledger: PathBuf,
+    /// The folder of `--tower DIR`, where agave keeps its tower file.
+    pub tower_folder: Option<PathBuf>,
+    pub judge: Judge,
+    pub keys: VoteKeys,
+    pub instance: InstanceId,
+    /// The store is etcd.
+    pub is_shared: bool,
+    /// The node was started under the staked identity.
+    pub is_primary: bool,
+    /// `--adopt-chain-tower`.
+    pub adopts: bool,
+}
+
+/// The files of the identity whose store is open.
+pub struct LedgerFiles {
+    setup: FileSetup,
+    identity: Option<Pubkey>,
+    duty: Duty,
+    has_claimed: bool,
+    last_leader_slot: Option<Slot>,
+    /// The last note in the log, which a standby would otherwise repeat every second.
+    noted: String,
+    next_sweep: Instant,
+    /// The previous sweep found a file while this machine voted.
+    has_stray_file: bool,
+}
+
+/// Whether this machine has votes that no file has yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Duty {
+    None,
+    /// An earlier run died as the owner. A file that is there now came later, so it stays.
+    WriteIfAbsent,
+    /// This run has owned the identity.
+    Write,
+}
+
+/// While this machine votes, it looks this often for a file that was copied or exported into the folder. The second
+/// look removes the file, so that a backup script has time to take its export away.
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
+/// Agave's vote history grows with the square of the slots of a standstill: a thousand slots are about 20 MB.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+impl VoteFiles for LedgerFiles {
+    fn inspect(&mut self, store: &mut PromiseStore, snapshot: &StoreSnapshot) -> FileFacts {
+        if store.term().is_some() && !self.has_other_owner(snapshot) {
+            return FileFacts::Nothing;
+        }
+        self.update_duty(store.identity(), snapshot);
+        let mut facts = FileFacts::Nothing;
+        for path in self.paths(&store.identity(), self.setup.judge.is_alpenglow) {
+            match (self.examine(store, &path), &mut facts) {
+                (Ok(Some(file)), FileFacts::Adds { last_vote }) => *last_vote = file.last_vote().max(*last_vote),
+                (Ok(Some(file)), _) => facts = FileFacts::Adds { last_vote: file.last_vote() },
+                (Err(unusable @ FileFacts::Unusable(_)), _) => return unusable,
+                (Err(outdated), FileFacts::Nothing) => facts = outdated,
+                (Ok(None) | Err(_), _) => {}
+            }
+        }
+        facts
+    }
+
+    fn exists(&self, identity: &Pubkey) -> bool {
+        self.paths(identity, self.setup.judge.is_alpenglow).iter().any(|path| path.exists())
+    }
+
+    fn claimed(&mut self, store: &mut PromiseStore, tip: Slot) -> Result<Option<StoreSnapshot>, String> {
+        self.identity = Some(store.identity());
+        let mut merged = None;
+        for path in self.paths(&store.identity(), self.setup.judge.is_alpenglow) {
+            match self.examine(store, &path) {
+                Ok(Some(file)) => {
+                    store.merge(&file, tip).map_err(|error| format!("merging {}: {error}", path.display()))?;
+                    merged = Some(store.read().map_err(|error| error.to_string())?);
+                    tracing::info!("{} is on record: last vote {}", path.display(), file.last_vote().unwrap_or(0));
+                }
+                Err(FileFacts::Unusable(reason)) => return Err(reason),
+                // The role machine compares the claimed store with the chain.
+                Ok(None) | Err(_) => {}
+            }
+            match set_aside(&path) {
+                Err(reason) if self.setup.is_shared => tracing::warn!("{reason}; never give that file to agave"),
+                other => other?,
+            }
+        }
+        (self.duty, self.has_claimed, self.has_stray_file) = (Duty::Write, true, false);
+        Ok(merged)
+    }
+
+    fn voted(&mut self, identity: &Pubkey) {
+        let now = Instant::now();
+        if now < self.next_sweep {
+            return;
+        }
+        self.next_sweep = now + SWEEP_EVERY;
+        let mut stray = self.paths(identity, self.setup.judge.is_alpenglow);
+        stray.retain(|path| path.is_file());
+        if std::mem::replace(&mut self.has_stray_file, !stray.is_empty()) {
+            self.has_stray_file = false;
+            stray.iter().filter_map(|path| set_aside(path).err()).for_each(|reason| self.warn_once(reason));
+        }
+    }
+
+    fn stopped_voting(&mut self, store: &mut PromiseStore) {
+        self.last_leader_slot = store.watermark();
+        // With etcd another machine may vote at once, and a machine that has exited could not remove the file then.
+        if !self.setup.is_shared
+            && let Err(reason) = self.write(store)
+        {
+            tracing::error!("{reason}; before agave votes, run `validator vote-history export`");
+        }
+    }
+
+    fn command(&mut self, store: &mut PromiseStore, command: FileCommand) -> Box<dyn FnOnce() + Send> {
+        match command {
+            FileCommand::Write(reply) => {
+                let file = if self.setup.is_shared && self.duty == Duty::None {
+                    Ok(None)
+                } else if store.term().is_some() && !store.read().is_ok_and(|read| self.has_other_owner(&read)) {
+                    Err("it has claimed the identity again".to_owned())
+                } else {
+                    self.write(store)
+                };
+                let written = Written { file, last_leader_slot: self.last_leader_slot.take() };
+                Box::new(move || reply(written))
+            }
+            FileCommand::Import { bytes, watermark, reply } => {
+                let imported = self.import(store, bytes, watermark);
+                Box::new(move || reply(imported))
+            }
+        }
+    }
+}
+
+impl LedgerFiles {
+    /// Creates the port. It touches no file before the store's first read.
+    pub fn new(setup: FileSetup) -> Self {
+        Self {
+            setup,
+            identity: None,
+            duty: Duty::None,
+            has_claimed: false,
+            last_leader_slot: None,
+            noted: String::new(),
+            next_sweep: Instant::now(),
+            has_stray_file: false,
+        }
+    }
+
+    fn paths(&self, identity: &Pubkey, is_history: bool) -> Vec<PathBuf> {
+        let FileSetup { ledger, tower_folder, .. } = &self.setup;
+        if is_history {
+            return vec![ledger.join(history_file_name(identity))];
+        }
+        let folders = [ledger].into_iter().chain(tower_folder.iter().filter(|folder| *folder != ledger));
+        folders.map(|folder| folder.join(tower_file::file_name(identity))).collect()
+    }
+
+    /// Returns whether another process may record votes. In a file store, another owner is a run that has died.
+    fn has_other_owner(&self, snapshot: &StoreSnapshot) -> bool {
+        let owner = snapshot.owner.as_ref();
+        self.setup.is_shared && owner.is_some_and(|owner| !owner.released && owner.instance != self.setup.instance)
+    }
+
+    fn update_duty(&mut self, identity: Pubkey, snapshot: &StoreSnapshot) {
+        if self.identity.replace(identity) != Some(identity) {
+            let has_died = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
+            self.duty = if has_died { Duty::WriteIfAbsent } else { Duty::None };
+        }
+        if self.has_other_owner(snapshot) || self.setup.judge.vote_on_chain() > closed_or_voted(snapshot) {
+            self.duty = Duty::None;
+        }
+    }
+
+    /// Returns the file at `path` if a claim has to merge it, or the objection to it. Removes an outdated file that
+    /// has nothing to add.
+    fn examine(&mut self, store: &mut PromiseStore, path: &Path) -> Result<Option<VoteFile>, FileFacts> {
+        let bytes = match read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            other => other,
+        };
+        let name = path.display();
+        // The chain is read first, or a vote in between would make a sound store look outdated.
+        let on_chain = self.setup.judge.vote_on_chain();
+        let unreadable = |error| FileFacts::Unusable(format!("{name} cannot be compared with the store: {error}"));
+        let snapshot = store.read().map_err(unreadable)?;
+        let verdict = match &bytes {
+            Ok(bytes) => self.setup.judge.verdict(store, &snapshot, bytes.clone()).map_err(unreadable)?,
+            Err(error) => Verdict::Bad(error.to_string()),
+        };
+        let is_starting = self.setup.is_primary && !self.has_claimed;
+        let is_store_current = snapshot.record().is_some() && closed_or_voted(&snapshot) >= on_chain;
+        let adopts = self.setup.adopts && snapshot.record().is_none();
+        let reason = match verdict {
+            _ if adopts && is_starting => return Ok(None),
+            Verdict::Adds(file) if is_store_current || file.last_vote() >= on_chain => return Ok(Some(file)),
+            Verdict::Adds(file) => {
+                let [last, newest] = [file.last_vote(), on_chain].map(Option::unwrap_or_default);
+                return Err(FileFacts::Outdated(format!(
+                    "{name} is older than the chain: it ends with slot {last}, and this identity has voted for {newest}"
+                )));
+            }
+            Verdict::Same if is_store_current && !self.has_other_owner(&snapshot) => return Ok(None),
+            Verdict::Same | Verdict::Older => {
+                match set_aside_unless_changed(path, &bytes.unwrap_or_default()) {
+                    Ok(()) => tracing::info!("{name} adds nothing to the vote store, and is ignored"),
+                    Err(reason) => self.warn_once(reason),
+                }
+                return Ok(None);
+            }
+            Verdict::Bad(cause) if adopts || is_store_current && (self.setup.is_shared || is_starting) => {
+                self.warn_once(format!("{name} is ignored: {cause}"));
+                return Ok(None);
+            }
+            Verdict::Bad(cause) => format!("{name} cannot be used: {cause}"),
+            Verdict::Contradicts(why) => format!("{name} contradicts the vote store: {why}"),
+        };
+        self.warn_once(reason.clone());
+        Err(FileFacts::Unusable(reason))
+    }
+
+    /// Writes the file if that is this machine's duty. Returns the path of the file that is there afterwards.
+    fn write(&mut self, store: &mut PromiseStore) -> Result<Option<PathBuf>, String> {
+        let snapshot = match store.read() {
+            Err(_) if self.duty == Duty::None => return Ok(None),
+            other => other.map_err(|error| format!("the votes cannot be read for agave's file: {error}"))?,
+        };
+        self.update_duty(store.identity(), &snapshot);
+        let file = store.vote_file(&snapshot).map_err(|error| error.to_string())?;
+        let Some(file) = file else { return Ok(None) };
+        let paths = self.paths(&store.identity(), matches!(file, VoteFile::History(_)));
+        let is_due = |path: &&PathBuf| self.duty == Duty::Write || self.duty == Duty::WriteIfAbsent && !path.exists();
+        for path in paths.iter().filter(is_due) {
+            let bytes = match &file {
+                VoteFile::History(history) => self.setup.keys.sign_history(history),
+                VoteFile::Tower(tower) => Some(tower.bytes().to_vec()),
+            };
+            let failed = |cause: String| format!("{} cannot be written: {cause}", path.display());
+            let bytes = bytes.ok_or_else(|| failed("the identity's keypair is not on this node".to_owned()))?;
+            if let Err(error) = write_durably(path, &bytes) {
+                // A file that was copied in while this machine voted must not pass for the new one.
+                if path.is_file()
+                    && let Err(reason) = set_aside(path)
+                {
+                    tracing::error!("{reason}");
+                }
+                return Err(failed(Failure::caused(Status::Failed, &error).what));
+            }
+            tracing::info!("wrote {}: last vote {}", path.display(), file.last_vote().unwrap_or(0));
+        }
+        self.duty = Duty::None;
+        Ok(paths.into_iter().find(|path| path.is_file()))
+    }
+
+    /// Merges a file under a claim of its own, as `vote-history import` does when no validator runs.
+    fn import(
+        &mut self,
+        store: &mut PromiseStore,
+        bytes: Vec<u8>,
+        watermark: Option<Slot>,
+    ) -> Result<(Comparison, Term), Failure> {
+        let snapshot = store.read().map_err(Failure::refused)?;
+        let term = snapshot.owner.as_ref().map_or(Term(0), |owner| owner.term);
+        let file = match self.setup.judge.verdict(store, &snapshot, bytes).map_err(Failure::refused)? {
+            Verdict::Adds(file) => file,
+            Verdict::Same => return Ok((Comparison::Same, term)),
+            Verdict::Older => return Ok((Comparison::Older, term)),
+            Verdict::Bad(cause) => return Err(Failure::refused(format!("the file cannot be used: {cause}"))),
+            Verdict::Contradicts(why) => {
+                return Err(Failure::refused(format!("the file contradicts the store: {why}")));
+            }
+        };
+        if store.term().is_some() || self.has_other_owner(&snapshot) {
+            return Err(Failure::refused("the running validator owns the identity, so nothing was imported")
+                .remedy("make it step down first: validator set-identity UNSTAKED_KEYPAIR"));
+        }
+        let last_vote = file.last_vote().unwrap_or(0);
+        let reason = format!("import of a file whose last vote is {last_vote}");
+        let request = ClaimRequest::of_command(&snapshot, IMPORT_HOST, last_vote, reason, wall_clock());
+        let term = store.claim(request).map_err(Failure::refused)?.term;
+        let merged = store.merge(&file, watermark.unwrap_or(0));
+        let released = store.release(wall_clock());
+        merged.map_err(Failure::refused)?;
+        released.map(|()| (Comparison::Adds, term)).map_err(Failure::refused)
+    }
+
+    fn warn_once(&mut self, note: String) {
+        if self.noted != note {
+            tracing::warn!("{note}");
+            self.noted = note;
+        }
+    }
+}
+
+/// Returns the highest slot for which the store has a vote, or forbids new ones.
+fn closed_or_voted(snapshot: &StoreSnapshot) -> Option<Slot> {
+    snapshot.last_vote().max(snapshot.votes.map(|votes| votes.closed))
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    // Reading a named pipe would block the store worker.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    tandem_limits::read_file(path, FILE_BYTES_MAX)
+}
+
+/// Renames the file, if there is one, and makes that durable.
+fn set_aside(path: &Path) -> Result<(), String> {
+    let aside = path.with_extension("bin.superseded");
+    let failed = |error: &dyn std::fmt::Display| format!("the outdated {} cannot be renamed: {error}", path.display());
+    if fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+        return Ok(());
+    }
+    fs::rename(path, &aside).map_err(|error| failed(&error))?;
+    sync_folder(path.parent().unwrap_or(path)).map_err(|error| failed(&error))?;
+    tracing::info!("{} is renamed to *.superseded: it is outdated, or will be with the next vote", path.display());
+    Ok(())
+}
+
+/// Like [`set_aside`], but puts the file back if a copy has replaced its content since `judged` was read.
+fn set_aside_unless_changed(path: &Path, judged: &[u8]) -> Result<(), String> {
+    set_aside(path)?;
+    let aside = path.with_extension("bin.superseded");
+    if read(&aside).is_ok_and(|bytes| bytes != judged) && !path.exists() {
+        fs::rename(&aside, path).map_err(|error| format!("{} cannot be renamed back: {error}", aside.display()))?;
+    }
+    Ok(())
+}

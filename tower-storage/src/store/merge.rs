@@ -1,0 +1,147 @@
+//! Compares agave's vote history or tower file with the store, and merges it.
+//!
+//! The highest slot does not tell which of two vote histories is newer: Finalize(100) may be cast after Skip(103). So
+//! histories are compared vote by vote.
+
+#[cfg(test)]
+mod tests;
+
+use {
+    super::{ClaimRequest, PromiseStore, Record, Recorded, StoreSnapshot},
+    crate::{
+        descent::{Relation, relation},
+        error::{RecordError, StoreError},
+        tower::StoredTower,
+        votes::Book,
+    },
+    tandem_bls::{Vote, VoteHistory},
+    tandem_fence::records::Preference,
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Term, UnixMillis},
+};
+
+/// The verified content of `vote_history-<identity>.bin` or `tower-1_9-<identity>.bin`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum VoteFile {
+    History(VoteHistory),
+    Tower(Box<StoredTower>),
+}
+
+/// How a file relates to the store.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Comparison {
+    /// The file has a vote that the store lacks, and contradicts none.
+    Adds,
+    /// The file has every vote of the store that still binds, and no other.
+    Same,
+    /// The file adds nothing, and the store has a vote that it lacks.
+    Older,
+    /// The file and the store cannot come from one honest voter, for this reason.
+    Contradicts(String),
+}
+
+impl VoteFile {
+    /// Returns the highest slot that the file has a vote for.
+    pub fn last_vote(&self) -> Option<Slot> {
+        match self {
+            Self::History(history) => history.newest(),
+            Self::Tower(tower) => tower.last_slot(),
+        }
+    }
+}
+
+impl Recorded {
+    /// Compares a vote history file with these votes.
+    pub fn compare(&self, history: &VoteHistory) -> Comparison {
+        let mut book = Book::default();
+        let file: Vec<Vote> = history.votes.values().flatten().copied().collect();
+        match book.take_in(self.closed, &self.votes).and_then(|_| book.take_in(history.root, &file)) {
+            Err(contradiction) => Comparison::Contradicts(contradiction.to_string()),
+            Ok(changed) if !changed.is_empty() => Comparison::Adds,
+            Ok(_) => {
+                let is_lacking = |vote: &Vote| vote.slot() >= history.root && !file.contains(vote);
+                let reach = history.root.max(history.newest().unwrap_or(0));
+                if self.closed > reach || self.votes.iter().any(is_lacking) {
+                    Comparison::Older
+                } else {
+                    Comparison::Same
+                }
+            }
+        }
+    }
+}
+
+impl ClaimRequest {
+    /// Builds the claim of a command that changes the store and releases the identity again without voting.
+    pub fn of_command(snapshot: &StoreSnapshot, host: &str, slot: Slot, reason: String, at: UnixMillis) -> Self {
+        Self {
+            owner_revision: snapshot.owner_revision,
+            term_seen: snapshot.owner.as_ref().map_or(Term(0), |owner| owner.term),
+            previous_host: snapshot.owner.as_ref().map(|owner| owner.host.clone()),
+            host: host.to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            standby_identity: Pubkey::default().to_string(),
+            preference: Preference::Secondary,
+            slot_at_claim: slot,
+            reason,
+            claimed_at: at,
+            require_tower: false,
+        }
+    }
+}
+
+impl PromiseStore {
+    /// Returns the identity whose votes this store records.
+    pub fn identity(&self) -> Pubkey {
+        self.identity
+    }
+
+    /// Compares a file with the store, of which `snapshot` is the latest read. It writes nothing.
+    pub fn compare(&mut self, snapshot: &StoreSnapshot, file: &VoteFile) -> Result<Comparison, StoreError> {
+        Ok(match (file, &snapshot.tower) {
+            (VoteFile::History(history), _) => self.inspect_history()?.unwrap_or_default().compare(history),
+            (VoteFile::Tower(_), None) => Comparison::Adds,
+            (VoteFile::Tower(tower), Some(stored)) => match relation(stored.tower(), tower.tower()) {
+                Relation::Newer if tower.last_slot() > stored.last_slot() => Comparison::Adds,
+                // Agave raises the root of a tower that it loads, without voting.
+                Relation::Newer | Relation::Same => Comparison::Same,
+                Relation::Older => Comparison::Older,
+                Relation::Contradiction(why) => Comparison::Contradicts(why.to_string()),
+            },
+        })
+    }
+
+    /// Writes the votes of a file under this owner's term, after [`Self::compare`] has found that it adds some.
+    ///
+    /// The file names no leader slots, and its writer may have begun the block after `tip` or after its last vote. So
+    /// the rest of that leader window is used up first. A crash between the two writes only loses those slots.
+    pub fn merge(&mut self, file: &VoteFile, tip: Slot) -> Result<(), RecordError> {
+        let led = file.last_vote().unwrap_or(0).max(tip).saturating_add(1) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
+        if self.watermark() < Some(led) {
+            drop(self.claim_leader_slot(led)?);
+        }
+        match file {
+            VoteFile::History(history) => {
+                self.import_votes(history.root, &history.votes.values().flatten().copied().collect::<Vec<_>>())
+            }
+            VoteFile::Tower(tower) => self.import((**tower).clone()).map(drop),
+        }
+    }
+
+    /// Returns what agave needs to go on voting. There is nothing without votes, or while the stored tower still has
+    /// the signature of the vote account's previous identity.
+    pub fn vote_file(&mut self, snapshot: &StoreSnapshot) -> Result<Option<VoteFile>, StoreError> {
+        Ok(match snapshot.record() {
+            None => None,
+            Some(Record::Tower(_)) if snapshot.signed_by != Some(self.identity) => None,
+            Some(Record::Tower(tower)) => Some(VoteFile::Tower(Box::new(tower.clone()))),
+            Some(Record::Votes(_)) => {
+                let Recorded { closed: root, votes, .. } = self.inspect_history()?.unwrap_or_default();
+                let mut history = VoteHistory { node: self.identity, root, ..VoteHistory::default() };
+                for vote in votes {
+                    history.votes.entry(vote.slot()).or_default().push(vote);
+                }
+                Some(VoteFile::History(history))
+            }
+        })
+    }
+}
