@@ -175,7 +175,7 @@ def starts(node: Node) -> Iterator[tuple[str, Figures]]:
         node.stop(signal.SIGTERM)
         # The generated increment does not descend from the blocks that this node has voted for.
         shutil.rmtree(node.ledger / "tower-store")
-        for record in node.ledger.glob("*.json"):
+        for record in [*node.ledger.glob("*.json"), *node.ledger.glob("*-*.bin")]:
             record.unlink()
         yield "20,000 slots later", node.start([*node.add_archive(1), "--no-snapshots"])
 

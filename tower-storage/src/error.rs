@@ -42,6 +42,8 @@ pub enum ClaimError {
     Refused(Box<StoreSnapshot>),
     #[error("the store has no record of the votes of {identity}, and one is required; nothing was claimed")]
     TowerMissing { identity: Pubkey },
+    #[error("{}", tandem_role::machine::SEALED)]
+    Sealed,
     /// The claim did not happen.
     #[error("{store} did not take the claim in time: {source}")]
     Unavailable {

@@ -29,6 +29,7 @@ mod races;
 #[cfg(test)]
 mod resolve_tests;
 mod retry;
+mod seal;
 mod shown;
 mod snapshot;
 mod succession;
@@ -58,6 +59,7 @@ use {
         tower::StoredTower,
     },
     leader_slots::LeaderSlots,
+    seal::Purpose,
     snapshot::last_vote,
     std::time::Duration,
     succession::Seen,
@@ -281,6 +283,10 @@ impl PromiseStore {
 
     /// Becomes the owner, if nobody else has since the owner was read.
     pub fn claim(&mut self, request: ClaimRequest) -> Result<Claim, ClaimError> {
+        self.claim_for(request, Purpose::Use)
+    }
+
+    fn claim_for(&mut self, request: ClaimRequest, purpose: Purpose) -> Result<Claim, ClaimError> {
         if let Some(reason) = &self.quarantine {
             return Err(ClaimError::Quarantined { store: self.kv.describe(), reason: reason.clone() });
         }
@@ -295,7 +301,7 @@ impl PromiseStore {
         self.tenure = Err("a new claim is being made".into());
         let until = self.pace.now() + self.limits.write_timeout;
         loop {
-            let request = self.protocol_request(&request, &seen)?;
+            let request = self.protocol_request(&request, &seen, purpose)?;
             let claim = protocol::Claim::new(&self.keys, request);
             let (owner, log) = claim.records();
             let account = claim.account().cloned();
@@ -500,6 +506,7 @@ impl PromiseStore {
         }
         (self.newest_vote, self.highest_watermark, self.newest_term) = (last_vote, watermark, term);
         let (owner, signed_by, speaker) = (seen.owner.clone(), seen.signed_by, seen.speaker());
+        let is_sealed = seen.is_sealed();
         self.seen = Some(seen);
         Ok(StoreSnapshot {
             owner,
@@ -515,6 +522,7 @@ impl PromiseStore {
             revision: view.revision,
             store_id: view.store_id,
             accepted: self.accepted.is_some(),
+            is_sealed,
         })
     }
 
@@ -541,30 +549,6 @@ impl PromiseStore {
             Ended::Fault(Fault::Quarantined(quarantine)) => self.distrust(quarantine.to_string()),
             Ended::TimedOut { source, .. } => StoreError::Unavailable { store: self.kv.describe(), source },
         }
-    }
-
-    fn protocol_request(&mut self, request: &ClaimRequest, seen: &Seen) -> Result<protocol::ClaimRequest, ClaimError> {
-        let quarantined = |reason| ClaimError::Quarantined { store: self.kv.describe(), reason };
-        let succession = seen.succession(&self.keys, self.identity).map_err(quarantined)?;
-        let succession = succession.map(|taken| taken.among(self.chains_to_claim()));
-        let ClaimRequest { previous_host, host, version, standby_identity, reason, .. } = request.clone();
-        Ok(protocol::ClaimRequest {
-            owner_revision: request.owner_revision,
-            term_seen: request.term_seen,
-            previous_host,
-            previous: seen.previous(),
-            instance: self.instance,
-            host,
-            version,
-            standby_identity,
-            slot_at_claim: request.slot_at_claim,
-            preference: request.preference,
-            reason,
-            claimed_at: request.claimed_at,
-            lease: None,
-            nonce: self.pace.nonce(),
-            succession,
-        })
     }
 }
 

@@ -21,7 +21,7 @@ use {
             ChainStatus, Effect, Event, HandoverReport, NodeIdentity, Refused, RefusedKind, RequestId, SetIdentity,
             TowerSource,
         },
-        machine::Machine,
+        machine::{Machine, SEALED},
     },
     tandem_tower_storage::Claim,
     tandem_types::{BlockKey, Keypair, Pubkey, Signer, Slot, Term, Tick},
@@ -217,6 +217,7 @@ impl RoleShell {
         }
         self.quarantine_cause = cause;
         match self.machine.reported_quarantine() {
+            Some(SEALED) => tracing::warn!("this node does not vote: {SEALED}"),
             Some(reason) => {
                 port.count("quarantines");
                 tracing::error!(

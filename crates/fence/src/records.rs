@@ -77,6 +77,8 @@ pub const ACCOUNT_SHAPE: u32 = 1;
 pub const FORKED_ACCOUNT_SHAPE: u32 = 2;
 /// Marks an account with two chains at one hard fork slot. Older versions would confuse them, and refuse this shape.
 pub const REPEATED_FORK_ACCOUNT_SHAPE: u32 = 3;
+/// Marks an account whose votes were exported for good. Older versions ignore new keys and fields, but refuse this shape.
+pub const SEALED_ACCOUNT_SHAPE: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -176,9 +178,9 @@ impl Record for AccountRecord {
         let bad = |reason| BadRecord { kind: Self::KIND, reason };
         let record: Self = serde_json::from_slice(bytes).map_err(|error| bad(error.to_string()))?;
         match record.shape {
-            ACCOUNT_SHAPE | FORKED_ACCOUNT_SHAPE | REPEATED_FORK_ACCOUNT_SHAPE => Ok(record),
+            ACCOUNT_SHAPE | FORKED_ACCOUNT_SHAPE | REPEATED_FORK_ACCOUNT_SHAPE | SEALED_ACCOUNT_SHAPE => Ok(record),
             other => Err(bad(format!(
-                "it has shape {other}, this software knows {REPEATED_FORK_ACCOUNT_SHAPE}: a newer version has claimed, install that one here too"
+                "it has shape {other}, this software knows {SEALED_ACCOUNT_SHAPE}: a newer version has claimed, install that one here too"
             ))),
         }
     }
@@ -301,7 +303,7 @@ mod tests {
         assert_eq!(AccountRecord::decode(&without.encode()), Ok(without));
         let forked = AccountRecord { shape: FORKED_ACCOUNT_SHAPE, forks: vec![None, Some(77)], ..account() };
         assert_eq!(AccountRecord::decode(&forked.encode()), Ok(forked));
-        let later = text.replace(r#""shape":1"#, r#""shape":4"#);
+        let later = text.replace(r#""shape":1"#, r#""shape":5"#);
         let error = AccountRecord::decode(later.as_bytes()).expect_err("it may say what we cannot know").to_string();
         assert!(error.contains("vote account record") && error.contains("newer version"), "{error}");
         let no_address = text.replace(&account().identity.to_string(), "nobody");

@@ -237,6 +237,8 @@ pub struct StoreFacts {
     pub beat: Revision,
     /// A person has said that there need not be a tower (`failover recover`).
     pub accepted: bool,
+    /// The votes were exported with `--seal`, so every claim is refused.
+    pub is_sealed: bool,
     pub file: FileFacts,
 }
 

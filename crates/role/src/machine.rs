@@ -41,7 +41,10 @@ mod unrecorded;
 #[cfg(test)]
 mod cases;
 
-pub use plan::{Plan, PlanStep, Recovery};
+pub use {
+    plan::{Plan, PlanStep, Recovery},
+    spare::SEALED,
+};
 
 use {
     crate::{
@@ -259,8 +262,8 @@ impl Machine {
                 if read == self.last_read {
                     // A standby finds it out before somebody needs it.
                     self.quarantine = self.doubt(facts.has_record, facts.last_vote, self.read_floor);
-                    self.quarantine = self.file_objection(&facts).or(self.quarantine.take());
-                    self.is_behind_chain = true;
+                    self.quarantine = self.exchange_objection(&facts).map(|it| it.reason).or(self.quarantine.take());
+                    self.is_behind_chain = !facts.is_sealed;
                 }
                 self.learn(&stored);
                 self.standby_read(now, read, &facts, out);

@@ -348,6 +348,7 @@ fn nothing_wrong() -> StoreFacts {
         intent: None,
         beat: 0,
         accepted: false,
+        is_sealed: false,
         file: tandem_role::event::FileFacts::Nothing,
     }
 }

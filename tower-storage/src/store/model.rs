@@ -6,6 +6,7 @@ mod agave;
 mod bound;
 mod judge;
 mod process;
+mod properties;
 mod world;
 
 use {
@@ -45,7 +46,7 @@ fn breaks_within(bound: Bound, plant: Plant, properties: &[&'static str]) {
 }
 
 fn wishes(claims: u8, votes: u8, slots: u8, releases: u8) -> Wishes {
-    Wishes { identity: 0, claims, votes, slots, releases, claims_ahead: false }
+    Wishes { identity: 0, claims, votes, slots, releases, seals: 0, claims_ahead: false }
 }
 
 /// The same under another identity of the vote account.
@@ -103,17 +104,12 @@ fn beside_an_agave_node() {
     holds(Bound { nodes: vec![wishes(1, 2, 1, 1), wishes(1, 1, 1, 0)], agaves: 1, faults: 1, crashes: 0 });
 }
 
+/// `vote-history export --seal` runs at any moment beside a pair whose machines may crash and start again.
 #[test]
-#[ignore = "takes minutes: cargo nextest run -p tandem-tower-storage --run-ignored only --no-capture"]
-fn further() {
-    holds(Bound { nodes: vec![wishes(2, 2, 2, 1)], agaves: 2, faults: 1, crashes: 0 });
-    holds(Bound { nodes: vec![wishes(2, 2, 1, 1), wishes(1, 1, 1, 0)], agaves: 0, faults: 2, crashes: 1 });
-    holds(Bound {
-        nodes: vec![wishes(1, 2, 1, 1), wishes(1, 1, 1, 0), wishes(1, 1, 1, 0)],
-        agaves: 0,
-        faults: 2,
-        crashes: 0,
-    });
+fn nobody_claims_or_votes_after_a_seal() {
+    let command = Wishes { seals: 1, ..Wishes::default() };
+    holds(Bound { nodes: vec![wishes(1, 1, 0, 1), wishes(1, 1, 0, 0), command], agaves: 0, faults: 1, crashes: 0 });
+    holds(Bound { nodes: vec![wishes(2, 2, 0, 1), command], agaves: 0, faults: 1, crashes: 1 });
 }
 
 #[test]
@@ -141,4 +137,20 @@ fn without_the_compare_of_the_tower_another_identity_takes_an_old_one_over() {
     let nodes = vec![wishes(1, 2, 0, 0), under(1, wishes(1, 1, 0, 0))];
     let bound = Bound { nodes, agaves: 0, faults: 0, crashes: 0 };
     breaks_within(bound, Plant::Ignores(&["/tower"]), &["the tower only grows"]);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn further() {
+        holds(Bound { nodes: vec![wishes(2, 2, 2, 1)], agaves: 2, faults: 1, crashes: 0 });
+        holds(Bound { nodes: vec![wishes(2, 2, 1, 1), wishes(1, 1, 1, 0)], agaves: 0, faults: 2, crashes: 1 });
+        holds(Bound {
+            nodes: vec![wishes(1, 2, 1, 1), wishes(1, 1, 1, 0), wishes(1, 1, 1, 0)],
+            agaves: 0,
+            faults: 2,
+            crashes: 0,
+        });
+    }
 }

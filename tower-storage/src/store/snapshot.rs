@@ -45,6 +45,8 @@ pub struct StoreSnapshot {
     pub store_id: u64,
     /// That there is no tower is known, and was said to be right.
     pub accepted: bool,
+    /// The votes were exported with `--seal`, so every claim is refused.
+    pub is_sealed: bool,
 }
 
 impl StoreSnapshot {
@@ -72,6 +74,7 @@ impl StoreSnapshot {
             intent: self.intent.clone(),
             beat: self.beat,
             accepted: self.accepted,
+            is_sealed: self.is_sealed,
             file: FileFacts::Nothing,
         }
     }

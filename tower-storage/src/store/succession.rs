@@ -1,13 +1,13 @@
 //! The vote account's last promises, under whatever identity they were made: found, waited for, and taken over by a claim.
 
 use {
-    super::{ClaimRequest, PromiseStore, StoreError, StoreView, claim_error},
+    super::{ClaimRequest, PromiseStore, StoreError, StoreView, claim_error, seal::Purpose},
     crate::{error::ClaimError, tower::StoredTower},
     tandem_fence::{
         keys::Keys,
         kv::Revision,
-        protocol::{Before, ReadAll, Succession, Versioned, WriteIntent},
-        records::{IntentRecord, OwnerRecord},
+        protocol::{self, Before, ReadAll, Succession, Versioned, WriteIntent},
+        records::{IntentRecord, OwnerRecord, SEALED_ACCOUNT_SHAPE},
     },
     tandem_types::{InstanceId, Pubkey, Term},
 };
@@ -31,6 +31,11 @@ impl Seen {
     /// The other identity that speaks for the vote account.
     pub fn speaker(&self) -> Option<Pubkey> {
         self.view.before.as_ref().map(|before| before.identity)
+    }
+
+    /// Returns whether the vote account's record is sealed.
+    pub fn is_sealed(&self) -> bool {
+        self.view.account.as_ref().is_some_and(|account| account.value.shape == SEALED_ACCOUNT_SHAPE)
     }
 
     /// Whom the identity's own owner record names.
@@ -112,6 +117,44 @@ impl PromiseStore {
         let term = |seen: &Seen| seen.owner.as_ref().map_or(Term(0), |owner| owner.term);
         // Of our own identity's owner the transaction decides.
         Ok(self.seen.clone().filter(|seen| seen.speaker().is_none() || term(seen) == request.term_seen))
+    }
+
+    /// Builds the claim's transaction from the read that it compares.
+    pub(super) fn protocol_request(
+        &mut self,
+        request: &ClaimRequest,
+        seen: &Seen,
+        purpose: Purpose,
+    ) -> Result<protocol::ClaimRequest, ClaimError> {
+        // The claim compares the account's record, so a seal that comes after this read makes it fail too.
+        if seen.is_sealed() && purpose == Purpose::Use {
+            return Err(ClaimError::Sealed);
+        }
+        let quarantined = |reason| ClaimError::Quarantined { store: self.kv.describe(), reason };
+        let succession = seen.succession(&self.keys, self.identity).map_err(quarantined)?;
+        let succession = succession.map(|taken| match purpose {
+            Purpose::Use => taken.among(self.chains_to_claim()),
+            Purpose::Seal => taken.sealing(),
+            Purpose::Unseal => taken,
+        });
+        let ClaimRequest { previous_host, host, version, standby_identity, reason, .. } = request.clone();
+        Ok(protocol::ClaimRequest {
+            owner_revision: request.owner_revision,
+            term_seen: request.term_seen,
+            previous_host,
+            previous: seen.previous(),
+            instance: self.instance,
+            host,
+            version,
+            standby_identity,
+            slot_at_claim: request.slot_at_claim,
+            preference: request.preference,
+            reason,
+            claimed_at: request.claimed_at,
+            lease: None,
+            nonce: self.pace.nonce(),
+            succession,
+        })
     }
 
     pub(super) fn wish(&self, owner_revision: Revision, intent: IntentRecord) -> WriteIntent {

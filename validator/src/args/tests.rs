@@ -124,6 +124,7 @@ fn what_the_book_shows_can_be_typed() {
     let pages = [
         include_str!("../../../README.md"),
         include_str!("../../../docs/book/src/playground.md"),
+        include_str!("../../../docs/book/src/spare.md"),
         include_str!("../../../docs/book/src/pair.md"),
         include_str!("../../../docs/book/src/handover.md"),
         include_str!("../../../docs/book/src/upgrade.md"),

@@ -7,6 +7,15 @@ use {
     tandem_tower_storage::ChainFork,
 };
 
+#[derive(Args, Debug)]
+pub struct TowerUnsealArgs {
+    #[command(flatten)]
+    pub place: TowerPlaceArgs,
+
+    #[command(flatten)]
+    pub format: OutputFormat,
+}
+
 #[derive(Subcommand, Debug)]
 pub enum TowerCommand {
     /// Show an identity's owner, term, last vote, lockouts and last claimed leader slot
@@ -19,6 +28,9 @@ pub enum TowerCommand {
     Verify(TowerVerifyArgs),
     /// Compare two towers: files, or the word `store`
     Diff(TowerDiffArgs),
+    /// Lift the seal of `export --seal`, so that the machines that use this store can vote again
+    #[command(after_help = "Stop the other validator's votes first, and bring its vote history back afterwards.")]
+    Unseal(TowerUnsealArgs),
     /// Name the chain of a stored vote history whose chain is unknown, when the validator asks for that
     #[command(
         after_help = "No vote is changed. If you name the wrong chain, the validator may contradict these votes."
@@ -121,6 +133,15 @@ pub struct TowerExportArgs {
     /// Overwrite the file. The one that the validator has written into its ledger folder is replaced without this flag
     #[arg(long)]
     pub force: bool,
+
+    /// Also seal the store, so that no machine that uses it can vote until `vote-history unseal`. Use this when the
+    /// identity moves to agave. It is refused while a machine owns the identity
+    #[arg(long)]
+    pub seal: bool,
+
+    /// Seal although the store names an owner, as it does after a crash. If that node is running, it is fenced
+    #[arg(long, requires = "seal")]
+    pub take_from_owner: bool,
 
     #[command(flatten)]
     pub place: TowerPlaceArgs,

@@ -7,6 +7,7 @@ mod history;
 mod import;
 mod inherit;
 mod interchange;
+mod seal;
 mod show;
 mod source;
 mod verify;
@@ -35,6 +36,7 @@ pub fn tower(ledger: &Path, command: &TowerCommand) -> Result<(), Failure> {
         TowerCommand::Import(args) => import::import(ledger, args),
         TowerCommand::Verify(args) => verify::verify(ledger, args),
         TowerCommand::Diff(args) => diff::diff(ledger, args),
+        TowerCommand::Unseal(args) => seal::unseal(ledger, &args.place, args.format),
         TowerCommand::Assign { take_from_owner, place } => assign::assign(ledger, place, *take_from_owner),
     }
 }

@@ -98,9 +98,10 @@ fn claim(store: &mut PromiseStore, host: &str, clock: &mut Laps) -> Result<(), F
     };
     clock.lap("claim", || store.claim(request)).map(drop).map_err(|error| match error {
         ClaimError::Unavailable { .. } | ClaimError::Unresolved { .. } => Failure::caused(Status::StoreLost, &error),
-        ClaimError::Refused(_) | ClaimError::TowerMissing { .. } | ClaimError::Quarantined { .. } => {
-            Failure::caused(Status::Failed, &error)
-        }
+        ClaimError::Refused(_)
+        | ClaimError::TowerMissing { .. }
+        | ClaimError::Sealed
+        | ClaimError::Quarantined { .. } => Failure::caused(Status::Failed, &error),
     })
 }
 

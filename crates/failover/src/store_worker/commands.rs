@@ -118,7 +118,7 @@ impl StoreWorker {
             Err(ClaimError::Refused(snapshot)) => RoleEvent::ClaimRefused(self.facts(&snapshot)),
             Err(error @ ClaimError::Unresolved { .. }) => RoleEvent::ClaimUnresolved { reason: error.to_string() },
             Err(error @ ClaimError::Quarantined { .. }) => RoleEvent::StoreQuarantined { reason: error.to_string() },
-            Err(error @ (ClaimError::Unavailable { .. } | ClaimError::TowerMissing { .. })) => {
+            Err(error @ (ClaimError::Unavailable { .. } | ClaimError::TowerMissing { .. } | ClaimError::Sealed)) => {
                 RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() }
             }
         })

@@ -21,7 +21,7 @@ use {
         kv::{Compare, Op, Revision},
         records::{
             ACCOUNT_SHAPE, AccountRecord, ChainKey, ChainRecord, FORKED_ACCOUNT_SHAPE, LogRecord, OwnerRecord,
-            REPEATED_FORK_ACCOUNT_SHAPE, Record,
+            REPEATED_FORK_ACCOUNT_SHAPE, Record, SEALED_ACCOUNT_SHAPE,
         },
     },
     tandem_types::{Pubkey, Slot, Term},
@@ -122,6 +122,7 @@ pub struct Succession {
     /// As [`AccountRecord::forks`].
     forks: Vec<Option<Slot>>,
     chains: Vec<ChainRecord>,
+    seals: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -152,7 +153,12 @@ impl Succession {
         let forks = view.account.as_ref().map_or_else(Vec::new, |account| account.value.forks.clone());
         let chains = view.account.as_ref().map_or_else(Vec::new, |account| account.value.chains.clone());
         let account = revision_of(view.account.as_ref());
-        Self { identity, account, term_seen, tower, before: view.before.clone(), forks, chains }
+        Self { identity, account, term_seen, tower, before: view.before.clone(), forks, chains, seals: false }
+    }
+
+    /// Makes the claim seal the account. Every other claim leaves it unsealed.
+    pub fn sealing(self) -> Self {
+        Self { seals: true, ..self }
     }
 
     /// The same claim, for an account that has a record for each of these chains.
@@ -198,6 +204,7 @@ impl Succession {
         let (forks, chains) = (self.forks.clone(), self.chains.clone());
         let is_repeated = (0..chains.len()).any(|index| ChainKey::of(&chains, index).shred_version.is_some());
         let shape = match forks.len() {
+            _ if self.seals => SEALED_ACCOUNT_SHAPE,
             _ if is_repeated => REPEATED_FORK_ACCOUNT_SHAPE,
             0 | 1 => ACCOUNT_SHAPE,
             _ => FORKED_ACCOUNT_SHAPE,

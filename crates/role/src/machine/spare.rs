@@ -1,10 +1,10 @@
 //! The rules for a hot spare, which gets the identity's votes as a copied file and not through a shared store.
 
 use {
-    super::{Machine, State},
+    super::{Machine, State, standby::Objection},
     crate::{
         config::ConfiguredRole,
-        event::{FileFacts, StoreFacts},
+        event::{FileFacts, RefusedKind, StoreFacts},
     },
 };
 
@@ -16,13 +16,15 @@ impl Machine {
         self.quarantine().filter(|_| !(is_spare && self.config.store_is_exclusive && self.is_behind_chain))
     }
 
-    /// Returns why the file in the ledger folder forbids a claim.
-    pub(super) fn file_objection(&self, facts: &StoreFacts) -> Option<String> {
-        match &facts.file {
-            FileFacts::Nothing | FileFacts::Adds { .. } => None,
-            FileFacts::Outdated(_) if !facts.has_record && self.may_adopt() => None,
-            FileFacts::Outdated(reason) | FileFacts::Unusable(reason) => Some(reason.clone()),
-        }
+    /// Returns why a seal, or the file in the ledger folder, forbids a claim.
+    pub(super) fn exchange_objection(&self, facts: &StoreFacts) -> Option<Objection> {
+        let (reason, remedy) = match &facts.file {
+            _ if facts.is_sealed => (SEALED, "nothing was claimed"),
+            FileFacts::Nothing | FileFacts::Adds { .. } => return None,
+            FileFacts::Outdated(_) if !facts.has_record && self.may_adopt() => return None,
+            FileFacts::Outdated(reason) | FileFacts::Unusable(reason) => (reason.as_str(), COPY_AGAIN),
+        };
+        Some(Objection { kind: RefusedKind::Quarantined, reason: reason.to_owned(), remedy })
     }
 
     /// Returns whether the operator allows a claim without a vote history, although the identity has voted.
@@ -32,7 +34,11 @@ impl Machine {
     }
 }
 
-pub(super) const COPY_AGAIN: &str = "stop the votes of the machine that voted last, copy its file again, and repeat \
+/// Says why nothing may be claimed in a sealed store.
+pub const SEALED: &str = "the vote store is sealed, because the identity has moved to another validator; when that one \
+    has stopped voting, `validator vote-history unseal` lifts the seal";
+
+const COPY_AGAIN: &str = "stop the votes of the machine that voted last, copy its file again, and repeat \
     set-identity; if that file is lost, remove this copy and see `failover recover`; nothing was claimed";
 
 pub(super) const ADOPT: &str = "copy vote_history-<identity>.bin (tower-1_9-<identity>.bin under Tower BFT) from the machine \

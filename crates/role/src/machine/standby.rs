@@ -6,7 +6,7 @@ use {
         account::misfit,
         pursuit::{Pursuit, Step, Why},
         refuse,
-        spare::{ADOPT, BRING_NEWER, COPY_AGAIN},
+        spare::{ADOPT, BRING_NEWER},
         unrecorded::LISTEN,
     },
     crate::{
@@ -384,8 +384,8 @@ impl Machine {
         require_tower: bool,
         floor: Option<Slot>,
     ) -> Option<Objection> {
-        if let Some(reason) = self.file_objection(facts) {
-            return Some(Objection { kind: RefusedKind::Quarantined, reason, remedy: COPY_AGAIN });
+        if let Some(objection) = self.exchange_objection(facts) {
+            return Some(objection);
         }
         if require_tower && !facts.has_record && !facts.has_earlier_chain {
             return Some(Objection {

@@ -21,6 +21,7 @@ pub struct Wishes {
     pub votes: u8,
     pub slots: u8,
     pub releases: u8,
+    pub seals: u8,
     /// Each claim of leader slots covers one more slot than is begun, and a release may give that slot back.
     pub claims_ahead: bool,
 }
@@ -35,6 +36,7 @@ impl Wishes {
             (Deed::LeadAndClaimAhead, self.slots, owns && self.claims_ahead),
             (Deed::GiveBackAndRelease, self.releases, owns && self.claims_ahead),
             (Deed::Release, self.releases, owns),
+            (Deed::Seal, self.seals, !owns),
         ];
         all.into_iter().filter(|(_, left, may)| *left > 0 && *may).map(|(deed, _, _)| deed).collect()
     }
@@ -43,6 +45,7 @@ impl Wishes {
         match deed {
             Deed::TakeOver => self.claims -= 1,
             Deed::Vote => self.votes -= 1,
+            Deed::Seal => self.seals -= 1,
             Deed::Lead | Deed::LeadAndClaimAhead => self.slots -= 1,
             Deed::Release | Deed::GiveBackAndRelease => self.releases -= 1,
         }

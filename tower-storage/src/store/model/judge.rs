@@ -31,6 +31,7 @@ pub enum Breach {
     NotWritten,
     Doubt,
     WrongName,
+    UsedAfterSeal,
 }
 
 /// Whose transaction it is, and for which term it was meant.
@@ -50,6 +51,8 @@ pub struct Judge {
     /// The newest slot whose claim was destroyed unused, and whether such a slot was claimed again.
     given_back: Option<Slot>,
     pub has_reused_a_slot: bool,
+    /// A seal has succeeded, so another validator may be voting.
+    pub is_sealed: bool,
     /// Somebody writes as us, so doubts are right.
     pub has_copies: bool,
     found: BTreeSet<Breach>,
@@ -73,6 +76,8 @@ impl Judge {
     /// A transaction of `sender` has made `after` of `before`. `keys`: as the product has them, where there is one identity.
     pub fn write(&mut self, sender: Sender, before: &Memory, after: &Memory, keys: Option<&Keys>) {
         let changed = |key: &str| revision(before, key) != revision(after, key);
+        let has_voted = RECORDS.towers().any(|key| changed(key));
+        self.insist(!(self.is_sealed && has_voted), Breach::UsedAfterSeal);
         // A release gives slots back in the transaction that ends the term, so the window is judged first.
         for names in RECORDS.identities.iter().filter(|names| changed(&names.window)) {
             self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
@@ -148,7 +153,14 @@ impl Judge {
         let holds = |judge: &Self, term| judge.holder == Some(Sender { who, term: Some(term) });
         let names = &RECORDS.identities[process.identity];
         match outcome {
-            Outcome::Owns(term) => self.insist(holds(self, *term), Breach::TwoOwners),
+            Outcome::Owns(term) => {
+                self.insist(holds(self, *term), Breach::TwoOwners);
+                self.insist(!self.is_sealed, Breach::UsedAfterSeal);
+            }
+            Outcome::Sealed(exported) => {
+                self.insist(*exported == last_vote(store, &names.tower).unwrap_or(0), Breach::UsedAfterSeal);
+                self.is_sealed = true;
+            }
             Outcome::PromisedTowerVote { slot, at } => {
                 let recorded = store.entries.get(&names.tower).cloned();
                 let is_written = recorded == process.tower().map(|tower| (tower, at.revision));

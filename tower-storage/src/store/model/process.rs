@@ -44,6 +44,8 @@ pub enum Deed {
     Release,
     /// Gives back the claim that was kept, and releases.
     GiveBackAndRelease,
+    /// Reads the store, and seals it whoever owns the identity.
+    Seal,
 }
 
 /// Who a process is.
@@ -96,6 +98,8 @@ pub enum Outcome {
         slots: [Slot; 2],
         at: PromisedAt,
     },
+    /// The store is sealed, and the exported tower ends with this slot.
+    Sealed(Slot),
     /// Refused, fenced, given up, or given back.
     Nothing,
     /// It takes the store for damaged or restored.
@@ -207,6 +211,13 @@ fn perform(
                 Err(_refused_or_no_answer) => Outcome::Nothing,
             }
         }
+        Deed::Seal => match store.read().map(|snapshot| store.seal(&snapshot, UnixMillis(1))) {
+            Ok(Ok(claim)) => Outcome::Sealed(claim.facts().last_vote.unwrap_or(0)),
+            Err(StoreError::Quarantined { reason, .. }) | Ok(Err(ClaimError::Quarantined { reason, .. })) => {
+                Outcome::Doubts(reason)
+            }
+            Ok(Err(_)) | Err(_) => Outcome::Nothing,
+        },
         Deed::Vote => {
             let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
             // Each node is on a fork of its own: two votes for one slot contradict each other.

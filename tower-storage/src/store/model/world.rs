@@ -4,7 +4,7 @@ use {
     super::{
         agave::Agave,
         bound::{Bound, Wishes},
-        judge::{Breach, Judge, RECORDS, Sender, keys, second_owner_did},
+        judge::{Judge, RECORDS, Sender, keys},
         process::{Answer, Deed, Place, Process, Progress, Runs, Who},
     },
     crate::known::Known,
@@ -42,7 +42,7 @@ pub struct Protocol {
 pub struct World {
     pub store: Arc<Memory>,
     pub nodes: Vec<Node>,
-    agave: Agave,
+    pub agave: Agave,
     /// Requests that may still arrive, in whatever order.
     late: Vec<Late>,
     faults: u8,
@@ -133,8 +133,8 @@ impl Protocol {
 
     /// Apart for each deed of each process.
     fn nonces(&self, node: &Node) -> u64 {
-        let Wishes { claims, votes, slots, releases, .. } = node.left;
-        let deeds_left = u64::from(claims + votes + slots + releases);
+        let Wishes { claims, votes, slots, releases, seals, .. } = node.left;
+        let deeds_left = u64::from(claims + votes + slots + releases + seals);
         match self.plant {
             Plant::Clones => 0,
             Plant::Nothing | Plant::Ignores(_) => {
@@ -275,7 +275,7 @@ impl Model for Protocol {
                 // The first transaction of a takeover is a look; so is each that writes nothing.
                 let writes = match &node.doing {
                     Some(doing) => writes(&doing.asks),
-                    None => deed != Deed::TakeOver,
+                    None => !matches!(deed, Deed::TakeOver | Deed::Seal),
                 };
                 let fates = fates(world.faults, writes);
                 actions.extend(fates.iter().map(|fate| Action::Step { node: at, deed, fate: *fate }));
@@ -316,54 +316,7 @@ impl Model for Protocol {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut properties = vec![
-            Property::always("a term has one owner", |_, world: &World| !world.judge.has_found(Breach::TwoOwners)),
-            Property::always("terms grow", |_, world: &World| !world.judge.has_found(Breach::TermNotGrown)),
-            Property::always("a lost term writes nothing", |_, world: &World| {
-                !world.judge.has_found(Breach::WriteWithoutTerm)
-            }),
-            Property::always("the watermark only grows", |_, world: &World| {
-                !world.judge.has_found(Breach::WatermarkNotGrown)
-            }),
-            Property::always("the tower only grows", |_, world: &World| !world.judge.has_found(Breach::TowerNotGrown)),
-            Property::always("a leader slot is given once", |_, world: &World| {
-                !world.judge.has_found(Breach::SlotTwice)
-            }),
-            Property::always("a slot is voted for once", |_, world: &World| !world.judge.has_found(Breach::VoteTwice)),
-            Property::always("promised is what was written", |_, world: &World| {
-                !world.judge.has_found(Breach::NotWritten)
-            }),
-            Property::always("the store names its owner", |_, world: &World| !world.judge.has_found(Breach::WrongName)),
-            Property::always("a sound store is believed", |_, world: &World| !world.judge.has_found(Breach::Doubt)),
-            // That nothing is wrong says something only where something happens.
-            Property::sometimes("two nodes think they own", |_, world: &World| {
-                let ours = world.nodes.iter().filter(|node| node.process.term().is_some()).count();
-                ours + usize::from(world.agave.owns()) == 2
-            }),
-        ];
-        if self.copies {
-            return properties;
-        }
-        if self.bound.nodes.iter().any(|wishes| wishes.claims_ahead) {
-            properties.push(Property::sometimes("a slot is reused", |_, w: &World| w.judge.has_reused_a_slot));
-            return properties;
-        }
-        properties.push(Property::sometimes("a second owner votes on", |_, world: &World| {
-            second_owner_did(&world.store)[0] && world.judge.voted > 1
-        }));
-        if self.keys.is_some() {
-            properties.push(Property::sometimes("a second owner leads on", |_, world: &World| {
-                second_owner_did(&world.store)[1] && world.judge.led[0] > 1
-            }));
-        }
-        if self.bound.agaves > 0 {
-            properties.push(Property::sometimes("we vote on top of agave's votes", |_, world: &World| {
-                world.agave.has_voted()
-                    && second_owner_did(&world.store)[0]
-                    && world.nodes.iter().any(|node| node.process.term().is_some())
-            }));
-        }
-        properties
+        super::properties::of(&self.bound, self.copies, self.keys.is_some())
     }
 }
 

@@ -193,6 +193,7 @@ fn why_dropped(name: &str, value: &Value, answers: &Answers, machine: &Machine<'
         "no-voting" => Some("a pair votes"),
         "config" => Some("a configuration file cannot name another one"),
         "adopt-chain-tower" if !machine.is_primary => Some("it is for the first start of the primary"),
+        "do-not-require-vote-history" => Some("a pair must not vote before the vote history is in etcd"),
         "no-snapshot-fetch" | "no-genesis-fetch" if is_empty_machine => {
             Some("this machine starts with an empty ledger")
         }

@@ -1,9 +1,9 @@
 //! `validator vote-history export`.
 
 use {
-    super::{Interchange, Source, history, no_tower, read_file, slot_or_none},
+    super::{Interchange, Source, history, no_tower, read_file, seal::seal, slot_or_none},
     crate::{
-        args::{TowerExportArgs, TowerFormat},
+        args::{TowerExportArgs, TowerFormat, TowerStorageKind},
         commands::{
             place::{Access, Place, address, store_failure},
             read_keypair,
@@ -41,7 +41,7 @@ pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
         let file = store.vote_file(snapshot).map_err(|error| store_failure(&error))?;
         encode(file, snapshot, &source.place, (args.format, vote_account), keypair.as_ref())
     };
-    let export = encode(&mut store, &snapshot)?;
+    let mut export = encode(&mut store, &snapshot)?;
     let is_folder = args.file.is_dir() || args.file.as_os_str().as_encoded_bytes().ends_with(b"/");
     let path = if is_folder { args.file.join(&export.name) } else { args.file.clone() };
     if path.exists() && !args.force && !is_replaceable(&path, &ledger.join(&export.name), &mut store, &snapshot) {
@@ -51,10 +51,20 @@ pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
     if is_folder {
         fs::create_dir_all(&args.file).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
     }
+    // Whatever can be refused was refused before the seal. The file is written after it, so it has every vote.
+    let is_sealed = args.seal || snapshot.is_sealed;
+    if args.seal {
+        let (mut store, sealed) = seal(&source, vote_account, args.take_from_owner)?;
+        export = encode(&mut store, &sealed)?;
+        println!("The store is sealed: no machine that uses it can vote until `validator vote-history unseal`.");
+    }
     write_durably(&path, &export.bytes).map_err(|error| Failure::caused(Status::Failed, &error))?;
     println!("Wrote {} (last vote {}, {} bytes)", path.display(), slot_or_none(export.last_vote), export.bytes.len());
-    if snapshot.owner.as_ref().is_some_and(|owner| !owner.released) {
+    if !is_sealed && snapshot.owner.as_ref().is_some_and(|owner| !owner.released) {
         println!("A machine owns the identity, so this file is out of date as soon as it votes again.");
+    }
+    if !is_sealed && args.place.store.tower_storage == TowerStorageKind::Etcd {
+        eprintln!("warning: the pair can still vote; before agave uses this file, export it with --seal");
     }
     Ok(())
 }
@@ -143,6 +153,7 @@ mod tests {
             revision: 1,
             store_id: 1,
             accepted: false,
+            is_sealed: false,
         };
         assert!(signed_by(&snapshot(None), own).is_ok() && signed_by(&snapshot(Some(own)), own).is_ok());
         let failure = signed_by(&snapshot(Some(other)), own).expect_err("it is the other's");

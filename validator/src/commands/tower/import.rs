@@ -179,8 +179,9 @@ fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, file: &FileTower) -
 /// A leader slot is claimed when it is due, by a node that votes: an hour of slots is far more than ever lies between the two.
 const WATERMARK_AHEAD_MAX: u64 = 9_000;
 
-fn claim_failure(error: ClaimError) -> Failure {
+pub(super) fn claim_failure(error: ClaimError) -> Failure {
     let status = match &error {
+        ClaimError::Sealed => return Failure::refused(error),
         ClaimError::Refused(_) => Status::Fenced,
         ClaimError::Unavailable { .. } | ClaimError::Unresolved { .. } => Status::StoreLost,
         ClaimError::TowerMissing { .. } => Status::TowerMissing,

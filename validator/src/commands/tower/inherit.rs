@@ -46,7 +46,8 @@ fn check(config: &Config, account: Pubkey, file: &Path) -> Result<(), Failure> {
         store.inspect_history().map(|recorded| (snapshot, recorded)).map_err(|error| store_failure(&error))
     };
     let mut source = Source { place, chain: Chain::Unknown, is_in_use: false };
-    let (_, last_used) = read(&mut source.open(Access::Look, Some(account))?)?;
+    let mut store = source.open(Access::Look, Some(account))?;
+    let (_, last_used) = read(&mut store)?;
     let history = match history::read(file, Some(source.place.identity)) {
         Ok(Some(history)) => history,
         Err(damaged) if last_used.is_none() => return Err(damaged),
@@ -54,7 +55,8 @@ fn check(config: &Config, account: Pubkey, file: &Path) -> Result<(), Failure> {
         Ok(None) | Err(_) => return Ok(()),
     };
     // This is how an orderly stop leaves it, also before a restart with a hard fork.
-    let is_own = last_used.is_some_and(|recorded| recorded.compare(&history) == Comparison::Same);
+    let is_own = last_used.is_some_and(|recorded| recorded.compare(&history) == Comparison::Same)
+        || store.is_export_of_other_chain(&history).map_err(|error| store_failure(&error))?;
     if is_own || config.restarted_at.is_some_and(|(fork, _)| history.root < fork && history.newest() <= Some(fork)) {
         return Ok(());
     }
@@ -64,6 +66,8 @@ fn check(config: &Config, account: Pubkey, file: &Path) -> Result<(), Failure> {
     match recorded.unwrap_or_default().compare(&history) {
         Comparison::Adds => {}
         Comparison::Same | Comparison::Older => return Ok(()),
+        // In a restart the file may be from the chain before, which only the node can tell.
+        Comparison::Contradicts(_) if config.restarted_at.is_some() => return Ok(()),
         Comparison::Contradicts(why) => return Err(history::contradiction(file, &why)),
     }
     // Without a known chain the votes are stored as unconfirmed, and the validator refuses if they may be misplaced.

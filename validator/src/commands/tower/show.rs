@@ -84,6 +84,7 @@ fn describe(place: &Place, snapshot: &StoreSnapshot) -> Value {
         "identity": place.identity.to_string(),
         "genesisHash": place.genesis_hash.to_string(),
         "owner": owner,
+        "sealed": snapshot.is_sealed,
         "ownerRevision": snapshot.owner_revision,
         "lastVote": snapshot.last_vote(),
         "tower": tower,
@@ -118,6 +119,9 @@ fn print(value: &Value) {
     };
     println!("Identity:   {}", text(&value["identity"]));
     println!("Genesis:    {}", text(&value["genesisHash"]));
+    if value["sealed"] == true {
+        println!("Sealed:     no machine can vote until `validator vote-history unseal`");
+    }
     let owner = &value["owner"];
     if owner.is_null() {
         println!("Owner:      none, nobody ever claimed this identity here");

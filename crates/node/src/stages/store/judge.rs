@@ -61,9 +61,12 @@ impl Judge {
             Err(cause) => return Ok(Verdict::Bad(cause)),
         };
         let comparison = store.compare(snapshot, &file)?;
-        if let (VoteFile::History(history), Some(fork)) = (&file, self.hard_fork)
+        let ends_before_fork = |history: &VoteHistory| {
+            self.hard_fork.is_some_and(|fork| history.root < fork && history.newest() <= Some(fork))
+        };
+        if let VoteFile::History(history) = &file
             && comparison != Comparison::Same
-            && (history.root < fork && history.newest() <= Some(fork) || store.is_export_of_other_chain(history)?)
+            && (ends_before_fork(history) || store.is_export_of_other_chain(history)?)
         {
             return Ok(Verdict::Older);
         }

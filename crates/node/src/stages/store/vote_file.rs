@@ -191,7 +191,9 @@ impl LedgerFiles {
     /// Returns whether another process may record votes. In a file store, another owner is a run that has died.
     fn has_other_owner(&self, snapshot: &StoreSnapshot) -> bool {
         let owner = snapshot.owner.as_ref();
-        self.setup.is_shared && owner.is_some_and(|owner| !owner.released && owner.instance != self.setup.instance)
+        self.setup.is_shared
+            && !snapshot.is_sealed
+            && owner.is_some_and(|owner| !owner.released && owner.instance != self.setup.instance)
     }
 
     fn update_duty(&mut self, identity: Pubkey, snapshot: &StoreSnapshot) {
@@ -199,7 +201,10 @@ impl LedgerFiles {
             let has_died = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
             self.duty = if has_died { Duty::WriteIfAbsent } else { Duty::None };
         }
-        if self.has_other_owner(snapshot) || self.setup.judge.vote_on_chain() > closed_or_voted(snapshot) {
+        if snapshot.is_sealed
+            || self.has_other_owner(snapshot)
+            || self.setup.judge.vote_on_chain() > closed_or_voted(snapshot)
+        {
             self.duty = Duty::None;
         }
     }

@@ -94,6 +94,7 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
         intent: None,
         beat: 0,
         accepted: false,
+        is_sealed: false,
         file: tandem_role::event::FileFacts::Nothing,
     })
 }

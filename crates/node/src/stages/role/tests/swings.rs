@@ -127,6 +127,7 @@ impl Bench {
             intent: None,
             beat: 0,
             accepted: false,
+            is_sealed: false,
             file: tandem_role::event::FileFacts::Nothing,
         };
         self.tell(RoleInput::Event(Event::StoreRead { read, facts: Box::new(facts) }));

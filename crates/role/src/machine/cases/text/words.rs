@@ -78,6 +78,7 @@ impl<'a> Words<'a> {
             intent: self.number("intent").map(|term| intent(false, 2000, term)),
             beat: self.number("beat").unwrap_or(0),
             accepted: self.has("accepted"),
+            is_sealed: self.has("sealed"),
             file: match self.values.get("file").copied() {
                 None => FileFacts::Nothing,
                 Some("outdated") => FileFacts::Outdated("outdated".into()),
