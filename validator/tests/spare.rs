@@ -38,7 +38,7 @@ impl Machines {
             write_keypair_file(&Keypair::new(), &bench.path(&format!("{machine}.json"))).unwrap();
         }
         let flags = format!("-l @voter -i @voter.json --vote-account @voter-vote.json --gossip-port {}", bench.port(0));
-        let voter = bench.spawn("voter.log", bench.validator(&flags));
+        let voter = bench.spawn("voter.log", bench.validator(&format!("{flags} --rpc-port {}", bench.port(96))));
         let identity = read_keypair_file(&bench.path("i.json")).unwrap();
         let name = if consensus == "--alpenglow" { history_file_name } else { tower_file::file_name };
         Self { voter, bench, file_name: name(&identity.pubkey()), identity }
@@ -137,6 +137,8 @@ fn switch_back_and_forth(consensus: &str) {
     assert_eq!(machines.status("b").unwrap().quarantine, None, "a spare without the history is not at fault");
     machines.switch("a", "b", &mut b);
     a.wait_until("the outdated file is gone", || !machines.file("a").exists());
+    let doctor = machines.bench.run(&format!("doctor -l @a --url http://127.0.0.1:{}", machines.bench.port(96)));
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains("comes with the switch"), "{doctor:?}");
     machines.switch("b", "a", &mut a);
 
     // The import goes through the running spare, and an export may replace the file of the step-down.

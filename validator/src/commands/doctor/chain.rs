@@ -73,7 +73,7 @@ pub fn look(
     match state {
         Ok(state) => {
             findings.push(owner_of(patient, keys, &state));
-            findings.extend(promised.map(|promised| freshness(&state, promised.last_vote())));
+            findings.extend(promised.map(|promised| compare(patient, &state, promised)));
         }
         Err(failure) => findings.push(Finding::fail(
             format!("vote account {vote_account}"),
@@ -93,6 +93,20 @@ pub fn look(
     };
     findings.push(authorized_voter(voter.key, keys, identity));
     findings.extend(bls_key(&voter, vote_account, keys));
+}
+
+/// Compares the store with the chain. A running spare's own store is behind while the other machine votes.
+fn compare(patient: &Patient<'_>, state: &OnChain, stored: &StoreSnapshot) -> Finding {
+    let is_spare = || {
+        on_chain::running(&patient.ledger).is_some_and(|node| {
+            let stands_by = node.role == "STANDBY" && node.pair_identity.as_ref() != Some(&node.identity);
+            stands_by && node.quarantine.is_none() && node.store.starts_with("folder")
+        })
+    };
+    if state.last_vote > stored.last_vote() && is_spare() {
+        return Finding::ok("chain", "another machine has voted since, and its vote history comes with the switch");
+    }
+    freshness(state, stored.last_vote())
 }
 
 fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &OnChain) -> Finding {
