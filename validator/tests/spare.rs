@@ -135,10 +135,19 @@ fn switch_back_and_forth(consensus: &str) {
     machines.votes("a", &mut a);
     machines.catch_up("b", &mut b);
     assert_eq!(machines.status("b").unwrap().quarantine, None, "a spare without the history is not at fault");
+
+    // A copy that was made before the last vote is refused, also once it is in the store. A second copy cures that.
+    machines.bench.text("vote-history export -l @a -i @i.json @b/");
+    machines.votes("a", &mut a);
+    machines.is_refused("b", &mut b, &["older than the chain", "copy its file again"]);
+    machines.bench.text(&format!("vote-history import -l @b {}", machines.file("b").display()));
+    machines.is_refused("b", &mut b, &["older than the chain", "copy its vote history or tower file"]);
     machines.switch("a", "b", &mut b);
     a.wait_until("the outdated file is gone", || !machines.file("a").exists());
-    let doctor = machines.bench.run(&format!("doctor -l @a --url http://127.0.0.1:{}", machines.bench.port(96)));
-    assert!(String::from_utf8_lossy(&doctor.stdout).contains("comes with the switch"), "{doctor:?}");
+    let doctor = format!("doctor -l @a --url http://127.0.0.1:{}", machines.bench.port(96));
+    a.wait_until("doctor sees the other machine's votes on the chain", || {
+        String::from_utf8_lossy(&machines.bench.run(&doctor).stdout).contains("comes with the switch")
+    });
     machines.switch("b", "a", &mut a);
 
     // The import goes through the running spare, and an export may replace the file of the step-down.

@@ -28,6 +28,11 @@ impl Stopwatch {
         self.claimed_unix_nanos = Some(unix_nanos());
     }
 
+    /// Returns whether the takeover under way has got as far as a claim.
+    pub fn has_claimed(&self) -> bool {
+        self.claimed_unix_nanos.is_some()
+    }
+
     /// Ends a phase. A takeover that began by itself begins with its first phase.
     pub fn mark(&mut self, phase: &str) {
         if self.started.is_none() {

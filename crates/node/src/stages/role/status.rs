@@ -14,7 +14,7 @@ use {
         status::{FailoverStatus, NodeStatus, StepDownReport, TwinReport},
     },
     tandem_env::{exit::Failure, unix_nanos},
-    tandem_role::event::{HandoverReport, Refused, RoleState, Transition},
+    tandem_role::event::{HandoverReport, Refused, RefusedKind, RoleState, Transition},
     tandem_types::{Slot, Tick},
 };
 
@@ -110,11 +110,12 @@ impl RoleStage {
                 }
                 Ok(report)
             }
-            Err(refused) => Err(AdminError {
-                status: refused.kind.exit_status().code(),
-                reason: refused.reason,
-                remedy: Some(refused.remedy),
-            }),
+            Err(Refused { kind, reason, mut remedy }) => {
+                if kind == RefusedKind::Quarantined && self.wires.stopwatch.has_claimed() {
+                    remedy = format!("{COPY_AGAIN}; otherwise {remedy}");
+                }
+                Err(AdminError { status: kind.exit_status().code(), reason, remedy: Some(remedy) })
+            }
         };
         if self.wires.replies.is_empty() {
             self.wires.stopwatch.forget();
@@ -173,6 +174,9 @@ impl RoleStage {
     }
 }
 
+/// The usual cure when a claim is given back because a newer vote has appeared.
+const COPY_AGAIN: &str = "agave can vote once more after its set-identity has returned: if you are switching from \
+    agave, copy its vote history or tower file again and repeat this command";
 /// A twin that stands by is silent between its attempts to claim; one that was stopped must not look alive for long.
 const TWIN_SHOWN: Duration = Duration::from_secs(600);
 /// Replay this close to the cluster's tip counts as caught up, for roles and for health.
