@@ -32,11 +32,9 @@ mod votor;
 mod wire;
 mod world;
 
-#[cfg(feature = "mutants")]
-pub use mutants::hunt;
 pub use {
     engine_login::run_engine_login_seed,
-    mutants::{Caught, MUTANTS},
+    mutants::MUTANTS,
     oracle::Violation,
     run::{Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose},
     votor::{run_votor_seed, run_votor_seed_verbose},

@@ -1,9 +1,22 @@
 //! `tandem-sim`: seeds, one after the other, on all cores. Started by `cargo xtask sim`.
 
+#[cfg(feature = "mutants")]
+mod hunt;
+
+#[cfg(not(feature = "mutants"))]
+mod hunt {
+    /// Fails, because only `cargo xtask sim --mutants` builds the simulator with the planted bugs.
+    pub fn run(_: &std::path::Path, _: &crate::Args) -> std::process::ExitCode {
+        eprintln!("this build holds no planted bugs; run `cargo xtask sim --mutants`");
+        2.into()
+    }
+}
+
 use {
     clap::Parser,
     std::{
         collections::BTreeMap,
+        path::PathBuf,
         process::ExitCode,
         sync::{
             Mutex,
@@ -27,9 +40,12 @@ struct Args {
     /// The first of them
     #[arg(long, default_value_t = 0)]
     first_seed: u64,
-    /// Plant each known bug, one after the other, and show which oracle sees it and how soon (needs the feature `mutants`)
-    #[arg(long)]
-    mutants: bool,
+    /// Plant each known bug in turn, and show which oracle sees it. FILE has the known seeds
+    #[arg(long, value_name = "FILE")]
+    mutants: Option<PathBuf>,
+    /// With --mutants: search under Alpenglow first, and write the seeds found to FILE
+    #[arg(long, requires = "mutants")]
+    record: bool,
     /// With --mutants: only those whose name contains this
     #[arg(long, requires = "mutants")]
     only: Option<String>,
@@ -62,8 +78,8 @@ fn main() -> ExitCode {
         println!("{:?} {:016x}", outcome.violation, outcome.trace);
         return ExitCode::from(u8::from(outcome.violation.is_some()));
     }
-    if args.mutants {
-        return mutants(&args);
+    if let Some(known_seeds) = &args.mutants {
+        return hunt::run(known_seeds, &args);
     }
     let run = match (args.votor, !args.tower_bft) {
         (true, _) => run_votor_seed,
@@ -129,55 +145,4 @@ fn main() -> ExitCode {
         println!("{count:>10}  {what}");
     }
     ExitCode::from(u8::from(!found.is_empty()))
-}
-
-#[cfg(not(feature = "mutants"))]
-fn mutants(_: &Args) -> ExitCode {
-    eprintln!("this build holds no planted bugs; run `cargo xtask sim --mutants`");
-    ExitCode::from(2)
-}
-
-#[cfg(feature = "mutants")]
-fn mutants(args: &Args) -> ExitCode {
-    use {
-        std::sync::atomic::AtomicUsize,
-        tandem_sim::{Caught, MUTANTS, hunt},
-    };
-    let wanted: Vec<&str> = MUTANTS
-        .iter()
-        .copied()
-        .filter(|name| args.only.as_ref().is_none_or(|only| name.contains(only.as_str())))
-        .collect();
-    let next = AtomicUsize::new(0);
-    let table: Mutex<Vec<Caught>> = Mutex::default();
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(|| {
-                while let Some(mutant) = wanted.get(next.fetch_add(1, Relaxed)) {
-                    let caught = hunt(mutant, args.first_seed, args.seeds);
-                    match &caught.by {
-                        Some((oracle, what, seed)) => {
-                            eprintln!("{mutant}: {oracle} at seed {seed} ({} seeds): {what:.120}", caught.seeds_run);
-                        }
-                        None => eprintln!("{mutant}: SURVIVED {} seeds", caught.seeds_run),
-                    }
-                    table.lock().expect("invariant: no worker panics").push(caught);
-                }
-            });
-        }
-    });
-    let mut table = table.into_inner().expect("invariant: no worker panics");
-    table.sort_by_key(|caught| caught.mutant);
-    println!("{:<58} {:<18} {:>8} {:>6} {:>9}", "planted bug", "seen by", "at seed", "seeds", "passed");
-    for caught in &table {
-        let (oracle, seed) = match &caught.by {
-            Some((oracle, _, seed)) => (*oracle, seed.to_string()),
-            None => ("SURVIVED", String::new()),
-        };
-        let Caught { mutant, seeds_run, reached, .. } = caught;
-        println!("{mutant:<58} {oracle:<18} {seed:>8} {seeds_run:>6} {reached:>9}");
-    }
-    let seen = table.iter().filter(|caught| caught.by.is_some()).count();
-    println!("{seen} of {} planted bugs seen", table.len());
-    ExitCode::from(u8::from(seen < table.len()))
 }

@@ -1,13 +1,6 @@
 //! The table of planted bugs: each is switched on alone, and seeds are run until an oracle sees it. A bug that no oracle
 //! sees would be one that could be made by accident and shipped.
 
-#[cfg(feature = "mutants")]
-use crate::{
-    engine_login::run_engine_login_seed,
-    run::{run_alpenglow_seed, run_seed},
-    votor::run_votor_seed,
-};
-
 /// The names of all planted bugs, as `planted/bugs.toml` has them.
 pub const MUTANTS: &[&str] = &[
     "batch: a decision replaces those before it",
@@ -118,50 +111,3 @@ pub const MUTANTS: &[&str] = &[
     "votor: who fell back finalizes",
     "votor: who finalized falls back",
 ];
-
-/// What became of one planted bug.
-#[derive(Clone, Debug)]
-pub struct Caught {
-    pub mutant: &'static str,
-    /// The oracle that saw it, what it said, and the seed.
-    pub by: Option<(&'static str, String, u64)>,
-    pub seeds_run: u64,
-    /// How often the planted place was passed.
-    pub reached: u64,
-}
-
-/// Lists the bugs that few seeds show, each with a seed that did. That seed is tried first, which saves minutes. After a
-/// change to the simulator it may show nothing, and then the search begins at the first seed as for any other bug.
-#[cfg(feature = "mutants")]
-const KNOWN_SEEDS: &[(&str, u64)] = &[
-    ("protocol: an answer that did not come is a no", 1_375),
-    ("role: late votes of owners before us are a twin's", 3_450),
-    ("role: newer votes do not move the hold", 522),
-    ("role: votes heard of while the claim was out are ignored", 5_895),
-];
-
-/// Runs seeds from `first` on, at most `seeds_max`, until the bug is seen: by a seed that is clean without it.
-#[cfg(feature = "mutants")]
-pub fn hunt(mutant: &'static str, first: u64, seeds_max: u64) -> Caught {
-    use tandem_types::mutant::{plant, reached};
-    let run = |seed| match mutant.split_once(": ") {
-        Some(("engine login", _)) => run_engine_login_seed(seed),
-        Some(("votor", _)) => run_votor_seed(seed).violation,
-        Some(("votes" | "batch" | "early start" | "give back", _)) => run_alpenglow_seed(seed).violation,
-        Some(_) | None => run_seed(seed).violation,
-    };
-    let mut passed = 0;
-    let seeds = first..first + seeds_max;
-    let known = KNOWN_SEEDS.iter().find(|(name, seed)| *name == mutant && seeds.contains(seed)).map(|(_, seed)| *seed);
-    for (seeds_run, seed) in (1..).zip(known.into_iter().chain(seeds)) {
-        plant(mutant);
-        let violation = run(seed);
-        passed += reached();
-        plant("");
-        if let Some(violation) = violation.filter(|_| run(seed).is_none()) {
-            let by = Some((violation.oracle, violation.what, seed));
-            return Caught { mutant, by, seeds_run, reached: passed };
-        }
-    }
-    Caught { mutant, by: None, seeds_run: seeds_max, reached: passed }
-}

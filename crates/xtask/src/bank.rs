@@ -2,12 +2,8 @@
 //! (`crates/conformance`), or by the unit test that `crates/bank/planted.toml` names.
 
 use {
-    crate::{
-        planted,
-        sim::{cargo, is_seen, target},
-        tidy,
-    },
-    anyhow::{Context, ensure},
+    crate::{planted, sim::PlantedBuild, tidy},
+    anyhow::ensure,
 };
 
 #[derive(clap::Args)]
@@ -23,25 +19,11 @@ pub struct Args {
 /// Fails if a bug is not told, and names it.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let root = tidy::root()?;
-    let target = target(&root)?;
-    let scratch = planted::scratch(&root, &target)?;
-    // All packages, so that libraries are built as they are for the tests, and not once more.
-    let holds_with = |bug: &str| {
-        let mut command = cargo("test");
-        command.args(["--quiet", "--workspace", "--test", "golden"]).current_dir(&scratch);
-        command.env("CARGO_TARGET_DIR", &target).env("PLANTED", bug).env_remove("RUSTC_WORKSPACE_WRAPPER");
-        let ran = command.output().context("starting cargo")?;
-        let said = String::from_utf8_lossy(&ran.stdout);
-        let has_run = said.contains("1 passed") || said.contains("1 failed");
-        ensure!(has_run, "the test does not build: {}", String::from_utf8_lossy(&ran.stderr));
-        anyhow::Ok(ran.status.success())
-    };
-    let mut survivors = Vec::new();
-    for tested in planted::of_the_gates(&root)?.into_iter().filter(|tested| tested.bug.contains(&args.only)) {
-        if !is_seen(&tested, &scratch, &target)? {
-            survivors.push(tested.bug);
-        }
-    }
+    let mut tested = planted::of_the_gates(&root)?;
+    tested.retain(|tested| tested.bug.contains(&args.only));
+    let build = PlantedBuild::new(&root, &tested, &["--test", "golden"])?;
+    let holds_with = |bug: &str| build.passes("golden", &[], bug);
+    let mut survivors = build.survivors(&tested)?;
     let for_chains: Vec<_> =
         planted::of_the_bank(&root)?.into_iter().filter(|bug| !args.gates && bug.contains(&args.only)).collect();
     ensure!(for_chains.is_empty() || holds_with("")?, "the chains differ without any planted bug");

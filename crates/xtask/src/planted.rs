@@ -2,11 +2,13 @@
 //! checks that they still fit the product, and they are put into a scratch copy of the tree to be seen.
 
 use {
+    crate::layers,
     anyhow::{Context, Result, bail, ensure},
     serde::Deserialize,
     std::{
         collections::BTreeSet,
         fs,
+        os::unix::fs::symlink,
         path::{Path, PathBuf},
     },
 };
@@ -26,6 +28,14 @@ pub struct Tested {
     pub bug: String,
     pub package: String,
     pub test: String,
+}
+
+impl Tested {
+    /// Returns the name of the test target that has the package's unit tests in the copy. Cargo can build a named
+    /// target with the features of the whole workspace, whereas `--package` would compile dependencies again.
+    pub fn target(&self) -> String {
+        format!("planted_{}", self.package.replace('-', "_"))
+    }
 }
 
 /// One place of one or more bugs.
@@ -76,9 +86,12 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
     Ok(breaches)
 }
 
-/// Copies the workspace to a folder below `target` and plants all bugs there, each behind its name.
-pub fn scratch(root: &Path, target: &Path) -> Result<PathBuf> {
+/// Copies the workspace to a folder below `target` and plants all bugs there, each behind its name. Each package of
+/// `tested` gets the target `Tested::target`, which has its unit tests.
+pub fn scratch(root: &Path, target: &Path, tested: &[Tested]) -> Result<PathBuf> {
     let copy = target.join("planted");
+    let folders = layers::folders(root)?;
+    let manifest_of = |package: &str| folders.get(package).map(|folder| Path::new(folder).join(MANIFEST));
     let bugs = [load(root, BUGS)?.bug, load(root, BUGS_OF_THE_BANK)?.bug, load(root, BUGS_OF_THE_GATES)?.bug].concat();
     let files = files(root)?;
     for name in &files {
@@ -91,6 +104,9 @@ pub fn scratch(root: &Path, target: &Path) -> Result<PathBuf> {
         if name == Path::new(TYPES) {
             bytes.extend_from_slice(b"\npub mod mutant;\n");
         }
+        if let Some(tested) = tested.iter().find(|tested| manifest_of(&tested.package).as_ref() == Some(name)) {
+            bytes.extend(format!("\n[[test]]\nname = \"{}\"\npath = \"src/lib.rs\"\n", tested.target()).bytes());
+        }
         if [MANIFEST, LOCK].map(Path::new).contains(&name.as_path()) {
             bytes = renumber(&String::from_utf8(bytes).with_context(|| format!("{} is no text", name.display()))?)?
                 .into_bytes();
@@ -99,6 +115,13 @@ pub fn scratch(root: &Path, target: &Path) -> Result<PathBuf> {
     }
     let added = PathBuf::from("crates/types/src/mutant.rs");
     write(&copy.join(&added), &fs::read(root.join("crates/sim/planted/mutant.rs"))?)?;
+    // A copy of a patched dependency would have newer file times, so cargo would compile it again.
+    let patches = copy.join("patches");
+    if fs::read_link(&patches).ok() != Some(root.join("patches")) {
+        // There is nothing to remove in a new copy, and any other failure makes the next call fail.
+        let _ = fs::remove_dir_all(&patches);
+        symlink(root.join("patches"), &patches).with_context(|| format!("linking {}", patches.display()))?;
+    }
     // What has left the tree since the last time would still be built.
     for old in self::files(&copy)?.difference(&files).filter(|old| **old != added) {
         fs::remove_file(copy.join(old)).with_context(|| format!("removing {}", old.display()))?;
@@ -177,9 +200,7 @@ fn asked_for(after: &str) -> impl Iterator<Item = String> {
 fn files(root: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut found: BTreeSet<PathBuf> = [MANIFEST, LOCK, "rust-toolchain.toml"].map(PathBuf::from).into();
     let mut open: Vec<PathBuf> =
-        ["crates", "ledger", "packaging", "patches", "rpc", "tower-storage", "validator", "vote"]
-            .map(PathBuf::from)
-            .into();
+        ["crates", "ledger", "packaging", "rpc", "tower-storage", "validator", "vote"].map(PathBuf::from).into();
     while let Some(folder) = open.pop() {
         for entry in fs::read_dir(root.join(&folder)).with_context(|| format!("reading {}", folder.display()))? {
             let entry = entry?;

@@ -8,14 +8,13 @@ use {
     },
     anyhow::{Context, bail, ensure},
     std::{
+        ffi::OsStr,
         path::{Path, PathBuf},
-        process::Command,
+        process::{Command, Stdio},
     },
 };
 
-/// Selecting the validator gives each dependency the features that it has in a build of the whole workspace, so cargo
-/// reuses that build. The validator itself is not compiled, because none of its targets is selected.
-const WORKSPACE_FEATURES: [&str; 2] = ["-p", "tandem-validator"];
+const KNOWN_SEEDS: &str = "crates/sim/planted/seeds.txt";
 
 /// What is passed on; the simulator's own help says more.
 #[derive(clap::Args)]
@@ -32,6 +31,9 @@ pub struct Args {
     /// With --mutants: only those whose name contains this
     #[arg(long, requires = "mutants")]
     only: Option<String>,
+    /// With --mutants: search under Alpenglow first, and write the seeds found to crates/sim/planted/seeds.txt
+    #[arg(long, requires = "mutants")]
+    record: bool,
     /// Print the whole history of the first seed
     #[arg(long, conflicts_with = "mutants")]
     trace: bool,
@@ -59,25 +61,19 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let mut survivors = Vec::new();
     let mut command = if args.mutants {
         let root = tidy::root()?;
-        let target = target(&root)?;
-        let scratch = planted::scratch(&root, &target)?;
-        let tested = planted::tested(&root)?;
-        let is_wanted = |bug: &str| args.only.as_ref().is_none_or(|only| bug.contains(only));
-        for tested in tested.into_iter().filter(|tested| is_wanted(&tested.bug)) {
-            if !is_seen(&tested, &scratch, &target)? {
-                survivors.push(tested.bug);
-            }
-        }
-        Command::new(build_planted_simulator(&scratch, &target)?)
+        let mut tested = planted::tested(&root)?;
+        tested.retain(|tested| args.only.as_ref().is_none_or(|only| tested.bug.contains(only)));
+        let build = PlantedBuild::new(&root, &tested, &["--bin", "tandem-sim", "--features", "tandem-sim/mutants"])?;
+        survivors = build.survivors(&tested)?;
+        let mut command = build.command("tandem-sim")?;
+        command.arg("--mutants").arg(root.join(KNOWN_SEEDS)).args(args.record.then_some("--record"));
+        command
     } else {
         let mut command = cargo("run");
-        command.args(["--quiet", "-p", "tandem-sim", "--"]);
+        command.args(["--quiet", "--bin", "tandem-sim", "--"]);
         command
     };
     command.args(seeds);
-    if args.mutants {
-        command.arg("--mutants");
-    }
     if let Some(only) = &args.only {
         command.arg(format!("--only={only}"));
     }
@@ -103,38 +99,65 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Builds the simulator in the scratch copy, and returns the path of its executable.
-fn build_planted_simulator(scratch: &Path, target: &Path) -> anyhow::Result<PathBuf> {
-    let mut command = cargo("build");
-    command.args(["--quiet", "-p", "tandem-sim", "--bin", "tandem-sim", "--features", "tandem-sim/mutants"]);
-    // Selecting a test adds the features of the dev-dependencies, which the workspace's build has too.
-    command.args(WORKSPACE_FEATURES).args(["--test", "seeds"]);
-    let status = command.current_dir(scratch).env("CARGO_TARGET_DIR", target).status().context("starting cargo")?;
-    ensure!(status.success(), "the simulator does not build with the planted bugs");
-    Ok(target.join("debug/tandem-sim"))
+/// The executables that were built from the copy of the workspace with planted bugs.
+pub(crate) struct PlantedBuild {
+    executables: Vec<PathBuf>,
 }
 
-/// Returns whether the test for a planted bug passes without the bug and fails with it.
-pub(crate) fn is_seen(tested: &Tested, scratch: &Path, target: &Path) -> anyhow::Result<bool> {
-    let Tested { bug, package, test } = tested;
-    let holds_with = |planted: &str| {
-        let mut command = cargo("test");
-        command.args(["--quiet", "--lib", "-p", package]).args(WORKSPACE_FEATURES).args(["--", "--exact", test]);
-        command.current_dir(scratch);
-        let ran = command.env("CARGO_TARGET_DIR", target).env("PLANTED", planted).output().context("starting cargo")?;
+impl PlantedBuild {
+    /// Builds the unit tests that `tested` names, and the targets that the cargo options `targets` select.
+    pub(crate) fn new(root: &Path, tested: &[Tested], targets: &[&str]) -> anyhow::Result<Self> {
+        let target = target(root)?;
+        let manifest = planted::scratch(root, &target, tested)?.join("Cargo.toml");
+        let mut command = cargo("build");
+        command.args(["--quiet", "--workspace", "--message-format=json-render-diagnostics"]).args(targets);
+        command.args(tested.iter().map(|tested| format!("--test={}", tested.target())));
+        // Cargo runs in the checkout to find .cargo/config.toml, because the copy may be outside of it.
+        command.arg("--manifest-path").arg(manifest).current_dir(root).env("CARGO_TARGET_DIR", target);
+        let built = command.stderr(Stdio::inherit()).output().context("starting cargo")?;
+        ensure!(built.status.success(), "the workspace does not build with the planted bugs");
+        let messages = String::from_utf8_lossy(&built.stdout);
+        let paths = messages.split("\"executable\":\"").skip(1).filter_map(|rest| rest.split('"').next());
+        Ok(Self { executables: paths.map(PathBuf::from).collect() })
+    }
+
+    /// Returns a command that runs the executable of this target.
+    fn command(&self, target: &str) -> anyhow::Result<Command> {
+        // The file name of a test ends with a hash.
+        let is_named = |name: &str| name == target || name.rsplit_once('-').is_some_and(|(name, _)| name == target);
+        let found = self.executables.iter().find(|path| path.file_name().and_then(OsStr::to_str).is_some_and(is_named));
+        Ok(Command::new(found.with_context(|| format!("cargo has built no executable for {target}"))?))
+    }
+
+    /// Returns whether the one test that `arguments` select in `target` passes with `bug`. An empty name plants none.
+    pub(crate) fn passes(&self, target: &str, arguments: &[&str], bug: &str) -> anyhow::Result<bool> {
+        let ran = self.command(target)?.args(arguments).env("PLANTED", bug).output().context("starting a test")?;
         let said = String::from_utf8_lossy(&ran.stdout);
-        let has_run = said.contains("1 passed") || said.contains("1 failed");
-        ensure!(has_run, "{package} has no test {test}, or does not build: {}", String::from_utf8_lossy(&ran.stderr));
-        anyhow::Ok(ran.status.success())
-    };
-    let is_seen = holds_with("")? && !holds_with(bug)?;
-    println!("{bug}: {} by {test}", if is_seen { "seen" } else { "NOT SEEN" });
-    Ok(is_seen)
+        ensure!(said.contains(" 1 passed") || said.contains(" 1 failed"), "{target} ran no test {arguments:?}: {said}");
+        Ok(ran.status.success())
+    }
+
+    /// Returns the bugs that are not seen. A bug is seen if its test passes without it and fails with it.
+    pub(crate) fn survivors(&self, tested: &[Tested]) -> anyhow::Result<Vec<String>> {
+        let mut survivors = Vec::new();
+        for tested @ Tested { bug, test, .. } in tested {
+            let passes = |bug| self.passes(&tested.target(), &["--exact", test], bug);
+            let is_seen = passes("")? && !passes(bug)?;
+            println!("{bug}: {} by {test}", if is_seen { "seen" } else { "NOT SEEN" });
+            survivors.extend((!is_seen).then(|| bug.clone()));
+        }
+        Ok(survivors)
+    }
 }
 
 pub(crate) fn cargo(subcommand: &str) -> Command {
     let mut command = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".into()));
     command.args([subcommand, "--ignore-rust-version", "--locked"]);
+    // `cargo run` has set these variables for xtask. Some build scripts run again when they change, such as ring's.
+    let is_of_xtask = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_of_xtask)) {
+        command.env_remove(name);
+    }
     command
 }
 
