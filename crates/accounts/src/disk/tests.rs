@@ -7,6 +7,7 @@ mod folders;
 mod full_size;
 mod owners;
 mod reads;
+mod released;
 mod write_cache;
 
 use {

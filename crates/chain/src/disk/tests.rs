@@ -1,3 +1,5 @@
+mod released;
+
 use {
     super::{
         writer::{blocks_from, list},

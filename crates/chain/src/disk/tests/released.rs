@@ -1,0 +1,44 @@
+//! A history that a released version wrote opens whole. A node writes an index file only after 4,096 blocks, so
+//! `testdata/dad03e48` was written by `record` below, with that version's code.
+
+use {super::*, std::process::Command};
+
+const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata");
+const SAMPLE: &str = "10 70 60 4 60";
+
+/// The first two blocks are in an index file. The second one has more than one part.
+fn blocks() -> [BlockRecord; 3] {
+    [rich_block(), block(8, &Vec::from_iter(3..73)), block(10, &[80])]
+}
+
+#[test]
+fn a_history_of_dad03e48_keeps_its_blocks_its_index_and_its_samples() {
+    let folder = TempDir::new().unwrap();
+    let copied = Command::new("cp").arg("-r").arg(format!("{TESTDATA}/dad03e48/.")).arg(folder.path()).status();
+    assert!(copied.unwrap().success());
+    let writer = DiskWriter::open(folder.path(), 10).unwrap();
+    let disk = writer.disk();
+    assert_eq!((disk.read().runs.len(), disk.slots(0..Slot::MAX, 9)), (1, vec![7, 8, 10]));
+    for block in blocks() {
+        same(&disk.block(block.slot).unwrap(), &block);
+        assert_eq!(disk.block_time(block.slot), Some(block.block_time));
+        for (index, record) in block.transactions.iter().enumerate() {
+            let found = disk.transaction(&record.info.signature).unwrap();
+            assert_eq!((found.slot, found.index), (block.slot, index));
+        }
+    }
+    assert_eq!(disk.of_address(&PROGRAM, (0, 0)..(Slot::MAX, 0), 100).len(), 73);
+    assert_eq!(disk.samples(), [Sample::of_line(SAMPLE).unwrap()]);
+}
+
+#[test]
+#[ignore = "it writes testdata/new, to be named after the release"]
+fn record() {
+    let folder = PathBuf::from(TESTDATA).join("new");
+    let [first, second, third] = blocks();
+    let mut writer = DiskWriter::open(&folder, 0).unwrap();
+    put(&mut writer, [first, second]);
+    writer.disk().read().tail.write(&folder.join(INDEX)).unwrap();
+    put(&mut writer, [third]);
+    writer.keep_samples(vec![Sample::of_line(SAMPLE).unwrap()]).unwrap();
+}
