@@ -1,4 +1,4 @@
-# To be sourced, with $validator and $shared set: a cluster of one agave node that has all the stake (JSON-RPC at 127.0.0.1:8899), followed by another of agave
+# To be sourced, with $validator and $TANDEM_PEER set: a cluster of one agave node that has all the stake (JSON-RPC at 127.0.0.1:8899), followed by another of agave
 # (8909) and by one of ours (8919), each with all that it can serve. Sets $work (a folder), $peer, $cluster and $leader (a process); all of it goes with the shell.
 work=$(mktemp -d "${TMPDIR:-/tmp}/tandem-rpc.XXXXXX")
 nodes=()
@@ -19,8 +19,8 @@ cleanup() {
 trap cleanup EXIT
 trap 'exit 130' INT TERM
 
-peer=$("$shared/peer/setup.sh")
-export PEER_BIN=$peer/bin-4.4.0
+peer=$TANDEM_PEER
+export PEER_BIN=$peer/bin
 cluster=$work/cluster
 # One node has all the stake: when it is gone, nobody makes a block.
 "$peer/peer-genesis.sh" "$cluster" 1 64 >"$work/genesis.log" 2>&1 || { cat "$work/genesis.log" >&2; exit 1; }
