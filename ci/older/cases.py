@@ -321,7 +321,9 @@ def stopped_node(session: Session) -> None:
     session.command(f"-l a ledger check-snapshot made {JSON}")
     session.command(f"-l a ledger purge --below 2 {JSON}")
     session.command(f"audit a.votes b.votes {JSON}")
-    session.command(f"-l b failover status --identity i.json {STORE.removeprefix('--tower-storage etcd ')} {JSON}")
+    from_etcd = f"-l b failover status --identity i.json {STORE.removeprefix('--tower-storage etcd ')} {JSON}"
+    session.until("etcd lists no running machine", lambda: '"caught_up"' not in session.run(from_etcd).stdout)
+    session.command(from_etcd)
     session.command(f"-l b promises export history.bin -i i.json {STORE}")
     session.command(f"-l b promises export history.bin -i i.json {STORE}", 5)
     session.command(f"-l b {KEYS} {LOCAL}", 5)

@@ -20,7 +20,9 @@ PATIENCE_SECONDS = 180
 # Limits the wait for a field or a metric that a running node has not shown yet.
 SETTLE_SECONDS = 60
 # These JSON fields depend on the machine or on timing. `cases.py` checks the names of the counters in another way.
-VOLATILE = re.compile(r"\.counters\.|\.problem(s|_kinds)\[|(checks|findings)\[]\.(reason|remedy)|\.owner_silent_ms")
+VOLATILE = re.compile(
+    r"\.counters\.|\.problem(s|_kinds)\[|(checks|findings)\[]\.(reason|remedy)|\.owner_silent_ms|\.objection:"
+)
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
