@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Asks a running node what people ask with the `solana` command, and looks at each answer.
-# Usage: ci/interop/cli.sh PEER_DIR RPC_URL IDENTITY VOTE_ACCOUNT    (PEER_DIR as made by shared/peer/setup.sh)
+# Usage: ci/interop/cli.sh AGAVE_DIR RPC_URL IDENTITY VOTE_ACCOUNT PROGRAM.so alpenglow|tower-bft    (AGAVE_DIR has bin/solana)
 set -euo pipefail
-[[ $# == 4 ]] || { echo "usage: $0 PEER_DIR RPC_URL IDENTITY VOTE_ACCOUNT" >&2; exit 2; }
+[[ $# == 6 ]] || { echo "usage: $0 AGAVE_DIR RPC_URL IDENTITY VOTE_ACCOUNT PROGRAM.so alpenglow|tower-bft" >&2; exit 2; }
 export LC_ALL=C
-peer=$1 url=$2 identity=$3 vote=$4
+peer=$1 url=$2 identity=$3 vote=$4 elf=$5 consensus=$6
 work=$(mktemp -d "${TMPDIR:-/tmp}/tandem-cli.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 passed=0 failed=0 answer=
@@ -86,18 +86,19 @@ slot=$(sed -n 's/^.*[Ss]lot: *\([0-9]*\).*$/\1/p;s/^Transaction executed in slot
 commitment=finalized
 for _ in $(seq 60); do solana block "$slot" >/dev/null 2>&1 && break; sleep 1; done
 check "$transfer"                              block "$slot"
-# Votes are transactions of a block, too: without them every index is another than agave's. A busy machine's vote comes a
-# block or two later, so that not every block has one.
-answer=$(for next in $(seq "$slot" $((slot + 8))); do solana block "$next" 2>&1 || true; done)
-check_answer 'Vote111111111111111111111111111111111111111' block "$slot and the next 8"
+# Under Tower BFT, votes are transactions of a block. A busy machine's vote comes a block or two later.
+if [[ $consensus == tower-bft ]]; then
+  answer=$(for next in $(seq "$slot" $((slot + 8))); do solana block "$next" 2>&1 || true; done)
+  check_answer 'Vote111111111111111111111111111111111111111' block "$slot and the next 8"
+fi
 check '^Date: '                                block-time "$slot"
 commitment=confirmed
 
 # A program: its writes go through sendTransaction, as `--use-rpc` asks.
-check '^Program Id: '                          program deploy --use-rpc "$peer/programs/spl_memo-3.0.0.so"
+check '^Program Id: '                          program deploy --use-rpc "$elf"
 program=$(sed -n 's/^Program Id: //p' <<< "$answer")
 check '^Data Length: '                         program show "$program"
-check "^Program Id: $program"                  program deploy --use-rpc --program-id "$program" "$peer/programs/spl_memo-3.0.0.so"
+check "^Program Id: $program"                  program deploy --use-rpc --program-id "$program" "$elf"
 check "^$program "                             program show --programs
 check '^Wrote program to '                     program dump "$program" "$work/memo.so"
 sleep 1 # A program is not closed in the slot that it was deployed in.
@@ -130,10 +131,14 @@ check '^Signature: '                           transfer --allow-unfunded-recipie
 check '^Signature: '                           create-vote-account "$work/voter.json" "$work/node.json" "$withdrawer"
 check "^Validator Identity: $node$"            vote-account "$voter"
 
-check '^Lookup Table Address: '                address-lookup-table create
-table=$(sed -n 's/^Lookup Table Address: //p' <<< "$answer")
-check '^Signature: '                           address-lookup-table extend "$table" --addresses "$vote,$identity"
-check "$identity"                              address-lookup-table get "$table"
+# This CLI derives a table from the finalized slot and insists on a preflight in the confirmed one. Under Alpenglow the
+# two are the same slot, which the program does not yet know as a recent one.
+if [[ $consensus == tower-bft ]]; then
+  check '^Lookup Table Address: '              address-lookup-table create
+  table=$(sed -n 's/^Lookup Table Address: //p' <<< "$answer")
+  check '^Signature: '                         address-lookup-table extend "$table" --addresses "$vote,$identity"
+  check "$identity"                            address-lookup-table get "$table"
+fi
 
 check "$vote|$identity|SOL"                    largest-accounts
 check '^[0-9]+$'                               first-available-block
@@ -141,7 +146,7 @@ check '^Feature|active'                        feature status
 check '^Date: '                                cluster-date
 check '^Recent Prioritization Fees|[0-9]+'     recent-prioritization-fees
 watch 'SlotInfo . slot: [0-9]+'                live-slots
-watch 'Program Vote111'                        logs --include-votes
+[[ $consensus != tower-bft ]] || watch 'Program Vote111' logs --include-votes
 
 printf 'solana CLI: %s passed, %s failed\n' "$passed" "$failed"
 [[ $failed == 0 ]]

@@ -1,7 +1,10 @@
 //! Flags of the playground and of the fault tests.
 
 use {
-    crate::{distance::DistanceArgs, harness::Genesis},
+    crate::{
+        distance::DistanceArgs,
+        harness::{ClusterSpec, Stake},
+    },
     clap::{Args, Parser, Subcommand},
     std::{path::PathBuf, time::Duration},
 };
@@ -89,12 +92,15 @@ pub struct DevArgs {
 }
 
 impl DevArgs {
-    /// What the cluster begins with.
-    pub fn genesis(&self) -> Genesis {
+    /// Returns the playground's cluster: two voters, which finalize blocks whatever the pair does, and the pair.
+    pub fn cluster(&self, program: PathBuf) -> ClusterSpec {
+        let spec = ClusterSpec::new(program).slow_slots();
         if self.block_engine {
-            return if self.long_epochs { Genesis::TipsLongEpochs } else { Genesis::Tips };
+            let spec = spec.two_voters_and_a_pair(crate::distance::STAKES).tip_programs();
+            return if self.long_epochs { spec } else { spec.epoch_slots(64) };
         }
-        if self.tower_bft { Genesis::Usual } else { Genesis::Alpenglow }
+        let spec = spec.two_voters_and_a_pair([40, 40, 20].map(Stake::percent));
+        if self.tower_bft { spec.tower_bft() } else { spec }
     }
 
     /// Returns the round trip between the members of etcd, which is zero without `--store-latency`.
@@ -184,14 +190,12 @@ mod tests {
 
     #[test]
     fn a_cluster_votes_by_alpenglow_unless_told_otherwise() {
-        let genesis = |line| match parse(line).expect(line).command {
-            Command::Dev(args) => args.genesis(),
+        let is_alpenglow = |line| match parse(line).expect(line).command {
+            Command::Dev(args) => args.cluster(PathBuf::new()).is_alpenglow(),
             Command::FaultTests(_) | Command::Distance(_) => panic!("{line}"),
         };
-        assert_eq!(genesis("dev"), Genesis::Alpenglow);
-        assert_eq!(genesis("dev --alpenglow"), Genesis::Alpenglow);
-        assert_eq!(genesis("dev --tower-bft"), Genesis::Usual);
-        assert_eq!(genesis("dev --block-engine --long-epochs"), Genesis::TipsLongEpochs);
+        assert!(["dev", "dev --alpenglow", "dev --block-engine --long-epochs"].into_iter().all(is_alpenglow));
+        assert!(!is_alpenglow("dev --tower-bft"));
     }
 
     /// Every `validator dev …` line of the book parses.

@@ -63,7 +63,7 @@ pub fn watch(cluster: &mut Cluster, engine: Option<&Engine>) {
             node.process = None;
             println!("{} ended with {status}; started again it does what the guide says. Start it with", node.name);
             let mut command = Command::new(&cluster.program);
-            command.args(cluster.flags(index));
+            command.args(cluster.nodes[index].command_line());
             println!("  {command:?}");
         }
     }

@@ -7,6 +7,7 @@ mod report;
 mod steady;
 mod testbed;
 
+pub(crate) use testbed::STAKES;
 use {
     crate::{interrupt, program},
     clap::{Args, builder::PossibleValuesParser},
@@ -125,7 +126,7 @@ fn check(args: &DistanceArgs) -> Result<(), Failure> {
 
 fn measure(name: &str, case: Case, args: &DistanceArgs, testbed: &mut Option<Testbed>) -> Result<Measurement, Failure> {
     let setup = case.setup();
-    if let Some(reason) = setup.missing_requirement(args)? {
+    if let Some(reason) = setup.missing_requirement(args) {
         return Ok(Measurement::skipped(reason));
     }
     // A cluster with another setup is stopped before the next one starts.

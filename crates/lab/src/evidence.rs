@@ -1,26 +1,6 @@
 //! What every run is judged by: whether anything released contradicts itself, and what became of the transfers.
 
-use {
-    super::{harness::cluster::Cluster, load::TransferCounts},
-    std::collections::BTreeSet,
-    tandem_env::exit::Failure,
-    tandem_witness::{Judge, Verdict, read_log},
-};
-
-/// Of everything that the nodes of `cluster` have released.
-pub fn audit(cluster: &Cluster) -> Result<Verdict, Failure> {
-    // Those that share their keys together, the others apart: a vote of Alpenglow does not say whose it is.
-    let groups: BTreeSet<Vec<usize>> = (0..cluster.nodes.len()).map(|index| cluster.with_keys_of(index)).collect();
-    let mut verdict = Verdict::default();
-    for group in groups {
-        let mut judge = Judge::default();
-        for index in group {
-            judge.add_machine(read_log(&cluster.nodes[index].release_log).map_err(Failure::failed)?);
-        }
-        verdict.join(judge.verdict());
-    }
-    Ok(verdict)
-}
+use {super::load::TransferCounts, tandem_witness::Verdict};
 
 /// Whatever must not be, in words.
 pub fn breaches(audit: &Verdict, transfers: &TransferCounts) -> Vec<String> {

@@ -5,16 +5,18 @@ mod consensus;
 mod lab;
 mod round;
 mod scenarios;
+mod setup;
 mod table;
 mod two_cities;
 
 use {
-    super::{Folder, harness::Genesis, interrupt},
+    super::{Folder, interrupt},
     crate::args::FaultTestsArgs,
     lab::Lab,
     round::Round,
     scenarios::{Need, SCENARIOS, Scenario},
     serde_json::json,
+    setup::Setup,
     std::{
         fs,
         path::Path,
@@ -116,9 +118,8 @@ struct Labs<'a> {
 }
 
 impl Labs<'_> {
-    fn ready(&mut self, genesis: Genesis) -> Result<&mut Lab, Failure> {
-        let genesis = if self.args.tower_bft { genesis } else { genesis.under_alpenglow() };
-        if self.current.as_ref().is_some_and(|lab| lab.genesis != genesis) {
+    fn ready(&mut self, setup: Setup) -> Result<&mut Lab, Failure> {
+        if self.current.as_ref().is_some_and(|lab| lab.setup != setup) {
             self.current = None;
         }
         if let Some(lab) = &mut self.current
@@ -131,7 +132,7 @@ impl Labs<'_> {
         if self.current.is_none() {
             self.made += 1;
             let dir = self.folder.join(format!("lab{}", self.made));
-            self.current = Some(Lab::start(&dir, self.args, genesis)?);
+            self.current = Some(Lab::start(&dir, self.args, setup)?);
         }
         let lab = self.current.as_mut().ok_or_else(|| Failure::failed("no machines"))?;
         lab.ready()?;
@@ -159,7 +160,7 @@ fn play_rounds(
         if scenario.needs.contains(&Need::NewCluster) {
             labs.current = None;
         }
-        let lab = labs.ready(scenario.genesis)?;
+        let lab = labs.ready(scenario.setup)?;
         if let Some(reason) = scenario.needs.iter().find_map(|need| need.missing(lab)) {
             println!("SKIPPED {}: {reason}", scenario.name);
             row.skipped = Some(reason);

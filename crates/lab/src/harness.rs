@@ -1,35 +1,46 @@
-//! Real processes on this machine, for the playground, the fault tests and the tests of every crate: each has a log, dies with its owner, and
-//! is waited for with a limit. What goes wrong is a `Failure` with the end of the log; only `bench`, which is for tests, panics.
+//! Runs real processes on this machine, for the playground, the fault tests and the tests of every crate.
+//!
+//! A test describes its cluster as a [`ClusterSpec`], starts it, and ends with [`Cluster::finish`], which audits the
+//! votes and compares the bank hashes. A test of one validator's commands types them on a [`Bench`]. Every process has
+//! a log, dies with its owner, and is waited for with a limit. Errors are a `Failure`; only `Bench` panics.
 
 pub mod agave;
+mod audit;
 mod bench;
-mod beside_agave;
 pub mod cities;
-pub mod client;
 pub mod cluster;
+mod control;
 pub mod etcd;
 mod etcdctl;
 pub mod finalized;
 mod genesis;
+mod hard_fork;
+pub mod javascript;
+mod machine;
 pub mod network;
-mod nodes;
+mod node;
 pub mod pki;
 mod place;
 pub mod ports;
 pub mod process;
 mod relay;
 pub mod small_voter;
+mod spec;
+mod supervisor;
 mod transactions;
 mod wait;
 
 pub use {
     bench::Bench,
-    genesis::{Genesis, SHORT_EPOCH_SLOTS},
-    nodes::{ACTIVE, active, standing_by},
+    cluster::{Cluster, NodeId},
+    control::{ACTIVE, LIMIT, Slots, active, standing_by},
+    node::{Client, Node, http_get},
     place::Place,
     ports::Ports,
     process::Process,
     rustix::process::Signal,
+    spec::{ClusterSpec, Hosts, NodeSpec, PAIR, Stake, Store},
+    supervisor::Supervisor,
     transactions::send,
     wait::until,
 };
@@ -41,7 +52,11 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// What the validator of this ledger says of itself.
+/// Returns the status of the Tandem validator that runs in this ledger folder.
 pub fn status(ledger: &Path) -> Result<NodeStatus, Failure> {
     AdminClient::connect_within(ledger, Duration::from_secs(2))?.call("tandemStatus", json!([]))
+}
+
+fn words(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
 }

@@ -3,11 +3,10 @@
 
 use {
     super::{
-        evidence,
         harness::{
-            active,
+            Node, active,
             cities::handover_delay,
-            cluster::{Cluster, Node, PRIMARY, VOTER_A},
+            cluster::{Cluster, PRIMARY, VOTER_A},
             process,
         },
         interrupt,
@@ -56,7 +55,7 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, kills: u32, started: Instant)
     let patience = if failures.is_empty() { FINALIZE_TIME_MAX } else { Duration::ZERO };
     run.say("waiting until every transaction is finalized");
     let transfers = load.map(|load| load.finish(patience, |_, _| {})).unwrap_or_default();
-    let audit = evidence::audit(run.cluster).unwrap_or_else(|failure| {
+    let audit = run.cluster.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
         Default::default()
     });

@@ -2,7 +2,7 @@
 //! tests; and the harness that these and the tests of other crates start their processes with.
 //! Owns: starting, breaking, measuring and judging them.   Never knows: what runs inside a validator.
 //! In: flags.  Out: a report, and an exit status that says whether all was well.
-//! Read first: `harness/cluster.rs` (the four validators), then `story.rs` or `faults/scenarios/mod.rs`.
+//! Read first: `harness/spec.rs`, then `story.rs` or `faults/scenarios.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -35,10 +35,8 @@ use {
     crate::args::DevArgs,
     block_engine::{server::Engine, tip_programs},
     harness::{
-        cities::{Cities, PAIR_CITIES, PRIMARY_CITY, Relays},
-        cluster::{self, Cluster, PRIMARY, SECONDARY},
-        etcd::{self, Etcd},
-        pki::Pki,
+        Cluster, Store,
+        cluster::{PRIMARY, SECONDARY},
         ports::check_ports,
     },
     kills_report::KillsReport,
@@ -47,7 +45,6 @@ use {
     std::{
         fs,
         path::{Path, PathBuf},
-        sync::Arc,
         time::{Duration, Instant},
     },
     tandem_env::exit::Failure,
@@ -67,7 +64,7 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
     }
     let mut playground = Playground::start(&folder.path, args)?;
     if args.store_latency.is_some() {
-        by_hand::print_store_hints(&playground.etcd, args.store_round_trip())?;
+        by_hand::print_store_hints(playground.cluster.etcd(), args.store_round_trip())?;
     }
     by_hand::print_hints(&playground.cluster);
     if playground.engine.is_some() {
@@ -129,24 +126,15 @@ fn write_json(args: &DevArgs, report: &impl serde::Serialize) -> Result<(), Fail
     fs::write(path, json + "\n").map_err(|error| Failure::failed(format!("--json {}: {error}", path.display())))
 }
 
-/// How the pair is started for what is to be shown.
-fn pair_flags(args: &DevArgs) -> Vec<String> {
-    let mut flags: Vec<&str> = Vec::new();
-    if args.handovers.is_some() {
-        flags.extend(["--on-identity-loss", "standby", "--on-store-loss", "standby"]);
-    }
-    if args.unasked {
-        flags.extend(["--intent-deadline", "0"]);
-    }
-    flags.into_iter().map(str::to_owned).collect()
+/// Returns the flags of the pair for what is to be shown.
+fn pair_flags(args: &DevArgs) -> String {
+    let stands_by = args.handovers.map(|_| "--on-identity-loss standby --on-store-loss standby");
+    Vec::from_iter(stands_by.into_iter().chain(args.unasked.then_some("--intent-deadline 0"))).join(" ")
 }
 
-/// Everything that runs. The nodes are stopped before the store they release their identities in.
+/// The playground's cluster, and its block engine if it has one.
 struct Playground {
     cluster: Cluster,
-    etcd: Etcd,
-    /// With `--store-latency`, the members of etcd reach each other through these.
-    _relays: Option<Relays>,
     engine: Option<Engine>,
 }
 
@@ -154,49 +142,28 @@ impl Playground {
     fn start(folder: &Path, args: &DevArgs) -> Result<Self, Failure> {
         check_ports(args.base_port, 4)?;
         println!("making certificates and a three-member etcd with --client-cert-auth in {}", folder.display());
-        let pki = Arc::new(Pki::create(&folder.join("certs"))?);
-        let plan = etcd::Plan::new(folder, args.base_port, Some(pki));
-        let (etcd, relays, node_flags) = if args.store_latency.is_some() {
-            let cities = Cities::start(plan, args.store_round_trip())?;
-            cities.move_leader(PRIMARY_CITY)?;
-            let node_flags = PAIR_CITIES.map(|(node, city)| (node, cities.store_flags(city))).to_vec();
-            let (etcd, relays) = cities.into_parts();
-            (etcd, Some(relays), node_flags)
-        } else {
-            (Etcd::start(plan)?, None, Vec::new())
-        };
         println!("making keys and a genesis: two voters with 80 % of the stake, and the pair");
         let engine = args.block_engine.then(Engine::start).transpose()?;
-        let engine_flags = engine.iter().flat_map(|engine| tip_programs::validator_flags(&engine.url)).collect();
-        let cluster = Cluster::prepare(cluster::Plan {
-            program: program::path()?,
-            dir: folder.to_owned(),
-            base_port: args.base_port,
-            pair_flags: [pair_flags(args), etcd.flags(), engine_flags].concat(),
-            places: Vec::new(),
-            genesis: args.genesis(),
-            makes_snapshots: false,
-        })?;
-        let mut playground = Self { cluster, etcd, _relays: relays, engine };
-        for (node, flags) in node_flags {
-            playground.cluster.set_store_flags(node, flags);
-        }
+        let engine_flags = Vec::from_iter(engine.iter().flat_map(|engine| tip_programs::validator_flags(&engine.url)));
+        let store = if args.store_latency.is_some() { Store::Cities(args.store_round_trip()) } else { Store::Etcd(3) };
+        let spec = args.cluster(program::path()?).pair_flags(&pair_flags(args)).pair_flags(&engine_flags.join(" "));
+        let mut cluster = spec.store(store).in_folder(folder).base_port(args.base_port).prepare()?;
         if args.kills.is_some() {
-            // As small as it gets: the last rooted slots always stay.
-            for node in &mut playground.cluster.nodes {
+            // This is the smallest ledger: the last rooted slots always stay.
+            for node in &mut cluster.nodes {
                 node.changes.insert("--limit-ledger-size", Some("1".to_owned()));
             }
         }
         for index in [PRIMARY, SECONDARY] {
-            let node = &mut playground.cluster.nodes[index];
+            let node = &mut cluster.nodes[index];
             node.changes.insert("--dashboard-port", Some(node.ports.dashboard.to_string()));
         }
-        playground.cluster.start_all()?;
-        println!("{:<10} {}", "etcd", playground.etcd.endpoints.join(" "));
-        for node in &playground.cluster.nodes {
-            println!("{:<10} http://{}  ledger {}", node.name, node.rpc_address, node.ledger.display());
+        cluster.start_all()?;
+        println!("{:<10} {}", "etcd", cluster.etcd().endpoints.join(" "));
+        for node in &cluster.nodes {
+            println!("{:<10} {}  ledger {}", node.name, node.url(), node.ledger.display());
         }
-        Ok(playground)
+        Ok(Self { cluster, engine })
     }
 }
 

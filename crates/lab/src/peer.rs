@@ -10,7 +10,7 @@ mod repair;
 
 use {
     crate::{
-        harness::client::{Client, ClusterFolder},
+        harness::{Cluster, ClusterSpec, Node},
         interrupt,
     },
     agave_feature_set as gates,
@@ -23,9 +23,9 @@ use {
     tandem_wire::NodeMessage,
 };
 
-/// The lab validator and the `N` real validators of its cluster. Every array of `N` values has the order of `clients`.
+/// The lab validator and the `N` real validators of its cluster. Every array of `N` values has the order of the nodes.
 pub struct Peer<const N: usize> {
-    pub clients: [Client; N],
+    pub cluster: Cluster,
     pub network: Network<N>,
     pub chain: Chain,
     pub identity: Keypair,
@@ -33,12 +33,26 @@ pub struct Peer<const N: usize> {
 }
 
 impl<const N: usize> Peer<N> {
-    /// Joins the cluster as the validator that its genesis calls `lab`.
-    pub fn join(folder: &ClusterFolder, mut clients: [Client; N]) -> Result<Self, Failure> {
-        let (identity, faucet) = (folder.keypair("lab-identity")?, folder.keypair("faucet")?);
-        let chain = Chain::new(&folder.genesis()?)?;
-        let network = Network::join(&identity, &mut clients, chain.shred_version)?;
-        Ok(Self { clients, network, chain, identity, faucet })
+    /// Starts the `N` nodes of `spec`, of which the first is agave, and joins them as its absent validator `lab`.
+    pub fn start(spec: ClusterSpec) -> Result<Self, Failure> {
+        // The lab validator sends shreds directly to the clients, and not along the turbine tree. Slots of 400 ms leave
+        // several validators enough time on a small machine.
+        let spec = spec.inactive_gates(&[gates::verify_retransmitter_signature::ID]).slow_slots();
+        // This filter makes agave log how many votes it has refused, and why.
+        let mut cluster = spec.with("agave", |agave| agave.log_filter("solana_metrics::metrics=info")).prepare()?;
+        for node in 0..N {
+            cluster.start(node)?;
+            cluster.until("the node answers JSON-RPC", |cluster| cluster.node(node).tip().map(Some))?;
+        }
+        let (identity, faucet) = (cluster.keypair("lab-identity")?, cluster.keypair("faucet")?);
+        let chain = Chain::new(&cluster.genesis()?)?;
+        let clients = cluster.nodes.first_chunk_mut().expect("the spec has N nodes");
+        let network = Network::join(&identity, clients, chain.shred_version)?;
+        Ok(Self { cluster, network, chain, identity, faucet })
+    }
+
+    pub fn clients(&self) -> &[Node; N] {
+        self.cluster.nodes.first_chunk().expect("the spec has N nodes")
     }
 
     /// Returns a builder of blocks for `slot`.
@@ -58,8 +72,9 @@ impl<const N: usize> Peer<N> {
             if is_done(self)? {
                 return Ok(true);
             }
-            for Client { name, process, .. } in &mut self.clients {
+            for process in self.cluster.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
                 if let Some(status) = process.try_wait() {
+                    let name = &process.name;
                     return Err(Failure::failed(format!("{name} exited with {status}; {}", process.log_tail(20))));
                 }
             }
@@ -68,12 +83,6 @@ impl<const N: usize> Peer<N> {
             }
             interrupt::pause(Duration::from_millis(5))?;
         }
-    }
-}
-
-impl<const N: usize> Drop for Peer<N> {
-    fn drop(&mut self) {
-        self.clients.iter_mut().for_each(|client| client.process.kill());
     }
 }
 
@@ -98,14 +107,3 @@ impl tandem_repair::Signer for NodeKey {
         self.0.sign_message(bytes)
     }
 }
-
-/// The feature gates that a cluster with the lab validator leaves inactive.
-pub const INACTIVE_GATES: [Pubkey; 5] = [
-    // Slots of 400 ms leave several validators enough time on a small machine.
-    gates::reduce_slot_time_to_350ms::ID,
-    gates::reduce_slot_time_to_300ms::ID,
-    gates::reduce_slot_time_to_250ms::ID,
-    gates::reduce_slot_time_to_200ms::ID,
-    // The lab validator sends shreds directly to the clients, not along the turbine tree.
-    gates::verify_retransmitter_signature::ID,
-];

@@ -1,7 +1,7 @@
 //! Watches the four nodes while the demonstration runs: how far behind the tip, how much memory and processor.
 
 use {
-    super::harness::cluster::Node,
+    super::harness::Node,
     serde::Serialize,
     serde_json::json,
     std::{

@@ -2,7 +2,6 @@
 
 use {
     super::{
-        evidence,
         harness::{
             cities::handover_delay,
             cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A},
@@ -187,7 +186,7 @@ impl Shuttle<'_> {
     }
 
     fn note_memory(&mut self, after: u32) {
-        let resident = |node: &super::harness::cluster::Node| {
+        let resident = |node: &super::harness::Node| {
             let (_, rss_mb) = sampler::usage(node.process.as_ref()?.pid())?;
             Some((node.name.clone(), rss_mb))
         };
@@ -223,7 +222,7 @@ impl Shuttle<'_> {
             let records = read_log(&self.cluster.nodes[index].release_log).map_err(Failure::failed)?;
             self.look_after_loss(index, &records, &mut after_loss);
         }
-        Ok((evidence::audit(self.cluster)?, after_loss))
+        Ok((self.cluster.audit()?, after_loss))
     }
 
     /// What a machine released between the moment another one had claimed and its own next claim.

@@ -2,7 +2,6 @@
 
 use {
     super::{
-        evidence,
         harness::{
             ACTIVE, active,
             cities::handover_delay,
@@ -64,7 +63,7 @@ pub fn play(cluster: &mut Cluster, args: &DevArgs, started: Instant) -> Report {
     let transfers = load.map(|load| story.finish(load, patience)).unwrap_or_default();
     let nodes = sampler.finish();
     story.say("auditing everything the machines released");
-    let audit = evidence::audit(story.cluster).unwrap_or_else(|failure| {
+    let audit = story.cluster.audit().unwrap_or_else(|failure| {
         failures.push(failure.to_string());
         Verdict::default()
     });

@@ -1,5 +1,5 @@
 //! What this crate writes, it loads: banks that agave 4.4.0 wrote, and a small chain of our own. That agave loads it too is shown with a
-//! real one, by ci/interop/snapshots.
+//! real one, by validator/tests/agave/long/snapshots.rs.
 
 #![allow(clippy::unwrap_used)]
 

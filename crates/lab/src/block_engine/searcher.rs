@@ -4,7 +4,8 @@ use {
     super::tip_programs,
     serde_json::{Value, json},
     tandem_admin::rpc_client::RpcClient,
-    tandem_types::{Hash, Keypair, Signature, Signer},
+    tandem_env::exit::Failure,
+    tandem_types::{Hash, Keypair, Signature, Signer, Slot},
 };
 
 /// Each bundle pays this tip.
@@ -14,6 +15,21 @@ pub const TIP_LAMPORTS: u64 = 1_000_000;
 pub struct Bundle {
     pub transactions: Vec<Vec<u8>>,
     pub signatures: Vec<Signature>,
+}
+
+impl Bundle {
+    /// Returns the slot of the finalized block that has the bundle. Fails if the chain has only a part of it.
+    pub fn landed_in(&self, rpc: &RpcClient) -> Result<Option<Slot>, Failure> {
+        let signatures = Vec::from_iter(self.signatures.iter().map(ToString::to_string));
+        let params = json!([signatures, { "searchTransactionHistory": true }]);
+        let answer: Value = rpc.call("getSignatureStatuses", params).map_err(Failure::failed)?;
+        let statuses = || answer["value"].as_array().into_iter().flatten();
+        let Some(finalized) = statuses().find(|it| it["confirmationStatus"] == "finalized") else { return Ok(None) };
+        if statuses().all(|status| status["slot"] == finalized["slot"] && status["err"].is_null()) {
+            return Ok(finalized["slot"].as_u64());
+        }
+        Err(Failure::failed(format!("the chain has a part of a bundle: {answer}")))
+    }
 }
 
 /// Returns three transactions that work only together: the first funds a new account, which pays the tip in the

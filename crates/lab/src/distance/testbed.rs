@@ -5,10 +5,10 @@ use {
     crate::{
         Folder,
         harness::{
-            Genesis, Place, Ports, active,
+            ClusterSpec, Hosts, NodeSpec, Place, Ports, Stake, active,
             agave::Agave,
             cities::Cities,
-            cluster::{self, Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
+            cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
             etcd::{self, Etcd},
             finalized::Observer,
             network::{Line, Network},
@@ -20,7 +20,7 @@ use {
     serde_json::json,
     std::{
         fs,
-        path::{Path, PathBuf},
+        path::Path,
         sync::Arc,
         time::{Duration, Instant},
     },
@@ -54,9 +54,6 @@ pub struct Testbed {
     pub owner: usize,
     /// The time at which the standby's current process had caught up.
     pub standby_since: Instant,
-    validator: PathBuf,
-    /// The binary that the primary runs instead of `validator`.
-    old_validator: Option<PathBuf>,
     _ports: Ports,
     _folder: Folder,
 }
@@ -68,13 +65,13 @@ enum Store {
 
 impl Setup {
     /// Returns why this setup cannot run here, if it cannot.
-    pub fn missing_requirement(self, args: &DistanceArgs) -> Result<Option<&'static str>, Failure> {
-        Ok(match self {
+    pub fn missing_requirement(self, args: &DistanceArgs) -> Option<&'static str> {
+        match self {
             Self::Manual | Self::Automatic => None,
             Self::Namespaces => (!Network::is_available()).then_some("network namespaces need root"),
-            Self::Agave => Agave::unpack()?.is_none().then_some("no agave in ../shared/peer or $TANDEM_SHARED/peer"),
+            Self::Agave => Agave::find().is_err().then_some("$TANDEM_PEER names no agave"),
             Self::Mixed => args.old_validator.is_none().then_some("no --old-validator was given"),
-        })
+        }
     }
 }
 
@@ -83,30 +80,27 @@ impl Testbed {
     pub fn start(setup: Setup, row: &str, args: &DistanceArgs) -> Result<Self, Failure> {
         let folder = Folder::open(args.dir.as_ref().map(|dir| dir.join(row)).as_deref())?;
         println!("  starting etcd and four validators in {}", folder.path.display());
-        let (ports, validator) = (Ports::take(5)?, program::path()?);
+        let ports = Ports::take(5)?;
         let store = Store::start(setup, &folder.path, ports.first())?;
-        let mut pair_flags = vec!["--on-identity-loss", "standby", "--on-store-loss", "standby"];
-        if setup == Setup::Automatic {
-            pair_flags.extend(["--failover", "auto", "--failback", "sticky"]);
-        }
-        let mut cluster = Cluster::prepare(cluster::Plan {
-            program: validator.clone(),
-            dir: folder.path.clone(),
-            base_port: ports.first(),
-            pair_flags: pair_flags.into_iter().map(str::to_owned).collect(),
-            places: store.places(),
-            genesis: if setup == Setup::Mixed { Genesis::FastSlotsOfAgave44 } else { Genesis::FastSlots },
-            makes_snapshots: false,
-        })?;
+        let spec = ClusterSpec::new(program::path()?);
+        let spec = match setup {
+            Setup::Manual | Setup::Namespaces => spec.two_voters_and_a_pair(STAKES),
+            Setup::Automatic => spec.two_voters_and_a_pair(STAKES).pair_flags("--failover auto --failback sticky"),
+            Setup::Mixed => spec.two_voters_and_a_pair(STAKES).gates_of_agave_4_4(),
+            Setup::Agave => {
+                spec.agave("voter-a", Stake::percent(81)).node(NodeSpec::follower("voter-b")).pair(Stake::percent(19))
+            }
+        };
+        let spec =
+            spec.pair_flags("--on-identity-loss standby --on-store-loss standby").store(crate::harness::Store::None);
+        let mut cluster = spec.hosts(store.hosts()).in_folder(&folder.path).base_port(ports.first()).prepare()?;
         for node in [PRIMARY, SECONDARY] {
-            cluster.set_store_flags(node, store.flags(city_of(node)));
+            cluster.nodes[node].store_flags = store.flags(city_of(node));
         }
-        if setup == Setup::Agave {
-            cluster.start_agave(&[])?;
+        if let Some(older) = args.old_validator.as_ref().filter(|_| setup == Setup::Mixed) {
+            // A bare file name would be looked up in PATH.
+            cluster.nodes[PRIMARY].program = fs::canonicalize(older).map_err(Failure::failed)?;
         }
-        // A bare file name would be looked up in PATH.
-        let old_validator = args.old_validator.as_ref().filter(|_| setup == Setup::Mixed).map(fs::canonicalize);
-        let old_validator = old_validator.transpose().map_err(Failure::failed)?;
         let mut bed = Self {
             observer: cluster.observer(VOTER_B),
             cluster,
@@ -114,8 +108,6 @@ impl Testbed {
             setup,
             owner: PRIMARY,
             standby_since: Instant::now(),
-            validator,
-            old_validator,
             _ports: ports,
             _folder: folder,
         };
@@ -125,15 +117,13 @@ impl Testbed {
 
     fn start_nodes(&mut self) -> Result<(), Failure> {
         for node in [VOTER_A, VOTER_B, PRIMARY, SECONDARY] {
-            if self.cluster.nodes[node].process.is_none() {
-                self.with_binary_of(node).start(node)?;
-            }
+            self.cluster.start(node)?;
         }
         self.cluster
             .wait_for(PRIMARY, "voted", START_TIME_MAX, |status| active(status) && status.last_vote.is_some())?;
         self.cluster.wait_for(SECONDARY, "caught up", START_TIME_MAX, standing_by)?;
         self.standby_since = Instant::now();
-        self.follow_until(if self.setup == Setup::Agave { FIRST_SLOT_WITH_AGAVE } else { FIRST_SLOT })
+        self.follow_until(FIRST_SLOT)
     }
 
     /// Returns the node of the pair that is not the owner.
@@ -191,7 +181,7 @@ impl Testbed {
 
     /// Runs `set-identity` on `node`, which becomes the owner.
     pub fn take_over(&mut self, node: usize) -> Result<(), Failure> {
-        self.with_binary_of(node).take_over(node)?;
+        self.cluster.take_over(node)?;
         self.owner = node;
         Ok(())
     }
@@ -199,7 +189,7 @@ impl Testbed {
     /// Replaces the standby's process with a new one, and waits until that has caught up.
     pub fn restart(&mut self, standby: usize) -> Result<(), Failure> {
         self.cluster.kill(standby);
-        self.with_binary_of(standby).start(standby)?;
+        self.cluster.start(standby)?;
         self.cluster.wait_for(standby, "caught up", START_TIME_MAX, standing_by)?;
         self.standby_since = Instant::now();
         Ok(())
@@ -209,9 +199,9 @@ impl Testbed {
     pub fn upgrade(&mut self, owner: usize) -> Result<(), Failure> {
         self.cluster.nodes[owner].process.iter_mut().for_each(|process| process.ask_to_end());
         self.cluster.gone(owner, &[Status::Done], STEP_TIME_MAX)?;
-        self.old_validator = None;
+        self.cluster.nodes[owner].program = self.cluster.program.clone();
         self.cluster.nodes[owner].changes.insert("--require-tower", None);
-        self.with_binary_of(owner).start(owner)?;
+        self.cluster.start(owner)?;
         self.cluster.wait_for(owner, "become ACTIVE", START_TIME_MAX, active).map(drop)
     }
 
@@ -222,13 +212,6 @@ impl Testbed {
             judge.add_machine(read_log(&self.cluster.nodes[node].release_log).map_err(Failure::failed)?);
         }
         Ok(judge.verdict())
-    }
-
-    /// Returns the cluster, set to start processes and run commands with the binary of `node`.
-    fn with_binary_of(&mut self, node: usize) -> &mut Cluster {
-        let old = self.old_validator.as_ref().filter(|_| node == PRIMARY);
-        self.cluster.program.clone_from(old.unwrap_or(&self.validator));
-        &mut self.cluster
     }
 }
 
@@ -248,11 +231,11 @@ impl Store {
     }
 
     /// Returns where each validator runs. The lines to the voters have no delay and no loss.
-    fn places(&self) -> Vec<Option<Place>> {
+    fn hosts(&self) -> Hosts {
         let hosts = [VOTERS_HOST, VOTERS_HOST, city_of(PRIMARY), city_of(SECONDARY)];
         match self {
-            Self::Relayed(_) => Vec::new(),
-            Self::Namespaces(_, network) => hosts.map(|host| Some(network.place(host))).to_vec(),
+            Self::Relayed(_) => Hosts::Loopback,
+            Self::Namespaces(_, network) => Hosts::Places(hosts.map(|host| network.place(host)).to_vec()),
         }
     }
 
@@ -273,12 +256,12 @@ pub fn city_of(node: usize) -> usize {
     usize::from(node == SECONDARY)
 }
 
+/// The pair stays just below a third of the stake, and the voters finalize blocks without it.
+pub const STAKES: [Stake; 3] = [Stake::sol(3_400), Stake::sol(3_300), Stake::sol(3_290)];
 /// The longest that a running node may take for one step of a row.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 const START_TIME_MAX: Duration = Duration::from_secs(180);
 const FIRST_SLOT: Slot = 12;
-/// agave's genesis has slots of 200 ms from its second epoch, which begins at slot 32.
-const FIRST_SLOT_WITH_AGAVE: Slot = 40;
 const SETTLE_SLOTS: Slot = 8;
 const PROGRESS_SLOTS: Slot = 100;
 const PACKET_LOSS: f64 = 0.05;

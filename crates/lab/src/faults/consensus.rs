@@ -79,13 +79,12 @@ pub(super) fn play(args: &FaultTestsArgs, folder: &Path, rows: &mut Vec<Row>, st
     let is_chosen = |scenario: &&Scenario| args.only.is_empty() || args.only.iter().any(|name| name == scenario.name);
     let (beside_agave, alone): (Vec<_>, Vec<_>) =
         SCENARIOS.iter().filter(is_chosen).partition(|scenario| matches!(scenario.run, Run::BesideAgave(_)));
-    let agave = if beside_agave.is_empty() || args.tower_bft { None } else { Agave::unpack()? };
-    let mut clusters = Clusters { folder, agave, made: 0, mixed: None, small: None };
+    let mut clusters = Clusters { folder, made: 0, mixed: None, small: None };
     for group in [beside_agave, alone] {
         let mut played = Vec::new();
         for scenario in group {
             let mut row = Row::named(scenario.name, scenario.what, "one finalized chain".to_owned());
-            row.skipped = clusters.skip_reason(scenario, args).map(str::to_owned);
+            row.skipped = skip_reason(scenario, args).map(str::to_owned);
             row.skipped.iter().for_each(|reason| println!("SKIPPED {}: {reason}", scenario.name));
             played.push((scenario, row, Vec::new()));
         }
@@ -105,31 +104,30 @@ pub(super) fn play(args: &FaultTestsArgs, folder: &Path, rows: &mut Vec<Row>, st
     Ok(())
 }
 
+fn skip_reason(scenario: &Scenario, args: &FaultTestsArgs) -> Option<&'static str> {
+    if args.tower_bft {
+        return Some("it needs Alpenglow");
+    }
+    let lacks_agave = matches!(scenario.run, Run::BesideAgave(_)) && Agave::find().is_err();
+    lacks_agave.then_some("$TANDEM_PEER names no agave")
+}
+
 /// Keeps a cluster from round to round, until a round fails on it.
 struct Clusters<'a> {
     folder: &'a Path,
-    agave: Option<Agave>,
     made: u32,
     mixed: Option<Mixed>,
     small: Option<SmallStakes>,
 }
 
 impl Clusters<'_> {
-    fn skip_reason(&self, scenario: &Scenario, args: &FaultTestsArgs) -> Option<&'static str> {
-        if args.tower_bft {
-            return Some("it needs Alpenglow");
-        }
-        let lacks_agave = matches!(scenario.run, Run::BesideAgave(_)) && self.agave.is_none();
-        lacks_agave.then_some("the agave binaries are missing (../shared/peer, or $TANDEM_SHARED/peer)")
-    }
-
     fn play_round(&mut self, run: Run, row: &mut Row) -> Result<Option<Round>, Failure> {
         let outcome = self.run(run, row.rounds as usize);
         interrupt::check()?;
         row.rounds += 1;
         let judged = match (&mut self.mixed, &mut self.small) {
-            (Some(mixed), _) => mixed.agreement.judge(&mixed.peer.clients, row),
-            (None, Some(small)) => small.agreement.judge(&small.clients, row),
+            (Some(mixed), _) => mixed.agreement.judge(&mixed.peer.cluster, row),
+            (None, Some(small)) => small.agreement.judge(&small.cluster, row),
             (None, None) => Ok(()),
         };
         let outcome = outcome.and_then(|outcome| judged.map(|()| outcome));
@@ -156,8 +154,7 @@ impl Clusters<'_> {
             (Run::BesideAgave(play), Some(mixed), _) => play(mixed, round),
             (Run::BesideAgave(play), None, _) => {
                 let path = self.new_folder()?;
-                let agave = self.agave.as_ref().expect("invariant: without agave the scenario is skipped");
-                play(self.mixed.insert(Mixed::start(agave, path)?), round)
+                play(self.mixed.insert(Mixed::start(path)?), round)
             }
             (Run::ColdStart, ..) => {
                 self.small = None;
@@ -172,7 +169,7 @@ impl Clusters<'_> {
     fn new_folder(&mut self) -> Result<PathBuf, Failure> {
         self.made += 1;
         let path = self.folder.join(format!("cluster{}", self.made));
-        fs::create_dir_all(path.join("keys")).map_err(Failure::failed)?;
+        fs::create_dir_all(&path).map_err(Failure::failed)?;
         Ok(path)
     }
 }

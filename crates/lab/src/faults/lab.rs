@@ -1,13 +1,13 @@
 //! The machines that are broken and mended: four validators (two voters, the pair), three etcd members.
 
 use {
-    super::{round::Round, store_round_trip, two_cities::Store},
+    super::{round::Round, setup::Setup, store_round_trip, two_cities::Store},
     crate::{
         args::FaultTestsArgs,
         harness::{
-            self, Genesis, Process, active,
+            self, Hosts, Process, active,
             cities::{Relays, SECONDARY_CITY, handover_delay},
-            cluster::{self, Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
+            cluster::{Cluster, PRIMARY, SECONDARY, VOTER_A, VOTER_B},
             etcd::{self, Etcd},
             network::{Cut, Network},
             pki::Pki,
@@ -38,8 +38,8 @@ pub struct Lab {
     pub network: Option<Network>,
     /// Other identities that the pair's vote account was given.
     pub rotated: Vec<Pubkey>,
-    /// What these machines began with.
-    pub genesis: Genesis,
+    pub setup: Setup,
+    pub is_alpenglow: bool,
     /// The round trip between the members of etcd. It is zero without `--two-cities`.
     pub round_trip: Duration,
     _relays: Option<Relays>,
@@ -66,7 +66,7 @@ pub const CATCH_UP: Duration = Duration::from_secs(90);
 pub const END: Duration = Duration::from_secs(20);
 
 impl Lab {
-    pub fn start(dir: &Path, args: &FaultTestsArgs, genesis: Genesis) -> Result<Self, Failure> {
+    pub fn start(dir: &Path, args: &FaultTestsArgs, setup: Setup) -> Result<Self, Failure> {
         fs::create_dir_all(dir).map_err(|error| Failure::failed(format!("{}: {error}", dir.display())))?;
         let network = match Network::create(&MACHINES) {
             Ok(network) => Some(network),
@@ -92,17 +92,12 @@ impl Lab {
             Ok(mount) => mounts.push(mount),
             Err(failure) => println!("no small file system for the primary's ledger: {failure}"),
         }
-        let mut cluster = Cluster::prepare(cluster::Plan {
-            program: program::path()?,
-            dir: dir.to_owned(),
-            base_port: args.base_port,
-            pair_flags: etcd.flags(),
-            places,
-            genesis,
-            makes_snapshots: args.from_snapshot,
-        })?;
-        for (node, flags) in node_flags {
-            cluster.set_store_flags(node, flags);
+        let spec = setup.spec(program::path()?, !args.tower_bft).store(harness::Store::None);
+        let spec = if args.from_snapshot { spec.joins_from_snapshots() } else { spec };
+        let hosts = Hosts::Places(places.into_iter().flatten().collect());
+        let mut cluster = spec.hosts(hosts).in_folder(dir).base_port(args.base_port).prepare()?;
+        for (node, flags) in [PRIMARY, SECONDARY].map(|node| (node, etcd.flags())).into_iter().chain(node_flags) {
+            cluster.nodes[node].store_flags = flags;
         }
         let mut lab = Self {
             cluster,
@@ -111,7 +106,8 @@ impl Lab {
             dir: dir.to_owned(),
             network,
             rotated: Vec::new(),
-            genesis,
+            setup,
+            is_alpenglow: !args.tower_bft,
             round_trip,
             _relays: relays,
             capture: None,
@@ -273,7 +269,7 @@ impl Lab {
         let mut judge = self.judge_of(PRIMARY, &[&[self.cluster.pair_identity], self.rotated.as_slice()].concat())?;
         let voter = match self.cluster.with_keys_of(VOTER_B).len() {
             1 => None,
-            _ => Some(self.judge_of(VOTER_B, &[self.cluster.identity_of_voter_b()?])?.verdict()),
+            _ => Some(self.judge_of(VOTER_B, &[self.cluster.nodes[VOTER_B].identity])?.verdict()),
         };
         let mut wire = None;
         if let Some(mut process) = self.capture.take() {

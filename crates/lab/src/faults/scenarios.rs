@@ -15,19 +15,19 @@ mod voters;
 pub use scenario::{Need, Scenario};
 
 use {
-    crate::harness::Genesis,
+    super::setup::Setup,
     scenario::{FORCED, PLANNED, RESUMES, SAFE_ONLY, Target},
 };
 
 const NETWORK: &[Need] = &[Need::Network];
 
-/// What most of them are like.
+/// The default settings of a fault scenario.
 const USUAL: Scenario = Scenario {
     name: "",
     what: "",
     target: Target::Text(""),
     needs: &[],
-    genesis: Genesis::Usual,
+    setup: Setup::Usual,
     ruins: false,
     run: operator::planned,
 };
@@ -230,7 +230,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "all-lost",
         what: "45 % of the stake; both machines and etcd are replaced while nothing becomes final without them: nobody votes",
         target: SAFE_ONLY,
-        genesis: Genesis::Weighty,
+        setup: Setup::Weighty,
         ruins: true,
         run: empty::everything,
         ..USUAL
@@ -239,7 +239,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "all-lost-adopting",
         what: "the same after a crash, started with --adopt-chain-tower",
         target: SAFE_ONLY,
-        genesis: Genesis::Weighty,
+        setup: Setup::Weighty,
         ruins: true,
         run: empty::everything_adopting,
         ..USUAL
@@ -263,7 +263,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "far-vote",
         what: "a small voter votes for a slot far ahead, by each way that votes come; then a planned handover",
         target: PLANNED,
-        genesis: Genesis::SmallVoter,
+        setup: Setup::SmallVoter,
         run: voters::far_vote,
         ..USUAL
     },
@@ -271,7 +271,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "rotated-voter",
         what: "another authorized voter is due in the next epochs: the owner without its key gives back, and claims with it",
         target: Target::Text("status 5, then claims"),
-        genesis: Genesis::ShortEpochs,
+        setup: Setup::ShortEpochs,
         ruins: true,
         run: voters::rotated,
         ..USUAL
@@ -280,7 +280,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "rotated-identity",
         what: "the vote account is given to another identity while the owner sleeps; set-identity to it; the owner wakes up: status 7",
         target: FORCED,
-        genesis: Genesis::Rotating,
+        setup: Setup::Rotating,
         ruins: true,
         run: rotated::asleep,
         ..USUAL
@@ -289,7 +289,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "rotated-identity-awake",
         what: "the same, and the owner is awake: it gives back",
         target: Target::Text("once the root shows it"),
-        genesis: Genesis::Rotating,
+        setup: Setup::Rotating,
         ruins: true,
         run: rotated::awake,
         ..USUAL

@@ -1,8 +1,8 @@
-//! For tests: a folder in which the validator is run and its commands are typed, judged by what they say. Everything here
-//! panics where it is not as the test says, with what was printed instead.
+//! A folder in which a test types the validator's commands and judges their output. Every method panics with that
+//! output if a command does not behave as the test says. A failed test keeps the folder.
 
 use {
-    super::{Ports, process, process::Process, status, until},
+    super::{LIMIT, Ports, process, process::Process, status, until},
     serde_json::Value,
     std::{
         fs,
@@ -63,7 +63,7 @@ impl Bench {
 
     #[track_caller]
     pub fn run(&self, line: &str) -> Output {
-        process::run(self.command(line), PATIENCE).unwrap_or_else(|failure| panic!("{failure}"))
+        process::run(self.command(line), LIMIT).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
     /// What a command prints that ends well.
@@ -94,12 +94,13 @@ impl Bench {
         out
     }
 
-    /// One validator has all the stake, with the keys `@i.json`, `@v.json` and `@s.json`; `@f.json` is the faucet's. Those
-    /// that are not there are made. `more` says which consensus it has, `--tower-bft` or `--alpenglow`.
+    /// Writes a genesis in which one validator has all the stake, with the keys `@i.json`, `@v.json` and `@s.json`, and
+    /// the faucet `@f.json`. The cluster uses Alpenglow and slots of 200 ms, unless `more` says otherwise.
     #[track_caller]
     pub fn make_genesis(&self, ledger: &str, more: &str) {
+        let ticks = if more.contains("--target-tick-duration") { "" } else { "--target-tick-duration 3125" };
         self.text(&format!(
-            "genesis -l @{ledger} --bootstrap-validator @i.json @v.json @s.json --faucet-pubkey @f.json {more}"
+            "genesis -l @{ledger} --bootstrap-validator @i.json @v.json @s.json --faucet-pubkey @f.json {ticks} {more}"
         ));
     }
 
@@ -135,12 +136,21 @@ impl Bench {
     }
 }
 
+impl Drop for Bench {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.folder.disable_cleanup(true);
+            println!("the test's files are kept in {}", self.folder().display());
+        }
+    }
+}
+
 /// What tests ask of a process.
 impl Process {
     /// The process must live on meanwhile.
     #[track_caller]
     pub fn wait_until(&mut self, what: &str, mut holds: impl FnMut() -> bool) {
-        let waited = until(what, PATIENCE, &mut [self], || holds().then_some(()).ok_or_else(String::new));
+        let waited = until(what, LIMIT, &mut [self], || holds().then_some(()).ok_or_else(String::new));
         waited.unwrap_or_else(|failure| panic!("{failure}"));
     }
 
@@ -160,6 +170,3 @@ impl Process {
         ended.code()
     }
 }
-
-/// Everything is waited for; this long only on a machine that is busy with other things.
-const PATIENCE: Duration = Duration::from_secs(180);

@@ -153,9 +153,6 @@ mod tests {
 
     #[test]
     fn members_are_far_apart_and_can_be_cut_off() {
-        if !etcd::is_installed("members_are_far_apart_and_can_be_cut_off") {
-            return;
-        }
         let folder = tempfile::tempdir().unwrap();
         let ports = Ports::take(1).unwrap();
         let pki = Arc::new(Pki::create(folder.path()).unwrap());

@@ -1,289 +1,353 @@
-//! Four validators that are a cluster: two voters with most of the stake, and the pair.
+//! Builds a cluster from its spec: the folder, the network, etcd, the keys, the genesis and a ledger for each node.
 
 use {
     super::{
-        Genesis, Place,
-        genesis::{make_genesis, new_key},
+        Client, ClusterSpec, Hosts, LIMIT, Node, NodeSpec, PAIR, Place, Ports, Process, Store,
+        agave::{Agave, build_limit_shim},
+        cities::{Cities, PRIMARY_CITY, Relays},
+        etcd::{self, Etcd},
+        genesis::{Keys, key_name},
+        network::Network,
+        node::Role,
+        pki::Pki,
         ports::NodePorts,
-        process::Process,
+        process,
     },
     std::{
         collections::BTreeMap,
-        fs,
+        env, fs, io,
         net::SocketAddr,
         path::{Path, PathBuf},
+        process::Command,
+        sync::Arc,
     },
     tandem_env::exit::Failure,
-    tandem_types::{Pubkey, Signer},
+    tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE, Genesis, GenesisConfig, say_begins},
+    tandem_types::{Keypair, Pubkey},
+    tempfile::TempDir,
 };
 
-/// Which part a node plays.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Part {
-    Voter,
-    Primary,
-    Secondary,
-}
-
-pub struct Node {
-    pub name: String,
-    pub part: Part,
-    /// Whose keys it has: its own name, or that of the node it is a twin of.
-    keys: String,
-    /// The flags that this node gets instead of the pair's flags.
-    store: Option<Vec<String>>,
-    pub ledger: PathBuf,
-    pub rpc_address: SocketAddr,
-    pub release_log: PathBuf,
-    pub process: Option<Process>,
-    pub place: Place,
-    /// Values that stand in for those of `flags`, or flags that come besides; `None` for a flag without a value.
-    pub changes: BTreeMap<&'static str, Option<String>>,
-    pub ports: NodePorts,
-    /// It has no ledger of its own, and fetches a snapshot.
-    pub fetches: bool,
-}
-
+/// The fields are dropped in order, so the validators stop before their store and their network.
 pub struct Cluster {
-    pub keys: PathBuf,
     pub nodes: Vec<Node>,
+    pub etcd: Option<Etcd>,
+    _relays: Option<Relays>,
+    pub(super) network: Option<Network>,
+    /// The cluster's folder. A node has the ledger `NAME`, the log `NAME.log` and the release log `NAME.released`.
+    pub dir: PathBuf,
+    pub keys: PathBuf,
+    /// The validator binary under test.
+    pub program: PathBuf,
+    /// The addresses of the validator that has a standby, or else of the first node.
     pub pair_identity: Pubkey,
     pub vote_account: Pubkey,
-    pub dir: PathBuf,
-    /// The validator that all run.
-    pub program: PathBuf,
+    pub(super) spec: ClusterSpec,
+    /// A temporary folder is kept unless the cluster has passed `finish`.
+    pub(super) temporary: Option<TempDir>,
+    pub(super) has_passed: bool,
     base_port: u16,
-    /// Of both machines of the pair.
-    pair_flags: Vec<String>,
-    makes_snapshots: bool,
+    _ports: Option<Ports>,
 }
 
+/// A node's name, or its position in the spec.
+pub trait NodeId: Copy {
+    fn index_in(self, nodes: &[Node]) -> usize;
+}
+
+/// The positions of the nodes of [`ClusterSpec::two_voters_and_a_pair`].
 pub const VOTER_A: usize = 0;
 pub const VOTER_B: usize = 1;
 pub const PRIMARY: usize = 2;
 pub const SECONDARY: usize = 3;
 
-/// Some 20 s.
-const FULL_SNAPSHOT_SLOTS: u64 = 50;
-
-/// The order of `Cluster::nodes`; twins come behind them.
-const PARTS: [(&str, Part); 4] =
-    [("voter-a", Part::Voter), ("voter-b", Part::Voter), ("primary", Part::Primary), ("secondary", Part::Secondary)];
-
-/// What a cluster is made of.
-pub struct Plan {
-    /// The validator.
-    pub program: PathBuf,
-    pub dir: PathBuf,
-    /// Each node has a hundred ports, after the hundred that is etcd's.
-    pub base_port: u16,
-    /// Of both machines of the pair, those of their store among them.
-    pub pair_flags: Vec<String>,
-    /// By node; loopback where none is given.
-    pub places: Vec<Option<Place>>,
-    pub genesis: Genesis,
-    /// The voters make some, and whoever has no ledger begins from one.
-    pub makes_snapshots: bool,
-}
-
 impl Cluster {
-    /// Makes keys and a genesis, and a ledger folder for each node. Starts nothing.
-    pub fn prepare(plan: Plan) -> Result<Self, Failure> {
-        let Plan { program, dir, base_port, pair_flags, places, genesis, makes_snapshots } = plan;
-        let keys = dir.join("keys");
-        let pair_identity = new_key(&keys, "validator-keypair")?;
-        let vote_account = new_key(&keys, "vote-account-keypair")?;
-        new_key(&keys, "secondary-validator-keypair")?;
-        let made = dir.join("genesis");
-        make_genesis(&program, &keys, &made, genesis)?;
-        let mut nodes = Vec::new();
-        for (index, (name, part)) in (0u16..).zip(PARTS) {
-            let ledger = dir.join(name);
-            copy_genesis(&made, &ledger)?;
-            let ports = NodePorts::of(base_port, index);
-            let place = places.get(usize::from(index)).cloned().flatten().unwrap_or_else(Place::here);
-            nodes.push(Node {
-                name: name.to_owned(),
-                part,
-                keys: name.to_owned(),
-                store: None,
-                release_log: dir.join(format!("{name}.released")),
-                ledger,
-                rpc_address: SocketAddr::from((place.ip, ports.rpc)),
-                process: None,
-                place,
-                changes: BTreeMap::new(),
-                ports,
-                fetches: false,
-            });
-        }
-        // Said to the one that names no entrypoints. The first version's genesis does not say it.
-        let begins = |folder: &Path| folder.join("cluster-begins-here");
-        if begins(&made).exists() {
-            fs::rename(begins(&made), begins(&nodes[VOTER_A].ledger)).map_err(Failure::failed)?;
-        }
-        Ok(Self { program, dir, base_port, keys, nodes, pair_identity, vote_account, pair_flags, makes_snapshots })
-    }
-
-    /// The flags a node is started with: for the pair, those of Solana's failover guide (docs/book).
-    pub fn flags(&self, index: usize) -> Vec<String> {
-        let node = &self.nodes[index];
-        let key = |name: &str| self.keys.join(format!("{name}.json")).display().to_string();
-        let mut flags = vec!["--ledger".to_owned(), node.ledger.display().to_string()];
-        let mut add = |flag: &str, value: String| flags.extend([flag.to_owned(), value]);
-        add("--bind-address", node.place.ip.to_string());
-        add("--gossip-port", node.ports.gossip.to_string());
-        add("--dynamic-port-range", format!("{}-{}", node.ports.first_dynamic, node.ports.last_dynamic));
-        add("--rpc-port", node.ports.rpc.to_string());
-        add("--faucet-keypair", key("faucet"));
-        add("--release-log", node.release_log.display().to_string());
-        match node.part {
-            Part::Voter => {
-                add("--identity", key(&format!("{}-identity", node.keys)));
-                add("--vote-account", key(&format!("{}-vote", node.keys)));
+    pub(super) fn prepare(spec: ClusterSpec) -> Result<Self, Failure> {
+        let has_agave = spec.nodes.iter().any(|node| node.client == Client::Agave);
+        let agave = has_agave.then(Agave::find).transpose()?;
+        let (dir, temporary) = match &spec.folder {
+            Some(folder) => (folder.clone(), None),
+            None => {
+                let temporary = TempDir::with_prefix("tandem-").map_err(Failure::failed)?;
+                (temporary.path().to_owned(), Some(temporary))
             }
-            Part::Primary => {
-                add("--identity", key("validator-keypair"));
-                add("--vote-account", key("vote-account-keypair"));
-            }
-            Part::Secondary => {
-                add("--identity", key("secondary-validator-keypair"));
-                add("--authorized-voter", key("validator-keypair"));
-                add("--vote-account", key("vote-account-keypair"));
-            }
-        }
-        if index != VOTER_A {
-            add("--entrypoint", {
-                let voter = &self.nodes[VOTER_A];
-                SocketAddr::from((voter.place.ip, voter.ports.gossip)).to_string()
-            });
-        }
-        if !node.fetches {
-            // To find out that nobody has any takes a while.
-            flags.push("--no-snapshot-fetch".to_owned());
-        }
-        if self.makes_snapshots && node.part == Part::Voter {
-            flags.extend(["--no-incremental-snapshots", "--snapshot-interval-slots"].map(str::to_owned));
-            flags.push(FULL_SNAPSHOT_SLOTS.to_string());
-        }
-        // As agave's test validator: whoever tries things out wants to see them.
-        flags.push("--enable-rpc-transaction-history".to_owned());
-        if node.part == Part::Secondary {
-            flags.push("--no-check-vote-account".to_owned());
-        }
-        match (&node.store, node.part) {
-            (Some(store), _) => flags.extend(store.iter().cloned()),
-            (None, Part::Voter) => {}
-            (None, Part::Primary | Part::Secondary) => flags.extend(self.pair_flags.iter().cloned()),
-        }
-        for (flag, value) in &node.changes {
-            match (flags.iter().position(|known| known == flag), value) {
-                (Some(at), Some(value)) => flags[at + 1].clone_from(value),
-                (Some(_), None) => {}
-                (None, value) => flags.extend([(*flag).to_owned()].into_iter().chain(value.clone())),
-            }
-        }
-        flags
-    }
-
-    /// Gives one machine of the pair its own store flags, from its next start on. They replace the store's kind,
-    /// endpoints and certificates in the pair's flags; the other flags of the pair stay.
-    pub fn set_store_flags(&mut self, node: usize, mut flags: Vec<String>) {
-        const STORE_FLAGS: [&str; 5] =
-            ["--tower-storage", "--etcd-endpoint", "--etcd-cacert-file", "--etcd-cert-file", "--etcd-key-file"];
-        let mut shared = self.pair_flags.iter();
-        while let Some(word) = shared.next() {
-            if STORE_FLAGS.contains(&word.as_str()) {
-                shared.next();
-            } else {
-                flags.push(word.clone());
-            }
-        }
-        self.nodes[node].store = Some(flags);
-    }
-
-    /// A process with the keys of the node `of`, in the same place, but with a ledger folder and ports of its own and with a
-    /// store (its flags) that the others know nothing of. Returns its number; nothing is started.
-    pub fn add_twin(&mut self, of: usize, store: Vec<String>) -> Result<usize, Failure> {
-        let original = &self.nodes[of];
-        let name = format!("{}-twin", original.name);
-        let ledger = self.dir.join(&name);
-        copy_genesis(&original.ledger, &ledger)?;
-        let ports = NodePorts::of(self.base_port, u16::try_from(self.nodes.len()).unwrap_or(u16::MAX));
-        let twin = Node {
-            part: original.part,
-            keys: original.keys.clone(),
-            store: Some(store),
-            rpc_address: SocketAddr::from((original.place.ip, ports.rpc)),
-            process: None,
-            place: original.place.clone(),
-            changes: BTreeMap::new(),
-            release_log: self.dir.join(format!("{name}.released")),
-            ledger,
-            ports,
-            name,
-            fetches: self.makes_snapshots,
         };
+        let (base_port, ports) = match spec.base_port {
+            Some(port) => (port, None),
+            None => Ports::take(spec.nodes.len() as u16 + 1).map(|ports| (ports.first(), Some(ports)))?,
+        };
+        let hosts = Vec::from_iter(spec.nodes.iter().map(|node| node.name.as_str()).chain(["etcd"]));
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            etcd: None,
+            _relays: None,
+            network: (spec.hosts == Hosts::Namespaces).then(|| Network::create(&hosts)).transpose()?,
+            keys: dir.join("keys"),
+            dir,
+            program: spec.program.clone(),
+            pair_identity: Pubkey::default(),
+            vote_account: Pubkey::default(),
+            spec: spec.clone(),
+            temporary,
+            has_passed: false,
+            base_port,
+            _ports: ports,
+        };
+        let genesis = cluster.dir.join("genesis");
+        spec.genesis.write(&spec.program, agave.as_ref(), &Keys(&cluster.keys), &genesis)?;
+        let shim = has_agave.then(|| build_limit_shim(&cluster.dir)).transpose()?;
+        for node in &spec.nodes {
+            let mut node = cluster.new_node(node, shim.as_deref())?;
+            // Unlike ours, a genesis of agave does not tell Tandem that private addresses are expected.
+            node.flags.extend(has_agave.then(|| "--allow-private-addr".to_owned()));
+            copy_genesis(&genesis, &node)?;
+            cluster.nodes.push(node);
+        }
+        if cluster.nodes[0].client != Client::Agave {
+            // `validator genesis` does this too. Without it, the first node waits for an existing cluster.
+            say_begins(&cluster.nodes[0].ledger).map_err(Failure::failed)?;
+        }
+        let pair = cluster.nodes.iter().find(|node| node.role == Role::Standby).unwrap_or(&cluster.nodes[0]);
+        (cluster.pair_identity, cluster.vote_account) = (pair.identity, pair.vote_account);
+        cluster.start_store()?;
+        Ok(cluster)
+    }
+
+    fn new_node(&self, spec: &NodeSpec, shim: Option<&Path>) -> Result<Node, Failure> {
+        let (index, keys, own_key) = (self.nodes.len(), Keys(&self.keys), key_name(&spec.name, "identity"));
+        let [identity, vote_account, _] = keys.create_validator(&spec.validator)?;
+        if spec.role == Role::Standby {
+            keys.create(&own_key)?;
+        }
+        let tandem_log = format!("{},{TANDEM_BANKS}", env::var("RUST_LOG").as_deref().unwrap_or("info"));
+        let (program, log_filter) = match spec.client {
+            Client::Tandem => (self.program.clone(), tandem_log),
+            Client::OlderTandem => (older_tandem()?, tandem_log),
+            Client::Agave => (Agave::find()?.path("agave-validator"), AGAVE_LOG.to_owned()),
+        };
+        let mut environment = vec![("RUST_LOG", [vec![log_filter], spec.log_filter.clone()].concat().join(","))];
+        let shim = shim.filter(|_| spec.client == Client::Agave);
+        environment.extend(shim.map(|shim| ("LD_PRELOAD", shim.display().to_string())));
+        let (place, ports) = (self.place(index), NodePorts::of(self.base_port, index as u16));
+        Ok(Node {
+            name: spec.name.clone(),
+            client: spec.client,
+            program,
+            validator: spec.validator.clone(),
+            identity,
+            vote_account,
+            ledger: self.dir.join(&spec.name),
+            log: self.dir.join(format!("{}.log", spec.name)),
+            release_log: self.dir.join(format!("{}.released", spec.name)),
+            rpc_address: SocketAddr::new(place.ip, ports.rpc),
+            place,
+            ports,
+            flags: spec.flags.clone(),
+            store_flags: Vec::new(),
+            changes: BTreeMap::new(),
+            entrypoint: self.nodes.first().map(Node::gossip),
+            fetches: spec.has_empty_ledger,
+            process: None,
+            supervisor: None,
+            role: spec.role,
+            own_key,
+            keys: self.keys.clone(),
+            environment,
+            starts_later: spec.starts_later,
+            chain_begins_at: 0,
+        })
+    }
+
+    fn place(&self, host: usize) -> Place {
+        match (&self.network, &self.spec.hosts) {
+            (Some(network), _) => network.place(host),
+            (None, Hosts::Places(places)) => places.get(host).cloned().unwrap_or_else(Place::here),
+            (None, Hosts::Loopback | Hosts::Namespaces) => Place::here(),
+        }
+    }
+
+    /// Starts etcd. Its last member has a host of its own, and the others are on the machines of the pair.
+    fn start_store(&mut self) -> Result<(), Failure> {
+        let members = match self.spec.store {
+            Store::None => return Ok(()),
+            Store::Etcd(members) => members,
+            Store::Cities(_) => etcd::MEMBERS,
+        };
+        let users = Vec::from_iter((0..self.nodes.len()).filter(|index| self.spec.nodes[*index].uses_etcd));
+        let hosts = self.machines().take(usize::from(members) - 1).chain([self.nodes.len()]);
+        let places = Vec::from_iter(hosts.filter(|_| self.network.is_some()).map(|host| self.place(host)));
+        let pki = Pki::create_for(&self.dir.join("certs"), &Vec::from_iter(places.iter().map(|place| place.ip)))?;
+        let plan = etcd::Plan { members, places, ..etcd::Plan::new(&self.dir, self.base_port, Some(Arc::new(pki))) };
+        if let Store::Cities(round_trip) = self.spec.store {
+            let cities = Cities::start(plan, round_trip)?;
+            cities.move_leader(PRIMARY_CITY)?;
+            for (city, user) in users.into_iter().enumerate() {
+                self.nodes[user].store_flags = cities.store_flags(city);
+            }
+            let (etcd, relays) = cities.into_parts();
+            (self.etcd, self._relays) = (Some(etcd), Some(relays));
+        } else {
+            let etcd = self.etcd.insert(Etcd::start(plan)?);
+            users.into_iter().for_each(|user| self.nodes[user].store_flags = etcd.flags());
+        }
+        Ok(())
+    }
+
+    /// Returns the positions of the primary and the secondary.
+    pub(super) fn machines(&self) -> impl Iterator<Item = usize> {
+        (0..self.spec.nodes.len()).filter(|index| self.spec.nodes[*index].validator == PAIR)
+    }
+
+    /// Returns a node's position, which is also the number of its host in the network.
+    pub fn index(&self, node: impl NodeId) -> usize {
+        node.index_in(&self.nodes)
+    }
+
+    /// Returns a node. Panics if the cluster has none of this name.
+    pub fn node(&self, node: impl NodeId) -> &Node {
+        &self.nodes[self.index(node)]
+    }
+
+    /// Returns a node, for changing its next start.
+    pub fn node_mut(&mut self, node: impl NodeId) -> &mut Node {
+        let index = self.index(node);
+        &mut self.nodes[index]
+    }
+
+    /// Returns the cluster's etcd. Panics if the spec has no store.
+    pub fn etcd(&mut self) -> &mut Etcd {
+        self.etcd.as_mut().expect("the spec has a store")
+    }
+
+    /// Returns the cluster's network. Panics if the spec has no namespaces.
+    pub fn network(&self) -> &Network {
+        self.network.as_ref().expect("the spec has namespaces")
+    }
+
+    /// Returns one of ten ports that no part of the cluster uses, for a test's own servers.
+    pub fn spare_port(&self, number: u16) -> u16 {
+        assert!(number < 10);
+        self.base_port + 50 + number
+    }
+
+    /// Returns the path of the keypair file `NAME.json`. A validator has `NAME-identity`, `NAME-vote` and `NAME-stake`.
+    pub fn key_path(&self, name: &str) -> PathBuf {
+        Keys(&self.keys).path(name)
+    }
+
+    /// Reads a keypair file, after creating it if it does not exist.
+    pub fn keypair(&self, name: &str) -> Result<Keypair, Failure> {
+        Keys(&self.keys).create(name)?;
+        Keys(&self.keys).read(name)
+    }
+
+    /// Reads the cluster's genesis.
+    pub fn genesis(&self) -> Result<Genesis, Failure> {
+        Genesis::load(&self.dir.join("genesis")).map_err(Failure::failed)
+    }
+
+    /// Changes the genesis of a cluster of Tandem nodes before they start.
+    pub fn edit_genesis(&self, edit: impl FnOnce(&mut GenesisConfig)) -> Result<(), Failure> {
+        let mut config = self.genesis()?.config;
+        edit(&mut config);
+        let genesis = Genesis::new(config).map_err(Failure::failed)?;
+        let ledgers = self.nodes.iter().filter(|node| !node.fetches).map(|node| node.ledger.clone());
+        ledgers.chain([self.dir.join("genesis")]).try_for_each(|it| genesis.write(&it).map_err(Failure::failed))
+    }
+
+    /// Adds a second node with the keys and the place of `original`, but with its own ledger, ports and store flags.
+    /// Returns its position without starting it. The cluster needs a base port with room for the twin.
+    pub fn add_twin(&mut self, original: usize, store_flags: Vec<String>) -> Result<usize, Failure> {
+        assert!(self.spec.base_port.is_some(), "a twin's ports are not reserved");
+        let Node { name, place, own_key, .. } = &self.nodes[original];
+        let mut twin =
+            self.new_node(&NodeSpec { name: format!("{name}-twin"), ..self.spec.nodes[original].clone() }, None)?;
+        copy_genesis(&self.dir.join("genesis"), &twin)?;
+        (twin.place, twin.own_key, twin.store_flags) = (place.clone(), own_key.clone(), store_flags);
+        twin.rpc_address.set_ip(place.ip);
+        twin.fetches = self.spec.joins_from_snapshots;
         self.nodes.push(twin);
         Ok(self.nodes.len() - 1)
     }
 
-    /// A new machine in the place of a node that does not run: it has the genesis, and nothing else.
-    pub fn empty_ledger(&mut self, index: usize) -> Result<(), Failure> {
-        self.nodes[index].fetches = self.makes_snapshots;
-        let ledger = &self.nodes[index].ledger;
-        let empty = || {
-            for entry in fs::read_dir(ledger)? {
-                let entry = entry?;
-                match entry.file_type()?.is_dir() {
-                    true => fs::remove_dir_all(entry.path())?,
-                    false if entry.file_name() == "genesis.bin" => {}
-                    false => fs::remove_file(entry.path())?,
-                }
-            }
-            Ok::<(), std::io::Error>(())
-        };
-        empty().map_err(|error| Failure::failed(format!("{}: {error}", ledger.display())))
-    }
-
-    /// Ends the twins and forgets what they held.
+    /// Stops the twins and removes their ledgers and release logs.
     pub fn dismiss_twins(&mut self) -> Result<(), Failure> {
-        for twin in self.nodes.drain(PARTS.len()..) {
-            let Node { process, ledger, release_log, .. } = twin;
+        for Node { process, ledger, release_log, .. } in self.nodes.drain(self.spec.nodes.len()..) {
             drop(process);
-            fs::remove_dir_all(&ledger).map_err(|error| Failure::failed(format!("{}: {error}", ledger.display())))?;
-            // It is not there if nothing was released.
+            fs::remove_dir_all(&ledger).map_err(in_path(&ledger))?;
+            // The log does not exist if nothing was released.
             let _ = fs::remove_file(release_log);
         }
         Ok(())
     }
 
-    /// The nodes that speak, or may speak, with the keys of the node `of`.
-    pub fn with_keys_of(&self, of: usize) -> Vec<usize> {
-        let is_of_pair = |node: &Node| node.part != Part::Voter;
-        let original = &self.nodes[of];
-        let same = |node: &Node| node.keys == original.keys || (is_of_pair(node) && is_of_pair(original));
-        (0..self.nodes.len()).filter(|index| same(&self.nodes[*index])).collect()
+    /// Removes everything but the genesis from the ledger folder of a stopped node, as on a new machine.
+    pub fn empty_ledger(&mut self, node: impl NodeId) -> Result<(), Failure> {
+        self.node_mut(node).fetches = self.spec.joins_from_snapshots;
+        let ledger = &self.node(node).ledger;
+        let remove = |entry: io::Result<fs::DirEntry>| match entry?.path() {
+            path if path.is_dir() => fs::remove_dir_all(path),
+            path if path.ends_with(GENESIS_FILE) => Ok(()),
+            path => fs::remove_file(path),
+        };
+        fs::read_dir(ledger).and_then(|mut entries| entries.try_for_each(remove)).map_err(in_path(ledger))
     }
 
-    /// The voters' addresses are not kept: only a scenario with a twin of one asks.
-    pub fn identity_of_voter_b(&self) -> Result<Pubkey, Failure> {
-        let path = self.keys.join("voter-b-identity.json");
-        tandem_identity::read_keypair_file(&path).map(|key| key.pubkey()).map_err(Failure::failed)
+    /// Returns the nodes that have the validator keys of `node`, including itself.
+    pub fn with_keys_of(&self, node: usize) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|other| self.nodes[*other].validator == self.nodes[node].validator).collect()
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // All at once, then each is waited for as it is dropped.
+        // All nodes are asked at once. Each is waited for when it is dropped.
         self.nodes.iter_mut().filter_map(|node| node.process.as_mut()).for_each(Process::ask_to_end);
+        if let Some(temporary) = self.temporary.as_mut().filter(|_| !self.has_passed) {
+            temporary.disable_cleanup(true);
+            println!("the cluster's logs and ledgers are kept in {}", self.dir.display());
+        }
     }
 }
 
-fn copy_genesis(from: &Path, ledger: &Path) -> Result<(), Failure> {
-    let copy = || {
-        fs::create_dir_all(ledger)?;
-        fs::copy(from.join("genesis.bin"), ledger.join("genesis.bin"))
-    };
-    copy().map(drop).map_err(|error| Failure::failed(format!("{}: {error}", ledger.display())))
+impl NodeId for usize {
+    fn index_in(self, _: &[Node]) -> usize {
+        self
+    }
 }
+
+impl NodeId for &str {
+    fn index_in(self, nodes: &[Node]) -> usize {
+        nodes.iter().position(|node| node.name == self).unwrap_or_else(|| panic!("the cluster has no node {self}"))
+    }
+}
+
+fn older_tandem() -> Result<PathBuf, Failure> {
+    env::var_os("TANDEM_OLDER").and_then(|path| fs::canonicalize(path).ok()).ok_or_else(|| {
+        Failure::failed("there is no older Tandem").remedy("set TANDEM_OLDER to the `validator` of an earlier version")
+    })
+}
+
+/// Creates a node's ledger folder from the folder `genesis`.
+fn copy_genesis(genesis: &Path, node: &Node) -> Result<(), Failure> {
+    fs::create_dir_all(&node.ledger).map_err(in_path(&node.ledger))?;
+    if node.fetches {
+        Ok(())
+    } else if node.client == Client::Agave {
+        // agave reads slot 0 from the blockstore that `solana-genesis` wrote.
+        let mut copy = Command::new("cp");
+        copy.arg("-rT").arg(genesis).arg(&node.ledger);
+        process::output(copy, LIMIT).map(drop)
+    } else {
+        let copy = |file: &str| fs::copy(genesis.join(file), node.ledger.join(file)).map(drop);
+        [GENESIS_FILE, ARCHIVE_FILE].into_iter().try_for_each(copy).map_err(in_path(&node.ledger))
+    }
+}
+
+fn in_path(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::failed(format!("{}: {error}", path.display()))
+}
+
+pub(crate) const NEW_CLUSTER_FILE: &str = "cluster-begins-here";
+/// These filters make each client log its bank hashes, and agave also the votes that it refuses.
+const TANDEM_BANKS: &str = "tandem_bank::freeze=debug";
+const AGAVE_LOG: &str = "warn,solana_runtime::bank=info,agave_bls_sigverify=info";

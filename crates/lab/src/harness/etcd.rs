@@ -8,7 +8,7 @@ use {
         fs,
         net::SocketAddr,
         path::{Path, PathBuf},
-        process::{Command, Stdio},
+        process::Command,
         sync::{Arc, Mutex},
         time::Duration,
     },
@@ -166,15 +166,18 @@ impl Etcd {
 
     /// Starts the members that do not run.
     pub fn start_members(&mut self) -> Result<(), Failure> {
-        for (index, member) in (0u16..).zip(&mut self.members) {
-            if member.as_mut().is_none_or(|member| member.try_wait().is_some()) {
-                let log = self.plan.folder.join(format!("etcd-m{index}.log"));
-                // The lock is taken first, so that no relay looks up a process that is not recorded yet.
-                let mut pids = lock(&self.plan.pids.0);
-                let process = Process::spawn(&format!("etcd m{index}"), self.plan.command(index), &log)?;
-                pids.insert(usize::from(index), process.pid());
-                *member = Some(process);
-            }
+        (0..self.members.len()).try_for_each(|member| self.start_member(member))
+    }
+
+    /// Starts one member, unless it runs.
+    pub fn start_member(&mut self, member: usize) -> Result<(), Failure> {
+        if self.members[member].as_mut().is_none_or(|process| process.try_wait().is_some()) {
+            let log = self.plan.folder.join(format!("etcd-m{member}.log"));
+            // The lock is taken first, so that no relay looks up a process that is not recorded yet.
+            let mut pids = lock(&self.plan.pids.0);
+            let process = Process::spawn(&format!("etcd m{member}"), self.plan.command(member as u16), &log)?;
+            pids.insert(member, process.pid());
+            self.members[member] = Some(process);
         }
         Ok(())
     }
@@ -268,18 +271,6 @@ impl Drop for Etcd {
     }
 }
 
-/// Is there an etcd to start? Says why the test is skipped when not.
-pub fn is_installed(test: &str) -> bool {
-    let found = |program: &str| {
-        Command::new(program).arg("version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
-    };
-    let found = found("etcd") && found("etcdctl");
-    if !found {
-        println!("SKIPPED {test}: no etcd or etcdctl in PATH (Debian: apt-get install etcd-server etcd-client)");
-    }
-    found
-}
-
 /// Of the playground and the fault tests.
 pub const MEMBERS: u16 = 3;
 /// Distance of the peer ports from the client ports.
@@ -292,9 +283,6 @@ mod tests {
 
     #[test]
     fn etcd_takes_our_certificates_and_etcdctl_needs_one() {
-        if !is_installed("etcd_takes_our_certificates_and_etcdctl_needs_one") {
-            return;
-        }
         let folder = tempfile::tempdir().expect("a temporary folder");
         let etcd = Etcd::alone(MEMBERS).expect("etcd starts");
         etcd.ctl(None, &["endpoint", "health"]).expect("every member is healthy");
@@ -319,9 +307,6 @@ mod tests {
 
     #[test]
     fn one_member_without_certificates() {
-        if !is_installed("one_member_without_certificates") {
-            return;
-        }
         let folder = tempfile::tempdir().expect("a temporary folder");
         let ports = Ports::take(1).expect("free ports");
         let plan = Plan { members: 1, ..Plan::new(folder.path(), ports.first(), None) };

@@ -4,7 +4,7 @@
 //! history; it needs no stake, so the voters may all be agave nodes.
 
 use {
-    super::{cluster::Cluster, until},
+    super::{Cluster, NodeId, until},
     serde::{Serialize, de::DeserializeOwned},
     serde_json::{Value, json},
     std::{collections::BTreeSet, ops::Range, path::PathBuf, time::Duration},
@@ -37,10 +37,10 @@ pub struct ChainCounts {
 }
 
 impl Cluster {
-    /// Returns the view that node `index` has of the pair.
-    pub fn observer(&self, index: usize) -> Observer {
-        let ledger = self.nodes[index].ledger.clone();
-        Observer { rpc: self.rpc(index), ledger, identity: self.pair_identity, vote_account: self.vote_account }
+    /// Returns the view that a node has of the pair.
+    pub fn observer(&self, node: impl NodeId) -> Observer {
+        let ledger = self.node(node).ledger.clone();
+        Observer { rpc: self.rpc(node), ledger, identity: self.pair_identity, vote_account: self.vote_account }
     }
 }
 

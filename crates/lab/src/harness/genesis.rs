@@ -1,136 +1,185 @@
-//! Keys and a genesis, made by the command an operator would use.
+//! Writes a cluster's keys and genesis with the command that an operator would use: ours, or agave's.
 
 use {
-    super::process,
-    std::{path::Path, process::Command, time::Duration},
+    super::{LIMIT, PAIR, Stake, agave::Agave, process},
+    crate::block_engine::tip_programs,
+    agave_feature_set as gates,
+    base64::{Engine, prelude::BASE64_STANDARD},
+    std::{
+        fs,
+        path::{Path, PathBuf},
+        process::Command,
+    },
     tandem_env::exit::Failure,
+    tandem_genesis::{GenesisConfig, standard_programs},
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
-/// What a genesis has besides the usual: two voters, and the identity of the pair. Those that do not say Alpenglow are of Tower BFT.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Genesis {
-    #[default]
-    Usual,
-    /// The cluster votes by Alpenglow, and not by Tower BFT.
-    Alpenglow,
-    /// The pair has so much of the stake that nothing becomes final without it.
-    Weighty,
-    /// The same under Alpenglow.
-    WeightyAlpenglow,
-    /// A voter with a thirtieth of the stake, whose node never runs: its keys are at hand.
-    SmallVoter,
-    /// The same under Alpenglow.
-    SmallVoterAlpenglow,
-    /// Epochs of half a minute, and an authorized voter that can be changed by itself.
-    ShortEpochs,
-    /// Alpenglow, with the same epochs.
-    ShortAlpenglow,
-    /// As usual. Under Alpenglow with short epochs: there an account's identity changes with one.
-    Rotating,
-    /// Alpenglow with slots of 200 ms, in which the pair leads a third of the windows.
-    FastSlots,
-    /// Like `FastSlots`, with only the feature gates of agave 4.4, so that earlier versions can join.
-    FastSlotsOfAgave44,
-    /// Alpenglow with the stand-ins for the tip programs, and short epochs. The pair leads a third of the windows.
-    Tips,
-    /// Like `Tips`, with epochs of the usual length.
-    TipsLongEpochs,
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct GenesisSpec {
+    pub validators: Vec<(String, Stake)>,
+    pub is_alpenglow: bool,
+    pub has_slow_slots: bool,
+    pub epoch_slots: u64,
+    pub inactive_gates: Vec<Pubkey>,
+    pub has_tip_programs: bool,
+    /// The address, owner and data of each further account.
+    pub accounts: Vec<(Pubkey, Pubkey, Vec<u8>)>,
+    pub flags: Vec<String>,
 }
 
-impl Genesis {
-    /// The same in a cluster of Alpenglow.
-    pub fn under_alpenglow(self) -> Self {
-        match self {
-            Self::Usual | Self::Alpenglow => Self::Alpenglow,
-            Self::Weighty | Self::WeightyAlpenglow => Self::WeightyAlpenglow,
-            Self::Rotating | Self::ShortEpochs | Self::ShortAlpenglow => Self::ShortAlpenglow,
-            Self::SmallVoter | Self::SmallVoterAlpenglow => Self::SmallVoterAlpenglow,
-            Self::FastSlots | Self::FastSlotsOfAgave44 | Self::Tips | Self::TipsLongEpochs => self,
+/// The folder with a cluster's keypair files.
+pub(super) struct Keys<'a>(pub &'a Path);
+
+impl Default for GenesisSpec {
+    fn default() -> Self {
+        Self {
+            validators: Vec::new(),
+            is_alpenglow: true,
+            has_slow_slots: false,
+            epoch_slots: 8_192,
+            inactive_gates: Vec::new(),
+            has_tip_programs: false,
+            accounts: Vec::new(),
+            flags: Vec::new(),
         }
     }
-
-    /// Or else of Tower BFT.
-    pub fn is_alpenglow(self) -> bool {
-        self.under_alpenglow() == self
-    }
 }
 
-/// A keypair file `NAME.json`; its address.
-pub fn new_key(folder: &Path, name: &str) -> Result<Pubkey, Failure> {
-    let keypair = Keypair::new();
-    tandem_identity::write_keypair_file(&keypair, &folder.join(format!("{name}.json"))).map_err(Failure::failed)?;
-    Ok(keypair.pubkey())
-}
-
-/// Keys that are not there yet are made.
-pub fn make_genesis(program: &Path, keys: &Path, genesis: &Path, plan: Genesis) -> Result<(), Failure> {
-    let key = |name: &str| keys.join(format!("{name}.json"));
-    let mut command = Command::new(program);
-    command.arg("genesis").arg("--ledger").arg(genesis).arg("--faucet-pubkey").arg(key("faucet"));
-    for voter in ["a", "b"] {
-        command.arg("--bootstrap-validator");
-        command.args(["identity", "vote", "stake"].map(|part| key(&format!("voter-{voter}-{part}"))));
-    }
-    command.arg("--bootstrap-validator");
-    command.args(["validator-keypair", "vote-account-keypair", "stake-keypair"].map(key));
-    let mut stakes = match plan {
-        Genesis::Weighty | Genesis::WeightyAlpenglow => WEIGHTY_STAKES,
-        Genesis::FastSlots | Genesis::FastSlotsOfAgave44 | Genesis::Tips | Genesis::TipsLongEpochs => FAST_SLOTS_STAKES,
-        Genesis::Usual
-        | Genesis::Alpenglow
-        | Genesis::SmallVoter
-        | Genesis::SmallVoterAlpenglow
-        | Genesis::ShortEpochs
-        | Genesis::ShortAlpenglow
-        | Genesis::Rotating => STAKES,
-    }
-    .to_vec();
-    if plan.is_alpenglow() {
-        command.arg("--alpenglow");
-    } else {
-        // As `--tower-bft`, but earlier versions understand it too.
-        command.arg("--deactivate-feature").arg(agave_feature_set::alpenglow::id().to_string());
-    }
-    match plan {
-        Genesis::Usual | Genesis::Weighty | Genesis::Rotating | Genesis::Alpenglow | Genesis::WeightyAlpenglow => {}
-        Genesis::FastSlots => _ = command.args(FAST_SLOTS_FLAGS),
-        Genesis::FastSlotsOfAgave44 => {
-            // Agave 4.4 has a placeholder for this gate, and earlier versions cannot replay the blocks that it allows.
-            let fast_handover = agave_feature_set::alpenglow_fast_leader_handover::id().to_string();
-            command.args(FAST_SLOTS_FLAGS).args(["--agave-release", "4.4", "--deactivate-feature", &fast_handover]);
+impl GenesisSpec {
+    /// Writes the genesis into `ledger`, with agave's `solana-genesis` if `agave` is given and else with `program`.
+    pub fn write(&self, program: &Path, agave: Option<&Agave>, keys: &Keys<'_>, ledger: &Path) -> Result<(), Failure> {
+        let mut accounts = String::new();
+        for (address, owner, data) in &self.accounts {
+            accounts += &account_yaml(address, 1_000_000_000, owner, data, false);
         }
-        Genesis::Tips | Genesis::TipsLongEpochs => {
-            command.args(crate::block_engine::tip_programs::genesis_flags(&genesis.with_file_name("tip-programs"))?);
-            if plan == Genesis::Tips {
-                command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string());
+        let mut command = match agave {
+            Some(agave) => {
+                accounts += &programs_yaml();
+                self.agave_command(agave, keys)?
+            }
+            None => self.tandem_command(program, keys)?,
+        };
+        command.arg("--ledger").arg(ledger).arg("--faucet-pubkey").arg(keys.create("faucet")?.to_string());
+        command.args(["--slots-per-epoch", &self.epoch_slots.to_string()]).args(&self.flags);
+        command.args(self.is_alpenglow.then_some("--alpenglow"));
+        // A slot has 64 ticks, and this flag counts microseconds in both programs.
+        command.args(if self.has_slow_slots { &[][..] } else { &["--target-tick-duration", "3125"] });
+        for gate in &self.inactive_gates {
+            command.args(["--deactivate-feature", &gate.to_string()]);
+        }
+        if self.has_tip_programs {
+            command.args(tip_programs::genesis_flags(&ledger.with_file_name("tip-programs"))?);
+        }
+        if !accounts.is_empty() {
+            let file = ledger.with_file_name("genesis-accounts.yml");
+            fs::write(&file, accounts).map_err(Failure::failed)?;
+            command.arg("--primordial-accounts-file").arg(file);
+        }
+        process::output(command, LIMIT).map(drop)
+    }
+
+    fn tandem_command(&self, program: &Path, keys: &Keys<'_>) -> Result<Command, Failure> {
+        let mut command = Command::new(program);
+        command.arg("genesis");
+        for (name, stake) in &self.validators {
+            keys.create_validator(name)?;
+            command.arg("--bootstrap-validator").args(KEY_KINDS.map(|kind| keys.path(&key_name(name, kind))));
+            command.args(["--bootstrap-validator-stake-lamports", &stake.0.to_string()]);
+        }
+        if !self.is_alpenglow {
+            // This means `--tower-bft`, and earlier versions understand it too.
+            command.args(["--deactivate-feature", &gates::alpenglow::ID.to_string()]);
+        }
+        Ok(command)
+    }
+
+    fn agave_command(&self, agave: &Agave, keys: &Keys<'_>) -> Result<Command, Failure> {
+        let mut command = agave.command("solana-genesis");
+        command.args(["--cluster-type", "development", "--hashes-per-tick", "sleep"]);
+        command.args(["--faucet-lamports", "500000000000000000"]);
+        // The standard programs are older than SBPF v3, and the tests deploy one of them.
+        let slot_gates = if self.has_slow_slots { &SHORT_SLOT_GATES[..] } else { &[] };
+        for gate in slot_gates.iter().chain([&gates::disable_sbpf_v0_v1_v2_deployment::ID]) {
+            command.args(["--deactivate-feature", &gate.to_string()]);
+        }
+        // The command line has one stake for all bootstrap validators, so the others are listed in a file.
+        let mut others = String::new();
+        for (index, (name, Stake(stake))) in self.validators.iter().enumerate() {
+            let [identity, vote, stake_account] = keys.create_validator(name)?.map(|key| key.to_string());
+            let bls = agave.bls_pubkey(&keys.path(&key_name(name, "identity")))?;
+            if index == 0 {
+                command.args(["--bootstrap-validator", &identity, &vote, &stake_account]);
+                command.args(["--bootstrap-validator-bls-pubkey", &bls]);
+                command.args(["--bootstrap-validator-stake-lamports", &stake.to_string()]);
+            } else {
+                others += &format!(
+                    "- {{balance_lamports: 500000000000, stake_lamports: {stake}, identity_account: \"{identity}\", \
+                     vote_account: \"{vote}\", stake_account: \"{stake_account}\", bls_pubkey: \"{bls}\"}}\n"
+                );
             }
         }
-        Genesis::ShortAlpenglow => _ = command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string()),
-        Genesis::SmallVoter | Genesis::SmallVoterAlpenglow => {
-            command.arg("--bootstrap-validator");
-            command.args(["identity", "vote", "stake"].map(|part| key(&format!("voter-small-{part}"))));
-            stakes.push(SMALL_STAKE);
+        if !others.is_empty() {
+            let file = keys.0.join("validators.yml");
+            fs::write(&file, format!("validator_accounts:\n{others}")).map_err(Failure::failed)?;
+            command.arg("--validator-accounts-file").arg(file);
         }
-        Genesis::ShortEpochs => {
-            command.arg("--slots-per-epoch").arg(SHORT_EPOCH_SLOTS.to_string());
-            // Where an account has a BLS key, and this is active, a voter is changed together with that key, by other tools.
-            let together = agave_feature_set::bls_pubkey_management_in_vote_account::id();
-            command.arg("--deactivate-feature").arg(together.to_string());
-        }
+        Ok(command)
     }
-    for stake in stakes {
-        command.arg("--bootstrap-validator-stake-lamports").arg(stake.to_string());
-    }
-    process::output(command, Duration::from_secs(60)).map(drop)
 }
 
-/// The voters have 80 % of the stake, so the cluster goes on whatever the pair does; the pair leads every fifth slot.
-const STAKES: [u64; 3] = [4_000_000_000_000, 4_000_000_000_000, 2_000_000_000_000];
-/// The first voter begins the cluster, the pair's votes make blocks final, and the other voter follows.
-const WEIGHTY_STAKES: [u64; 3] = [5_000_000_000_000, 500_000_000_000, 4_500_000_000_000];
-/// The pair stays just below a third of the stake, and the voters finalize blocks without it.
-const FAST_SLOTS_STAKES: [u64; 3] = [3_400_000_000_000, 3_300_000_000_000, 3_290_000_000_000];
-const FAST_SLOTS_FLAGS: [&str; 2] = ["--target-tick-duration", "3125"];
-const SMALL_STAKE: u64 = 350_000_000_000;
-pub const SHORT_EPOCH_SLOTS: u64 = 64;
+impl Keys<'_> {
+    /// Returns the path of the keypair file with this name.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.0.join(format!("{name}.json"))
+    }
+
+    /// Reads the keypair file with this name.
+    pub fn read(&self, name: &str) -> Result<Keypair, Failure> {
+        tandem_identity::read_keypair_file(&self.path(name)).map_err(Failure::failed)
+    }
+
+    /// Writes a new keypair file unless it exists, and returns its address.
+    pub fn create(&self, name: &str) -> Result<Pubkey, Failure> {
+        if !self.path(name).exists() {
+            tandem_identity::write_keypair_file(&Keypair::new(), &self.path(name)).map_err(Failure::failed)?;
+        }
+        self.read(name).map(|keypair| keypair.pubkey())
+    }
+
+    /// Returns the addresses of a validator's identity, vote account and stake account, and creates their keys.
+    pub fn create_validator(&self, validator: &str) -> Result<[Pubkey; 3], Failure> {
+        let [identity, vote, stake] = KEY_KINDS.map(|kind| self.create(&key_name(validator, kind)));
+        Ok([identity?, vote?, stake?])
+    }
+}
+
+/// Returns the name of a keypair file. The pair's files have the names of Solana's failover guide.
+pub(super) fn key_name(owner: &str, kind: &str) -> String {
+    match (owner, kind) {
+        (PAIR, "identity") => "validator-keypair".to_owned(),
+        (PAIR, "vote") => "vote-account-keypair".to_owned(),
+        (PAIR, "stake") => "stake-keypair".to_owned(),
+        ("secondary", "identity") => "secondary-validator-keypair".to_owned(),
+        _ => format!("{owner}-{kind}"),
+    }
+}
+
+/// Returns the core and SPL programs that our own genesis has, as a file of primordial accounts.
+fn programs_yaml() -> String {
+    let accounts = standard_programs(&GenesisConfig::default().rent).into_iter().flat_map(|program| program.accounts);
+    accounts.map(|(address, it)| account_yaml(&address, it.lamports, &it.owner, &it.data, it.executable)).collect()
+}
+
+fn account_yaml(address: &Pubkey, lamports: u64, owner: &Pubkey, data: &[u8], executable: bool) -> String {
+    let data = BASE64_STANDARD.encode(data);
+    format!("\"{address}\": {{balance: {lamports}, owner: \"{owner}\", data: \"{data}\", executable: {executable}}}\n")
+}
+
+const KEY_KINDS: [&str; 3] = ["identity", "vote", "stake"];
+const SHORT_SLOT_GATES: [Pubkey; 4] = [
+    gates::reduce_slot_time_to_350ms::ID,
+    gates::reduce_slot_time_to_300ms::ID,
+    gates::reduce_slot_time_to_250ms::ID,
+    gates::reduce_slot_time_to_200ms::ID,
+];

@@ -146,6 +146,11 @@ impl Network {
         self.add_cut_rules(to, &format!("add rule inet cut in ip saddr {} udp dport {port} drop", self.address(from)))
     }
 
+    /// Plugs or unplugs the cable of a host.
+    pub fn set_link(&self, host: usize, is_up: bool) -> Result<(), Failure> {
+        ip(&format!("link set {} {}", self.veth(host), if is_up { "up" } else { "down" }))
+    }
+
     /// Ends all cuts. Lines and firewalls stay as they were set.
     pub fn heal(&self) -> Result<(), Failure> {
         (0..self.namespaces.len()).try_for_each(|host| self.nft(host, "add table inet cut; delete table inet cut"))

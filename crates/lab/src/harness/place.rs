@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct Place {
     pub ip: IpAddr,
     pub netns: Option<String>,

@@ -83,10 +83,13 @@ impl Process {
         }
     }
 
-    /// As `kill -9`: nothing is said to anybody. Returns when it is gone.
+    /// Kills the process as `kill -9` does, and returns when it is gone.
     pub fn kill(&mut self) {
-        self.signal(Signal::KILL);
-        self.wait(END_TIME_MAX);
+        if self.try_wait().is_none() {
+            self.signal(Signal::KILL);
+            // A process that is still syncing a file holds its locks, so this wait has no limit.
+            let _ = self.child.wait();
+        }
     }
 
     /// All that it has written so far.

@@ -2,7 +2,7 @@
 
 use {
     super::{NodeKey, chain::Chain, gossip, repair::Repair},
-    crate::harness::{client::Client, until},
+    crate::harness::{Node, until},
     crossbeam_channel::{Receiver, unbounded},
     std::{
         collections::{HashMap, HashSet},
@@ -56,7 +56,7 @@ struct Link {
 
 impl<const N: usize> Network<N> {
     /// Joins gossip, and waits until the vote connections with all clients are open in both directions.
-    pub(super) fn join(keypair: &Keypair, clients: &mut [Client; N], shred_version: u16) -> Result<Self, Failure> {
+    pub(super) fn join(keypair: &Keypair, clients: &mut [Node; N], shred_version: u16) -> Result<Self, Failure> {
         let (gossip_socket, tvu, alpenglow) = (bind()?, bind()?, bind()?);
         gossip_socket.set_read_timeout(Some(Duration::from_millis(20))).map_err(Failure::failed)?;
         tvu.set_nonblocking(true).map_err(Failure::failed)?;
@@ -82,12 +82,12 @@ impl<const N: usize> Network<N> {
         let server = DatagramServer::spawn(runtime.handle(), setup).map_err(Failure::failed)?;
 
         let gossip = Arc::<Mutex<gossip::Shared>>::default();
-        let entrypoints = clients.iter().map(|client| client.gossip).collect();
+        let entrypoints = clients.iter().map(Node::gossip).collect();
         let machine = Gossip::new(Config::new(entrypoints, true), contact, keypair.pubkey().to_bytes());
         let (key, shared) = (NodeKey(keypair.insecure_clone()), Arc::downgrade(&gossip));
         thread::spawn(move || gossip::run(machine, &gossip_socket, &key, &shared));
 
-        let mut processes = clients.each_mut().map(|client| &mut client.process);
+        let mut processes = Vec::from_iter(clients.iter_mut().filter_map(|client| client.process.as_mut()));
         let (mut links, mut repair_peers) = (Vec::new(), Vec::new());
         for pubkey in identities {
             let mut address = |tag| {

@@ -1,4 +1,4 @@
-//! Against our own server, over loopback. (Against agave's: `ci/interop/alpenglow`.)
+//! Tests the client against our own server, over loopback. `validator/tests/agave` tests it against agave's.
 
 use {
     super::*,

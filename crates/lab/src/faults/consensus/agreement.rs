@@ -3,13 +3,12 @@
 use {
     crate::{
         faults::{lab::Audit, table::Row},
-        harness::{client::Client, until},
+        harness::{Cluster, Node, until},
     },
     serde_json::{Value, json},
     std::{collections::BTreeMap, time::Duration},
     tandem_env::exit::Failure,
     tandem_types::{Hash, Slot},
-    tandem_witness::{Judge, Verdict, read_log},
 };
 
 /// The finalized blocks on which all nodes have agreed so far, and those that single nodes finalized before a stop.
@@ -24,25 +23,21 @@ type Finalized = BTreeMap<Slot, (Hash, Value)>;
 
 impl Agreement {
     /// Notes a node's newest finalized block, which has to stay in the chain.
-    pub(super) fn remember(&mut self, client: &Client) -> Result<(), Failure> {
-        let slot = client.slot("getSlot")?;
+    pub(super) fn remember(&mut self, client: &Node) -> Result<(), Failure> {
+        let slot = client.finalized_slot()?;
         self.promised.extend(client.bank_hashes().get(&slot).map(|hash| (slot, *hash)));
         Ok(())
     }
 
     /// Judges what was finalized since the last call. An error means that a node could not be asked.
-    pub(super) fn judge(&mut self, clients: &[Client], row: &mut Row) -> Result<(), Failure> {
-        let mut verdict = Verdict::default();
-        for path in clients.iter().filter_map(|client| client.release_log.as_ref()).filter(|path| path.exists()) {
-            let mut judge = Judge::default();
-            judge.add_machine(read_log(path).map_err(Failure::failed)?);
-            verdict.join(judge.verdict());
-        }
-        row.judge(&Audit { verdict, voter: None, wire: None });
+    pub(super) fn judge(&mut self, cluster: &Cluster, row: &mut Row) -> Result<(), Failure> {
+        row.judge(&Audit { verdict: cluster.audit()?, voter: None, wire: None });
 
-        let last = lowest_finalized(clients)?;
-        let read = |client: &Client| Ok((client.name, finalized(client, self.compared_until.max(1), last)?));
-        let chains = clients.iter().map(read).collect::<Result<Vec<_>, Failure>>()?;
+        let last = lowest_finalized(cluster)?;
+        let mut chains = Vec::new();
+        for node in &cluster.nodes {
+            chains.push((node.name.as_str(), finalized(node, self.compared_until.max(1), last)?));
+        }
         if let Some(difference) = self.difference(&chains, last) {
             row.safe = false;
             row.failures.push(difference);
@@ -71,18 +66,22 @@ impl Agreement {
 }
 
 /// Returns the newest slot that every node has finalized.
-pub(super) fn lowest_finalized(clients: &[Client]) -> Result<Slot, Failure> {
-    clients.iter().try_fold(Slot::MAX, |lowest, client| Ok(lowest.min(client.slot("getSlot")?)))
+pub(super) fn lowest_finalized(cluster: &Cluster) -> Result<Slot, Failure> {
+    cluster
+        .nodes
+        .iter()
+        .filter(|node| node.is_started())
+        .try_fold(Slot::MAX, |lowest, client| Ok(lowest.min(client.finalized_slot()?)))
 }
 
 /// Reads a node's chain by following the parents from its root, so that no block can be left out.
-fn finalized(client: &Client, first: Slot, last: Slot) -> Result<Finalized, Failure> {
+fn finalized(client: &Node, first: Slot, last: Slot) -> Result<Finalized, Failure> {
     let options = json!({ "commitment": "finalized", "transactionDetails": "signatures", "rewards": false });
-    let (mut slot, mut chain) = (client.slot("getSlot")?, Finalized::new());
+    let (mut slot, mut chain) = (client.finalized_slot()?, Finalized::new());
     let hashes = client.bank_hashes();
     while slot >= first {
         let block = until(&format!("{} serves block {slot}", client.name), Duration::from_secs(10), &mut [], || {
-            client.rpc.call::<Value>("getBlock", json!([slot, options])).map_err(|error| error.to_string())
+            client.rpc().call::<Value>("getBlock", json!([slot, options])).map_err(|error| error.to_string())
         })?;
         let (Some(hash), Some(parent)) = (hashes.get(&slot), block["parentSlot"].as_u64()) else {
             return Err(Failure::failed(format!("{} has no bank hash or no parent for slot {slot}", client.name)));

@@ -51,7 +51,7 @@ pub(super) fn duplicate_block(mixed: &mut Mixed, round: usize) -> Result<Outcome
         if finalized_version(mixed, &split)? != Some(winner) {
             return Err(Failure::failed(format!("slot {slot}: the version with 43 % of the stake was not finalized")));
         }
-        let (name, proofs) = (mixed.peer.clients[winner].name, check_proofs(mixed, &split)?);
+        let (name, proofs) = (mixed.peer.clients()[winner].name.clone(), check_proofs(mixed, &split)?);
         evidence.push(format!("slot {slot}: the clients voted for two versions, {name}'s was finalized, {proofs}"));
     }
     Ok(Outcome { took, evidence: evidence.join("; ") })
@@ -67,8 +67,9 @@ pub(super) fn partial_block(mixed: &mut Mixed, round: usize) -> Result<Outcome, 
         // Nobody else has shreds of this slot or a later one before the slot is skipped.
         let mut retransmitted = [0; 3];
         mixed.until("the clients retransmit the shreds", RPC_EVERY, |peer| {
-            for (client, newest) in peer.clients.iter().zip(&mut retransmitted).filter(|(_, newest)| **newest < slot) {
-                *newest = client.slot("getMaxRetransmitSlot")?;
+            for (client, newest) in peer.clients().iter().zip(&mut retransmitted).filter(|(_, newest)| **newest < slot)
+            {
+                *newest = client.call("getMaxRetransmitSlot", json!([]))?;
             }
             Ok(retransmitted.iter().all(|newest| *newest >= slot).then_some(()))
         })?;
@@ -103,7 +104,7 @@ pub(super) fn split(
         let (assigned, sent_at) = ([AGAVE, TANDEM, winner].map(|index| &versions[index]), Instant::now());
         // A client retransmits what it gets. The Tandem nodes are paused for a moment, so that every client reads its
         // own version before the other one.
-        let signal = |peer: &Peer<3>, signal| peer.clients[TANDEM..].iter().for_each(|it| it.process.signal(signal));
+        let signal = |peer: &Peer<3>, signal| peer.clients()[TANDEM..].iter().for_each(|it| it.signal(signal));
         signal(peer, Signal::STOP);
         assigned.iter().enumerate().for_each(|(client, version)| also_send(peer, client, version.block));
         let sent = [SMALL, TANDEM].into_iter().try_for_each(|to| peer.network.send_shreds_to(to, &assigned[to].shreds));
@@ -124,20 +125,20 @@ pub(super) fn split(
 /// Returns the index of the version that agave has finalized, or `None` if it skipped the slot.
 pub(super) fn finalized_version(mixed: &Mixed, split: &Split) -> Result<Option<usize>, Failure> {
     let slot = split.versions[AGAVE].block.slot;
-    let frozen = mixed.peer.clients[AGAVE].bank_hashes().get(&slot).copied();
+    let frozen = mixed.peer.clients()[AGAVE].bank_hashes().get(&slot).copied();
     let index = split.versions.iter().position(|version| Some(version.bank_hash) == frozen);
     Ok(if is_finalized(mixed, slot)? { index } else { None })
 }
 
 fn is_finalized(mixed: &Mixed, slot: Slot) -> Result<bool, Failure> {
-    let slots = mixed.peer.clients[AGAVE].rpc.call::<Vec<Slot>>("getBlocks", json!([slot, slot]));
+    let slots = mixed.peer.clients()[AGAVE].rpc().call::<Vec<Slot>>("getBlocks", json!([slot, slot]));
     Ok(slots.map_err(Failure::failed)? == [slot])
 }
 
 /// Checks that no client publishes a duplicate-block proof for an Alpenglow slot, and that Tandem accepts the lab
 /// validator's proof only in the epoch in which Alpenglow began.
 fn check_proofs(mixed: &mut Mixed, split: &Split) -> Result<&'static str, Failure> {
-    let accepted = |peer: &Peer<3>| peer.clients[TANDEM].counter("tandem_duplicate_proofs_seen_total");
+    let accepted = |peer: &Peer<3>| peer.clients()[TANDEM].counter("tandem_duplicate_proofs_seen_total");
     let (slot, before, now) = (split.versions[AGAVE].block.slot, accepted(&mixed.peer)?, tip(&mixed.peer));
     let [shred1, shred2] = split.versions.each_ref().map(|version| version.last_shred().to_vec());
     mixed.peer.network.publish(Publication::DuplicateShred { slot, proof: DuplicateProof { shred1, shred2 } });

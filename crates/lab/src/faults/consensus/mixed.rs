@@ -15,13 +15,8 @@ use {
         agreement::{Agreement, lowest_finalized},
     },
     crate::{
-        harness::{
-            Ports,
-            agave::{Agave, GenesisPlan},
-            client::ClusterFolder,
-            ports::NodePorts,
-        },
-        peer::{INACTIVE_GATES, Peer, blocks::SOL, chain::Replayed, network::FirstVote},
+        harness::{ClusterSpec, Stake},
+        peer::{Peer, chain::Replayed, network::FirstVote},
         program,
     },
     std::{
@@ -39,21 +34,17 @@ pub(super) struct Mixed {
     pub agreement: Agreement,
     /// agave ignores a voter for a while after a conflicting vote.
     pub banned_until: Instant,
-    _ports: Ports,
 }
 
 impl Mixed {
     /// Starts the cluster and waits until all clients vote for the same blocks.
-    pub(super) fn start(agave: &Agave, path: PathBuf) -> Result<Self, Failure> {
-        let (folder, program, reserved) = (ClusterFolder { path, first: "agave" }, program::path()?, Ports::take(4)?);
-        let plan = GenesisPlan { validators: &STAKES, inactive_gates: &INACTIVE_GATES };
-        agave.make_genesis_with_epoch_slots(EPOCH_SLOTS, &plan, &folder.keys(), &folder.first_ledger())?;
-        let ports = |index| NodePorts::of(reserved.first(), index);
-        let agave = folder.start_agave(agave, ports(0))?;
-        let small = folder.start_tandem(&program, "tandem-small", ports(2), Some(agave.gossip))?;
-        let tandem = folder.start_tandem(&program, "tandem", ports(1), Some(agave.gossip))?;
-        let peer = Peer::join(&folder, [agave, tandem, small])?;
-        let mut mixed = Self { peer, agreement: Agreement::default(), banned_until: Instant::now(), _ports: reserved };
+    pub(super) fn start(folder: PathBuf) -> Result<Self, Failure> {
+        // No two stakes are equal, so the leader schedule does not depend on the keys.
+        let spec =
+            ClusterSpec::new(program::path()?).absent("lab", Stake::sol(1_900)).agave("agave", Stake::sol(3_810));
+        let spec = spec.voter("tandem", Stake::sol(3_790)).voter("tandem-small", Stake::sol(500));
+        let peer = Peer::start(spec.epoch_slots(EPOCH_SLOTS).in_folder(folder))?;
+        let mut mixed = Self { peer, agreement: Agreement::default(), banned_until: Instant::now() };
         mixed.converge(0)?;
         Ok(mixed)
     }
@@ -77,7 +68,7 @@ impl Mixed {
             Ok(found.is_some())
         })?;
         found.ok_or_else(|| {
-            let finalized = self.peer.clients.each_ref().map(|client| (client.name, client.slot("getSlot").ok()));
+            let finalized = self.peer.clients().each_ref().map(|client| (&client.name, client.finalized_slot().ok()));
             Failure::failed(format!("waited {LIVE_WITHIN:?} until {what}; the finalized slots are {finalized:?}"))
         })
     }
@@ -89,7 +80,7 @@ impl Mixed {
                 let votes = peer.network.votes(*slot);
                 matches!(votes[0], Some(FirstVote::Notarize(_))) && votes == [votes[0]; 3]
             };
-            Ok((slot + 1..=lowest_finalized(&peer.clients)?).find(is_unanimous).map(drop))
+            Ok((slot + 1..=lowest_finalized(&peer.cluster)?).find(is_unanimous).map(drop))
         })
     }
 
@@ -143,6 +134,3 @@ pub(super) const SMALL: usize = 2;
 /// The first round falls into the first epoch, in which gossip carries duplicate-block proofs, and the third does not.
 pub(super) const EPOCH_SLOTS: u64 = 128;
 pub(super) const RPC_EVERY: Duration = Duration::from_millis(100);
-/// No two stakes are equal, so the leader schedule does not depend on the keys.
-const STAKES: [(&str, u64); 4] =
-    [("lab", 1_900 * SOL), ("agave", 3_810 * SOL), ("tandem", 3_790 * SOL), ("tandem-small", 500 * SOL)];

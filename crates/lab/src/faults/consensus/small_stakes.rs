@@ -6,18 +6,12 @@ use {
         agreement::{Agreement, lowest_finalized},
     },
     crate::{
-        harness::{
-            Ports, Signal, active,
-            client::{Client, ClusterFolder},
-            ports::NodePorts,
-            process, status, until,
-        },
+        harness::{Cluster, ClusterSpec, Signal, Stake, active, cluster::NEW_CLUSTER_FILE as MARK},
         program,
     },
     std::{
         fs,
         path::PathBuf,
-        process::Command,
         time::{Duration, Instant},
     },
     tandem_env::exit::Failure,
@@ -25,37 +19,26 @@ use {
 };
 
 pub(super) struct SmallStakes {
-    pub clients: Vec<Client>,
+    pub cluster: Cluster,
     pub agreement: Agreement,
-    folder: ClusterFolder,
-    ports: Ports,
 }
 
 impl SmallStakes {
     /// Makes the keys and the genesis.
-    pub(super) fn prepare(path: PathBuf) -> Result<Self, Failure> {
-        let folder = ClusterFolder { path, first: NAMES[0] };
-        let key = |name: &str| folder.keys().join(format!("{name}.json"));
-        let mut command = Command::new(program::path()?);
-        command.args(["genesis", "--alpenglow", "--ledger"]).arg(folder.first_ledger());
-        command.arg("--faucet-pubkey").arg(key("faucet"));
-        for name in NAMES {
-            command.arg("--bootstrap-validator");
-            command.args(["identity", "vote", "stake"].map(|role| key(&format!("{name}-{role}"))));
-            command.args(["--bootstrap-validator-stake-lamports", "2500000000000"]);
-        }
-        process::output(command, LIVE_WITHIN)?;
-        Ok(Self { clients: Vec::new(), agreement: Agreement::default(), folder, ports: Ports::take(5)? })
+    pub(super) fn prepare(folder: PathBuf) -> Result<Self, Failure> {
+        let spec = ClusterSpec::new(program::path()?).slow_slots().in_folder(folder);
+        let spec = NAMES.into_iter().fold(spec, |spec, name| spec.voter(name, Stake::percent(25)));
+        Ok(Self { cluster: spec.prepare()?, agreement: Agreement::default() })
     }
 
     /// Starts the cluster. In every second round the first node too has only a copy of the genesis.
     pub(super) fn cold_start(&mut self, round: usize) -> Result<Outcome, Failure> {
         let is_marked = round.is_multiple_of(2);
         if !is_marked {
-            fs::remove_file(self.folder.first_ledger().join(MARK)).map_err(Failure::failed)?;
+            fs::remove_file(self.cluster.nodes[0].ledger.join(MARK)).map_err(Failure::failed)?;
         }
         let took = self.start_all(0)?;
-        let (with, last) = (if is_marked { "with" } else { "without" }, lowest_finalized(&self.clients)?);
+        let (with, last) = (if is_marked { "with" } else { "without" }, lowest_finalized(&self.cluster)?);
         Ok(Outcome {
             took,
             evidence: format!("started {with} the file {MARK}; all vote and have finalized slot {last}"),
@@ -70,21 +53,20 @@ impl SmallStakes {
             ("SIGTERM", Signal::TERM, false),
         ][round % 3];
         if has_laggard {
-            self.clients.remove(0).process.kill();
-            self.wait_until_finalized(lowest_finalized(&self.clients)? + 12)?;
+            self.cluster.kill(0);
+            self.wait_until_finalized(lowest_finalized(&self.cluster)? + 12)?;
         }
-        self.clients.iter().try_for_each(|client| self.agreement.remember(client))?;
-        self.clients.iter().for_each(|client| client.process.signal(signal));
+        let running = &mut self.cluster.nodes[usize::from(has_laggard)..];
+        running.iter().try_for_each(|node| self.agreement.remember(node))?;
+        running.iter().for_each(|node| node.signal(signal));
         let mut newest = 0;
-        for mut client in self.clients.drain(..) {
-            client
-                .process
-                .wait(LIVE_WITHIN)
-                .ok_or_else(|| Failure::failed(format!("{} does not exit", client.name)))?;
-            newest = client.bank_hashes().into_keys().fold(newest, Slot::max);
+        for node in running {
+            let ended = node.process.take().and_then(|mut process| process.wait(LIVE_WITHIN));
+            ended.ok_or_else(|| Failure::failed(format!("{} does not exit", node.name)))?;
+            newest = node.bank_hashes().into_keys().fold(newest, Slot::max);
         }
         let took = self.start_all(newest)?;
-        let last = lowest_finalized(&self.clients)?;
+        let last = lowest_finalized(&self.cluster)?;
         Ok(Outcome {
             took,
             evidence: format!("all stopped at slot {newest} ({how}); all vote and have finalized slot {last}"),
@@ -93,34 +75,26 @@ impl SmallStakes {
 
     /// Returns the time until all nodes have finalized a block after `newest`, and then lets them finalize more.
     fn start_all(&mut self, newest: Slot) -> Result<Duration, Failure> {
-        let (program, started) = (program::path()?, Instant::now());
-        for (index, name) in (0..).zip(NAMES) {
-            let (ports, entrypoint) =
-                (NodePorts::of(self.ports.first(), index), self.clients.first().map(|it| it.gossip));
-            self.clients.push(self.folder.start_tandem(&program, name, ports, entrypoint)?);
-        }
+        let started = Instant::now();
+        NAMES.into_iter().try_for_each(|name| self.cluster.start(name))?;
         self.wait_until_finalized(newest + 1)?;
         let took = started.elapsed();
-        for Client { name, process, .. } in &mut self.clients {
-            until(&format!("{name} votes"), LIVE_WITHIN, &mut [process], || {
-                let status = status(&self.folder.path.join(*name)).map_err(|failure| failure.to_string())?;
-                (active(&status) && status.last_vote > Some(newest)).then_some(()).ok_or(status.role)
-            })?;
+        for name in NAMES {
+            self.cluster
+                .wait_for(name, "voted", LIVE_WITHIN, |status| active(status) && status.last_vote > Some(newest))?;
         }
-        self.wait_until_finalized(lowest_finalized(&self.clients)? + 6)?;
+        self.wait_until_finalized(lowest_finalized(&self.cluster)? + 6)?;
         Ok(took)
     }
 
     fn wait_until_finalized(&mut self, slot: Slot) -> Result<(), Failure> {
-        self.clients.iter_mut().try_for_each(|Client { name, process, .. }| {
-            until(&format!("{name} has finalized slot {slot}"), LIVE_WITHIN, &mut [process], || {
-                let status = status(&self.folder.path.join(*name)).map_err(|failure| failure.to_string())?;
-                (status.root >= slot).then_some(()).ok_or(format!("{}, root {}", status.role, status.root))
-            })
-        })
+        for name in NAMES {
+            if self.cluster.node(name).is_started() {
+                self.cluster.wait_for(name, &format!("finalized slot {slot}"), LIVE_WITHIN, |it| it.root >= slot)?;
+            }
+        }
+        Ok(())
     }
 }
 
 const NAMES: [&str; 4] = ["tandem-a", "tandem-b", "tandem-c", "tandem-d"];
-/// `validator genesis` leaves this file in the ledger, to tell the first node that the cluster is new.
-const MARK: &str = "cluster-begins-here";

@@ -25,8 +25,8 @@ pub(super) fn future_votes(mixed: &mut Mixed, _round: usize) -> Result<Outcome, 
     })?;
     mixed.converge(tip(&mixed.peer))?;
     // A Tandem node that believed the votes would report that it is behind.
-    for client in &mixed.peer.clients[TANDEM..] {
-        client.rpc.call::<Value>("getHealth", json!([])).map_err(Failure::failed)?;
+    for client in &mixed.peer.clients()[TANDEM..] {
+        client.rpc().call::<Value>("getHealth", json!([])).map_err(Failure::failed)?;
     }
     Ok(Outcome { took: started.elapsed(), evidence: format!("votes refused as too far ahead: {refused}") })
 }
@@ -59,7 +59,7 @@ pub(super) fn double_votes(mixed: &mut Mixed, round: usize) -> Result<Outcome, F
         return Err(Failure::failed(format!("slot {slot}: no client counted the lab validator's vote")));
     }
     let fate = match finalized_version(mixed, &split)? {
-        Some(client) => format!("{}'s was finalized", mixed.peer.clients[client].name),
+        Some(client) => format!("{}'s was finalized", mixed.peer.clients()[client].name),
         None => "the slot was skipped".to_owned(),
     };
 
@@ -90,7 +90,7 @@ fn send_until_counted(
 ) -> Result<String, Failure> {
     let read = |peer: &Peer<3>| -> Result<Vec<u64>, Failure> {
         let names = [agave_field, tandem_series, tandem_series];
-        peer.clients.iter().zip(names).map(|(client, name)| client.counter(name)).collect()
+        peer.clients().iter().zip(names).map(|(client, name)| client.counter(name)).collect()
     };
     let before = read(&mixed.peer)?;
     mixed.until(&format!("{agave_field} and {tandem_series} grow"), Duration::from_millis(500), |peer| {
@@ -99,7 +99,7 @@ fn send_until_counted(
             votes(tip(peer)).into_iter().for_each(|vote| peer.network.send_vote(vote));
             return Ok(None);
         }
-        let counts = peer.clients.iter().zip(grown).map(|(client, count)| format!("{} {count}", client.name));
+        let counts = peer.clients().iter().zip(grown).map(|(client, count)| format!("{} {count}", client.name));
         Ok(Some(Vec::from_iter(counts).join(", ")))
     })
 }

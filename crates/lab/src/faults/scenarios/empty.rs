@@ -7,7 +7,7 @@ use {
             round::Round,
         },
         harness::{
-            self, ACTIVE, Genesis, active,
+            self, ACTIVE, active,
             cluster::{PRIMARY, SECONDARY, VOTER_A, VOTER_B},
             network::Cut,
             standing_by,
@@ -92,7 +92,7 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cluster.start(PRIMARY)?;
     stays_silent(lab)?;
     let started = Instant::now();
-    if lab.genesis == Genesis::WeightyAlpenglow {
+    if lab.setup == crate::faults::setup::Setup::Weighty && lab.is_alpenglow {
         // Somebody has its last vote in his monitoring.
         let last_vote = last_vote.ok_or_else(|| Failure::failed("the release logs have no vote"))?;
         // A node that was slow to start has not watched the cluster stand still for long enough yet, and says so.

@@ -3,12 +3,13 @@
 
 use {
     crate::{
+        faults::setup::SHORT_EPOCH_SLOTS,
         faults::{
             lab::{CATCH_UP, END, Lab},
             round::Round,
         },
         harness::{
-            ACTIVE, SHORT_EPOCH_SLOTS,
+            ACTIVE,
             cluster::{PRIMARY, SECONDARY, VOTER_A},
             send,
         },
@@ -79,7 +80,7 @@ fn rotate(lab: &mut Lab) -> Result<Pubkey, Failure> {
 
 /// Until a few slots before the epoch in which the account's votes count as the new identity's. Meanwhile the old one votes on.
 fn wait_until_due(lab: &mut Lab) -> Result<(), Failure> {
-    if !lab.genesis.is_alpenglow() {
+    if !lab.is_alpenglow {
         return Ok(());
     }
     let due = |status: &NodeStatus| {

@@ -2,8 +2,9 @@
 
 use {
     crate::{
+        faults::setup::Setup,
         faults::{lab::Lab, round::Round},
-        harness::{Genesis, cities::handover_delay},
+        harness::cities::handover_delay,
     },
     std::time::Duration,
     tandem_env::exit::Failure,
@@ -15,7 +16,7 @@ pub struct Scenario {
     /// What the round is held to: milliseconds p50 / p99 from the trigger until the new owner is ACTIVE, votes missed.
     pub target: Target,
     pub needs: &'static [Need],
-    pub genesis: Genesis,
+    pub setup: Setup,
     /// What it leaves cannot be mended: the next round gets other machines.
     pub ruins: bool,
     pub run: fn(&mut Lab) -> Result<Round, Failure>,

@@ -48,7 +48,7 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
     let version = primary["shred_version"].as_u64().and_then(|version| u16::try_from(version).ok());
     let version = version.ok_or_else(|| Failure::failed("contact-info shows no shred version"))?;
     let nodes = small.gossip(far + 1, version, &[address(&primary, "gossip")?, address(&secondary, "gossip")?])?;
-    if lab.genesis.is_alpenglow() {
+    if lab.is_alpenglow {
         // Votes go to nodes with a stake only.
         let owner = nodes.iter().find(|node| node.pubkey == lab.cluster.pair_identity);
         small.send_votes(far, version, owner.ok_or_else(|| Failure::failed("gossip does not show the owner"))?)?;
@@ -76,7 +76,7 @@ pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     tandem_identity::write_keypair_file(&Keypair::new(), &new).map_err(Failure::failed)?;
     let (voter, new_voter) = (lab.key("validator-keypair")?, lab.key("new-voter")?);
     let account = lab.cluster.vote_account;
-    let kind = if lab.genesis.is_alpenglow() { with_bls_key(&new_voter, &account)? } else { VoteAuthorize::Voter };
+    let kind = if lab.is_alpenglow { with_bls_key(&new_voter, &account)? } else { VoteAuthorize::Voter };
     send(&lab.cluster.rpc(VOTER_A), |hash| {
         let change = authorize(&account, &voter.pubkey(), &new_voter.pubkey(), kind);
         Transaction::new_signed_with_payer(&[change], Some(&voter.pubkey()), &[&voter], hash)

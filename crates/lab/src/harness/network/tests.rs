@@ -19,12 +19,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// How long a test waits for a packet that must not arrive.
 const SILENCE: Duration = Duration::from_millis(200);
 
-fn two_hosts(test: &str) -> Option<Network> {
-    if !Network::is_available() {
-        println!("SKIPPED {test}: network namespaces need root, iproute2, nftables and /dev/net/tun");
-        return None;
-    }
-    Some(Network::create(&["a", "b"]).unwrap())
+fn two_hosts() -> Network {
+    Network::create(&["a", "b"]).unwrap()
 }
 
 /// Runs `work` on a thread in the namespace of a host. Sockets stay in the namespace in which they were opened.
@@ -74,8 +70,8 @@ fn is_dropped(from: &UdpSocket, to: &UdpSocket) -> bool {
 }
 
 #[test]
-fn delay_and_jitter_apply_to_one_direction() {
-    let Some(network) = two_hosts("delay_and_jitter_apply_to_one_direction") else { return };
+fn delay_and_jitter_apply_to_one_direction_needs_root() {
+    let network = two_hosts();
     let (a, b) = (udp(&network, 0), udp(&network, 1));
     let ms = Duration::from_millis;
     // A busy machine only adds time, so upper bounds are checked on the fastest sample.
@@ -98,8 +94,8 @@ fn delay_and_jitter_apply_to_one_direction() {
 }
 
 #[test]
-fn a_lossy_line_loses_datagrams_and_tcp_recovers() {
-    let Some(network) = two_hosts("a_lossy_line_loses_datagrams_and_tcp_recovers") else { return };
+fn a_lossy_line_loses_datagrams_and_tcp_recovers_needs_root() {
+    let network = two_hosts();
     let (a, b) = (udp(&network, 0), udp(&network, 1));
     deliver(&a, &b);
     network.set_line(0, 1, Line { loss: 0.5, ..Line::default() }).unwrap();
@@ -128,8 +124,8 @@ fn a_lossy_line_loses_datagrams_and_tcp_recovers() {
 }
 
 #[test]
-fn cuts_last_until_they_are_healed_and_the_delay_stays() {
-    let Some(network) = two_hosts("cuts_last_until_they_are_healed_and_the_delay_stays") else { return };
+fn cuts_last_until_they_are_healed_and_the_delay_stays_needs_root() {
+    let network = two_hosts();
     let (a, b, listener) = (udp(&network, 0), udp(&network, 1), listen(&network, 1));
     let delay = Duration::from_millis(10);
     network.set_line(0, 1, Line { delay, ..Line::default() }).unwrap();
@@ -150,8 +146,8 @@ fn cuts_last_until_they_are_healed_and_the_delay_stays() {
 }
 
 #[test]
-fn a_firewall_filters_by_port_and_state() {
-    let Some(network) = two_hosts("a_firewall_filters_by_port_and_state") else { return };
+fn a_firewall_filters_by_port_and_state_needs_root() {
+    let network = two_hosts();
     let (outside, listed, unlisted) = (udp(&network, 0), udp(&network, 1), udp(&network, 1));
     let (listed_tcp, unlisted_tcp) = (listen(&network, 1), listen(&network, 1));
     let udp_ports = vec![listed.local_addr().unwrap().port()];
@@ -176,12 +172,8 @@ fn a_firewall_filters_by_port_and_state() {
 }
 
 #[test]
-fn a_capture_on_the_bridge_sees_delayed_packets() {
-    let Some(network) = two_hosts("a_capture_on_the_bridge_sees_delayed_packets") else { return };
-    if Command::new("tcpdump").arg("--version").output().is_err() {
-        println!("SKIPPED a_capture_on_the_bridge_sees_delayed_packets: no tcpdump in PATH");
-        return;
-    }
+fn a_capture_on_the_bridge_sees_delayed_packets_needs_root() {
+    let network = two_hosts();
     let (a, b) = (udp(&network, 0), udp(&network, 1));
     network.set_line(0, 1, Line { delay: Duration::from_millis(5), ..Line::default() }).unwrap();
     let folder = tempfile::tempdir().unwrap();

@@ -1,0 +1,41 @@
+//! The clusters on which the fault scenarios of a pair are played.
+
+use {
+    crate::harness::{ClusterSpec, Stake},
+    agave_feature_set::bls_pubkey_management_in_vote_account,
+    std::path::PathBuf,
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Setup {
+    /// Two voters have 80 % of the stake, so the cluster goes on whatever the pair does.
+    Usual,
+    /// The pair has 45 % of the stake, so nothing is finalized without it.
+    Weighty,
+    /// A further validator has a thirtieth of the stake. It has no node, and the scenario uses its keys.
+    SmallVoter,
+    /// Epochs take half a minute, and the authorized voter can be changed on its own.
+    ShortEpochs,
+    /// The vote account's identity can change soon. Under Alpenglow that takes effect with an epoch, so they are short.
+    Rotating,
+}
+
+impl Setup {
+    /// Returns the cluster. Its slots take 400 ms, because it runs beside three etcd members and a packet capture.
+    pub fn spec(self, program: PathBuf, is_alpenglow: bool) -> ClusterSpec {
+        let stakes = if self == Self::Weighty { [50, 5, 45] } else { [40, 40, 20] };
+        let spec = ClusterSpec::new(program).slow_slots().two_voters_and_a_pair(stakes.map(Stake::percent));
+        let spec = if is_alpenglow { spec } else { spec.tower_bft() };
+        match (self, is_alpenglow) {
+            (Self::Usual | Self::Weighty, _) | (Self::Rotating, false) => spec,
+            (Self::SmallVoter, _) => spec.absent("voter-small", Stake::sol(350)),
+            (Self::ShortEpochs | Self::Rotating, true) => spec.epoch_slots(SHORT_EPOCH_SLOTS),
+            // With this gate, a voter can be changed only together with its BLS key.
+            (Self::ShortEpochs, false) => {
+                spec.epoch_slots(SHORT_EPOCH_SLOTS).inactive_gates(&[bls_pubkey_management_in_vote_account::ID])
+            }
+        }
+    }
+}
+
+pub const SHORT_EPOCH_SLOTS: u64 = 64;

@@ -1,0 +1,43 @@
+//! Prepares a stopped cluster for a restart with a hard fork, as the book says.
+
+use {
+    super::Cluster,
+    std::{fs, path::Path},
+    tandem_env::exit::Failure,
+    tandem_types::Slot,
+};
+
+impl Cluster {
+    /// Makes a restart snapshot at the newest root of the Tandem nodes `asked`, and gives it and its flags to every
+    /// node. Returns the slot and the new shred version.
+    pub fn hard_fork(&mut self, asked: &[&str]) -> Result<(Slot, u64), Failure> {
+        let mut newest = (0, asked[0]);
+        for node in asked {
+            let root = self.json(*node, "ledger check-accounts")?["slot"].as_u64();
+            newest = newest.max((root.unwrap_or_default(), node));
+        }
+        let (slot, node) = newest;
+        let made = self.json(node, &format!("ledger create-snapshot --hard-fork {slot} --to restart-{slot}"))?;
+        let name = made["archive"].as_str().and_then(|archive| Path::new(archive).file_name());
+        let (Some(name), Some(hash), Some(version), true) =
+            (name, made["bank_hash"].as_str(), made["shred_version"].as_u64(), made["slot"] == slot)
+        else {
+            return Err(Failure::failed(format!("create-snapshot for slot {slot} printed {made}")));
+        };
+        // The old chain is compared now, because the new one uses its last slots again.
+        for node in 1..self.nodes.len() {
+            self.equal_banks(0, node)?;
+        }
+        for node in &mut self.nodes {
+            let archive = self.dir.join(format!("restart-{slot}")).join(name);
+            fs::copy(archive, node.ledger.join(name)).map_err(Failure::failed)?;
+            node.chain_begins_at = node.read_log().len();
+            node.changes.extend([
+                ("--wait-for-supermajority", Some(slot.to_string())),
+                ("--expected-shred-version", Some(version.to_string())),
+                ("--expected-bank-hash", Some(hash.to_owned())),
+            ]);
+        }
+        Ok((slot, version))
+    }
+}

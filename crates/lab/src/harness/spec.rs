@@ -1,0 +1,315 @@
+//! Describes a cluster as a value. The default is Alpenglow with slots of 200 ms, on loopback, in a temporary folder.
+
+use {
+    super::{Client, Cluster, Place, genesis::GenesisSpec, node::Role, words},
+    std::{path::PathBuf, time::Duration},
+    tandem_env::exit::Failure,
+    tandem_types::Pubkey,
+};
+
+/// A cluster before it is started. The first node is the entrypoint of all others.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ClusterSpec {
+    pub(super) program: PathBuf,
+    pub(super) genesis: GenesisSpec,
+    pub(super) nodes: Vec<NodeSpec>,
+    pub(super) store: Store,
+    pub(super) hosts: Hosts,
+    pub(super) is_supervised: bool,
+    pub(super) joins_from_snapshots: bool,
+    pub(super) folder: Option<PathBuf>,
+    pub(super) base_port: Option<u16>,
+}
+
+/// One validator process of a cluster. It runs this version of Tandem unless told otherwise.
+#[derive(Clone, PartialEq, Debug)]
+pub struct NodeSpec {
+    pub(super) name: String,
+    /// The validator of the genesis whose keys the node has. A follower's keys are not in the genesis.
+    pub(super) validator: String,
+    pub(super) role: Role,
+    pub(super) stake: Option<Stake>,
+    pub(super) client: Client,
+    pub(super) flags: Vec<String>,
+    pub(super) log_filter: Vec<String>,
+    pub(super) uses_etcd: bool,
+    pub(super) has_empty_ledger: bool,
+    pub(super) starts_later: bool,
+}
+
+/// The stake of a validator in lamports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Stake(pub(super) u64);
+
+/// The etcd of the nodes that use one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Store {
+    /// The cluster starts no etcd. Each node has its own file store, unless it is given store flags.
+    None,
+    /// An etcd with this many members and mutual TLS.
+    Etcd(u16),
+    /// Three members that are this round trip apart: one beside each machine of the pair, and one in a third city.
+    Cities(Duration),
+}
+
+/// The network of the nodes.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Hosts {
+    Loopback,
+    /// Each node has a network namespace, which needs root. Their numbers are those of the nodes.
+    Namespaces,
+    /// The caller owns the network, and gives the place of each node.
+    Places(Vec<Place>),
+}
+
+impl Stake {
+    /// Returns this share of 10,000 SOL, which is the total stake of most test clusters.
+    pub const fn percent(percent: u64) -> Self {
+        Self::sol(100 * percent)
+    }
+
+    /// Returns a stake of this many SOL.
+    pub const fn sol(sol: u64) -> Self {
+        Self(sol * 1_000_000_000)
+    }
+}
+
+impl ClusterSpec {
+    /// Returns a cluster without nodes. `program` is the validator binary under test.
+    pub fn new(program: impl Into<PathBuf>) -> Self {
+        Self {
+            program: program.into(),
+            genesis: GenesisSpec::default(),
+            nodes: Vec::new(),
+            store: Store::None,
+            hosts: Hosts::Loopback,
+            is_supervised: false,
+            joins_from_snapshots: false,
+            folder: None,
+            base_port: None,
+        }
+    }
+
+    /// Adds a node. A node that uses etcd gives the cluster an etcd of one member, unless it has one.
+    pub fn node(mut self, node: NodeSpec) -> Self {
+        self.genesis.validators.extend(node.stake.map(|stake| (node.validator.clone(), stake)));
+        if node.uses_etcd && self.store == Store::None {
+            self.store = Store::Etcd(1);
+        }
+        self.nodes.push(node);
+        self
+    }
+
+    /// Adds a Tandem validator with a file store.
+    pub fn voter(self, name: &str, stake: Stake) -> Self {
+        self.node(NodeSpec::voter(name, stake))
+    }
+
+    /// Adds an agave validator. A cluster with agave gets its genesis from agave's `solana-genesis`.
+    pub fn agave(self, name: &str, stake: Stake) -> Self {
+        self.node(NodeSpec::voter(name, stake).agave())
+    }
+
+    /// Adds the nodes `primary` and `secondary`, with the flags of Solana's failover guide.
+    pub fn pair(self, stake: Stake) -> Self {
+        let primary = NodeSpec { validator: PAIR.to_owned(), ..NodeSpec::voter("primary", stake) };
+        let secondary = NodeSpec::standby("secondary", PAIR).flags("--no-check-vote-account");
+        self.node(primary.etcd()).node(secondary.etcd())
+    }
+
+    /// Adds `voter-a`, `voter-b` and the pair, in the order of the constants in [`super::cluster`].
+    pub fn two_voters_and_a_pair(self, [first, second, pair]: [Stake; 3]) -> Self {
+        self.voter("voter-a", first).voter("voter-b", second).pair(pair)
+    }
+
+    /// Adds a staked validator for which no node starts. The test uses its keys, or gives them to standbys.
+    pub fn absent(mut self, name: &str, stake: Stake) -> Self {
+        self.genesis.validators.push((name.to_owned(), stake));
+        self
+    }
+
+    /// Gives both machines of the pair more flags.
+    pub fn pair_flags(mut self, flags: &str) -> Self {
+        self.nodes.iter_mut().filter(|node| node.validator == PAIR).for_each(|node| node.flags.extend(words(flags)));
+        self
+    }
+
+    /// Changes a node that has been added.
+    pub fn with(mut self, name: &str, change: impl FnOnce(NodeSpec) -> NodeSpec) -> Self {
+        let node = self.nodes.iter_mut().find(|node| node.name == name).expect("the node is added before it changes");
+        *node = change(node.clone());
+        self
+    }
+
+    /// Chooses the store. Call it after the nodes have been added.
+    pub fn store(self, store: Store) -> Self {
+        Self { store, ..self }
+    }
+
+    /// Chooses the network of the nodes.
+    pub fn hosts(self, hosts: Hosts) -> Self {
+        Self { hosts, ..self }
+    }
+
+    /// Makes each node of the pair a machine: it has an etcd member, and a supervisor that acts as the packaged unit.
+    pub fn machines(self) -> Self {
+        Self { store: Store::Etcd(3), is_supervised: true, ..self }
+    }
+
+    /// Makes the voters write snapshots, from which twins and nodes with an emptied ledger start.
+    pub fn joins_from_snapshots(mut self) -> Self {
+        for node in self.nodes.iter_mut().filter(|node| node.validator != PAIR) {
+            node.flags.extend(words("--no-incremental-snapshots --snapshot-interval-slots 50"));
+        }
+        Self { joins_from_snapshots: true, ..self }
+    }
+
+    /// Puts the cluster's files into a folder of the caller, which is never removed.
+    pub fn in_folder(self, folder: impl Into<PathBuf>) -> Self {
+        Self { folder: Some(folder.into()), ..self }
+    }
+
+    /// Uses fixed ports: a hundred for etcd, and then a hundred for each node.
+    pub fn base_port(self, port: u16) -> Self {
+        Self { base_port: Some(port), ..self }
+    }
+
+    /// Uses Tower BFT in place of Alpenglow.
+    pub fn tower_bft(mut self) -> Self {
+        self.genesis.is_alpenglow = false;
+        self
+    }
+
+    /// Uses slots of 400 ms, for clusters that are too large for two cores at 200 ms.
+    pub fn slow_slots(mut self) -> Self {
+        self.genesis.has_slow_slots = true;
+        self
+    }
+
+    /// Sets the length of an epoch. The default is 8,192 slots.
+    pub fn epoch_slots(mut self, slots: u64) -> Self {
+        self.genesis.epoch_slots = slots;
+        self
+    }
+
+    /// Leaves these feature gates inactive.
+    pub fn inactive_gates(mut self, gates: &[Pubkey]) -> Self {
+        self.genesis.inactive_gates.extend(gates);
+        self
+    }
+
+    /// Activates only the feature gates that an older Tandem can follow.
+    pub fn gates_of_agave_4_4(self) -> Self {
+        // Agave 4.4 has a placeholder for this gate, and 0.1.0 cannot replay the blocks that it allows.
+        self.genesis_flags("--agave-release 4.4")
+            .inactive_gates(&[agave_feature_set::alpenglow_fast_leader_handover::ID])
+    }
+
+    /// Puts the stand-ins for Jito's tip programs into the genesis.
+    pub fn tip_programs(mut self) -> Self {
+        self.genesis.has_tip_programs = true;
+        self
+    }
+
+    /// Puts an account with one SOL into the genesis.
+    pub fn account(mut self, address: Pubkey, owner: Pubkey, data: &[u8]) -> Self {
+        self.genesis.accounts.push((address, owner, data.to_vec()));
+        self
+    }
+
+    /// Passes more flags to the command that writes the genesis.
+    pub fn genesis_flags(mut self, flags: &str) -> Self {
+        self.genesis.flags.extend(words(flags));
+        self
+    }
+
+    /// Returns whether the cluster uses Alpenglow.
+    pub fn is_alpenglow(&self) -> bool {
+        self.genesis.is_alpenglow
+    }
+
+    /// Writes the keys, the genesis and the ledger folders, and starts etcd, but no validator.
+    pub fn prepare(self) -> Result<Cluster, Failure> {
+        Cluster::prepare(self)
+    }
+
+    /// Starts the cluster, and returns when its voters vote and its other nodes have caught up.
+    pub fn start(self) -> Result<Cluster, Failure> {
+        let mut cluster = self.prepare()?;
+        cluster.start_all()?;
+        Ok(cluster)
+    }
+}
+
+impl NodeSpec {
+    /// Returns a node that votes with its own stake.
+    pub fn voter(name: &str, stake: Stake) -> Self {
+        Self { role: Role::Voter, stake: Some(stake), ..Self::follower(name) }
+    }
+
+    /// Returns a node that starts with an unstaked identity, and has the voter key of `validator`.
+    pub fn standby(name: &str, validator: &str) -> Self {
+        Self { role: Role::Standby, validator: validator.to_owned(), ..Self::follower(name) }
+    }
+
+    /// Returns a node that does not vote.
+    pub fn follower(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            validator: name.to_owned(),
+            role: Role::Follower,
+            stake: None,
+            client: Client::Tandem,
+            flags: Vec::new(),
+            log_filter: Vec::new(),
+            uses_etcd: false,
+            has_empty_ledger: false,
+            starts_later: false,
+        }
+    }
+
+    /// Leaves the voter out of the genesis. The test creates its vote account.
+    pub fn without_stake(self) -> Self {
+        Self { stake: None, ..self }
+    }
+
+    /// Runs the agave in `$TANDEM_PEER`.
+    pub fn agave(self) -> Self {
+        Self { client: Client::Agave, ..self }
+    }
+
+    /// Runs the earlier version of Tandem that `$TANDEM_OLDER` names.
+    pub fn older(self) -> Self {
+        Self { client: Client::OlderTandem, ..self }
+    }
+
+    /// Gives the node more flags, separated by spaces.
+    pub fn flags(mut self, flags: &str) -> Self {
+        self.flags.extend(words(flags));
+        self
+    }
+
+    /// Adds directives to the node's `RUST_LOG`.
+    pub fn log_filter(mut self, directives: &str) -> Self {
+        self.log_filter.push(directives.to_owned());
+        self
+    }
+
+    /// Records the node's votes in the cluster's etcd.
+    pub fn etcd(self) -> Self {
+        Self { uses_etcd: true, ..self }
+    }
+
+    /// Gives the node an empty ledger folder, so that it fetches the genesis and a snapshot. It starts later.
+    pub fn empty_ledger(self) -> Self {
+        Self { has_empty_ledger: true, ..self.starts_later() }
+    }
+
+    /// Leaves it to the test to start the node.
+    pub fn starts_later(self) -> Self {
+        Self { starts_later: true, ..self }
+    }
+}
+
+/// The name of the validator that [`ClusterSpec::pair`] adds.
+pub const PAIR: &str = "pair";

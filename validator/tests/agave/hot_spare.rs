@@ -1,0 +1,139 @@
+//! The main job: Tandem is the hot spare of an agave validator, and an operator's usual script switches between them.
+
+use {
+    crate::{AGAVE, TANDEM, spec},
+    std::{
+        fs,
+        path::PathBuf,
+        process::Command,
+        sync::mpsc::{RecvTimeoutError, Sender, channel},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::Failure,
+    tandem_lab::{
+        evidence,
+        harness::{Cluster, ClusterSpec, LIMIT, NodeSpec, Slots, Stake, process},
+        load::Load,
+    },
+    tandem_witness::Judge,
+};
+
+/// The validator that moves, and a Tandem node that has the rest of the stake and hears the votes of both machines.
+pub const STAKED: &str = "staked";
+pub const VOTER: &str = "voter";
+
+/// The arguments are the program and the ledger folder of the active machine, those of the spare, the name of the
+/// vote file, and a flag. Operators run the last two lines over ssh. The book has the pause too: agave's command
+/// returns before agave has stopped voting, so a copy that is made at once may lack the last vote.
+const SCRIPT: &str = r#"set -e
+"$1" --ledger "$2" set-identity "keys/$2-identity.json"
+sleep 1
+cp "$2/$5" "$4/"
+"$3" --ledger "$4" set-identity $6 keys/staked-identity.json"#;
+
+#[test]
+fn an_identity_moves_between_agave_and_tandem() -> Result<(), Failure> {
+    switch_back_and_forth(spec(), 4)
+}
+
+/// Starts Tandem from agave's snapshot, and runs the script `switches` times under load.
+pub fn switch_back_and_forth(spec: ClusterSpec, switches: u64) -> Result<(), Failure> {
+    let is_alpenglow = spec.is_alpenglow();
+    let agave = NodeSpec::standby(AGAVE, STAKED).agave();
+    let agave = agave.flags("--full-snapshot-interval-slots 50 --snapshot-interval-slots 25");
+    let spec = spec.voter(VOTER, Stake::percent(85)).absent(STAKED, Stake::percent(15));
+    let mut cluster = spec.node(agave).node(NodeSpec::standby(TANDEM, STAKED).empty_ledger()).prepare()?;
+    let staked_key = cluster.key_path("staked-identity").display().to_string();
+    cluster.node_mut(AGAVE).changes.insert("--identity", Some(staked_key));
+    cluster.start_all()?;
+    let identity = cluster.pair_identity;
+    let file = format!("{}-{identity}.bin", if is_alpenglow { "vote_history" } else { "tower-1_9" });
+    let _keeper =
+        is_alpenglow.then(|| keep_copies(cluster.node(AGAVE).ledger.join(&file), cluster.evidence_folder(STAKED)));
+    cluster.wait_for_counted_vote(AGAVE, Slots(300))?;
+
+    cluster.until("agave has a snapshot", |it| {
+        tandem_snapshot::find_newest(&it.node(AGAVE).ledger).map_err(Failure::failed)
+    })?;
+    cluster.join(TANDEM)?;
+    assert!(cluster.node(TANDEM).read_log().contains("the snapshot is loaded"));
+    let load = Load::start(cluster.rpc(VOTER), 20)?;
+
+    for switch in 0..switches {
+        let (from, to) = if switch % 2 == 0 { (AGAVE, TANDEM) } else { (TANDEM, AGAVE) };
+        // In every other round trip, the script has agave's command line on Tandem's machine too.
+        let program = |node| &cluster.node(if switch % 4 < 2 { node } else { AGAVE }).program;
+        let mut script = Command::new("sh");
+        script.args(["-c", SCRIPT, "switch"]).arg(program(from)).arg(from).arg(program(to)).args([to, &file]);
+        // Under Alpenglow, agave requires the vote history by default, and this flag would also require a tower.
+        script.args((!is_alpenglow).then_some("--require-tower")).current_dir(&cluster.dir);
+        cluster.wait_until_ready(to)?;
+        wait_for_idle_slots(&mut cluster)?;
+        let (began, tip) = (Instant::now(), cluster.node(VOTER).tip()?);
+        process::output(script, LIMIT)?;
+        let took = began.elapsed();
+        cluster.wait_for_counted_vote(to, Slots(300))?;
+        let counted = cluster.node(VOTER).tip()?;
+        println!(
+            "switch {} to {to} in slot {tip}: the script took {took:.2?}; votes count in slot {counted}",
+            switch + 1
+        );
+    }
+
+    let (transfers, audit) = (load.finish(LIMIT, |_, _| {}), cluster.audit()?);
+    evidence::lines(&audit, &transfers).iter().for_each(|line| println!("{line}"));
+    assert_eq!(evidence::breaches(&audit, &transfers), [] as [String; 0]);
+    assert_eq!(cluster.node(VOTER).counter("tandem_conflicting_votes_received_total")?, 0);
+    assert!(cluster.equal_banks(AGAVE, TANDEM)? as u64 > 8 * switches);
+    if !is_alpenglow {
+        audit_the_chain(&mut cluster)?;
+    }
+    cluster.finish()
+}
+
+/// Waits until the identity has no leader slot near the tip, as `wait-for-restart-window` would. agave 4.4.0 panics if
+/// its identity changes just before its leader window.
+pub fn wait_for_idle_slots(cluster: &mut Cluster) -> Result<(), Failure> {
+    cluster.until("the identity does not lead soon", |cluster| {
+        let tip = cluster.node(VOTER).tip()?;
+        Ok(cluster.observer(VOTER).leader_slots(tip.saturating_sub(3)..tip + 16)?.is_empty().then_some(()))
+    })
+}
+
+/// Under Tower BFT, agave's votes are transactions in the voter's ledger. They are judged together with Tandem's.
+fn audit_the_chain(cluster: &mut Cluster) -> Result<(), Failure> {
+    [TANDEM, VOTER].into_iter().try_for_each(|node| cluster.stop(node))?;
+    let mut judge = Judge::of_identities(vec![cluster.pair_identity.to_bytes()]);
+    judge.add_path(&cluster.node(TANDEM).release_log).map_err(Failure::failed)?;
+    let (of_tandem, _) = judge.checked();
+    judge.add_path(&cluster.node(VOTER).ledger).map_err(Failure::failed)?;
+    let verdict = judge.verdict();
+    println!("audit of the chain: {} votes, of which Tandem's release log has {of_tandem}", verdict.votes_checked);
+    assert!(verdict.clean() && of_tandem > 0 && verdict.votes_checked > of_tandem, "{verdict:?}");
+    Ok(())
+}
+
+/// Copies each version of agave's vote history into `folder`, until the returned value is dropped. The file has only
+/// the votes above agave's root, so its last version alone would tell the audit little.
+pub fn keep_copies(file: PathBuf, folder: PathBuf) -> Sender<()> {
+    fs::create_dir_all(&folder).unwrap();
+    let (keeper, dropped) = channel();
+    thread::spawn(move || {
+        let (mut last, mut copies) = (Vec::new(), 0);
+        while dropped.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
+            let bytes = fs::read(&file).unwrap_or_default();
+            // The switching script may be writing the file at this moment.
+            if bytes != last && is_whole(&bytes, &folder.with_extension("new")) {
+                fs::rename(folder.with_extension("new"), folder.join(format!("{copies:06}"))).unwrap();
+                (last, copies) = (bytes, copies + 1);
+            }
+        }
+    });
+    keeper
+}
+
+fn is_whole(bytes: &[u8], scratch: &std::path::Path) -> bool {
+    let read = fs::write(scratch, bytes).ok().and_then(|()| Judge::default().add_path(scratch).ok());
+    read.is_some_and(|input| input.format == "vote history")
+}

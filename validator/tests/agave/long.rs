@@ -1,0 +1,77 @@
+//! The checks beside agave that take minutes and need a quiet machine. `TANDEM_TEST_SLOTS` changes the length of those
+//! that follow a chain.
+
+mod catching_up;
+mod following;
+mod hard_fork;
+mod migration;
+mod rpc;
+mod snapshots;
+mod soak;
+mod standing;
+mod switching;
+mod update_parent;
+mod voting;
+
+use {
+    crate::{AGAVE, interop},
+    std::{fs, net::SocketAddr, path::Path, process::Output},
+    tandem_env::exit::Failure,
+    tandem_lab::harness::{Cluster, LIMIT, NodeSpec, Process, Stake, agave::Agave, javascript::JavaScript, process},
+    tandem_snapshot::{ArchiveName, find_newest},
+    tandem_types::Slot,
+};
+
+/// Returns an agave validator that writes a full snapshot every 100 slots, and an incremental one every 25.
+fn agave_with_snapshots(stake: Stake) -> NodeSpec {
+    NodeSpec::voter(AGAVE, stake).agave().flags("--full-snapshot-interval-slots 100 --snapshot-interval-slots 25")
+}
+
+fn wait_for_incremental_snapshot(cluster: &mut Cluster, node: &str) -> Result<(), Failure> {
+    cluster
+        .until("there is a full snapshot and an incremental one", |cluster| {
+            Ok(find_newest(&cluster.node(node).ledger)
+                .map_err(Failure::failed)?
+                .and_then(|(_, incremental)| incremental))
+        })
+        .map(drop)
+}
+
+/// Copies the newest snapshot archives from one folder to another, and returns their slot.
+fn copy_snapshots(from: &Path, to: &Path) -> Option<Slot> {
+    let (full, incremental) = find_newest(from).ok()??;
+    let slot = ArchiveName::of(incremental.as_ref().unwrap_or(&full)).ok()?.slot;
+    let copy = |archive: &Path| fs::copy(archive, to.join(archive.file_name()?)).ok();
+    [full].iter().chain(&incremental).try_for_each(|archive| copy(archive).map(drop)).map(|()| slot)
+}
+
+/// Installs the scripts that use web3.js. They know agave's keys as `identity-0`, `vote-0` and `stake-0`.
+fn web3_scripts(cluster: &Cluster) -> Result<JavaScript, Failure> {
+    for kind in ["identity", "vote", "stake"] {
+        fs::copy(cluster.key_path(&format!("{AGAVE}-{kind}")), cluster.key_path(&format!("{kind}-0"))).unwrap();
+    }
+    JavaScript::install(&cluster.dir.join("client"), &[interop("web3"), interop("rpc"), interop("load")])
+}
+
+/// Sends transfers, token and stake instructions, nonce transactions and failures through these nodes.
+fn start_mixed_load(cluster: &Cluster, scripts: &JavaScript, nodes: &[&str]) -> Result<Process, Failure> {
+    let mut command = scripts.command("mixed.mjs");
+    command.arg(&cluster.keys).args(nodes.iter().map(|node| cluster.node(*node).url()));
+    Process::spawn("the load", command, &cluster.dir.join("load.log"))
+}
+
+/// Stops the load, which must still be running, and returns its summary.
+fn stop_mixed_load(mut load: Process) -> String {
+    load.still_runs();
+    load.ask_to_end();
+    load.ends(LIMIT);
+    load.log().lines().last().unwrap_or_default().to_owned()
+}
+
+/// Runs the `solana` CLI against a node, in the folder of the keys and with the faucet as its payer.
+fn solana(keys: &Path, node: SocketAddr, line: &str) -> Output {
+    let mut command = Agave::find().unwrap().command("solana");
+    command.current_dir(keys).args(["--config", "none.yml", "--keypair", "faucet.json", "--commitment", "confirmed"]);
+    command.args(["--url", &format!("http://{node}")]).args(line.split(' '));
+    process::run(command, LIMIT).unwrap()
+}

@@ -1,0 +1,55 @@
+//! agave and three Tandem nodes with their votes in etcd restart twice with a hard fork, from a snapshot of ours.
+
+use {
+    crate::{AGAVE, spec},
+    std::{
+        collections::BTreeSet,
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::Failure,
+    tandem_lab::harness::{Cluster, NodeSpec, Stake},
+    tandem_types::Slot,
+    tandem_witness::{RecordKind, read_log},
+};
+
+const OURS: [&str; 3] = ["tandem-a", "tandem-b", "tandem-c"];
+
+#[test]
+fn a_mixed_cluster_finalizes_again_within_a_minute_of_a_restart() -> Result<(), Failure> {
+    // Each validator has more than a fifth of the stake, so a restart waits for all of them.
+    let spec = spec().epoch_slots(256).agave(AGAVE, Stake::sol(10_000));
+    let spec = OURS.into_iter().fold(spec, |spec, name| spec.node(NodeSpec::voter(name, Stake::sol(6_000)).etcd()));
+    let mut cluster = spec.start()?;
+    all_get_past(&mut cluster, 20)?;
+    for _ in 0..2 {
+        cluster.stop(AGAVE)?;
+        // By then the Tandem nodes know of every block that agave has finalized.
+        thread::sleep(Duration::from_secs(2));
+        OURS.into_iter().try_for_each(|node| cluster.stop(node))?;
+        let released = OURS.map(|node| read_log(&cluster.node(node).release_log).unwrap().len());
+        let (slot, shred_version) = cluster.hard_fork(&OURS)?;
+
+        let began = Instant::now();
+        [AGAVE].into_iter().chain(OURS).try_for_each(|node| cluster.start(node))?;
+        all_get_past(&mut cluster, slot + 20)?;
+        println!("{:.0?} after the restart at slot {slot}, all four have finalized 20 more", began.elapsed());
+        assert!(began.elapsed() < Duration::from_secs(60));
+        for (node, before) in OURS.into_iter().zip(released) {
+            let records = read_log(&cluster.node(node).release_log).unwrap();
+            let votes = records[before..].iter().filter(|record| record.kind == RecordKind::Ballot);
+            // A vote ends with the shred version that it was signed for.
+            let versions = votes.map(|vote| u64::from(u16::from_le_bytes(*vote.bytes.last_chunk().unwrap())));
+            assert_eq!(BTreeSet::from_iter(versions), BTreeSet::from([shred_version]), "{node}");
+        }
+    }
+    assert_eq!(cluster.node(AGAVE).refused_votes(), 0);
+    cluster.finish()
+}
+
+fn all_get_past(cluster: &mut Cluster, slot: Slot) -> Result<(), Failure> {
+    for node in OURS {
+        cluster.wait(node, "voted and finalized", |status| status.root > slot && status.last_vote > Some(slot))?;
+    }
+    cluster.wait_for_finalized(slot + 1)
+}

@@ -1,0 +1,55 @@
+//! Tests of clusters of Tandem nodes. Each ends with an audit and a comparison of bank hashes.
+#![allow(clippy::unwrap_used)]
+
+mod activation;
+mod automatic;
+mod clients;
+mod configured_pair;
+mod failover;
+mod handover;
+mod hard_fork;
+mod health;
+mod machines;
+mod new_gates;
+mod operator;
+mod partition;
+mod ports;
+
+use {
+    tandem_admin::{problem::ProblemKind, status::NodeStatus},
+    tandem_lab::harness::{ClusterSpec, Stake},
+};
+
+const VALIDATOR: &str = env!("CARGO_BIN_EXE_validator");
+const VOTER_A: &str = "voter-a";
+const VOTER_B: &str = "voter-b";
+const PRIMARY: &str = "primary";
+const SECONDARY: &str = "secondary";
+const BOTH: [&str; 2] = [PRIMARY, SECONDARY];
+
+/// A node binds this port for Alpenglow votes, counted from its gossip port, in an empty network namespace.
+const VOTE_PORT: u16 = 9;
+
+/// Returns the usual cluster: a pair, and a voter that finalizes blocks whatever the pair does.
+fn voter_and_pair() -> ClusterSpec {
+    ClusterSpec::new(VALIDATOR).voter(VOTER_A, Stake::percent(75)).pair(Stake::percent(25))
+}
+
+fn two_voters_and_pair(percents: [u64; 3]) -> ClusterSpec {
+    ClusterSpec::new(VALIDATOR).two_voters_and_a_pair(percents.map(Stake::percent))
+}
+
+/// Returns the text of a problem that a node reports.
+fn problem(status: &NodeStatus, kind: ProblemKind) -> Option<&str> {
+    status.problems.iter().find(|problem| problem.kind == kind.name()).map(|problem| problem.what.as_str())
+}
+
+/// Returns a standby's reason for not promoting itself.
+fn outlook(status: &NodeStatus) -> &str {
+    status.failover.outlook.as_deref().unwrap_or_default()
+}
+
+/// Returns whether a standby's hold-down is over, so that it would replace a dead owner at once.
+fn is_watching(status: &NodeStatus) -> bool {
+    outlook(status).contains("the owner speaks")
+}

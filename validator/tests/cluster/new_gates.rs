@@ -1,0 +1,76 @@
+//! A pair in a cluster of Alpenglow whose other voter runs a newer version, and activates a gate that this one lacks.
+
+use {
+    crate::{BOTH, PRIMARY, VALIDATOR, VOTER_A, voter_and_pair},
+    solana_feature_gate_interface::{self as feature, Feature},
+    std::{fs, os::unix::fs::PermissionsExt, path::Path},
+    tandem_env::exit::Failure,
+    tandem_genesis::gate_ids::TEST_GATE,
+    tandem_lab::harness::LIMIT,
+    tandem_types::Pubkey,
+    tandem_witness::{RecordKind, notarized_slot, read_log},
+};
+
+/// The first epoch takes 19 s, in which all nodes start even on a busy machine.
+const BOUNDARY: u64 = 96;
+const CANNOT_FOLLOW: i32 = 11;
+/// A gate of this version whose rule does nothing in these clusters: `core_bpf_hash_validation`.
+const IDLE_GATE: Pubkey = Pubkey::from_str_const("FCsQnd4V52NESBhVURWYSWBbmLFzgxEZVC2WngzHzp1u");
+
+#[test]
+fn a_pair_ends_before_an_announced_gate_and_the_cluster_goes_on() -> Result<(), Failure> {
+    pair_ends(TEST_GATE, "whose rules this version does not have: it will end there")
+}
+
+#[test]
+fn a_pair_ends_at_a_gate_that_it_never_heard_of_and_the_cluster_goes_on() -> Result<(), Failure> {
+    pair_ends(Pubkey::new_from_array([77; 32]), "a feature waits for the next epoch that this version does not have")
+}
+
+fn pair_ends(gate: Pubkey, warning: &str) -> Result<(), Failure> {
+    let mut cluster = voter_and_pair().epoch_slots(BOUNDARY).prepare()?;
+    cluster.edit_genesis(|config| {
+        config.accounts.insert(gate, feature::create_account(&Feature { activated_at: None }, 1_000_000).into());
+        // The newer version knows `gate` in the place of this one.
+        config.accounts.remove(&IDLE_GATE);
+    })?;
+    cluster.node_mut(VOTER_A).program = cluster.dir.join("newer-validator");
+    write_version_that_knows(Path::new(VALIDATOR), gate, &cluster.node(VOTER_A).program);
+    cluster.start_all()?;
+
+    for machine in BOTH {
+        let mut node = cluster.node_mut(machine).process.take().unwrap();
+        assert_eq!(node.ends(LIMIT), Some(CANNOT_FOLLOW), "{}", node.log());
+        let log = node.log();
+        let is_warning = |line: &&str| line.contains(warning) && line.contains(&gate.to_string());
+        assert!(log.lines().find(is_warning).is_some_and(|line| line.contains("epoch=1")), "{log}");
+        let last = log.lines().last().unwrap();
+        assert!(last.contains(&gate.to_string()) && last.contains("run a newer version"), "{last}");
+    }
+    let released = read_log(&cluster.node(PRIMARY).release_log).map_err(Failure::failed)?;
+    let votes = released.iter().filter(|record| record.kind == RecordKind::Ballot);
+    let last = votes.filter_map(|record| notarized_slot(&record.bytes)).max();
+    assert!(last.is_some_and(|last| last < BOUNDARY), "it voted, but for no block of the next epoch: {last:?}");
+
+    let store = cluster.node(PRIMARY).store_flags[2..].join(" ");
+    let owner = cluster.text(PRIMARY, &format!("failover status {store} --identity @validator-keypair.json"))?;
+    assert!(owner.contains("given back: anybody may claim"), "{owner}");
+    cluster.wait(VOTER_A, "gone on without the pair", |status| status.root > BOUNDARY + 8)?;
+    cluster.finish_below(BOUNDARY)
+}
+
+/// A copy of the program with another id in its table of gates: it writes the slot into that gate's account, as a newer version does.
+fn write_version_that_knows(ours: &Path, gate: Pubkey, newer: &Path) {
+    let mut program = fs::read(ours).unwrap();
+    // The compiler may have cut the id into words.
+    for (old, new) in IDLE_GATE.as_array().chunks(8).zip(gate.as_array().chunks(8)) {
+        let places = program.windows(8).enumerate().filter(|(_, bytes)| bytes[0] == old[0] && *bytes == old);
+        let places: Vec<usize> = places.map(|(at, _)| at).collect();
+        assert!(!places.is_empty(), "the table of gates has the id");
+        for at in places {
+            program[at..at + 8].copy_from_slice(new);
+        }
+    }
+    fs::write(newer, program).unwrap();
+    fs::set_permissions(newer, fs::Permissions::from_mode(0o755)).unwrap();
+}

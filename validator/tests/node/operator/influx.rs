@@ -1,0 +1,54 @@
+//! `SOLANA_METRICS_CONFIG`, with a server at its other end.
+
+use {
+    super::*,
+    std::{
+        io::{BufRead, BufReader, Read, Write},
+        net::TcpListener,
+    },
+};
+
+#[test]
+fn points_reach_the_server_that_agaves_variable_names() {
+    let bench = bench();
+    // agave's dashboards read the point `tower-vote`, which only Tower BFT has.
+    bench.make_genesis("ledger", "--tower-bft");
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let start = |config: &str| {
+        let mut command = bench.validator("");
+        command.env("SOLANA_METRICS_CONFIG", config);
+        bench.spawn("log", command)
+    };
+    let host = format!("host=http://{}", server.local_addr().unwrap());
+    for (config, part) in [
+        (format!("{host},db=dev,u=me"), "p= is missing"),
+        (format!("{host},db=mainnet-beta,u=me,p=secret"), "this cluster is Development"),
+    ] {
+        let mut refused = start(&config);
+        assert_eq!(refused.ends(Duration::from_secs(20)), Some(2));
+        assert!(refused.log().contains(part) && !refused.log().contains("secret"), "{}", refused.log());
+    }
+
+    let _node = start(&format!("{host},db=dev,u=me,p=secret"));
+    let (mut points, until) = (String::new(), Instant::now() + Duration::from_secs(120));
+    let wanted = ["validator-new", "shred_insert_is_full", "replay_stage-new_leader", "bank_frozen", "tower-vote"];
+    let wanted = wanted.map(|name| format!("{name},host_id="));
+    while !wanted.iter().all(|point| points.contains(point)) {
+        assert!(Instant::now() < until, "{wanted:?} are not all in:\n{points}");
+        let (stream, _) = server.accept().unwrap();
+        let mut stream = BufReader::new(stream);
+        let mut line = String::new();
+        stream.read_line(&mut line).unwrap();
+        assert_eq!(line, "POST /write?db=dev&u=me&p=secret&precision=n HTTP/1.1\r\n");
+        let mut length = 0;
+        while line != "\r\n" {
+            line.clear();
+            stream.read_line(&mut line).unwrap();
+            length = line.strip_prefix("Content-Length: ").map_or(length, |text| text.trim().parse().unwrap());
+        }
+        let mut body = vec![0; length];
+        stream.read_exact(&mut body).unwrap();
+        points.push_str(std::str::from_utf8(&body).unwrap());
+        stream.get_mut().write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+    }
+}

@@ -1,0 +1,132 @@
+//! What an identity has promised under Alpenglow: each tool that knows towers knows it too.
+
+mod chains;
+
+use {
+    super::*,
+    tandem_bls::{VoteHistory, history_file_name},
+};
+
+#[test]
+fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
+    let etcd = etcd::Etcd::alone(1).unwrap();
+    let mut bench = bench();
+    bench.store = etcd.flags();
+    bench.make_genesis("ledger", "");
+    bench.fails("promises export -l @ledger + -i @i.json @backup/", 9, &["no votes"]);
+    let last_vote = || bench.json("promises show -l @ledger + -i @i.json")["lastVote"].as_u64().unwrap_or(0);
+    let mut node = bench.start(&format!("+ --private-rpc --rpc-port {}", bench.port(42)));
+    node.wait_until("it votes", || last_vote() > 12);
+
+    // Nothing is wrong with it, and every tool says so.
+    let report = bench.json("doctor -l @ledger");
+    let findings = report["findings"].as_array().unwrap();
+    let verdict_on =
+        |subject: &str| findings.iter().find(|found| found["subject"] == subject).map(|found| &found["verdict"]);
+    assert_eq!((verdict_on("ballots"), verdict_on("chain")), (Some(&"ok".into()), Some(&"ok".into())), "{report:#}");
+    let recover = bench.json("failover recover -l @ledger");
+    assert!(
+        recover["quarantined"].is_null() && recover["advice"][0].as_str().unwrap().starts_with("nothing"),
+        "{recover}"
+    );
+    let status = bench.json("failover status -l @ledger");
+    assert!(status["store"]["last_vote"].as_u64() > Some(12), "{status}");
+    assert!(bench.text("promises verify -l @ledger + -i @i.json").contains("ok    ballots"));
+    let shown = bench.text("promises show -l @ledger + -i @i.json");
+    assert!(shown.contains("by Alpenglow") && shown.contains("owned by"), "{shown}");
+
+    bench.text("exit -f --wait-for-exit -l @ledger");
+    let ended_at = last_vote();
+
+    // For agave, in a folder that is not there yet.
+    bench.fails(&format!("promises export -l @ledger + -i {} @backup/", identity(&bench)), 2, &["keypair file"]);
+    bench.text("promises export -l @ledger + -i @i.json @backup/");
+    let file = bench.path("backup").join(history_file_name(&identity(&bench)));
+    let written = VoteHistory::read(&fs::read(&file).unwrap(), &identity(&bench)).unwrap();
+    assert_eq!(written.newest(), Some(ended_at));
+    assert!(bench.text("promises import -l @ledger + -i @i.json @backup").contains("nothing was written"));
+
+    // Without the store's flags, no command falls back to a file store.
+    for command in ["show", "verify", "export @back/"] {
+        let line = format!("promises {command} -l @ledger -i @i.json");
+        bench.fails(&line, REFUSED, &["in etcd", "--tower-storage etcd"]);
+    }
+    assert!(!bench.path("ledger/tower-store").exists() && !bench.path("back").exists());
+
+    // As agave leaves it, into a store that knows nothing.
+    let other = "-l @ledger --tower @other";
+    bench.fails(&format!("promises import {other} -i @i.json @backup"), 2, &["--vote-account"]);
+    bench.text(&format!("promises import {other} -i @i.json --vote-account @v.json @backup"));
+    let brought = bench.json(&format!("promises show {other} -i @i.json"));
+    assert_eq!(brought["ballots"]["lastVote"], ended_at);
+    assert_eq!(brought["watermark"], (ended_at + 1) | 3, "what the window's leader may have made is not made again");
+
+    // Whoever wants a record before he votes has one.
+    let mut node = bench.start("+ --require-tower");
+    node.wait_until("it votes on", || last_vote() > ended_at);
+    let history = bench.json("failover history -l @ledger");
+    assert_eq!(history["entries"][0]["last_vote_slot"], ended_at, "{history}");
+    bench.text("exit -f --wait-for-exit -l @ledger");
+    bench.fails(
+        "promises import -l @ledger + --take-from-owner -i @i.json @backup",
+        REFUSED,
+        &["keep the stored vote history"],
+    );
+    let mut damaged = fs::read(&file).unwrap();
+    *damaged.last_mut().unwrap() ^= 1;
+    fs::write(&file, damaged).unwrap();
+    bench.fails("promises import -l @ledger + -i @i.json @backup", REFUSED, &["signature is not that of"]);
+}
+
+#[test]
+fn a_start_takes_up_the_vote_history_in_its_ledger_folder_once() {
+    let bench = bench();
+    bench.make_genesis("ledger", "");
+    let last_vote = || bench.status().and_then(|status| status.last_vote).unwrap_or(0);
+    let vote_past = |flags: &str, slot: u64| {
+        let mut node = bench.start(flags);
+        node.wait_until("it votes", || last_vote() > slot);
+        bench.text("exit -f --wait-for-exit -l @ledger");
+        node.log()
+    };
+    vote_past("--tower @first", 12);
+    let file = bench.path("ledger").join(history_file_name(&identity(&bench)));
+    let bytes = fs::read(&file).unwrap();
+    let newest_in_file = || VoteHistory::read(&fs::read(&file).unwrap(), &identity(&bench)).unwrap().newest().unwrap();
+    let newest = newest_in_file();
+    // Agave leaves no memory of a store.
+    let forget_store = || fs::remove_file(bench.path(&format!("ledger/seen-{}.json", identity(&bench)))).unwrap();
+    forget_store();
+    let refused = |why: &str| {
+        let mut node = bench.start("--tower @second --require-tower");
+        assert_eq!(node.ends(Duration::from_secs(60)), Some(REFUSED));
+        assert!(node.log().contains(why) && file.exists(), "{}", node.log());
+    };
+
+    let agave = fs::File::create(bench.path("ledger/ledger.lock")).unwrap();
+    agave.lock().unwrap();
+    refused("agave runs in");
+    drop(agave);
+    fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
+    refused("cut off");
+
+    fs::write(&file, &bytes).unwrap();
+    let log = vote_past("--tower @second --require-tower", newest + 24);
+    assert!(log.contains(&format!("is on record: last vote {newest}")), "{log}");
+    assert!(newest_in_file() > newest + 24, "the stop has written the current vote history");
+
+    // Out of date by now: beside a record it is passed over, and in place of one it is not believed.
+    fs::write(&file, &bytes).unwrap();
+    let log = vote_past("--tower @second", newest + 32);
+    assert!(!log.contains("is on record: last vote") && newest_in_file() > newest + 32, "{log}");
+    fs::write(&file, &bytes).unwrap();
+    forget_store();
+    let mut node = bench.start("--tower @third --release-log @released");
+    node.wait_until("it doubts the file", || bench.status().is_some_and(|status| status.quarantine.is_some()));
+    assert!(node.log().contains("older than the chain"), "{}", node.log());
+    assert!(fs::read(bench.path("released")).unwrap_or_default().is_empty());
+}
+
+fn identity(bench: &Bench) -> Pubkey {
+    tandem_types::Signer::pubkey(&tandem_identity::read_keypair_file(&bench.path("i.json")).unwrap())
+}

@@ -1,0 +1,55 @@
+//! Commands that wait for a validator, and the validator ends.
+
+use super::*;
+
+/// A service manager starts the next one at once: that is not the one they wait for, and nothing is asked of it.
+#[test]
+fn whoever_waits_for_a_validator_hears_that_it_has_ended() {
+    let bench = bench();
+    bench.make_genesis("ledger", "");
+    let start = || bench.start(&format!("--rpc-port {}", bench.port(40)));
+    let mut node = start();
+    node.wait_until("it confirms blocks", || bench.status().is_some_and(|status| status.confirmed > 1));
+    // The only identity leads always: there is no window, and `--timeout` says to wait for one all the same.
+    let mut waits = [
+        ("exit", "exit --timeout 600", "leader in", "has ended; no more waiting for a restart window"),
+        (
+            "wait",
+            "wait-for-restart-window --timeout 600",
+            "leader in",
+            "has ended; no more waiting for a restart window",
+        ),
+        ("monitor", "monitor", "ACTIVE", "the validator closed the connection"),
+    ]
+    .map(|(name, line, begun, said)| {
+        let command = bench.command(&format!("-l @ledger {line}"));
+        (Process::spawn(name, command, &bench.path(&format!("{name}.log"))).unwrap(), begun, said)
+    });
+    for (wait, begun, _) in &mut waits {
+        let log = wait.log.clone();
+        wait.wait_until("it waits", || fs::read_to_string(&log).is_ok_and(|text| text.contains(*begun)));
+    }
+    node.kill();
+    let mut next = start();
+    for (wait, _, said) in &mut waits {
+        assert_eq!(wait.ends(Duration::from_secs(20)), Some(1), "{}: {}", wait.name, wait.log());
+        assert!(wait.log().contains(*said), "{}", wait.log());
+    }
+    next.wait_until("the next one votes", || bench.status().is_some_and(|status| status.role == "ACTIVE"));
+}
+
+#[test]
+fn who_stops_a_validator_can_start_the_next_one_at_once() {
+    let bench = bench();
+    bench.make_genesis("ledger", "");
+    for _ in 0..2 {
+        let mut node = bench.start("");
+        node.wait_until("it votes", || bench.status().is_some_and(|status| status.role == "ACTIVE"));
+        assert!(bench.text("exit -f -l @ledger").contains("has ended"));
+        assert_eq!(node.ends(Duration::ZERO), Some(0));
+    }
+    let mut node = bench.start("");
+    node.wait_until("it votes", || bench.status().is_some_and(|status| status.role == "ACTIVE"));
+    assert!(!bench.text("exit -f --no-wait-for-exit -l @ledger").contains("has ended"));
+    assert_eq!(node.ends(Duration::from_secs(20)), Some(0));
+}

@@ -1,0 +1,36 @@
+//! The only leader of a cluster: whatever interrupts it, nobody else would get the chain going again.
+
+use super::*;
+
+fn tip(bench: &Bench) -> Option<u64> {
+    bench.status().map(|status| status.tip)
+}
+
+fn goes_on(bench: &Bench, node: &mut Process, blocks: u64) {
+    let before = tip(bench).unwrap();
+    node.wait_until("its tip moves on", || tip(bench) > Some(before + blocks));
+}
+
+#[test]
+fn under_tower_bft_a_lone_leader_that_was_stopped_makes_its_next_slots() {
+    let bench = empty_bench();
+    // An epoch takes 6.4 s.
+    bench.make_genesis("ledger", "--tower-bft --slots-per-epoch 32");
+    let mut node = bench.start("");
+    node.wait_until("it makes blocks", || tip(&bench) > Some(5));
+    // Longer than a step may take; then over the end of an epoch, where a run of leader slots is cut off.
+    for seconds in [3, 7] {
+        node.signal(Signal::STOP);
+        thread::sleep(Duration::from_secs(seconds));
+        node.signal(Signal::CONT);
+        goes_on(&bench, &mut node, 6);
+    }
+    assert!(node.log().contains("claimed leader slots are given up"), "it was noticed:\n{}", node.log());
+    let voted = last_vote(&bench);
+    node.kill();
+    // The blocks made behind slots that were given up are good: replayed from the ledger, they are what is voted on.
+    let mut node = bench.start("");
+    node.wait_until("it votes again", || last_vote(&bench) > voted);
+    goes_on(&bench, &mut node, 6);
+    assert!(!node.log().contains("block is dead"), "{}", node.log());
+}

@@ -1,0 +1,79 @@
+//! A process that may open few files, and strangers that would take them all.
+
+use {
+    super::*,
+    std::{
+        io::{Read, Write},
+        net::TcpStream,
+        os::unix::process::CommandExt,
+    },
+};
+
+/// What the process may have open: now, and as far as it may raise that itself.
+fn limited(mut command: Command, soft: u64, hard: u64) -> Command {
+    let limit = libc::rlimit { rlim_cur: soft, rlim_max: hard };
+    // SAFETY: setrlimit is async-signal-safe, and changes the child only.
+    unsafe {
+        command.pre_exec(move || match libc::setrlimit(libc::RLIMIT_NOFILE, &limit) {
+            0 => Ok(()),
+            _ => Err(std::io::Error::last_os_error()),
+        });
+    }
+    command
+}
+
+fn run(bench: &Bench, soft: u64, hard: u64) -> Process {
+    bench.spawn("log", limited(bench.validator(&format!("--rpc-port {}", bench.port(50))), soft, hard))
+}
+
+#[test]
+fn three_hundred_idle_connections_take_no_file_that_the_node_needs() {
+    for (limit, bench) in [(64, tower_bft_bench()), (108, bench()), (256, bench())] {
+        let mut node = run(&bench, limit, limit);
+        node.wait_until("it confirms blocks", || confirmed(&bench) > Some(1));
+        let told = node.log();
+        let line = told.lines().find(|line| line.contains("open files")).unwrap_or_else(|| panic!("{told}"));
+        assert!(line.contains(&format!("up to {limit} ")) && line.contains("LimitNOFILE"), "{line}");
+        assert_eq!(line.contains("the node itself may run out of files"), limit < 108, "{line}");
+
+        let ports = [bench.port(50), bench.port(51)];
+        let connect = |number: usize| TcpStream::connect(("127.0.0.1", ports[number % 2]));
+        let mut idle: Vec<TcpStream> = (0..300).filter_map(|number| connect(number).ok()).collect();
+        assert!(idle.len() > 200, "{} connections", idle.len());
+        // Some have begun to speak.
+        idle.iter_mut().step_by(3).for_each(|stream| _ = stream.write_all(b"POST / HTTP/1.1\r\nHost: x\r\n"));
+        // Longer than any file of the node stays open, and through new slot files.
+        let before = confirmed(&bench).unwrap();
+        node.wait_until("it confirms twenty blocks more", || confirmed(&bench) > Some(before + 20));
+        assert_eq!(role(&bench).as_deref(), Some("ACTIVE"));
+        assert!(!node.log().contains("Too many open files"), "{}", node.log());
+
+        // There is room for one more, also while they stay.
+        node.wait_until("JSON-RPC answers", || {
+            let Ok(mut stream) = TcpStream::connect(("127.0.0.1", ports[0])) else { return false };
+            stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+            let mut answer = String::new();
+            let asked = stream.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+            let _cut = stream.read_to_string(&mut answer);
+            asked.is_ok() && answer.starts_with("HTTP/1.1 200")
+        });
+        drop(idle);
+        node.signal(Signal::TERM);
+        node.ends(ENDS_WITHIN);
+    }
+}
+
+#[test]
+fn a_limit_is_raised_as_far_as_it_may_be_and_one_too_low_is_refused() {
+    let bench = bench();
+    let mut node = run(&bench, 64, 4_000);
+    node.wait_until("it confirms blocks", || confirmed(&bench) > Some(1));
+    assert!(node.log().contains("up to 4000 open files"), "{}", node.log());
+    node.kill();
+    let output = ends(limited(bench.validator(""), 40, 40));
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(REFUSED), "{error}");
+    for part in ["40 files", "LimitNOFILE", "ulimit -n"] {
+        assert!(error.contains(part), "{error:?} lacks {part:?}");
+    }
+}

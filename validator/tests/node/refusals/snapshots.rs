@@ -1,0 +1,154 @@
+//! Starts from snapshot archives.
+
+use {
+    super::*,
+    tandem_lab::harness::status,
+    tandem_types::{Hash, Keypair, Signer},
+};
+
+const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/snapshot/testdata");
+
+/// Of the archives' cluster, with the command line of a node that only looks.
+fn onlooker() -> (Bench, String) {
+    let bench = empty_bench();
+    tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("i.json")).unwrap();
+    fs::create_dir_all(bench.path("ledger")).unwrap();
+    fs::copy(format!("{ARCHIVES}/genesis.tar.bz2"), bench.path("ledger/genesis.tar.bz2")).unwrap();
+    let range = format!("--dynamic-port-range {}-{}", bench.port(1), bench.port(30));
+    (bench, format!("-l @ledger -i @i.json --no-voting {range}"))
+}
+
+/// The tip and the root that a node begins with, and its log.
+fn begins_at(bench: &Bench, line: &str) -> ((u64, u64), String) {
+    let mut node = bench.spawn("log", bench.command(line));
+    let mut seen = None;
+    node.wait_until("it says where it is", || {
+        seen = bench.status().filter(|status| status.role != "STARTING").map(|status| (status.tip, status.root));
+        seen.is_some()
+    });
+    node.kill();
+    (seen.unwrap(), node.log())
+}
+
+/// The name and the content of the archive that begins so.
+fn archive(prefix: &str) -> (String, Vec<u8>) {
+    let mut files = fs::read_dir(ARCHIVES).unwrap().map(|entry| entry.unwrap().path());
+    let path = files.find(|path| path.file_name().unwrap().to_string_lossy().starts_with(prefix)).unwrap();
+    (path.file_name().unwrap().to_str().unwrap().to_owned(), fs::read(&path).unwrap())
+}
+
+#[test]
+fn from_a_snapshot_whose_blocks_nobody_has() {
+    let (bench, line) = onlooker();
+    // The full one of slot 200 with what goes on top of it; then the last run's root, which needs no archive; or the genesis.
+    let never = "--use-snapshot-archives-at-startup never";
+    for (more, slot) in [("", 300), (never, 300), (&format!("{never} --accounts @other"), 0)] {
+        let (seen, log) = begins_at(&bench, &format!("{line} --snapshots {ARCHIVES} {more}"));
+        assert_eq!(seen, (slot, slot), "{log}");
+    }
+    // One that was cut off while it was copied: named, and left where it is.
+    let (name, bytes) = archive("snapshot-");
+    fs::create_dir_all(bench.path("broken")).unwrap();
+    fs::write(bench.path("broken").join(&name), &bytes[..bytes.len() / 2]).unwrap();
+    bench.fails(
+        &format!("{line} --accounts @none --snapshots @broken"),
+        REFUSED,
+        &[&name, "remove that archive", "check-snapshot"],
+    );
+    assert!(bench.path("broken").join(&name).exists());
+}
+
+/// The last run's root stays what the node goes on from.
+#[test]
+fn a_newer_snapshot_that_is_damaged_costs_nothing_of_what_is_here() {
+    let (bench, line) = onlooker();
+    let line = format!("{line} --snapshots @archives");
+    let ((full, full_bytes), (newer, good)) = (archive("snapshot-"), archive("incremental-"));
+    fs::create_dir_all(bench.path("archives")).unwrap();
+    fs::write(bench.path("archives").join(&full), &full_bytes).unwrap();
+    assert_eq!(begins_at(&bench, &line).0, (200, 200));
+
+    let newer_path = bench.path("archives").join(&newer);
+    let mut flipped = good.clone();
+    // One alone could be in a place that no hash covers, such as the time in a header.
+    flipped[good.len() / 2..][..100].iter_mut().for_each(|byte| *byte ^= 0x10);
+    for damaged in [&good[..good.len() / 2], &flipped] {
+        fs::write(&newer_path, damaged).unwrap();
+        let (seen, log) = begins_at(&bench, &line);
+        assert_eq!(seen, (200, 200), "{log}");
+        assert!(log.contains("going on from the last run's root") && log.contains(&newer), "{log}");
+        // Who asks for archives begins from the good one.
+        let always = format!("{line} --use-snapshot-archives-at-startup always");
+        let (seen, log) = begins_at(&bench, &always);
+        assert_eq!(seen, (200, 200), "{log}");
+        assert!(log.contains(&format!("trying {}", bench.path("archives").join(&full).display())), "{log}");
+        // And without one gets an error, and loses as little.
+        fs::write(bench.path("archives").join(&full), &full_bytes[..full_bytes.len() / 2]).unwrap();
+        bench.fails(&always, REFUSED, &[&newer, "remove that archive"]);
+        fs::write(bench.path("archives").join(&full), &full_bytes).unwrap();
+    }
+    // A name says nothing of the content.
+    fs::write(bench.path("archives").join(full.replace("-200-", "-999999-")), "").unwrap();
+    // Nor does one of two for the same slot, whichever is tried first.
+    for byte in [0, 255] {
+        let twin = format!("snapshot-200-{}.tar.zst", Hash::new_from_array([byte; 32]));
+        fs::write(bench.path("archives").join(twin), "").unwrap();
+    }
+    fs::write(&newer_path, good).unwrap();
+    let (seen, log) = begins_at(&bench, &line);
+    assert!(seen == (300, 300) && log.contains("snapshot-999999-"), "{seen:?} {log}");
+}
+
+/// One node writes snapshots and serves them; the other has nothing but an entrypoint and the name of a validator to trust.
+#[test]
+fn from_a_running_node_that_is_all_there_is() {
+    let bench = bench();
+    let ports = format!("--gossip-port {} --rpc-port {}", bench.port(31), bench.port(40));
+    let often = "--full-snapshot-interval-slots 40 --snapshot-interval-slots 8";
+    let kept = "--maximum-full-snapshots-to-retain 50 --maximum-incremental-snapshots-to-retain 50";
+    let mut first = bench.start(&format!("{ports} {often} {kept}"));
+    let archives = |folder: &str, prefix: &str| {
+        let files = fs::read_dir(bench.path(folder)).into_iter().flatten().flatten();
+        files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix)).count()
+    };
+    first.wait_until("it has an increment on a full snapshot", || archives("ledger", "incremental-snapshot-40-") > 0);
+
+    let other = Keypair::new();
+    tandem_identity::write_keypair_file(&other, &bench.path("other.json")).unwrap();
+    let known = tandem_identity::read_keypair_file(&bench.path("i.json")).unwrap().pubkey();
+    let range = format!("--dynamic-port-range {}-{}", bench.port(50), bench.port(80));
+    let entrypoint = format!("--entrypoint 127.0.0.1:{} --known-validator {known} --only-known-rpc", bench.port(31));
+    let line = format!("-l @second -i @other.json --no-voting {range} {entrypoint}");
+    let mut second = bench.spawn("second.log", bench.command(&line));
+    let confirmed = || status(&bench.path("second")).map_or(0, |status| status.confirmed);
+    second.wait_until("it follows the cluster", || {
+        confirmed() + 2 > bench.status().map_or(u64::MAX, |status| status.root)
+    });
+    assert_eq!(
+        (archives("second", "snapshot-"), archives("second", "incremental-snapshot-")),
+        (1, 1),
+        "{}",
+        second.log()
+    );
+    assert!(second.log().contains("the snapshot is loaded"), "{}", second.log());
+    first.still_runs();
+}
+
+#[test]
+fn accounts_on_disk_are_held_against_the_last_root() {
+    let (bench, line) = onlooker();
+    let check = "-l @ledger ledger check-accounts";
+    bench.fails(check, USAGE, &["no folder of accounts", "--accounts"]);
+    assert_eq!(begins_at(&bench, &format!("{line} --snapshots {ARCHIVES}")).0, (300, 300));
+    let report = bench.json(check);
+    assert_eq!((&report["clean"], &report["slot"]), (&true.into(), &300.into()), "{report}");
+    assert!(report["accounts"].as_u64() > Some(100), "{report}");
+
+    let mut logs = fs::read_dir(bench.path("ledger/accounts")).unwrap().map(|entry| entry.unwrap().path());
+    let log = logs.find(|path| path.extension().is_some_and(|extension| extension == "log")).unwrap();
+    let mut bytes = fs::read(&log).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(&log, bytes).unwrap();
+    bench.fails(check, FAILED, &[&name(&log), "is damaged at byte", "in account", "checksum"]);
+}

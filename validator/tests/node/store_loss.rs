@@ -1,0 +1,64 @@
+//! A node whose etcd loses its quorum, with `--on-store-loss standby`: it stands by without a vote more, and goes on in the same
+//! process once etcd is back, by itself or at an operator's word.
+
+use {
+    std::{
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_lab::harness::{Bench, etcd::Etcd},
+    tandem_witness::{Judge, RecordKind, read_log},
+};
+
+const WRITE_TIMEOUT: Duration = Duration::from_millis(1_000);
+
+#[test]
+fn a_lost_quorum_makes_a_standby_that_goes_on_when_the_store_is_back() {
+    let mut etcd = Etcd::alone(3).expect("an etcd cluster");
+    let mut bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
+    bench.store = etcd.flags();
+    bench.make_genesis("ledger", "");
+    // The process must live on, whatever happens.
+    let timeout = format!("--etcd-write-timeout {}", WRITE_TIMEOUT.as_millis());
+    let mut node = bench.start(&format!("+ {timeout} --on-store-loss standby --release-log @released"));
+    let role = || bench.status().map(|status| status.role).unwrap_or_default();
+    let votes = || {
+        let records = read_log(&bench.path("released")).unwrap_or_default();
+        records.iter().filter(|record| record.kind == RecordKind::Ballot).count()
+    };
+    node.wait_until("it votes", || {
+        bench.status().is_some_and(|status| status.role == "ACTIVE" && status.last_vote > Some(4))
+    });
+
+    for (round, who) in ["the node itself", "an operator"].into_iter().enumerate() {
+        let term = bench.status().expect("it runs").term;
+        for member in [0, 1] {
+            etcd.kill(member);
+        }
+        let lost = Instant::now();
+        node.wait_until("it stands by", || role() == "STANDBY");
+        assert!(lost.elapsed() >= WRITE_TIMEOUT / 2, "a moment without etcd is no loss of the store");
+        // No store, no votes: what is out now is all.
+        let before = votes();
+        bench.fails("-l @ledger set-identity @i.json", 8, &[]);
+        thread::sleep(Duration::from_secs(2));
+        assert_eq!(votes(), before, "votes without a store (round {round})");
+        assert_eq!(role(), "STANDBY");
+
+        etcd.start_members().expect("etcd starts again");
+        if who == "an operator" {
+            node.wait_until("set-identity is obeyed now that etcd is back", || {
+                bench.run("-l @ledger set-identity @i.json").status.success()
+            });
+        }
+        node.wait_until("it votes again", || {
+            bench.status().is_some_and(|status| status.role == "ACTIVE" && status.term > term)
+        });
+        node.wait_until("its votes go out", || votes() > before + 3);
+    }
+
+    let mut judge = Judge::default();
+    judge.add_machine(read_log(&bench.path("released")).expect("a release log"));
+    let verdict = judge.verdict();
+    assert!(verdict.clean() && verdict.votes_checked > 10, "{verdict:?}");
+}
