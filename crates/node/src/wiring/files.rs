@@ -25,24 +25,28 @@ pub fn make_room() -> Result<Shares, Failure> {
     })
 }
 
-/// For the operator, once nothing speaks against the start any more.
+/// Logs the shares. It is called once nothing else can refuse the start.
 pub fn tell(shares: &Shares) {
     let Shares { ledger, admin, echo, rpc, allowed } = shares;
     let told = format!(
         "up to {allowed} open files: {rpc} JSON-RPC and {rpc} WebSocket connections, {admin} of the admin socket, {echo} of ip \
          echo, {ledger} slot files"
     );
-    if *rpc < RPC_MAX {
+    if *allowed < RESERVE + OUTSIDE_MIN {
+        tracing::warn!("{told}; the node itself may run out of files below {}: {REMEDY}", RESERVE + OUTSIDE_MIN);
+    } else if *rpc < RPC_MAX {
         tracing::warn!("{told}: {REMEDY}");
     } else {
         tracing::info!("{told}");
     }
 }
 
-/// Nothing: too few for anybody.
+/// Returns `None` if the limit is too low for any node.
 fn share(allowed: u64) -> Option<Shares> {
-    let left = allowed.checked_sub(FILES_MIN).map(|over| over + OUTSIDE_MIN)?;
-    let left = usize::try_from(left).unwrap_or(usize::MAX);
+    if allowed < FILES_MIN {
+        return None;
+    }
+    let left = usize::try_from(allowed.saturating_sub(RESERVE).max(OUTSIDE_MIN)).unwrap_or(usize::MAX);
     let ledger = (left / 4).clamp(4, LEDGER_MAX);
     let admin = (left / 8).clamp(4, ADMIN_MAX);
     let echo = (left / 8).clamp(2, ECHO_MAX);
@@ -66,12 +70,13 @@ fn raise() -> u64 {
     }
 }
 
-/// Sockets, their copies, the store and the connections to etcd's members, logs, and files on their way to their place: 31
-/// on a node that stands alone, and half as many again for the rest, the other machine of the pair among it.
-const HEART: u64 = 46;
+/// The files that the node needs for itself. A lone Alpenglow node keeps 56 open. The rest is for etcd, the other
+/// machine of the pair, the transaction history, and files that are being written.
+const RESERVE: u64 = 90;
 const REMEDY: &str = "allow more with LimitNOFILE=1000000 in the systemd unit, or `ulimit -n` before the start";
 const OUTSIDE_MIN: u64 = 18;
-const FILES_MIN: u64 = HEART + OUTSIDE_MIN;
+/// A lone node under Tower BFT runs with this many, so a start is only warned about up to the reserve.
+const FILES_MIN: u64 = 64;
 const FILES_USUAL: u64 = 1_024;
 const LEDGER_MAX: usize = 64;
 const ADMIN_MAX: usize = 64;
@@ -83,13 +88,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_takes_what_the_heart_needs() {
+    fn connections_never_take_the_reserve() {
         assert_eq!(share(FILES_MIN - 1), None);
         assert_eq!(share(64), Some(Shares { ledger: 4, admin: 4, echo: 2, rpc: 2, allowed: 64 }));
         assert_eq!(share(1 << 30), Some(Shares { ledger: 64, admin: 64, echo: 2_048, rpc: 1_000, allowed: 1 << 30 }));
-        for allowed in 64..8_192 {
+        for allowed in RESERVE + OUTSIDE_MIN..8_192 {
             let Shares { ledger, admin, echo, rpc, .. } = share(allowed).unwrap();
-            let all = HEART + (ledger + admin + 1 + echo) as u64 + 2 * u64::from(rpc + 1);
+            let all = RESERVE + (ledger + admin + 1 + echo) as u64 + 2 * u64::from(rpc + 1);
             assert!(all <= allowed && rpc >= 2, "{all} of {allowed}");
         }
     }
