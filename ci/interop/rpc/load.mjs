@@ -112,7 +112,9 @@ export async function load(url, keys, aboutToSend) {
   await send([create, AddressLookupTableProgram.extendLookupTable({
     payer: payer.publicKey, authority: payer.publicKey, lookupTable: table, addresses: [recipient.publicKey, other.publicKey, SystemProgram.programId],
   })], [payer]);
-  await sleep(1_000);
+  // New entries of a table can be used from the next slot on.
+  const extendedIn = await connection.getSlot();
+  while (await connection.getSlot() < extendedIn + 2) await sleep(100);
   const { value: lookup } = await connection.getAddressLookupTable(table);
   const versioned = (lamports, { blockhash }) => {
     const instructions = [transfer(payer.publicKey, recipient.publicKey, lamports), memo('by a table')];
