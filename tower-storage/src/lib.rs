@@ -10,7 +10,6 @@ mod check;
 mod decision;
 mod descent;
 mod error;
-mod exchange;
 mod file;
 mod known;
 mod ledger_notes;
@@ -26,7 +25,6 @@ pub use {
     decision::{Tower, TowerVoteDecision, TowerVoteKind},
     descent::{Contradiction, Relation, relation},
     error::{ClaimError, NotForgotten, RecordError, StoreError},
-    exchange::{ExchangeError, export_tower, import_tower},
     file::{FileKv, FileKvError, FileLook},
     known::Known,
     ledger_notes::{LastRun, LastStores},

@@ -413,7 +413,7 @@ impl PromiseStore {
         Ok(())
     }
 
-    /// Puts a tower from a file (see [`crate::import_tower`]) into the store, unless a newer one is there.
+    /// Puts the tower of agave's tower file into the store, unless a newer one is there.
     pub fn import(&mut self, tower: StoredTower) -> Result<bool, RecordError> {
         let tenure = self.tenure()?;
         if tenure.tower.as_ref().is_some_and(|present| present.last_slot() >= tower.last_slot()) {

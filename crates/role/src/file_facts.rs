@@ -2,7 +2,7 @@
 
 use {crate::event::StoreFacts, tandem_types::Slot};
 
-/// What agave's vote history or tower file in the ledger folder means for a claim, which merges it into the store.
+/// The state of agave's vote history or tower file in the ledger folder. A claim merges that file into the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FileFacts {
     /// There is no file, or it adds nothing.

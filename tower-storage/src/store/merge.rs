@@ -26,7 +26,7 @@ pub enum VoteFile {
     Tower(Box<StoredTower>),
 }
 
-/// How a file relates to the store.
+/// The result of comparing a vote history or tower file with the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Comparison {
     /// The file has a vote that the store lacks, and contradicts none.

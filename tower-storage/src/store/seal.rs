@@ -9,10 +9,10 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// What a claim is made for.
+/// The purpose of a claim, which decides whether a seal refuses it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
-    /// Voting or an import, which a seal forbids.
+    /// The claimant wants to vote or to import votes, which a seal forbids.
     Use,
     Seal,
     Unseal,

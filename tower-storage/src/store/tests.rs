@@ -5,7 +5,6 @@ use {
     crate::{
         check::{Violation, after_vote},
         decision::{TowerVoteDecision, TowerVoteKind},
-        exchange::{export_tower, import_tower},
         file::FileKv,
         pace::SystemPace,
         testing::{Network, SharedKv, TestSigner, open, open_with, request, vote},
@@ -427,8 +426,7 @@ fn on_disk_and_back_and_out_to_agave() {
         let _ = record(&mut store, slot).unwrap();
     }
     let _ = store.claim_leader_slot(8).unwrap();
-    let file = export_tower(store.tower().unwrap(), &identity, folder.path()).unwrap();
-    assert!(file.to_string_lossy().ends_with(&format!("tower-1_9-{identity}.bin")));
+    let file = store.tower().unwrap().bytes().to_vec();
     drop(store);
 
     let mut store = open_file(2);
@@ -440,15 +438,14 @@ fn on_disk_and_back_and_out_to_agave() {
     let kv = SharedKv::new();
     let mut other = open(&kv, 3);
     claim(&mut other);
-    let tower = import_tower(folder.path(), &identity).unwrap();
+    let tower = StoredTower::decode(file.clone(), &identity).unwrap();
     assert_eq!(other.import(tower.clone()), Ok(true));
     assert_eq!(other.import(tower.clone()), Ok(false), "nothing newer in it");
     assert_eq!(other.tower(), Some(&tower));
     assert!(matches!(record(&mut other, 5), Err(RecordError::Violation(_))));
     assert!(record(&mut other, 6).is_ok());
     assert_eq!(other.import(tower), Ok(false), "an older tower never replaces a newer one");
-    let error = import_tower(&file, &Pubkey::new_from_array([1; 32])).expect_err("another identity's").to_string();
-    assert!(error.contains(&file.display().to_string()), "{error}");
+    assert!(StoredTower::decode(file, &Pubkey::new_from_array([1; 32])).is_err(), "the tower of another identity");
 }
 
 const DEADLINE: Duration = Duration::from_millis(500);

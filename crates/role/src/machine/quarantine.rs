@@ -18,7 +18,7 @@ impl Machine {
         }
     }
 
-    /// What is known of the store begins anew. A primary does not claim by itself after that: the person who is there does.
+    /// Ends the quarantine because an operator has accepted the store. A primary then waits for `set-identity`.
     pub(super) fn vouched(&mut self, now: Tick, tower_forgotten: bool) {
         self.quarantine = None;
         if tower_forgotten {

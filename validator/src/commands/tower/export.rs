@@ -23,7 +23,7 @@ use {
 
 /// A file that is ready to be written.
 struct Export {
-    /// Its name in a folder.
+    /// The file name that agave expects in its ledger folder.
     name: String,
     bytes: Vec<u8>,
     last_vote: Option<Slot>,

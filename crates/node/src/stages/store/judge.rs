@@ -20,13 +20,13 @@ pub struct Judge {
     pub hard_fork: Option<Slot>,
 }
 
-/// What a file is to the store. See [`Comparison`].
+/// The result of verifying a copied file and comparing it with the store. See [`Comparison`].
 pub(super) enum Verdict {
     Adds(VoteFile),
     Same,
     Older,
     Contradicts(String),
-    /// It is damaged, or from another identity or chain.
+    /// The file is damaged, or from another identity or chain.
     Bad(String),
 }
 
