@@ -100,6 +100,21 @@ pub mod tests {
     }
 
     #[test]
+    fn an_epoch_that_ends_during_the_reading_gives_the_operator_no_further_epoch() {
+        let mut slot = 31;
+        let rpc = crate::commands::on_chain::tests::serve(move |method| match method {
+            "getSlot" => json!(slot),
+            "getEpochSchedule" => json!(EpochSchedule::custom(32, 32, false)),
+            _ => {
+                slot = 32;
+                let pending = BASE64_STANDARD.encode([0; 9]);
+                json!([{ "pubkey": ANNOUNCED.to_string(), "account": { "data": [pending, "base64"] } }])
+            }
+        });
+        assert_eq!(Gates::ask(&rpc).unwrap().end().unwrap().0, 32);
+    }
+
+    #[test]
     fn what_is_no_gate_is_left_out() {
         assert!(read(&json!({ "pubkey": "x" })).is_none());
         let zeros = json!({ "pubkey": ANNOUNCED.to_string(), "account": { "data": ["", "base64"] } });

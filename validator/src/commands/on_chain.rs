@@ -88,3 +88,30 @@ fn read(account: &Value) -> Option<OnChain> {
 }
 
 const ADMIN_PATIENCE: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+pub mod tests {
+    use {
+        super::*,
+        std::{
+            io::{BufRead, BufReader, Write},
+            net::TcpListener,
+        },
+    };
+
+    /// Starts a JSON-RPC server whose results come from `answer`, which gets the name of the method.
+    pub fn serve(mut answer: impl FnMut(&str) -> Value + Send + 'static) -> RpcClient {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = RpcClient::new(listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let mut reader = BufReader::new(&stream);
+                (&mut reader).lines().map_while(Result::ok).find(String::is_empty);
+                let request: Value = serde_json::Deserializer::from_reader(reader).into_iter().next().unwrap().unwrap();
+                let body = json!({ "result": answer(request["method"].as_str().unwrap()) });
+                write!(&stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{body}").unwrap();
+            }
+        });
+        client
+    }
+}

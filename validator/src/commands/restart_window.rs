@@ -14,7 +14,6 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{
-        Running,
         client::AdminClient,
         rpc_client::{RpcClient, RpcError},
         status::NodeStatus,
@@ -24,7 +23,10 @@ use {
 };
 
 pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Failure> {
-    let watch = Watch::new(ledger, args)?;
+    let mut client = AdminClient::connect(ledger)?;
+    let running = client.running();
+    let watch = Watch::new(ledger, &mut client, args)?;
+    drop(client);
     if !args.format.json() {
         println!("Identity: {}", watch.identity);
         println!(
@@ -57,8 +59,8 @@ pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Fai
         }
         // Short windows pass quickly.
         let pause = if args.min_idle_time < 1.0 { Duration::from_millis(200) } else { Duration::from_secs(1) };
-        if watch.running.ends_within(pause) {
-            return Err(watch.running.gone("a restart window"));
+        if running.ends_within(pause) {
+            return Err(running.gone("a restart window"));
         }
     }
 }
@@ -66,7 +68,6 @@ pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Fai
 /// Whom to watch, and how.
 struct Watch<'a> {
     ledger: &'a Path,
-    running: Running,
     rpc: RpcClient,
     identity: String,
     args: &'a WaitArgs,
@@ -82,9 +83,7 @@ struct Verdict {
 }
 
 impl<'a> Watch<'a> {
-    fn new(ledger: &'a Path, args: &'a WaitArgs) -> Result<Self, Failure> {
-        let mut client = AdminClient::connect(ledger)?;
-        let running = client.running();
+    fn new(ledger: &'a Path, client: &mut AdminClient, args: &'a WaitArgs) -> Result<Self, Failure> {
         let address: Option<SocketAddr> = client.call("rpcAddress", json!([]))?;
         let address = address.ok_or_else(|| {
             Failure::failed("the validator has no JSON-RPC address").remedy("start it with --rpc-port PORT")
@@ -100,7 +99,7 @@ impl<'a> Watch<'a> {
                 own["identity"].as_str().unwrap_or_default().to_owned()
             }
         };
-        Ok(Self { ledger, running, rpc, identity, args })
+        Ok(Self { ledger, rpc, identity, args })
     }
 
     fn look(&self) -> Result<Verdict, RpcError> {
@@ -267,6 +266,27 @@ mod tests {
         let (ready, why) = check(11, &[4, 5, 30, 31], 20);
         assert!(!ready && why.contains("leader in 19 slots (slot 30)"), "{why}");
         assert!(!check(30, &[30], 1).0, "leading now");
+    }
+
+    #[test]
+    fn slots_that_pass_during_the_requests_are_not_counted_as_idle() {
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            args: WaitArgs,
+        }
+        // At the first request the identity leads in 200 slots, and a minute has 150.
+        let Line { args } = clap::Parser::parse_from(["wait", "--min-idle-time", "1"]);
+        let look = |slot_at_the_end: Slot| {
+            let rpc = on_chain::tests::serve(move |method| match method {
+                "getEpochInfo" => json!({ "absoluteSlot": 100, "slotIndex": 100, "slotsInEpoch": 400 }),
+                "getLeaderSchedule" => json!({ "us": [300] }),
+                "getSlot" => json!(slot_at_the_end),
+                _ => Value::Null,
+            });
+            Watch { ledger: Path::new("none"), rpc, identity: "us".to_owned(), args: &args }.look().unwrap().ready
+        };
+        assert_eq!([150, 151, 800].map(look), [true, false, false]);
     }
 
     #[test]

@@ -26,6 +26,11 @@ fn votes_that_land_during_a_check_do_not_make_the_vote_history_look_outdated() {
         let found = finding(&bench, &format!("-l @ledger {command} {url}"), "chain").expect("a comparison");
         assert_eq!(found["verdict"], "ok", "{command}: {found}");
     }
+
+    // Nothing listens on this port of the test, which says nothing about the vote account.
+    let subject = format!("vote account {}", bench.status().unwrap().vote_account.unwrap());
+    let doctor = format!("-l @ledger doctor --url http://127.0.0.1:{}", bench.port(50));
+    assert_eq!(finding(&bench, &doctor, &subject).unwrap()["fact"], "not read");
 }
 
 #[test]

@@ -14,10 +14,21 @@ use {
     tandem_types::{Pubkey, UnixMillis},
 };
 
-/// Returns the state of `--vote-account` on chain, or `None` without that flag.
-pub fn read_vote_account(patient: &Patient<'_>, keys: &KeysFound) -> Option<Result<OnChain, Failure>> {
+/// Returns the state of `--vote-account` on chain or the finding that there is none, and `None` without that flag.
+pub fn read_vote_account(patient: &Patient<'_>, keys: &KeysFound) -> Option<Result<OnChain, Finding>> {
     let address = keys.vote_account?;
-    Some(on_chain::rpc(&patient.ledger, patient.url).and_then(|rpc| VoteAccounts::read(&rpc)?.by_address(address)))
+    let fail = |fact: &str, failure: Failure, remedy: &str| {
+        Finding::fail(format!("vote account {address}"), fact, failure.what, remedy)
+    };
+    let accounts = on_chain::rpc(&patient.ledger, patient.url).and_then(|rpc| VoteAccounts::read(&rpc));
+    Some(match accounts.map(|accounts| accounts.by_address(address)) {
+        Ok(Ok(found)) => Ok(found),
+        Ok(Err(failure)) => {
+            let remedy = "check --vote-account, and that the node asked is of the same cluster";
+            Err(fail("unknown to the cluster", failure, remedy))
+        }
+        Err(failure) => Err(fail("not read", failure, "name a node that answers with --url http://HOST:8899")),
+    })
 }
 
 /// The identity of the vote account: by the running node, by the cluster, or, of a node that insists to be it, its own.
@@ -48,7 +59,7 @@ pub fn look(
     patient: &Patient<'_>,
     keys: &KeysFound,
     identity: Option<Pubkey>,
-    state: Option<Result<OnChain, Failure>>,
+    state: Option<Result<OnChain, Finding>>,
     promised: Option<&StoreSnapshot>,
     findings: &mut Vec<Finding>,
 ) {
@@ -75,12 +86,7 @@ pub fn look(
             findings.push(owner_of(patient, keys, &state));
             findings.extend(promised.map(|promised| compare(patient, &state, promised)));
         }
-        Err(failure) => findings.push(Finding::fail(
-            format!("vote account {vote_account}"),
-            "unknown to the cluster",
-            failure.what,
-            "check --vote-account, and that the node asked is of the same cluster",
-        )),
+        Err(finding) => findings.push(finding),
     }
     let Some(voter) = voter_of(&rpc, vote_account) else {
         findings.push(Finding::warn(
