@@ -4,9 +4,10 @@ use {
     crate::{BOTH, PRIMARY, VALIDATOR, VOTER_A, voter_and_pair},
     solana_feature_gate_interface::{self as feature, Feature},
     std::{fs, os::unix::fs::PermissionsExt, path::Path},
+    tandem_bls::{VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_genesis::gate_ids::TEST_GATE,
-    tandem_lab::harness::LIMIT,
+    tandem_lab::harness::{LIMIT, Store},
     tandem_types::Pubkey,
     tandem_witness::{RecordKind, notarized_slot, read_log},
 };
@@ -19,16 +20,17 @@ const IDLE_GATE: Pubkey = Pubkey::from_str_const("FCsQnd4V52NESBhVURWYSWBbmLFzgx
 
 #[test]
 fn a_pair_ends_before_an_announced_gate_and_the_cluster_goes_on() -> Result<(), Failure> {
-    pair_ends(TEST_GATE, "whose rules this version does not have: it will end there")
+    pair_ends(Store::Etcd(1), TEST_GATE, "whose rules this version does not have: it will end there")
 }
 
 #[test]
-fn a_pair_ends_at_a_gate_that_it_never_heard_of_and_the_cluster_goes_on() -> Result<(), Failure> {
-    pair_ends(Pubkey::new_from_array([77; 32]), "a feature waits for the next epoch that this version does not have")
+fn a_validator_and_its_spare_end_at_an_unknown_gate_and_leave_the_vote_history_for_agave() -> Result<(), Failure> {
+    let warning = "a feature waits for the next epoch that this version does not have";
+    pair_ends(Store::None, Pubkey::new_from_array([77; 32]), warning)
 }
 
-fn pair_ends(gate: Pubkey, warning: &str) -> Result<(), Failure> {
-    let mut cluster = voter_and_pair().epoch_slots(BOUNDARY).prepare()?;
+fn pair_ends(store: Store, gate: Pubkey, warning: &str) -> Result<(), Failure> {
+    let mut cluster = voter_and_pair().store(store).epoch_slots(BOUNDARY).prepare()?;
     cluster.edit_genesis(|config| {
         config.accounts.insert(gate, feature::create_account(&Feature { activated_at: None }, 1_000_000).into());
         // The newer version knows `gate` in the place of this one.
@@ -52,9 +54,14 @@ fn pair_ends(gate: Pubkey, warning: &str) -> Result<(), Failure> {
     let last = votes.filter_map(|record| notarized_slot(&record.bytes)).max();
     assert!(last.is_some_and(|last| last < BOUNDARY), "it voted, but for no block of the next epoch: {last:?}");
 
-    let store = cluster.node(PRIMARY).store_flags[2..].join(" ");
-    let owner = cluster.text(PRIMARY, &format!("failover status {store} --identity @validator-keypair.json"))?;
-    assert!(owner.contains("given back: anybody may claim"), "{owner}");
+    if store == Store::None {
+        let file = fs::read(cluster.node(PRIMARY).ledger.join(history_file_name(&cluster.pair_identity))).unwrap();
+        assert!(VoteHistory::read(&file, &cluster.pair_identity).unwrap().newest() >= last);
+    } else {
+        let flags = cluster.node(PRIMARY).store_flags[2..].join(" ");
+        let owner = cluster.text(PRIMARY, &format!("failover status {flags} --identity @validator-keypair.json"))?;
+        assert!(owner.contains("given back: anybody may claim"), "{owner}");
+    }
     cluster.wait(VOTER_A, "gone on without the pair", |status| status.root > BOUNDARY + 8)?;
     cluster.finish_below(BOUNDARY)
 }
