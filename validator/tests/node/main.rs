@@ -1,4 +1,4 @@
-//! Tests of the validator's commands, and of one or two running nodes. Each needs a fraction of a core.
+//! Tests of the validator's commands, and of a few running nodes. Each needs a fraction of a core.
 #![allow(clippy::unwrap_used)]
 
 mod cli;
@@ -15,3 +15,5 @@ mod spare;
 mod store_loss;
 mod stored;
 mod wide_transactions;
+
+const VALIDATOR: &str = env!("CARGO_BIN_EXE_validator");

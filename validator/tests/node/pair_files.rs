@@ -6,14 +6,12 @@ use {
         net::{Ipv4Addr, SocketAddr},
         time::Duration,
     },
+    tandem_env::exit::Failure,
     tandem_etcd::{EtcdOptions, PairTls},
     tandem_lab::harness::{
-        Bench,
-        etcd::Etcd,
+        ClusterSpec, Node, NodeSpec, Stake,
         pki::{Pair, Pki},
-        status,
     },
-    tandem_types::Keypair,
     tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpStream,
@@ -23,59 +21,40 @@ use {
 };
 
 #[test]
-fn an_empty_secondary_joins_through_the_primary_alone() {
-    let etcd = Etcd::alone(1).unwrap();
-    let mut bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
-    bench.store = etcd.flags();
-    bench.make_genesis("ledger", "");
-    fs::remove_file(bench.path("ledger/genesis.tar.bz2")).unwrap();
-    let files = SocketAddr::from((Ipv4Addr::LOCALHOST, bench.port(40)));
-    // Its JSON-RPC port is closed, and gossip says nothing of it.
-    let mut primary = bench.start(&format!(
-        "+ --gossip-port {} --pair-address {files} --private-rpc --full-snapshot-interval-slots 60 --snapshot-interval-slots 10",
-        bench.port(41)
-    ));
-    let archive = |folder: &str, kind: &str| {
-        let names = fs::read_dir(bench.path(folder)).into_iter().flatten().map(|entry| entry.unwrap().file_name());
+fn an_empty_secondary_joins_through_the_primary_alone() -> Result<(), Failure> {
+    let spec = ClusterSpec::new(crate::VALIDATOR).pair(Stake::percent(100)).with("secondary", NodeSpec::empty_ledger);
+    let flags = "--private-rpc --full-snapshot-interval-slots 60 --snapshot-interval-slots 10";
+    let mut cluster = spec.with("primary", |node| node.flags(flags)).prepare()?;
+    fs::remove_file(cluster.node("primary").ledger.join("genesis.tar.bz2")).unwrap();
+    let files = SocketAddr::from((Ipv4Addr::LOCALHOST, cluster.spare_port(0)));
+    cluster.node_mut("primary").changes.insert("--pair-address", Some(files.to_string()));
+    cluster.start_all()?;
+    let archive = |node: &Node, kind: &str| {
+        let names = fs::read_dir(&node.ledger).unwrap().map(|entry| entry.unwrap().file_name());
         let is_whole = |name: &String| name.starts_with(kind) && name.ends_with(".tar.zst");
         names.map(|name| name.to_string_lossy().into_owned()).find(is_whole)
     };
-    primary.wait_until("it has written a snapshot and an increment", || {
-        archive("ledger", "snapshot-").is_some() && archive("ledger", "incremental-snapshot-").is_some()
-    });
-    let open = fs::read_dir(format!("/proc/{}/fd", primary.pid())).unwrap().count();
-    println!("the primary has {open} files open");
+    cluster.until("there is an incremental snapshot", |it| Ok(archive(it.node("primary"), "incremental-snapshot-")))?;
 
-    // An earlier start was cut off, and what it left does not fit: the archive has this length, and another beginning.
-    let full = archive("ledger", "snapshot-").unwrap();
-    let length = fs::metadata(bench.path("ledger").join(&full)).unwrap().len();
-    fs::create_dir_all(bench.path("second")).unwrap();
-    fs::write(bench.path("second").join(format!("{full}.{length}.part")), vec![7; length as usize / 2]).unwrap();
+    // An earlier start has left a partial download with the archive's length and another beginning.
+    let full = archive(cluster.node("primary"), "snapshot-").unwrap();
+    let length = fs::metadata(cluster.node("primary").ledger.join(&full)).unwrap().len();
+    let ledger = cluster.node("secondary").ledger.clone();
+    fs::write(ledger.join(format!("{full}.{length}.part")), vec![7; length as usize / 2]).unwrap();
 
-    tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("second.json")).unwrap();
-    let second = format!(
-        "-l @second -i @second.json --no-check-vote-account --authorized-voter @i.json --vote-account @v.json + --entrypoint 127.0.0.1:{} \
-         --bind-address 127.0.0.1 --dynamic-port-range {}-{}",
-        bench.port(41),
-        bench.port(50),
-        bench.port(80)
-    );
-    let mut secondary = bench.spawn("second.log", bench.command(&second));
-    secondary.wait_until("it follows the primary", || {
-        let (ours, primarys) = (status(&bench.path("second")).ok(), bench.status());
-        ours.zip(primarys)
-            .is_some_and(|(ours, primarys)| ours.caught_up && ours.root > 60 && ours.tip + 10 > primarys.tip)
-    });
-    let log = secondary.log();
-    assert!(archive("second", "snapshot-").is_some() && log.contains("the snapshot is loaded"), "{log}");
+    cluster.join("secondary")?;
+    let tip = cluster.node("primary").tip()?;
+    cluster.wait("secondary", "followed the primary", |status| status.root > tip)?;
+    let log = cluster.node("secondary").read_log();
+    assert!(archive(cluster.node("secondary"), "snapshot-").is_some() && log.contains("snapshot is loaded"), "{log}");
     assert!(log.contains(&format!("{files}, the other machine of the pair")), "{log}");
     assert_eq!(log.matches("it is fetched once more").count(), 1, "{log}");
-    let slots = bench.path("second/slots/0");
+    let slots = ledger.join("slots/0");
     assert!(!slots.join("1.shreds").exists() && slots.exists(), "it began after the first blocks");
 
-    // Whose certificate is of another authority gets nothing, whichever authority it takes the primary's to be of.
-    let ours = etcd.options();
-    let strangers = Pki::create(&bench.path("strangers")).unwrap();
+    // A client with a certificate of another authority gets nothing, whichever authority it trusts.
+    let ours = cluster.etcd().options();
+    let strangers = Pki::create(&cluster.dir.join("strangers")).unwrap();
     let Pair { cert, key } = strangers.client;
     let stranger = EtcdOptions { cert_file: Some(cert), key_file: Some(key), ..ours.clone() };
     let careful = EtcdOptions { cacert_file: Some(strangers.ca), ..ours.clone() };
@@ -84,6 +63,7 @@ fn an_empty_secondary_joins_through_the_primary_alone() {
         let answer = ask(files, options);
         assert!(answer.as_ref().is_err() || !answer.as_ref().unwrap().contains("HTTP"), "{answer:?}");
     }
+    cluster.finish()
 }
 
 /// What is answered to a request for the newest snapshot; without a certificate in plain text.

@@ -7,11 +7,12 @@ use {
     serde_json::{Value, json},
     std::{
         collections::BTreeMap,
-        fs, thread,
+        thread,
         time::{Duration, Instant},
     },
     tandem_admin::{rpc_client::RpcClient, status::NodeStatus},
-    tandem_lab::harness::{Bench, Process, status},
+    tandem_env::exit::Failure,
+    tandem_lab::harness::{Bench, ClusterSpec, NodeSpec, Process, Stake},
     tandem_types::{Hash, Keypair, Pubkey, Signer, VersionedTransaction},
     tandem_witness::{Judge, RecordKind, read_log},
 };
@@ -67,47 +68,17 @@ fn twenty_kills_lose_nothing() {
     assert!(verdict.shreds_checked > u64::from(KILLS), "{verdict:?}");
 }
 
-/// One voter has nine tenths of the stake; the identity of the other machine was never claimed, and stands by.
 #[test]
-fn when_all_were_restarted_a_standby_hears_of_the_cluster_within_seconds() {
-    let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
-    bench.text(
-        "genesis -l @ledger --target-tick-duration 3125 --faucet-pubkey @f.json --bootstrap-validator @i.json @v.json @s.json \
-         --bootstrap-validator @pair.json @pair-v.json @pair-s.json --bootstrap-validator-stake-lamports 9000000000000 \
-         --bootstrap-validator-stake-lamports 1000000000000",
-    );
-    fs::create_dir_all(bench.path("standby")).expect("a folder");
-    fs::copy(bench.path("ledger/genesis.bin"), bench.path("standby/genesis.bin")).expect("copied");
-    tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("own.json")).expect("a key");
-    let start = || {
-        let voter = bench.start(&format!("--gossip-port {} --allow-private-addr", bench.port(31)));
-        let standby = bench.command(&format!(
-            "-l @standby -i @own.json --authorized-voter @pair.json --vote-account @pair-v.json --no-check-vote-account \
-             --entrypoint 127.0.0.1:{} --allow-private-addr --bind-address 127.0.0.1 --dynamic-port-range {}-{}",
-            bench.port(31),
-            bench.port(50),
-            bench.port(80)
-        ));
-        (voter, bench.spawn("standby.log", standby))
-    };
-    // The cluster has gone on since that slot, and the standby with it.
-    let follows = |since: u64| {
-        let (voter, standby) = (bench.status(), status(&bench.path("standby")).ok());
-        let is_near = |(voter, standby): (NodeStatus, NodeStatus)| {
-            voter.tip > since + 8 && standby.caught_up && standby.tip + 8 > voter.tip
-        };
-        voter.zip(standby).is_some_and(is_near)
-    };
-    let (mut voter, mut standby) = start();
-    standby.wait_until("it follows", || follows(0));
-    let tip = bench.status().map_or(0, |status| status.tip);
-    voter.kill();
-    standby.kill();
-    let (mut voter, mut standby) = start();
-    let started = Instant::now();
-    standby.wait_until("it follows again", || follows(tip));
-    assert!(started.elapsed() < Duration::from_secs(30), "{:?}:\n{}", started.elapsed(), standby.log());
-    voter.still_runs();
+fn when_all_were_restarted_a_standby_hears_of_the_cluster_within_seconds() -> Result<(), Failure> {
+    // The standby's identity has never been claimed.
+    let spec = ClusterSpec::new(crate::VALIDATOR).voter("voter", Stake::percent(90)).absent("idle", Stake::percent(10));
+    let mut cluster = spec.node(NodeSpec::standby("standby", "idle").flags("--no-check-vote-account")).start()?;
+    let tip = cluster.wait("standby", "followed the chain", |status| status.tip > 8)?.tip;
+    ["voter", "standby"].into_iter().for_each(|node| cluster.kill(node));
+    ["voter", "standby"].into_iter().try_for_each(|node| cluster.start(node))?;
+    let follows = |status: &NodeStatus| status.caught_up && status.tip > tip + 16;
+    cluster.wait_for("standby", "followed the chain again", Duration::from_secs(30), follows)?;
+    cluster.finish()
 }
 
 /// The only validator of a cluster of its own, whatever process it is at the moment.
@@ -118,7 +89,7 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
+        let bench = Bench::new(crate::VALIDATOR);
         bench.make_genesis("ledger", "");
         Self { rpc: bench.rpc(bench.port(40)), bench }
     }

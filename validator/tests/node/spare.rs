@@ -1,212 +1,166 @@
 //! Switches one identity between two machines with file stores, by the script that operators use with agave.
 
 use {
+    crate::VALIDATOR,
     serde_json::{Value, json},
-    std::{fs, path::PathBuf, process::Command, time::Duration},
-    tandem_admin::{client::AdminClient, status::NodeStatus},
+    std::{fs, path::PathBuf},
+    tandem_admin::client::AdminClient,
     tandem_bls::{Vote, VoteHistory, history_file_name},
-    tandem_identity::{read_keypair_file, signed_history, write_keypair_file},
-    tandem_lab::harness::{Bench, Process, Signal, etcd::Etcd, process, status},
+    tandem_env::exit::Failure,
+    tandem_identity::signed_history,
+    tandem_lab::harness::{Cluster, ClusterSpec, LIMIT, NodeSpec, Stake, active, agave::Agave, process},
     tandem_types::{BlockId, Hash, Keypair, Signer, Slot},
-    tandem_wire::tower_file,
 };
 
 const FAILED: i32 = 1;
 const REFUSED: i32 = 5;
-const PATIENCE: Duration = Duration::from_secs(180);
+const EXPORT: &str = "vote-history export -i @a-identity.json";
 
-/// A voter with nine tenths of the stake, and the machines `a` and `b` for the identity `@i.json`.
-struct Machines {
-    voter: Process,
-    bench: Bench,
-    identity: Keypair,
-    file_name: String,
+/// Adds a voter with nine tenths of the stake, the validator `a` and its spare `b`.
+fn with_spare(spec: ClusterSpec) -> ClusterSpec {
+    spec.voter("voter", Stake::percent(90)).voter("a", Stake::percent(10)).node(NodeSpec::standby("b", "a"))
 }
 
-impl Machines {
-    fn new(consensus: &str) -> Self {
-        let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
-        let stakes =
-            "--bootstrap-validator-stake-lamports 1000000000000 --bootstrap-validator-stake-lamports 9000000000000";
-        let voter = "--bootstrap-validator @voter.json @voter-vote.json @voter-stake.json";
-        bench.make_genesis("voter", &format!("{consensus} {voter} {stakes}"));
-        for machine in ["a", "b"] {
-            fs::create_dir(bench.path(machine)).unwrap();
-            fs::copy(bench.path("voter/genesis.bin"), bench.path(machine).join("genesis.bin")).unwrap();
-            write_keypair_file(&Keypair::new(), &bench.path(&format!("{machine}.json"))).unwrap();
-        }
-        let flags = format!("-l @voter -i @voter.json --vote-account @voter-vote.json --gossip-port {}", bench.port(0));
-        let voter = bench.spawn("voter.log", bench.validator(&format!("{flags} --rpc-port {}", bench.port(96))));
-        let identity = read_keypair_file(&bench.path("i.json")).unwrap();
-        let name = if consensus == "--alpenglow" { history_file_name } else { tower_file::file_name };
-        Self { voter, bench, file_name: name(&identity.pubkey()), identity }
-    }
-
-    /// Starts a machine under the keypair `@<key>.json`.
-    fn start(&self, machine: &str, key: &str, more: &str) -> Process {
-        let port = |offset: u16| self.bench.port(if machine == "a" { 32 } else { 64 } + offset);
-        let flags = format!(
-            "-l @{machine} -i @{key}.json --authorized-voter @i.json --entrypoint 127.0.0.1:{} --gossip-port {} \
-             --dynamic-port-range {}-{} --no-snapshot-fetch --release-log @{machine}.sent {more}",
-            self.bench.port(0),
-            port(0),
-            port(1),
-            port(30)
-        );
-        self.bench.spawn(&format!("{machine}.log"), self.bench.validator(&flags))
-    }
-
-    fn catch_up(&self, machine: &str, node: &mut Process) {
-        node.wait_until("it has caught up", || self.status(machine).is_some_and(|status| status.caught_up));
-    }
-
-    /// Runs `set-identity` with the staked key, again if a busy machine has just fallen behind.
-    fn claim(&self, machine: &str, flags: &str, node: &mut Process) -> (Option<i32>, String) {
-        loop {
-            self.catch_up(machine, node);
-            let output = self.bench.run(&format!("set-identity -l @{machine} {flags} @i.json"));
-            let error = String::from_utf8_lossy(&output.stderr).into_owned();
-            if !error.contains("has not caught up") {
-                return (output.status.code(), error);
-            }
-        }
-    }
-
-    #[track_caller]
-    fn is_refused(&self, machine: &str, node: &mut Process, parts: &[&str]) {
-        let (status, error) = self.claim(machine, "", node);
-        assert!(status == Some(REFUSED) && parts.iter().all(|part| error.contains(part)), "{parts:?}: {error}");
-    }
-
-    fn status(&self, machine: &str) -> Option<NodeStatus> {
-        status(&self.bench.path(machine)).ok()
-    }
-
-    fn file(&self, machine: &str) -> PathBuf {
-        self.bench.path(machine).join(&self.file_name)
-    }
-
-    fn history(&self, machine: &str) -> VoteHistory {
-        VoteHistory::read(&fs::read(self.file(machine)).unwrap(), &self.identity.pubkey()).unwrap()
-    }
-
-    fn stored(&self, machine: &str) -> Value {
-        self.bench.json(&format!("vote-history show -l @{machine} -i @i.json"))
-    }
-
-    /// Waits until the machine has voted for so many more slots that the chain shows some of those votes.
-    fn votes(&self, machine: &str, node: &mut Process) {
-        node.wait_until("it is active", || self.status(machine).is_some_and(|status| status.role == "ACTIVE"));
-        let mut goal = None;
-        node.wait_until("it votes", || {
-            self.status(machine).is_some_and(|status| status.last_vote > Some(*goal.get_or_insert(status.tip + 16)))
-        });
-        assert!(!self.file(machine).exists(), "a machine that votes has no file");
-    }
-
-    fn step_down(&self, machine: &str) {
-        let report = self.bench.json(&format!("set-identity -l @{machine} @{machine}.json"));
-        assert_eq!(report["vote_file"], self.file(machine).to_str().unwrap(), "{report}");
-    }
-
-    fn take_over(&self, machine: &str, node: &mut Process) {
-        let (status, error) = self.claim(machine, "--require-tower", node);
-        assert_eq!(status, Some(0), "{error}");
-        self.votes(machine, node);
-    }
-
-    fn switch(&self, from: &str, to: &str, node: &mut Process) {
-        self.step_down(from);
-        fs::copy(self.file(from), self.file(to)).unwrap();
-        self.take_over(to, node);
-    }
-
-    fn audit(mut self) {
-        self.voter.still_runs();
-        self.bench.text("audit --identity @i.json @a.sent @b.sent");
-    }
+/// Returns the path of agave's vote history or tower file in a machine's ledger folder.
+fn file(cluster: &Cluster, machine: &str) -> PathBuf {
+    let name = if cluster.is_alpenglow() { history_file_name } else { tandem_wire::tower_file::file_name };
+    cluster.node(machine).ledger.join(name(&cluster.pair_identity))
 }
 
-fn switch_back_and_forth(consensus: &str) {
-    let machines = Machines::new(consensus);
-    let (mut a, mut b) = (machines.start("a", "i", ""), machines.start("b", "b", ""));
-    machines.votes("a", &mut a);
-    machines.catch_up("b", &mut b);
-    assert_eq!(machines.status("b").unwrap().quarantine, None, "a spare without the history is not at fault");
+fn wait_until_file_is_gone(cluster: &mut Cluster, machine: &str) -> Result<(), Failure> {
+    cluster.until("the outdated file is gone", |cluster| Ok((!file(cluster, machine).exists()).then_some(())))
+}
+
+fn stored(cluster: &Cluster, machine: &str) -> Result<Value, Failure> {
+    cluster.json(machine, "vote-history show -i @a-identity.json")
+}
+
+/// Reads the file of `a`, which must end with the last vote in its store.
+fn current_history(cluster: &Cluster) -> Result<VoteHistory, Failure> {
+    let history = VoteHistory::read(&fs::read(file(cluster, "a")).unwrap(), &cluster.pair_identity).unwrap();
+    assert_eq!(json!(history.newest()), stored(cluster, "a")?["lastVote"]);
+    Ok(history)
+}
+
+/// Runs `set-identity` with the staked key, again if a busy machine has just fallen behind.
+fn claim(cluster: &mut Cluster, machine: &str, flags: &str) -> Result<(Option<i32>, String), Failure> {
+    cluster.until("the machine has caught up", |cluster| {
+        let output = cluster.run(machine, &format!("set-identity {flags} @a-identity.json"))?;
+        let error = String::from_utf8_lossy(&output.stderr).into_owned();
+        Ok((!error.contains("has not caught up")).then_some((output.status.code(), error)))
+    })
+}
+
+#[track_caller]
+fn assert_refused(cluster: &mut Cluster, machine: &str, parts: &[&str]) {
+    let (status, error) = claim(cluster, machine, "").unwrap();
+    assert!(status == Some(REFUSED) && parts.iter().all(|part| error.contains(part)), "{parts:?}: {error}");
+}
+
+/// Waits until the machine has voted for so many more slots that the chain shows some of those votes.
+fn wait_for_votes(cluster: &mut Cluster, machine: &str) -> Result<(), Failure> {
+    let tip = cluster.wait(machine, "become ACTIVE", active)?.tip;
+    cluster.wait(machine, "voted", |status| status.last_vote > Some(tip + 16))?;
+    assert!(!file(cluster, machine).exists(), "a machine that votes has no file");
+    Ok(())
+}
+
+fn step_down(cluster: &Cluster, machine: &str) -> Result<(), Failure> {
+    let unstaked = if machine == "a" { "a-unstaked" } else { "b-identity" };
+    cluster.keypair(unstaked)?;
+    let report = cluster.json(machine, &format!("set-identity @{unstaked}.json"))?;
+    assert_eq!(report["vote_file"], file(cluster, machine).to_str().unwrap(), "{report}");
+    Ok(())
+}
+
+fn take_over(cluster: &mut Cluster, machine: &str, flags: &str) -> Result<(), Failure> {
+    let (status, error) = claim(cluster, machine, flags)?;
+    assert_eq!(status, Some(0), "{error}");
+    wait_for_votes(cluster, machine)
+}
+
+fn switch(cluster: &mut Cluster, from: &str, to: &str) -> Result<(), Failure> {
+    step_down(cluster, from)?;
+    fs::copy(file(cluster, from), file(cluster, to)).unwrap();
+    take_over(cluster, to, "--require-tower")
+}
+
+fn switch_back_and_forth(spec: ClusterSpec) -> Result<(), Failure> {
+    let mut cluster = with_spare(spec).start()?;
+    wait_for_votes(&mut cluster, "a")?;
+    assert_eq!(cluster.status("b")?.quarantine, None, "a spare without the history is not at fault");
 
     // A copy that was made before the last vote is refused, also once it is in the store. A second copy cures that.
-    machines.bench.text("vote-history export -l @a -i @i.json @b/");
-    machines.votes("a", &mut a);
-    machines.is_refused("b", &mut b, &["older than the chain", "copy its file again"]);
-    machines.bench.text(&format!("vote-history import -l @b {}", machines.file("b").display()));
-    machines.is_refused("b", &mut b, &["older than the chain", "copy its vote history or tower file"]);
-    machines.switch("a", "b", &mut b);
-    a.wait_until("the outdated file is gone", || !machines.file("a").exists());
-    let doctor = format!("doctor -l @a --url http://127.0.0.1:{}", machines.bench.port(96));
-    a.wait_until("doctor sees the other machine's votes on the chain", || {
-        String::from_utf8_lossy(&machines.bench.run(&doctor).stdout).contains("comes with the switch")
-    });
-    machines.switch("b", "a", &mut a);
+    cluster.text("a", &format!("{EXPORT} b/"))?;
+    wait_for_votes(&mut cluster, "a")?;
+    assert_refused(&mut cluster, "b", &["older than the chain", "copy its file again"]);
+    cluster.text("b", &format!("vote-history import {}", file(&cluster, "b").display()))?;
+    assert_refused(&mut cluster, "b", &["older than the chain", "copy its vote history or tower file"]);
+    switch(&mut cluster, "a", "b")?;
+    wait_until_file_is_gone(&mut cluster, "a")?;
+    cluster.until("doctor sees the other machine's votes on the chain", |cluster| {
+        let output = cluster.run("a", &format!("doctor --url {}", cluster.node("voter").url()))?;
+        Ok(String::from_utf8_lossy(&output.stdout).find("comes with the switch"))
+    })?;
+    switch(&mut cluster, "b", "a")?;
 
     // The import goes through the running spare, and an export may replace the file of the step-down.
-    machines.step_down("a");
-    machines.bench.text("vote-history export -l @a -i @i.json @a/");
-    let import = format!("vote-history import -l @b {}", machines.file("a").display());
-    assert!(machines.bench.text(&import).contains("Imported"));
-    assert!(machines.bench.text(&import).contains("nothing was written"));
-    machines.take_over("b", &mut b);
+    step_down(&cluster, "a")?;
+    cluster.text("a", &format!("{EXPORT} a/"))?;
+    let import = format!("vote-history import {}", file(&cluster, "a").display());
+    assert!(cluster.text("b", &import)?.contains("Imported"));
+    assert!(cluster.text("b", &import)?.contains("nothing was written"));
+    take_over(&mut cluster, "b", "--require-tower")?;
 
     // A machine that dies leaves no file. Once it is back as a spare, the script's first line writes one.
-    b.kill();
-    assert!(!machines.file("b").exists());
-    let mut b = machines.start("b", "b", "");
-    machines.catch_up("b", &mut b);
-    machines.switch("b", "a", &mut a);
-    assert!(!a.log().contains("QUARANTINE") && !b.log().contains("QUARANTINE"), "{}{}", a.log(), b.log());
-    b.still_runs();
-    machines.audit();
+    cluster.kill("b");
+    assert!(!file(&cluster, "b").exists());
+    cluster.join("b")?;
+    switch(&mut cluster, "b", "a")?;
+    let logs = cluster.node("a").read_log() + &cluster.node("b").last_run_log();
+    assert!(!logs.contains("QUARANTINE"), "{logs}");
+    cluster.finish()
 }
 
 #[test]
-fn the_script_switches_in_both_directions() {
-    switch_back_and_forth("--alpenglow");
+fn the_script_switches_in_both_directions() -> Result<(), Failure> {
+    switch_back_and_forth(ClusterSpec::new(VALIDATOR))
 }
 
 #[test]
-fn the_script_switches_in_both_directions_under_tower_bft() {
-    switch_back_and_forth("--tower-bft");
+fn the_script_switches_in_both_directions_under_tower_bft() -> Result<(), Failure> {
+    switch_back_and_forth(ClusterSpec::new(VALIDATOR).tower_bft())
 }
 
 #[test]
-fn bad_files_are_refused_and_a_failed_write_says_not_to_switch() {
-    let machines = Machines::new("--alpenglow");
-    let Machines { bench, identity, .. } = &machines;
-    let (mut a, mut b) = (machines.start("a", "i", ""), machines.start("b", "b", ""));
-    machines.votes("a", &mut a);
-    bench.text("vote-history export -l @a -i @i.json @a/");
-    let outdated = fs::read(machines.file("a")).unwrap();
-    a.wait_until("a file that appears while it votes is removed", || !machines.file("a").exists());
-    machines.votes("a", &mut a);
+fn bad_files_are_refused_and_a_failed_write_says_not_to_switch() -> Result<(), Failure> {
+    let mut cluster = with_spare(ClusterSpec::new(VALIDATOR)).start()?;
+    let (identity, of_a, of_b) = (cluster.keypair("a-identity")?, file(&cluster, "a"), file(&cluster, "b"));
+    wait_for_votes(&mut cluster, "a")?;
+    cluster.text("a", &format!("{EXPORT} a/"))?;
+    let outdated = fs::read(&of_a).unwrap();
+    wait_until_file_is_gone(&mut cluster, "a")?;
+    wait_for_votes(&mut cluster, "a")?;
 
     // Root may write everywhere, but cannot replace a folder by a file.
-    fs::create_dir(machines.file("a")).unwrap();
+    fs::create_dir(&of_a).unwrap();
+    cluster.keypair("a-unstaked")?;
     for _attempt in 0..2 {
-        bench.fails("set-identity -l @a @a.json", FAILED, &["stopped voting", "cannot be written", "do not switch"]);
+        let error = ["stopped voting", "cannot be written", "do not switch"];
+        cluster.fails("a", "set-identity @a-unstaked.json", FAILED, &error)?;
     }
-    assert_eq!(machines.status("a").unwrap().role, "STANDBY");
-    fs::remove_dir(machines.file("a")).unwrap();
-    machines.step_down("a");
-    let (good, history) = (fs::read(machines.file("a")).unwrap(), machines.history("a"));
-    assert_eq!(json!(history.newest()), machines.stored("a")["lastVote"]);
+    assert_eq!(cluster.status("a")?.role, "STANDBY");
+    fs::remove_dir(&of_a).unwrap();
+    step_down(&cluster, "a")?;
+    let (good, history) = (fs::read(&of_a).unwrap(), current_history(&cluster)?);
 
     let stranger = Keypair::new();
     let notarizing = |slots: Vec<Slot>| {
         let block = BlockId(Hash::new_from_array([7; 32]));
         let votes = slots.iter().map(|&slot| (slot, vec![Vote::Notarize { slot, block }])).collect();
-        signed_history(identity, &VoteHistory { node: identity.pubkey(), root: slots[0], votes })
+        signed_history(&identity, &VoteHistory { node: identity.pubkey(), root: slots[0], votes })
     };
-    machines.catch_up("b", &mut b);
-    let tip = machines.status("b").unwrap().tip;
+    let tip = cluster.wait("b", "caught up", |status| status.caught_up)?.tip;
     let bad_files = [
         (Vec::new(), "cut off"),
         (good[..good.len() - 9].to_vec(), "cut off"),
@@ -216,132 +170,122 @@ fn bad_files_are_refused_and_a_failed_write_says_not_to_switch() {
         (notarizing((tip - 16..tip + 8).collect()), "another chain"),
         (outdated, "older than the chain"),
     ];
-    let empty = machines.stored("b");
-    machines.is_refused("b", &mut b, &["no record", "copy vote_history-"]);
+    let empty = stored(&cluster, "b")?;
+    assert_refused(&mut cluster, "b", &["no record", "copy vote_history-"]);
     for (bytes, cause) in bad_files {
-        fs::write(machines.file("b"), &bytes).unwrap();
-        machines.is_refused("b", &mut b, &[&machines.file_name, cause]);
-        assert_eq!((machines.stored("b"), fs::read(machines.file("b")).unwrap()), (empty.clone(), bytes));
+        fs::write(&of_b, &bytes).unwrap();
+        assert_refused(&mut cluster, "b", &[&history_file_name(&identity.pubkey()), cause]);
+        assert_eq!((stored(&cluster, "b")?, fs::read(&of_b).unwrap()), (empty.clone(), bytes));
     }
 
     // The machine that has these votes refuses a file that contradicts them.
     let skip = |(slot, _): (&Slot, _)| (*slot, vec![Vote::Skip { slot: *slot }, Vote::Finalize { slot: *slot }]);
     let contradicting = VoteHistory { votes: history.votes.iter().map(skip).collect(), ..history.clone() };
-    fs::write(machines.file("a"), signed_history(identity, &contradicting)).unwrap();
-    machines.is_refused("a", &mut a, &["contradicts the vote store"]);
-    bench.fails("vote-history export -l @a -i @i.json @a/", REFUSED, &["is there already"]);
+    fs::write(&of_a, signed_history(&identity, &contradicting)).unwrap();
+    assert_refused(&mut cluster, "a", &["contradicts the vote store"]);
+    cluster.fails("a", &format!("{EXPORT} a/"), REFUSED, &["is there already"])?;
 
     // Without any file, agave's flag lets the spare wait out the unknown votes.
-    fs::remove_file(machines.file("b")).unwrap();
-    let (status, error) = machines.claim("b", "--do-not-require-vote-history", &mut b);
-    assert_eq!(status, Some(0), "{error}");
-    machines.votes("b", &mut b);
-    machines.audit();
+    fs::remove_file(&of_b).unwrap();
+    take_over(&mut cluster, "b", "--do-not-require-vote-history")?;
+    cluster.finish()
 }
 
 #[test]
-fn a_cleaned_ledger_folder_goes_on_from_the_file_of_an_orderly_stop() {
-    let machines = Machines::new("--alpenglow");
-    let clean = |keeps_file: bool| {
-        let file = fs::read(machines.file("a")).unwrap();
-        fs::remove_dir_all(machines.bench.path("a")).unwrap();
-        fs::create_dir(machines.bench.path("a")).unwrap();
-        fs::copy(machines.bench.path("b/genesis.bin"), machines.bench.path("a/genesis.bin")).unwrap();
-        if keeps_file {
-            fs::write(machines.file("a"), file).unwrap();
-        }
-    };
-    let mut a = machines.start("a", "i", "");
-    machines.votes("a", &mut a);
-    a.signal(Signal::TERM);
-    assert_eq!(a.ends(PATIENCE), Some(0));
-    assert_eq!(json!(machines.history("a").newest()), machines.stored("a")["lastVote"]);
+fn a_cleaned_ledger_folder_goes_on_from_the_file_of_an_orderly_stop() -> Result<(), Failure> {
+    let mut cluster = with_spare(ClusterSpec::new(VALIDATOR)).with("b", NodeSpec::starts_later).start()?;
+    wait_for_votes(&mut cluster, "a")?;
+    cluster.stop("a")?;
+    current_history(&cluster)?;
 
-    clean(true);
-    let mut a = machines.start("a", "i", "--require-tower");
-    machines.votes("a", &mut a);
-    machines.bench.text("exit -f --wait-for-exit -l @a");
+    let kept = fs::read(file(&cluster, "a")).unwrap();
+    cluster.empty_ledger("a")?;
+    fs::write(file(&cluster, "a"), kept).unwrap();
+    cluster.node_mut("a").flags = vec!["--require-tower".to_owned()];
+    cluster.start("a")?;
+    wait_for_votes(&mut cluster, "a")?;
+    cluster.text("a", "exit -f --wait-for-exit")?;
 
-    clean(false);
-    let mut a = machines.start("a", "i", "--do-not-require-vote-history");
-    a.wait_until("it waits out unknown votes", || {
-        machines.status("a").is_some_and(|status| status.role == "RECOVERED")
-    });
-    machines.bench.text("audit --identity @i.json @a.sent");
+    assert!(file(&cluster, "a").exists());
+    cluster.empty_ledger("a")?;
+    cluster.node_mut("a").flags = vec!["--do-not-require-vote-history".to_owned()];
+    cluster.start("a")?;
+    cluster.wait("a", "begun to wait out unknown votes", |status| status.role == "RECOVERED")?;
+    cluster.finish()
 }
 
 #[test]
-fn a_pair_removes_the_file_at_a_later_term_and_only_warns_of_bad_ones() {
-    let (etcd, mut machines) = (Etcd::alone(1).unwrap(), Machines::new("--alpenglow"));
-    machines.bench.store = etcd.flags();
-    let (mut a, mut b) = (machines.start("a", "i", "+"), machines.start("b", "b", "+"));
-    machines.votes("a", &mut a);
-    machines.step_down("a");
-    fs::write(machines.file("b"), b"damaged").unwrap();
-    machines.take_over("b", &mut b);
-    assert!(b.log().contains("is ignored: it is no vote history"), "{}", b.log());
-    a.wait_until("the outdated file is gone", || !machines.file("a").exists());
+fn a_pair_removes_the_file_at_a_later_term_and_only_warns_of_bad_ones() -> Result<(), Failure> {
+    let spec = ClusterSpec::new(VALIDATOR).voter("voter", Stake::percent(90));
+    let spec = spec.node(NodeSpec::voter("a", Stake::percent(10)).etcd()).node(NodeSpec::standby("b", "a").etcd());
+    let mut cluster = spec.start()?;
+    wait_for_votes(&mut cluster, "a")?;
+    step_down(&cluster, "a")?;
+    fs::write(file(&cluster, "b"), b"damaged").unwrap();
+    take_over(&mut cluster, "b", "--require-tower")?;
+    assert!(cluster.node("b").read_log().contains("is ignored: it is no vote history"));
+    wait_until_file_is_gone(&mut cluster, "a")?;
 
-    fs::create_dir(machines.file("b")).unwrap();
-    let report = machines.bench.json("set-identity -l @b @b.json");
+    fs::create_dir(file(&cluster, "b")).unwrap();
+    let report = cluster.json("b", "set-identity @b-identity.json")?;
     assert!(report["warning"].as_str().unwrap().contains("cannot be written"), "{report}");
-    machines.take_over("a", &mut a);
-    machines.bench.text("exit -f --wait-for-exit -l @a");
-    assert!(!machines.file("a").exists(), "a machine that has exited could not remove the file");
+    take_over(&mut cluster, "a", "--require-tower")?;
+    cluster.text("a", "exit -f --wait-for-exit")?;
+    assert!(!file(&cluster, "a").exists(), "a machine that has exited could not remove the file");
 
     // Leaving etcd needs no flag for the import.
-    machines.bench.text("promises export -l @a + -i @i.json @out/");
-    let import = machines.bench.run("promises import -l @a -i @i.json --vote-account @v.json @out");
+    let store = std::mem::take(&mut cluster.node_mut("a").store_flags).join(" ");
+    cluster.text("a", &format!("promises export {store} -i @a-identity.json out/"))?;
+    let import = cluster.run("a", "promises import -i @a-identity.json --vote-account @a-vote.json out")?;
     assert!(import.status.success() && String::from_utf8_lossy(&import.stderr).contains("warning"), "{import:?}");
-    drop(b);
-    let mut a = machines.start("a", "i", "--leave-etcd --require-tower");
-    machines.votes("a", &mut a);
-    machines.audit();
+    cluster.stop("b")?;
+    cluster.node_mut("a").flags = ["--leave-etcd", "--require-tower"].map(str::to_owned).to_vec();
+    cluster.start("a")?;
+    wait_for_votes(&mut cluster, "a")?;
+    cluster.finish()
 }
 
-/// Starts a validator that has all the stake, and so leads every slot.
-fn sole_leader() -> (Process, Bench) {
-    let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
-    bench.make_genesis("ledger", "");
-    write_keypair_file(&Keypair::new(), &bench.path("unstaked.json")).unwrap();
-    let mut node = bench.start(&format!("--rpc-port {} --snapshot-interval-slots 10000", bench.port(40)));
-    node.wait_until("it votes", || bench.status().is_some_and(|status| status.last_vote > Some(8)));
-    (node, bench)
+/// Starts the validator `a` with all the stake, so that it leads every slot.
+fn sole_leader() -> Result<Cluster, Failure> {
+    let leader = NodeSpec::voter("a", Stake::percent(100)).flags("--snapshot-interval-slots 10000");
+    let mut cluster = ClusterSpec::new(VALIDATOR).node(leader).start()?;
+    cluster.keypair("unstaked")?;
+    cluster.wait("a", "voted", |status| status.last_vote > Some(8))?;
+    Ok(cluster)
 }
 
 #[test]
-fn stepping_down_does_not_return_inside_a_leader_window() {
-    let (mut node, bench) = sole_leader();
-    let mut client = AdminClient::connect(&bench.path("ledger")).unwrap();
-    assert_eq!(client.call::<Value>("isGeneratingSnapshots", json!([])).unwrap(), true);
-    assert_eq!(client.call::<Value>("validatorAdmissionTicketStatus", json!([])).unwrap()["voting_enabled"], true);
-    bench.text("manage-block-production -l @ledger --block-production-pacing-fill-time-millis 100");
+fn stepping_down_does_not_return_inside_a_leader_window() -> Result<(), Failure> {
+    let mut cluster = sole_leader()?;
+    let mut client = AdminClient::connect(&cluster.node("a").ledger)?;
+    assert_eq!(client.call::<Value>("isGeneratingSnapshots", json!([]))?, true);
+    assert_eq!(client.call::<Value>("validatorAdmissionTicketStatus", json!([]))?["voting_enabled"], true);
+    cluster.text("a", "manage-block-production --block-production-pacing-fill-time-millis 100")?;
 
-    node.wait_until("a window has begun", || bench.status().is_some_and(|status| status.tip % 4 == 0));
-    let report = bench.json("set-identity -l @ledger @unstaked.json");
+    cluster.wait("a", "begun a window", |status| status.tip % 4 == 0)?;
+    let report = cluster.json("a", "set-identity @unstaked.json")?;
     // A busy machine may miss the end of the window. The command then waits for the time of two windows.
-    let is_complete = bench.status().unwrap().tip % 4 == 3;
-    assert!(is_complete || report["ms"].as_f64() >= Some(1_600.0), "{report}\n{}", node.log());
+    let is_complete = cluster.status("a")?.tip % 4 == 3;
+    assert!(is_complete || report["ms"].as_f64() >= Some(1_600.0), "{report}");
+    cluster.finish()
 }
 
 #[test]
-fn needs_agave_its_command_line_drives_the_node() {
-    let (mut node, bench) = sole_leader();
-    let agave = |line: &str| {
-        let peer = PathBuf::from(std::env::var_os("TANDEM_PEER").expect("TANDEM_PEER names a build of agave"));
-        let mut command = Command::new(peer.join("bin/agave-validator"));
-        command.current_dir(bench.folder()).args(["--ledger", "ledger"]).args(line.split(' '));
-        process::output(command, PATIENCE).unwrap_or_else(|failure| panic!("{line}: {failure}"));
+fn needs_agave_its_command_line_drives_the_node() -> Result<(), Failure> {
+    let mut cluster = sole_leader()?;
+    let agave = |cluster: &Cluster, line: &str| {
+        let mut command = Agave::find()?.command("agave-validator");
+        command.current_dir(&cluster.dir).args(["--ledger", "a"]).args(line.split(' '));
+        process::output(command, LIMIT)
     };
-    agave("manage-block-production --block-production-pacing-fill-time-millis 100");
-    agave("manage-block-production --block-production-pacing-fill-time-millis disabled");
-    assert!(node.log().contains("changed by the admin method manageBlockProduction"), "{}", node.log());
+    agave(&cluster, "manage-block-production --block-production-pacing-fill-time-millis 100")?;
+    agave(&cluster, "manage-block-production --block-production-pacing-fill-time-millis disabled")?;
+    assert!(cluster.node("a").read_log().contains("changed by the admin method manageBlockProduction"));
 
-    let file =
-        bench.path("ledger").join(history_file_name(&read_keypair_file(&bench.path("i.json")).unwrap().pubkey()));
-    agave("set-identity unstaked.json");
-    assert!(file.is_file());
-    node.wait_until("it may claim", || bench.status().is_some_and(|status| status.caught_up));
-    agave("set-identity --require-tower i.json");
-    assert!(!file.exists() && bench.status().unwrap().role == "ACTIVE");
+    agave(&cluster, "set-identity keys/unstaked.json")?;
+    assert!(file(&cluster, "a").is_file());
+    cluster.wait("a", "caught up", |status| status.caught_up)?;
+    agave(&cluster, "set-identity --require-tower keys/a-identity.json")?;
+    assert!(!file(&cluster, "a").exists() && active(&cluster.status("a")?));
+    cluster.finish()
 }

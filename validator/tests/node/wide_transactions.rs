@@ -6,34 +6,21 @@ use {
     serde_json::{Value, json},
     solana_feature_gate_interface::{self as feature, Feature},
     tandem_admin::rpc_client::RpcError,
-    tandem_genesis::Genesis,
-    tandem_lab::harness::Bench,
-    tandem_types::{Hash, Keypair, Pubkey, Signer},
+    tandem_env::exit::Failure,
+    tandem_lab::harness::{ClusterSpec, NodeSpec, Stake},
+    tandem_types::{Hash, Pubkey, Signer},
 };
 
 #[test]
-fn a_transaction_of_96_accounts_is_sent_executed_replayed_and_stored() {
-    let bench = Bench::new(env!("CARGO_BIN_EXE_validator"));
-    make_ledgers(&bench);
-    let payer = tandem_identity::read_keypair_file(&bench.path("f.json")).expect("the faucet's key");
-    let mut leader = bench.start(&format!("--gossip-port {} --allow-private-addr", bench.port(31)));
-    let start_follower = || {
-        let flags = format!(
-            "-l @follower -i @follower.json --no-voting --entrypoint 127.0.0.1:{} --allow-private-addr \
-             --bind-address 127.0.0.1 --dynamic-port-range {}-{} --rpc-port {} --enable-rpc-transaction-history",
-            bench.port(31),
-            bench.port(50),
-            bench.port(80),
-            bench.port(40),
-        );
-        bench.spawn("follower.log", bench.command(&flags))
-    };
-    let mut follower = start_follower();
-    let rpc = bench.rpc(bench.port(40));
+fn a_transaction_of_96_accounts_is_sent_executed_replayed_and_stored() -> Result<(), Failure> {
+    let spec = ClusterSpec::new(crate::VALIDATOR).voter("leader", Stake::percent(100));
+    let mut cluster = spec.node(NodeSpec::follower("follower")).prepare()?;
+    let active = feature::create_account(&Feature { activated_at: Some(0) }, 1_000_000);
+    cluster.edit_genesis(|config| drop(config.accounts.insert(SIMD_0596, active.into())))?;
+    cluster.start_all()?;
+    let (payer, rpc) = (cluster.keypair("faucet")?, cluster.rpc("follower"));
     let ask = |method: &str, params: Value| rpc.call::<Value>(method, params).unwrap_or_default();
-    follower.wait_until("it follows", || {
-        ask("getSlot", json!([])).as_u64() > Some(2) && ask("getHealth", json!([])) == "ok"
-    });
+    cluster.wait("follower", "finalized a block", |status| status.root > 2)?;
 
     let blockhash = ask("getLatestBlockhash", json!([]))["value"]["blockhash"].take();
     let blockhash: Hash = blockhash.as_str().and_then(|text| text.parse().ok()).expect("a blockhash");
@@ -51,15 +38,12 @@ fn a_transaction_of_96_accounts_is_sent_executed_replayed_and_stored() {
     let simulated = ask("simulateTransaction", json!([signed(96), base64]))["value"].take();
     assert_eq!((&simulated["err"], &simulated["postBalances"][95]), (&Value::Null, &json!(LAMPORTS)), "{simulated}");
 
-    let mut signature = Value::Null;
-    follower.wait_until("it takes the transaction", || {
-        signature = ask("sendTransaction", json!([signed(96), base64]));
-        !signature.is_null()
-    });
+    let send = || rpc.call::<Value>("sendTransaction", json!([signed(96), base64])).ok();
+    let signature = cluster.until("the follower takes the transaction", |_| Ok(send()))?;
     let fetch = |encoding: &str| {
         ask("getTransaction", json!([signature, { "encoding": encoding, "maxSupportedTransactionVersion": 1 }]))
     };
-    follower.wait_until("the transaction is finalized", || !fetch("base64").is_null());
+    cluster.until("the transaction is finalized", |_| Ok(fetch("base64")["slot"].as_u64()))?;
     let check_history = || {
         let (binary, parsed) = (fetch("base64"), fetch("jsonParsed"));
         assert_eq!(binary["transaction"][0], signed(96));
@@ -71,25 +55,11 @@ fn a_transaction_of_96_accounts_is_sent_executed_replayed_and_stored() {
     };
     check_history();
 
-    follower.ask_to_end();
-    assert_eq!(follower.ends(std::time::Duration::from_secs(60)), Some(0));
-    let mut follower = start_follower();
-    follower.wait_until("it has the transaction again", || !fetch("base64").is_null());
+    cluster.stop("follower")?;
+    cluster.start("follower")?;
+    cluster.until("the follower has the transaction again", |_| Ok(fetch("base64")["slot"].as_u64()))?;
     check_history();
-    leader.still_runs();
-}
-
-/// Writes an Alpenglow genesis with the gate active into both ledgers, and the follower's key.
-fn make_ledgers(bench: &Bench) {
-    bench.make_genesis("ledger", "");
-    let mut config = Genesis::load(&bench.path("ledger")).expect("a genesis").config;
-    let active = feature::create_account(&Feature { activated_at: Some(0) }, 1_000_000);
-    config.accounts.insert(SIMD_0596, active.into());
-    let genesis = Genesis::new(config).expect("a genesis");
-    for ledger in ["ledger", "follower"] {
-        genesis.write(&bench.path(ledger)).expect("a ledger folder");
-    }
-    tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("follower.json")).expect("a key file");
+    cluster.finish()
 }
 
 /// Returns a version 1 message in the wire format of SIMD-0385. Its one instruction pays the last of its accounts.

@@ -81,17 +81,10 @@ impl Bench {
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{line} printed {text}: {error}"))
     }
 
-    /// It ends with this status, and with one line of `error: ` that says all of `parts`. Returns what it printed besides.
+    /// Runs a command that must fail as [`expect_error`] describes, and returns its standard output.
     #[track_caller]
     pub fn fails(&self, line: &str, status: i32, parts: &[&str]) -> String {
-        let output = self.run(line);
-        let [out, error] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-        assert_eq!(output.status.code(), Some(status), "{line}: {error}\n{out}");
-        assert_eq!(error.lines().filter(|line| line.starts_with("error: ")).count(), 1, "{line}: {error}");
-        for part in parts {
-            assert!(error.contains(part), "{line}: {error:?} lacks {part:?}");
-        }
-        out
+        expect_error(line, &self.run(line), status, parts)
     }
 
     /// Writes a genesis in which one validator has all the stake, with the keys `@i.json`, `@v.json` and `@s.json`, and
@@ -134,6 +127,16 @@ impl Bench {
     pub fn rpc(&self, port: u16) -> RpcClient {
         RpcClient::new(([127, 0, 0, 1], port).into())
     }
+}
+
+/// Panics unless the command `line` has exited with `status` and printed one error that contains all of `parts`.
+#[track_caller]
+pub(super) fn expect_error(line: &str, output: &Output, status: i32, parts: &[&str]) -> String {
+    let [out, error] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
+    assert_eq!(output.status.code(), Some(status), "{line}: {error}\n{out}");
+    assert_eq!(error.lines().filter(|line| line.starts_with("error: ")).count(), 1, "{line}: {error}");
+    assert!(parts.iter().all(|part| error.contains(part)), "{line}: {error:?} lacks one of {parts:?}");
+    out
 }
 
 impl Drop for Bench {

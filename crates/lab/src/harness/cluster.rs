@@ -154,6 +154,7 @@ impl Cluster {
             environment,
             starts_later: spec.starts_later,
             chain_begins_at: 0,
+            run_begins_at: 0,
         })
     }
 
@@ -238,6 +239,11 @@ impl Cluster {
     pub fn keypair(&self, name: &str) -> Result<Keypair, Failure> {
         Keys(&self.keys).create(name)?;
         Keys(&self.keys).read(name)
+    }
+
+    /// Returns whether the cluster uses Alpenglow.
+    pub fn is_alpenglow(&self) -> bool {
+        self.spec.genesis.is_alpenglow
     }
 
     /// Reads the cluster's genesis.

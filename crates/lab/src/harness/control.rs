@@ -2,8 +2,8 @@
 
 use {
     super::{
-        Client, Cluster, Node, NodeId, Process, Signal, Supervisor, genesis::key_name, node::Role, process, status,
-        until,
+        Client, Cluster, Node, NodeId, Process, Signal, Supervisor, bench::expect_error, genesis::key_name, node::Role,
+        process, status, until,
     },
     crate::interrupt,
     serde_json::{Value, json},
@@ -49,6 +49,7 @@ impl Cluster {
         }
         let is_supervised = self.spec.is_supervised && self.machines().any(|machine| machine == index);
         let node = &mut self.nodes[index];
+        node.run_begins_at = node.read_log().len();
         let mut command = node.program_in_place();
         command.args(node.command_line());
         if is_supervised {
@@ -103,6 +104,12 @@ impl Cluster {
     pub fn json(&self, node: impl NodeId, line: &str) -> Result<Value, Failure> {
         let text = self.text(node, &format!("{line} --output json"))?;
         serde_json::from_str(&text).map_err(|error| Failure::failed(format!("`{line}` printed {text:?}: {error}")))
+    }
+
+    /// Works like `run` for a command that must exit with `status` and an error that has all of `parts`, or panics.
+    #[track_caller]
+    pub fn fails(&self, node: impl NodeId, line: &str, status: i32, parts: &[&str]) -> Result<String, Failure> {
+        Ok(expect_error(line, &self.run(node, line)?, status, parts))
     }
 
     fn typed(&self, node: impl NodeId, line: &str) -> Command {

@@ -72,6 +72,8 @@ pub struct Node {
     pub(super) starts_later: bool,
     /// The length of the log at the last hard fork. The banks before it belong to another chain.
     pub(super) chain_begins_at: usize,
+    /// The length of the log at the last start.
+    pub(super) run_begins_at: usize,
 }
 
 impl Node {
@@ -184,6 +186,11 @@ impl Node {
     /// Returns the output of all of the node's runs so far.
     pub fn read_log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// Returns the output of the node's current or last run.
+    pub fn last_run_log(&self) -> String {
+        self.read_log().split_off(self.run_begins_at)
     }
 
     /// Returns the last bank hash that the node has logged for each slot since the last hard fork.

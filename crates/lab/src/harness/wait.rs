@@ -37,11 +37,13 @@ pub fn until<T>(
             told = Instant::now();
             println!("  not yet after {:.0} s: {seen}", started.elapsed().as_secs_f64());
         }
-        interrupt::pause(LOOK_EVERY)?;
+        // A probe costs both sides processor time, so a long wait looks less often. That lengthens it by 2 % at most.
+        interrupt::pause((started.elapsed() / 50).clamp(PAUSE_MIN, PAUSE_MAX))?;
     }
 }
 
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How much of a log a failure shows.
 const LOG_LINES: usize = 30;
 

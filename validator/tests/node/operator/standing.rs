@@ -1,7 +1,11 @@
 //! Who is left out of an epoch of Alpenglow is told before, while it can be mended.
 
 use {
-    super::*, tandem_genesis::Genesis, tandem_identity::read_keypair_file, tandem_lab::harness::status,
+    super::*,
+    tandem_env::exit::Failure,
+    tandem_genesis::Genesis,
+    tandem_identity::read_keypair_file,
+    tandem_lab::harness::{ClusterSpec, Stake},
     tandem_types::Signer,
 };
 
@@ -37,35 +41,21 @@ fn an_account_that_cannot_pay_its_next_ticket_is_told_epochs_ahead() {
 }
 
 #[test]
-fn an_account_without_a_bls_key_is_told_how_it_gets_one() {
-    let bench = bench();
-    bench.make_genesis(
-        "ledger",
-        "--bootstrap-validator @old.json @old-v.json @old-s.json \
-         --bootstrap-validator-stake-lamports 9000000000000 --bootstrap-validator-stake-lamports 1000000000000",
-    );
-    let vote_account = read_keypair_file(&bench.path("old-v.json")).unwrap().pubkey();
-    let mut config = Genesis::load(&bench.path("ledger")).unwrap().config;
-    let data = &mut config.accounts.get_mut(&vote_account).unwrap().data;
-    // As the old instruction makes it: what follows the key moves up.
-    assert_eq!(data[BLS_KEY_AT], 1);
-    data[BLS_KEY_AT..][..49].fill(0);
-    data[BLS_KEY_AT..].rotate_left(48);
-    let genesis = Genesis::new(config).unwrap();
-    fs::create_dir(bench.path("old")).unwrap();
-    ["ledger", "old"].into_iter().for_each(|ledger| genesis.write(&bench.path(ledger)).unwrap());
-
-    let _cluster = bench.start(&format!("--gossip-port {}", bench.port(31)));
-    let flags = format!(
-        "-l @old -i @old.json --vote-account @old-v.json --no-snapshot-fetch --entrypoint 127.0.0.1:{} --dynamic-port-range {}-{}",
-        bench.port(31),
-        bench.port(50),
-        bench.port(80)
-    );
-    let mut node = bench.spawn("old.log", bench.validator(&flags));
-    node.wait_until("it follows", || status(&bench.path("old")).is_ok_and(|status| status.root > 16));
-    let told = bench.fails("doctor -l @old", 1, &[]);
+fn an_account_without_a_bls_key_is_told_how_it_gets_one() -> Result<(), Failure> {
+    let spec = ClusterSpec::new(crate::VALIDATOR).voter("voter", Stake::percent(90)).voter("old", Stake::percent(10));
+    let mut cluster = spec.prepare()?;
+    cluster.edit_genesis(|config| {
+        let data = &mut config.accounts.get_mut(&cluster.node("old").vote_account).unwrap().data;
+        // The old instruction writes no key, so the fields after it move up.
+        assert_eq!(data[BLS_KEY_AT], 1);
+        data[BLS_KEY_AT..][..49].fill(0);
+        data[BLS_KEY_AT..].rotate_left(48);
+    })?;
+    ["voter", "old"].into_iter().try_for_each(|node| cluster.start(node))?;
+    cluster.wait("old", "followed the chain", |status| status.root > 16)?;
+    let told = cluster.fails("old", "doctor", 1, &[])?;
     assert!(told.contains("has no BLS key") && told.contains("solana vote-authorize-voter-checked"), "{told}");
+    cluster.finish()
 }
 
 /// In the development genesis.

@@ -2,8 +2,9 @@
 
 use {
     super::*,
-    tandem_lab::harness::status,
-    tandem_types::{Hash, Keypair, Signer},
+    tandem_env::exit::Failure,
+    tandem_lab::harness::{ClusterSpec, Node, NodeSpec, Stake},
+    tandem_types::{Hash, Keypair},
 };
 
 const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/snapshot/testdata");
@@ -99,39 +100,29 @@ fn a_newer_snapshot_that_is_damaged_costs_nothing_of_what_is_here() {
     assert!(seen == (300, 300) && log.contains("snapshot-999999-"), "{seen:?} {log}");
 }
 
-/// One node writes snapshots and serves them; the other has nothing but an entrypoint and the name of a validator to trust.
 #[test]
-fn from_a_running_node_that_is_all_there_is() {
-    let bench = bench();
-    let ports = format!("--gossip-port {} --rpc-port {}", bench.port(31), bench.port(40));
-    let often = "--full-snapshot-interval-slots 40 --snapshot-interval-slots 8";
-    let kept = "--maximum-full-snapshots-to-retain 50 --maximum-incremental-snapshots-to-retain 50";
-    let mut first = bench.start(&format!("{ports} {often} {kept}"));
-    let archives = |folder: &str, prefix: &str| {
-        let files = fs::read_dir(bench.path(folder)).into_iter().flatten().flatten();
+fn a_node_with_only_an_entrypoint_and_a_known_validator_joins_from_its_snapshots() -> Result<(), Failure> {
+    let first = NodeSpec::voter("first", Stake::percent(100))
+        .flags("--full-snapshot-interval-slots 40 --snapshot-interval-slots 8")
+        .flags("--maximum-full-snapshots-to-retain 50 --maximum-incremental-snapshots-to-retain 50");
+    let second = NodeSpec::follower("second").empty_ledger().flags("--only-known-rpc");
+    let mut cluster = ClusterSpec::new(crate::VALIDATOR).node(first).node(second).start()?;
+    let archives = |node: &Node, prefix: &str| {
+        let files = fs::read_dir(&node.ledger).unwrap().flatten();
         files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix)).count()
     };
-    first.wait_until("it has an increment on a full snapshot", || archives("ledger", "incremental-snapshot-40-") > 0);
-
-    let other = Keypair::new();
-    tandem_identity::write_keypair_file(&other, &bench.path("other.json")).unwrap();
-    let known = tandem_identity::read_keypair_file(&bench.path("i.json")).unwrap().pubkey();
-    let range = format!("--dynamic-port-range {}-{}", bench.port(50), bench.port(80));
-    let entrypoint = format!("--entrypoint 127.0.0.1:{} --known-validator {known} --only-known-rpc", bench.port(31));
-    let line = format!("-l @second -i @other.json --no-voting {range} {entrypoint}");
-    let mut second = bench.spawn("second.log", bench.command(&line));
-    let confirmed = || status(&bench.path("second")).map_or(0, |status| status.confirmed);
-    second.wait_until("it follows the cluster", || {
-        confirmed() + 2 > bench.status().map_or(u64::MAX, |status| status.root)
-    });
-    assert_eq!(
-        (archives("second", "snapshot-"), archives("second", "incremental-snapshot-")),
-        (1, 1),
-        "{}",
-        second.log()
-    );
-    assert!(second.log().contains("the snapshot is loaded"), "{}", second.log());
-    first.still_runs();
+    cluster.until("there is an incremental snapshot", |cluster| {
+        Ok((archives(cluster.node("first"), "incremental-snapshot-40-") > 0).then_some(()))
+    })?;
+    let known = cluster.node("first").identity.to_string();
+    cluster.node_mut("second").changes.insert("--known-validator", Some(known));
+    cluster.join("second")?;
+    let (second, log) = (cluster.node("second"), cluster.node("second").read_log());
+    assert_eq!(["snapshot-", "incremental-snapshot-"].map(|kind| archives(second, kind)), [1, 1], "{log}");
+    assert!(log.contains("the snapshot is loaded"), "{log}");
+    let tip = cluster.node("first").tip()?;
+    cluster.wait("second", "followed the chain", |status| status.confirmed > tip)?;
+    cluster.finish()
 }
 
 #[test]
