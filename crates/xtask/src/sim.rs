@@ -131,7 +131,10 @@ impl PlantedBuild {
 
     /// Returns whether the one test that `arguments` select in `target` passes with `bug`. An empty name plants none.
     pub(crate) fn passes(&self, target: &str, arguments: &[&str], bug: &str) -> anyhow::Result<bool> {
-        let ran = self.command(target)?.args(arguments).env("PLANTED", bug).output().context("starting a test")?;
+        let mut command = self.command(target)?;
+        // A property test that fails would otherwise save its case in the checkout.
+        command.args(arguments).env("PLANTED", bug).env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
+        let ran = command.output().context("starting a test")?;
         let said = String::from_utf8_lossy(&ran.stdout);
         ensure!(said.contains(" 1 passed") || said.contains(" 1 failed"), "{target} ran no test {arguments:?}: {said}");
         Ok(ran.status.success())
