@@ -68,8 +68,7 @@ pub fn switch_back_and_forth(spec: ClusterSpec, switches: u64) -> Result<(), Fai
         script.args(["-c", SCRIPT, "switch"]).arg(program(from)).arg(from).arg(program(to)).args([to, &file]);
         // Under Alpenglow, agave requires the vote history by default, and this flag would also require a tower.
         script.args((!is_alpenglow).then_some("--require-tower")).current_dir(&cluster.dir);
-        cluster.wait_until_ready(to)?;
-        wait_for_idle_slots(&mut cluster)?;
+        wait_for_a_moment_to_switch(&mut cluster, to)?;
         let (began, tip) = (Instant::now(), cluster.node(VOTER).tip()?);
         process::output(script, LIMIT)?;
         let took = began.elapsed();
@@ -92,12 +91,14 @@ pub fn switch_back_and_forth(spec: ClusterSpec, switches: u64) -> Result<(), Fai
     cluster.finish()
 }
 
-/// Waits until the identity has no leader slot near the tip, as `wait-for-restart-window` would. agave 4.4.0 panics if
-/// its identity changes just before its leader window.
-pub fn wait_for_idle_slots(cluster: &mut Cluster) -> Result<(), Failure> {
-    cluster.until("the identity does not lead soon", |cluster| {
+/// Waits until the spare has caught up while the identity has no leader slot near the tip. agave 4.4.0 panics if its
+/// identity changes just before its leader window, and a node that has just stepped down is behind for some seconds.
+pub fn wait_for_a_moment_to_switch(cluster: &mut Cluster, spare: &str) -> Result<(), Failure> {
+    cluster.wait_until_ready(spare)?;
+    cluster.until("the spare is at the tip, and the identity does not lead soon", |cluster| {
         let tip = cluster.node(VOTER).tip()?;
-        Ok(cluster.observer(VOTER).leader_slots(tip.saturating_sub(3)..tip + 16)?.is_empty().then_some(()))
+        let is_idle = cluster.observer(VOTER).leader_slots(tip.saturating_sub(3)..tip + 16)?.is_empty();
+        Ok((is_idle && cluster.node(spare).tip()? + 1 >= tip).then_some(()))
     })
 }
 

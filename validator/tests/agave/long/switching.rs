@@ -4,7 +4,7 @@ use {
     super::copy_snapshots,
     crate::{
         AGAVE, TANDEM,
-        hot_spare::{STAKED, VOTER, keep_copies, switch_back_and_forth, wait_for_idle_slots},
+        hot_spare::{STAKED, VOTER, keep_copies, switch_back_and_forth, wait_for_a_moment_to_switch},
         number, spec,
     },
     std::time::{Duration, Instant},
@@ -74,8 +74,7 @@ fn import_and_export_move_an_identity_within_a_leader_window() -> Result<(), Fai
 
 /// Returns the time from the moment at which `from` has stopped voting until `to` has the identity.
 fn switch(cluster: &mut Cluster, from: &str, to: &str, is_killed: bool) -> Result<Duration, Failure> {
-    cluster.wait_until_ready(to)?;
-    wait_for_idle_slots(cluster)?;
+    wait_for_a_moment_to_switch(cluster, to)?;
     if is_killed {
         cluster.kill(from);
     } else {
