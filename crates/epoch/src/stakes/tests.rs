@@ -1,6 +1,6 @@
 use {
     super::*,
-    crate::test_accounts::{key, stake, stake_account, vote_data, vote_data_with_lamports},
+    crate::test_accounts::{key, stake, stake_account, vote_account, vote_data, vote_data_with_lamports},
     proptest::prelude::*,
     solana_vote_interface::state::VoteStateV4,
     std::collections::BTreeMap,
@@ -27,6 +27,21 @@ fn delegations_may_come_before_their_vote_account() {
     let cache = genesis(&[(10, delegating(1, 70, Epoch::MAX)), (1, vote(101)), (11, delegating(1, 30, Epoch::MAX))]);
     assert_eq!(cache.vote_accounts().stake(&key(1)), 100);
     assert_eq!(cache.highest_staked_node(), Some(SlotLeader { identity: key(101), vote: key(1) }));
+}
+
+#[test]
+fn an_epoch_admits_only_vote_accounts_that_hold_their_rent_and_under_alpenglow_a_ticket() {
+    let mut params = SlotParams::genesis(400_000_000, 78_892_314.984, None);
+    params.admission_ticket_lamports = 1_000;
+    let rent_minimum = Rent::default().minimum_balance(VoteStateV4::size_of());
+    for (alpenglow, enough) in [(false, rent_minimum), (true, rent_minimum + 1_000)] {
+        let features = EpochFeatures { alpenglow, ..EpochFeatures::default() };
+        let is_admitted = |lamports| {
+            let all = [(key(1), (70, vote_account(key(101), Some([1; 48]), lamports)))].into_iter().collect();
+            !StakesCache::admitted_vote_accounts(&all, &features, &Rent::default(), &params).is_empty()
+        };
+        assert_eq!([enough - 1, enough].map(is_admitted), [false, true], "with Alpenglow: {alpenglow}");
+    }
 }
 
 #[test]
