@@ -117,9 +117,20 @@ impl Client {
             // The stake program refuses all instructions while rewards are paid.
             if !error.contains("epoch rewards") && !error.contains("program error: 0x10") {
                 assert!(output.status.success(), "solana {words}: {error}");
-                return String::from_utf8(output.stdout).unwrap();
+                let printed = String::from_utf8(output.stdout).unwrap();
+                if !self.has_failed_on_chain(&printed) {
+                    return printed;
+                }
             }
         }
+    }
+
+    /// The CLI reports success for a transaction that succeeded in a skipped block and then failed in a later one.
+    fn has_failed_on_chain(&self, printed: &str) -> bool {
+        printed.lines().filter_map(|line| line.strip_prefix("Signature: ")).any(|signature| {
+            let statuses: Value = self.chain.rpc.call("getSignatureStatuses", json!([[signature]])).unwrap();
+            !statuses["value"][0]["err"].is_null()
+        })
     }
 }
 
