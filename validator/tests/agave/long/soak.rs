@@ -10,10 +10,13 @@ use {
     crate::{AGAVE, number, spec},
     activity::Activity,
     resources::Resources,
-    std::{collections::BTreeSet, time::Instant},
+    std::{
+        collections::BTreeSet,
+        time::{Duration, Instant},
+    },
     tandem_lab::{
         evidence,
-        harness::{LIMIT, Stake, Store, standing_by},
+        harness::{Cluster, LIMIT, Stake, Store, standing_by},
         load::Load,
     },
 };
@@ -23,6 +26,20 @@ const PRIMARY: &str = "primary";
 const SECONDARY: &str = "secondary";
 const PAIR_FLAGS: &str = "--on-identity-loss standby --failback sticky --limit-ledger-size 20000 \
                           --full-snapshot-interval-slots 200 --snapshot-interval-slots 50";
+
+/// Hands over and returns how long that took. On a busy machine a standby may fall behind just before the command.
+fn take_over(cluster: &mut Cluster, standby: &str) -> Duration {
+    for _attempt in 0..5 {
+        cluster.wait(standby, "caught up", standing_by).unwrap();
+        let began = Instant::now();
+        match cluster.take_over(standby) {
+            Ok(_) => return began.elapsed(),
+            Err(refusal) if refusal.what.contains("has not caught up") => println!("{refusal}"),
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+    panic!("{standby} keeps falling behind");
+}
 
 #[test]
 fn a_pair_runs_beside_agave_for_many_epochs() {
@@ -39,11 +56,9 @@ fn a_pair_runs_beside_agave_for_many_epochs() {
         let (slot, standby) = ((first + round) * EPOCH_SLOTS, if round % 2 == 0 { SECONDARY } else { PRIMARY });
         leader_slots.extend(chain.leader_slots(slot..slot + EPOCH_SLOTS).unwrap());
         chain.wait_until_finalized(slot + round % 7).unwrap();
-        cluster.wait_for(standby, "caught up", LIMIT, standing_by).unwrap();
         assert!(!activity.has_failed());
-        let began = Instant::now();
-        cluster.take_over(standby).unwrap();
-        println!("epoch {}: {}", first + round, resources.sample(cluster.node(SECONDARY), began.elapsed()));
+        let took = take_over(&mut cluster, standby);
+        println!("epoch {}: {}", first + round, resources.sample(cluster.node(SECONDARY), took));
         handover_epochs.insert(chain.finalized_slot().unwrap() / EPOCH_SLOTS);
         if round % 10 == 4 {
             if restarts % 2 == 0 {
