@@ -23,7 +23,7 @@ fn with_spare(spec: ClusterSpec) -> ClusterSpec {
 
 /// Returns the path of agave's vote history or tower file in a machine's ledger folder.
 fn file(cluster: &Cluster, machine: &str) -> PathBuf {
-    let name = if cluster.is_alpenglow() { history_file_name } else { tandem_wire::tower_file::file_name };
+    let name = if cluster.spec.is_alpenglow() { history_file_name } else { tandem_wire::tower_file::file_name };
     cluster.node(machine).ledger.join(name(&cluster.pair_identity))
 }
 

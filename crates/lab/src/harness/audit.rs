@@ -1,7 +1,7 @@
 //! Judges a cluster at its end: no validator has contradicted itself, and all nodes have the same bank hashes.
 
 use {
-    super::{Client, Cluster, LIMIT, Node, NodeId, Process, Signal},
+    super::{Client, Cluster, LIMIT, Node, NodeId, Process, Signal, node::Role},
     std::{
         collections::{BTreeMap, BTreeSet},
         fs,
@@ -22,10 +22,11 @@ impl Cluster {
     pub fn finish_below(mut self, slot: Slot) -> Result<(), Failure> {
         self.stop_all()?;
         let verdict = self.audit()?;
-        if !verdict.clean() || verdict.votes_checked == 0 && self.has_tandem_voter() {
+        let started = Vec::from_iter(self.nodes.iter().filter(|node| node.log.exists()));
+        let has_tandem_voter = started.iter().any(|node| node.client != Client::Agave && node.role == Role::Voter);
+        if !verdict.clean() || verdict.votes_checked == 0 && has_tandem_voter {
             return Err(Failure::failed(format!("the audit failed: {verdict:?}")));
         }
-        let started = Vec::from_iter(self.nodes.iter().filter(|node| node.log.exists()));
         if let Some(node) = started.iter().find(|it| it.client != Client::Agave && it.read_log().contains("panicked")) {
             return Err(Failure::failed(format!("{} has panicked", node.name)));
         }
@@ -55,11 +56,6 @@ impl Cluster {
             process.wait(LIMIT).ok_or_else(|| Failure::failed(format!("{} does not stop", process.name)))?;
         }
         self.check_exits()
-    }
-
-    fn has_tandem_voter(&self) -> bool {
-        let votes = |node: &Node| node.role == super::node::Role::Voter && node.log.exists();
-        self.nodes.iter().any(|node| node.client != Client::Agave && votes(node))
     }
 
     /// Looks for conflicting votes and duplicate blocks in the release logs, and in the kept vote history files.

@@ -8,7 +8,7 @@ use {
         fs,
         path::{Path, PathBuf},
         process::{Command, Output},
-        time::{Duration, Instant},
+        time::Duration,
     },
     tandem_admin::{rpc_client::RpcClient, status::NodeStatus},
     tempfile::TempDir,
@@ -66,13 +66,10 @@ impl Bench {
         process::run(self.command(line), LIMIT).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
-    /// What a command prints that ends well.
+    /// Runs a command that must succeed, and returns its standard output.
     #[track_caller]
     pub fn text(&self, line: &str) -> String {
-        let output = self.run(line);
-        let [out, error] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text).into_owned());
-        assert!(output.status.success(), "{line}: {error}\n{out}");
-        out
+        process::output(self.command(line), LIMIT).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
     #[track_caller]
@@ -166,10 +163,6 @@ impl Process {
     /// Its exit status, once it has ended by itself.
     #[track_caller]
     pub fn ends(&mut self, within: Duration) -> Option<i32> {
-        let asked = Instant::now();
-        let ended = self.wait(within);
-        let ended =
-            ended.unwrap_or_else(|| panic!("{} runs on after {:?}:\n{}", self.name, asked.elapsed(), self.log()));
-        ended.code()
+        self.wait(within).unwrap_or_else(|| panic!("{} runs on after {within:?}:\n{}", self.name, self.log())).code()
     }
 }

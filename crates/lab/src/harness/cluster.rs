@@ -41,7 +41,7 @@ pub struct Cluster {
     /// The addresses of the validator that has a standby, or else of the first node.
     pub pair_identity: Pubkey,
     pub vote_account: Pubkey,
-    pub(super) spec: ClusterSpec,
+    pub spec: ClusterSpec,
     /// A temporary folder is kept unless the cluster has passed `finish`.
     pub(super) temporary: Option<TempDir>,
     pub(super) has_passed: bool,
@@ -239,11 +239,6 @@ impl Cluster {
     pub fn keypair(&self, name: &str) -> Result<Keypair, Failure> {
         Keys(&self.keys).create(name)?;
         Keys(&self.keys).read(name)
-    }
-
-    /// Returns whether the cluster uses Alpenglow.
-    pub fn is_alpenglow(&self) -> bool {
-        self.spec.genesis.is_alpenglow
     }
 
     /// Reads the cluster's genesis.
