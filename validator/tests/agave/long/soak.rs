@@ -93,6 +93,7 @@ fn a_pair_runs_beside_agave_for_many_epochs() {
     println!("{}", evidence::lines(&audit, &transfers).join("\n"));
     let problems = [evidence::breaches(&audit, &transfers), resources.report_growth()].concat();
     println!("both machines have agave's bank hash in all {} finalized blocks", blocks.len());
-    assert!(problems.is_empty() && made * 10 >= leader_slots.len() * 9, "{problems:?}");
+    assert!(problems.is_empty(), "{problems:?}");
+    assert!(made * 10 >= leader_slots.len() * 9, "the pair has made less than 90 % of its blocks");
     cluster.finish().unwrap();
 }
