@@ -50,7 +50,7 @@ pub use {
     },
     operate::{AuthorizedVoterCommand, ExitArgs, MonitorArgs, Monitoring, OutputFormat, SetIdentityArgs, WaitArgs},
     pair::{PairCommand, PairInitArgs},
-    run::{Failback, FailoverMode, FetchArgs, OnLoss, PublicArgs, RunArgs, UseArchives},
+    run::{Failback, FailoverMode, FetchArgs, OnLoss, OnRestart, PublicArgs, RunArgs, UseArchives},
     shadow::ShadowArgs,
     snapshots::{ArchiveFormat, SnapshotArgs},
     store::{StoreArgs, TowerStorageKind},

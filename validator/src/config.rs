@@ -19,7 +19,7 @@ pub use {
 };
 
 use {
-    crate::args::{Failback, FailoverMode, Fate, FetchArgs, OnLoss, RunArgs, TowerStorageKind, UseArchives},
+    crate::args::{Failback, FailoverMode, Fate, FetchArgs, OnLoss, OnRestart, RunArgs, TowerStorageKind, UseArchives},
     std::{fs, path::Path, time::Duration},
     tandem_env::exit::{Failure, Status},
     tandem_node::config::{Config, Fetch, Keys, Roles},
@@ -57,6 +57,10 @@ fn read_with_keys(
         failback: match args.failback {
             Failback::Preferred => tandem_role::Failback::Preferred,
             Failback::Sticky => tandem_role::Failback::Sticky,
+        },
+        on_restart: match (args.on_restart, args.failover) {
+            (Some(OnRestart::Resume), _) | (None, FailoverMode::Auto) => tandem_role::OnRestart::Resume,
+            (Some(OnRestart::ByRole), _) | (None, FailoverMode::Off) => tandem_role::OnRestart::ByRole,
         },
         on_identity_loss: on_loss(args.on_identity_loss),
         on_store_loss: on_loss(args.on_store_loss),

@@ -10,7 +10,6 @@ mod names;
 mod standby;
 #[cfg(test)]
 mod tests;
-mod votes;
 mod voting;
 mod watch;
 
@@ -18,7 +17,6 @@ pub(crate) use names::ShortNames;
 pub use {
     evidence::{Evidence, LeaderSlot},
     machines::AbsentMachine,
-    votes::BlockSample,
     watch::{HealthWatch, LEADER_SLOTS_KEPT, Observation, StoreView},
 };
 

@@ -97,7 +97,7 @@ impl ProblemKind {
             Self::SmallSocketBuffers => "small_socket_buffers",
             Self::StoreSlow => "store_slow",
             Self::VotesNotLanding => "votes_not_landing",
-            Self::LeaderSlotsLost => "leader_slots_lost",
+            Self::LeaderSlotsLost => tandem_fence::hints::LEADER_SLOTS_LOST,
             Self::FailoverHeld => "failover_held",
             Self::PromotionBudgetSpent => "promotion_budget_spent",
             Self::BlockEngineDisconnected => "block_engine_disconnected",

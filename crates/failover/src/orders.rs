@@ -7,14 +7,15 @@ use {
         voter::VoteRequestId,
     },
     tandem_fence::{
-        hints::{HoldRecord, ReleaseCause},
+        hints::{BeatRecord, HoldRecord, ReleaseCause},
         kv::Revision,
         protocol::Pulse,
+        records::OwnerRecord,
     },
     tandem_identity::Permit,
-    tandem_role::event::{OwnerSign, ReadId},
+    tandem_role::event::ReadId,
     tandem_tower_storage::{Cast, LeaderSlotClaim, NotForgotten, StoreError, Tower},
-    tandem_types::{BlockKey, Pubkey, Slot, Term, Tick},
+    tandem_types::{BlockKey, InstanceId, Pubkey, Slot, Term, Tick},
     tandem_vote::Decision,
 };
 
@@ -127,13 +128,17 @@ pub enum FailoverInput {
     /// The store changed at this revision, by the owner's hand: a beat, a tower, a leader slot.
     Sign(Revision),
     /// What an owner that may vote says of itself.
-    Beat(OwnerSign),
+    Beat(BeatRecord),
     Owner {
-        term: Term,
-        released: bool,
+        record: Box<OwnerRecord>,
         revision: Revision,
     },
     Hold(Box<HoldRecord>),
+    /// The pair's link to this process has closed or fallen silent, or carries data again.
+    Link {
+        peer: InstanceId,
+        is_up: bool,
+    },
     /// The audit entry of a released term says why it ended.
     Released {
         term: Term,

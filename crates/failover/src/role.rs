@@ -2,6 +2,7 @@
 //! takeover is under way, and the claim while the identity is ours.
 
 mod auto;
+mod keys;
 mod port;
 
 use {
@@ -18,10 +19,10 @@ use {
     tandem_identity::{HeldKey, Vault},
     tandem_role::{
         event::{
-            ChainStatus, Effect, Event, HandoverReport, NodeIdentity, Refused, RefusedKind, RequestId, SetIdentity,
-            TowerSource,
+            ChainStatus, Effect, Event, HandoverReport, NodeIdentity, Refused, RequestId, SetIdentity, TowerSource,
         },
         machine::{Machine, SEALED},
+        vote_log::{BlockSample, VoteLog},
     },
     tandem_tower_storage::Claim,
     tandem_types::{BlockKey, Keypair, Pubkey, Signer, Slot, Term, Tick},
@@ -63,6 +64,7 @@ pub struct RoleShell {
     /// What the vote account says against this node, and whom it named when that was said.
     objection: Option<(String, Option<Pubkey>)>,
     auto: Auto,
+    votes: VoteLog,
 }
 
 impl RoleShell {
@@ -84,6 +86,7 @@ impl RoleShell {
             quarantine_cause: None,
             objection: None,
             auto: Auto::new(auto),
+            votes: VoteLog::default(),
         }
     }
 
@@ -134,6 +137,16 @@ impl RoleShell {
     pub fn look(&mut self, now: Tick, status: ChainStatus, port: &mut impl RolePort) -> Result<(), Failure> {
         self.chain = status;
         self.event(now, Event::Chain(status), port)
+    }
+
+    /// Notes whether a confirmed block has a vote of the vote account.
+    pub fn note_block(&mut self, block: BlockSample) {
+        self.votes.note(block);
+    }
+
+    /// Returns the record of which blocks have a vote of the vote account.
+    pub fn votes(&self) -> &VoteLog {
+        &self.votes
     }
 
     /// To be called when the machine's deadline has come.
@@ -192,6 +205,9 @@ impl RoleShell {
             // A vote for a block that came late is recorded after those that skip the rest of its window.
             self.last_vote = self.last_vote.max(Some(*slot));
         }
+        if let (Event::StoreRead { .. }, Some(identity)) = (&event, self.machine.identity()) {
+            self.machine.set_has_identity_key(self.vault.knows_identity(&identity));
+        }
         self.machine.handle(now, event, &mut self.effects);
         self.tell_quarantine(port);
         self.tell_objection();
@@ -244,30 +260,6 @@ impl RoleShell {
         self.objection = objection.map(|reason| (reason, named));
     }
 
-    // The identity's key.
-
-    /// The key that came with a wish, once the machine has judged it: that of a refused one is forgotten.
-    fn keep_key(&mut self, request: RequestId, keypair: Keypair) {
-        let identity = keypair.pubkey();
-        if !self.unanswered.contains(&request) {
-            return;
-        }
-        if self.machine.identity() != Some(identity) {
-            self.standby_keys.insert(request, keypair);
-        } else if self.vault.identity() != Some(identity) {
-            self.brought = Some((request, self.vault.exchange_identity(keypair)));
-        }
-    }
-
-    /// A refusal leaves the node as it was, another wish under way included. A claim that was not answered may have happened, though, and
-    /// then takes the key that came.
-    fn settle_key(&mut self, request: RequestId, refused: Option<RefusedKind>) {
-        let Some((_, before)) = self.brought.take_if(|(brought_by, _)| *brought_by == request) else { return };
-        if refused.is_some_and(|kind| kind != RefusedKind::Unresolved) {
-            self.vault.put_back_identity(before);
-        }
-    }
-
     // What the machine wants.
 
     fn perform(&mut self, now: Tick, effect: Effect, port: &mut impl RolePort) -> Result<Option<Event>, Failure> {
@@ -283,6 +275,10 @@ impl RoleShell {
             }
             Effect::Claim { owner_revision, term_seen, previous_host, reason } => {
                 port.phase("intent");
+                // Without `set-identity`, the identity's key is one of the authorized voters.
+                if let Some(identity) = self.machine.identity() {
+                    self.vault.take_up_identity(&identity);
+                }
                 let slot = port.tip();
                 port.store(StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot })?;
             }

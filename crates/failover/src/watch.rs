@@ -8,7 +8,7 @@ use {
         kv::{KeyValue, WatchEvent},
         records::{IntentRecord, LogRecord, OwnerRecord, Record},
     },
-    tandem_role::event::{Event, OwnerSign},
+    tandem_role::event::Event,
 };
 
 /// For the role shell.
@@ -55,9 +55,8 @@ impl Watched {
     }
 
     /// An owner that may vote, by its own word. One that cannot holds nobody off.
-    fn beat(&self, entry: &KeyValue) -> Option<OwnerSign> {
-        let beat = BeatRecord::decode(&entry.value).ok().filter(|beat| entry.key == self.alive && beat.may_vote)?;
-        Some(OwnerSign { term: beat.term, tip: beat.tip, finalizes: beat.finalizes })
+    fn beat(&self, entry: &KeyValue) -> Option<BeatRecord> {
+        BeatRecord::decode(&entry.value).ok().filter(|beat| entry.key == self.alive && beat.may_vote)
     }
 
     fn sign(&self, entry: &KeyValue) -> Option<FailoverInput> {
@@ -71,8 +70,7 @@ impl Watched {
             let hold = HoldRecord::decode(&entry.value).unwrap_or_else(|_| HoldRecord::unreadable());
             Some(FailoverInput::Hold(Box::new(hold)))
         } else if entry.key == self.owner {
-            let owner = OwnerRecord::decode(&entry.value).ok()?;
-            Some(FailoverInput::Owner { term: owner.term, released: owner.released, revision })
+            Some(FailoverInput::Owner { record: Box::new(OwnerRecord::decode(&entry.value).ok()?), revision })
         } else if entry.key.starts_with(&self.logs) {
             let log = LogRecord::decode(&entry.value).ok()?;
             Some(FailoverInput::Released { term: log.term, cause: ReleaseCause::of(&log)? })

@@ -81,6 +81,7 @@ fn agave_owner(instance: &[u8], term: Term) -> OwnerRecord {
         nonce: Nonce::default(),
         vote_account: None,
         moved_to: None,
+        ended: None,
     }
 }
 

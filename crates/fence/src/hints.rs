@@ -108,28 +108,48 @@ pub struct PresenceRecord {
     pub objection: Option<String>,
 }
 
+impl PresenceRecord {
+    /// Returns true if the machine is the owner and the chain shows that its blocks are lost.
+    pub fn reports_lost_blocks(&self) -> bool {
+        self.asks_for_handover && self.problem_kinds.iter().any(|kind| kind == LEADER_SLOTS_LOST)
+    }
+}
+
+/// The name of the problem that an owner reports when its blocks are skipped.
+pub const LEADER_SLOTS_LOST: &str = "leader_slots_lost";
+
 /// Why an owner released the identity. It is stored as a `cause=NAME; ` prefix of [`LogRecord::ended`], in the same
-/// transaction as the release. Earlier versions only display that text.
+/// transaction as the release. A suffix tells an operator's commands apart, so that 0.2.0 reads them all as `operator`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReleaseCause {
-    /// An operator decided it, so no standby promotes itself.
+    /// An operator decided it, by a tool or with a version that does not name the command.
     Operator,
-    /// A restarted primary asked for the identity. A standby promotes itself only if that primary does not claim it.
+    /// An operator ended the process, which may be about to restart.
+    Exit,
+    /// An operator set the identity to an unstaked key.
+    Silence,
+    /// An operator ran `set-identity` on another machine.
+    Handover,
+    /// A restarted primary asked for the identity.
     Failback,
-    /// The owner could not go on, or its host stopped it. A standby promotes itself at once.
+    /// The owner could not go on, or its host stopped it.
     Failure,
 }
 
 impl ReleaseCause {
     /// Returns the text for the audit entry: this cause, followed by the reason in words.
     pub fn label(self, reason: &str) -> String {
-        format!("{}{reason}", self.prefix())
+        let (prefix, suffix) = self.affixes();
+        format!("{prefix}{reason}{suffix}")
     }
 
     /// Reads the cause from such a text. A missing or unknown cause counts as an operator's decision.
     pub fn parse(text: &str) -> Self {
-        let is_named = |cause: &Self| text.starts_with(cause.prefix());
-        [Self::Failback, Self::Failure].into_iter().find(is_named).unwrap_or(Self::Operator)
+        let is_named = |cause: &Self| text.starts_with(cause.affixes().0) && text.ends_with(cause.affixes().1);
+        [Self::Exit, Self::Silence, Self::Handover, Self::Failback, Self::Failure]
+            .into_iter()
+            .find(is_named)
+            .unwrap_or(Self::Operator)
     }
 
     /// Returns the cause in the audit entry of a term, or `None` if the term was not released.
@@ -137,11 +157,14 @@ impl ReleaseCause {
         log.released_at.map(|_| Self::parse(log.ended.as_deref().unwrap_or_default()))
     }
 
-    fn prefix(self) -> &'static str {
+    fn affixes(self) -> (&'static str, &'static str) {
         match self {
-            Self::Operator => "cause=operator; ",
-            Self::Failback => "cause=failback; ",
-            Self::Failure => "cause=failure; ",
+            Self::Operator => ("cause=operator; ", ""),
+            Self::Exit => ("cause=operator; ", " [exit]"),
+            Self::Silence => ("cause=operator; ", " [silence]"),
+            Self::Handover => ("cause=operator; ", " [handover]"),
+            Self::Failback => ("cause=failback; ", ""),
+            Self::Failure => ("cause=failure; ", ""),
         }
     }
 }
@@ -180,8 +203,12 @@ mod tests {
 
     #[test]
     fn a_release_without_a_known_cause_is_an_operators_decision() {
-        for cause in [ReleaseCause::Operator, ReleaseCause::Failback, ReleaseCause::Failure] {
-            assert_eq!(ReleaseCause::parse(&cause.label("cause=failure; why")), cause);
+        use ReleaseCause::*;
+        for cause in [Operator, Exit, Silence, Handover, Failback, Failure] {
+            assert_eq!(ReleaseCause::parse(&cause.label("cause=failure; [silence] why")), cause);
+        }
+        for cause in [Exit, Silence, Handover] {
+            assert!(cause.label("why").starts_with("cause=operator; why"), "0.2.0 and scripts read this text");
         }
         for text in ["", "asked to stop", "cause=later; why", "failure"] {
             assert_eq!(ReleaseCause::parse(text), ReleaseCause::Operator, "{text}");

@@ -6,6 +6,7 @@ mod chain;
 pub use chain::{ChainKey, ChainRecord};
 
 use {
+    crate::hints::ReleaseCause,
     serde::{Deserialize, Serialize, de::DeserializeOwned},
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
     thiserror::Error,
@@ -45,6 +46,16 @@ pub struct OwnerRecord {
     /// Written by a claim of this identity, which now speaks for the vote account in our stead.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<Pubkey>,
+    /// A release copies [`LogRecord::ended`] here, so that one read shows its cause. Versions up to 0.2.0 do not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<String>,
+}
+
+impl OwnerRecord {
+    /// Returns why the identity was released, or `None` if it was not.
+    pub fn release_cause(&self) -> Option<ReleaseCause> {
+        self.released.then(|| ReleaseCause::parse(self.ended.as_deref().unwrap_or_default()))
+    }
 }
 
 /// Who speaks for a vote account: the last claim for it, under whatever identity. Written by claims alone, in the transaction that
@@ -277,6 +288,7 @@ mod tests {
             nonce: Nonce(7),
             vote_account: None,
             moved_to: None,
+            ended: None,
         }
     }
 

@@ -122,6 +122,7 @@ pub struct Roles {
     /// Name of this node in the store: two nodes on one computer differ, two runs of one node do not.
     pub host: String,
     pub failback: tandem_role::Failback,
+    pub on_restart: tandem_role::OnRestart,
     pub on_identity_loss: tandem_role::OnLoss,
     pub on_store_loss: tandem_role::OnLoss,
     pub require_tower: bool,

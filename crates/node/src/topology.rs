@@ -253,6 +253,7 @@ outs! {
     }
     relay writes RelayOut {
         messages: Drops<RelayedMessage> => relayed,
+        role: Drops<RoleInput> => role,
         shreds: Drops<ShredInput> => shreds,
     }
     block_engine writes BlockEngineOut {

@@ -1,372 +1,394 @@
-//! Automatic failover: decides when a standby promotes itself. It does so for three reasons (see [`Trigger`]).
-//!
-//! An owner counts as dead when two signals agree: it is silent in a store that accepts this node's writes
-//! (`silence.rs`), and the identity's votes are missing (`votes.rs`). A wrong decision costs a needless change of
-//! owner and never safety, because the claim is fenced like any other.
+//! Watches the owner for automatic failover. It gathers evidence from the store and from the chain, and leaves the
+//! decision to [`crate::policy`].
 
-mod heart;
-mod landing;
 mod latency;
 mod silence;
 #[cfg(test)]
 mod tests;
-mod verdict;
-mod votes;
 
-pub use {
-    heart::{BEAT_EVERY, Heart},
-    landing::{Landing, RootSample},
-    latency::StoreLatency,
-    verdict::{Trigger, Verdict},
-};
+pub use latency::StoreLatency;
 
 use {
+    crate::{event::ChainStatus, vote_log::VoteLog},
     silence::Silence,
     std::{collections::VecDeque, time::Duration},
     tandem_fence::{
-        hints::{PresenceRecord, ReleaseCause},
+        hints::{BeatRecord, ReleaseCause},
         kv::Revision,
         protocol::Pulse,
+        records::OwnerRecord,
     },
-    tandem_types::{Slot, Term, Tick},
-    votes::{Missing, Votes},
+    tandem_types::{InstanceId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term, Tick},
 };
 
-/// The thresholds of automatic failover.
+/// The settings of automatic failover.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AutoConfig {
-    /// How long the owner must be silent in a store without latency. Standbys of lower priority wait longer.
-    pub silence: Duration,
-    /// How many slots the cluster must have moved past the identity's newest vote.
-    pub missed_slots: u64,
-    /// How much later than usual a vote must be to count as missing.
-    pub missed_for: Duration,
-    /// How long this node waits after its start or a change of owner, so that a new owner has time to settle.
-    pub hold_down: Duration,
-    /// How many times an hour this node takes the identity from a machine that is still running.
-    pub promotions_per_hour_max: usize,
-    /// How long this node waits before it repeats a promotion that failed.
-    pub retry_after: Duration,
+    /// How much longer this standby waits than one of the highest priority.
+    pub turn: Duration,
 }
 
 impl AutoConfig {
-    /// Returns the thresholds for a priority from 1 to [`PRIORITY_MAX`]. The highest priority acts first.
+    /// Returns the settings for a priority from 1 to [`PRIORITY_MAX`]. The highest priority acts first.
     pub fn of_priority(priority: u8) -> Self {
-        let below = u32::from(PRIORITY_MAX.saturating_sub(priority));
-        Self {
-            silence: SILENCE_MIN + Duration::from_millis(500) * below,
-            missed_slots: 1,
-            missed_for: Duration::from_millis(250),
-            hold_down: Duration::from_secs(10),
-            promotions_per_hour_max: 3,
-            retry_after: Duration::from_secs(2),
-        }
+        Self { turn: Duration::from_millis(500) * u32::from(PRIORITY_MAX.saturating_sub(priority)) }
     }
 }
 
 /// The highest value of `--failover-priority`.
 pub const PRIORITY_MAX: u8 = 10;
 
-/// Describes whether this node could take over now.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Standing {
-    /// Is true in STANDBY with no takeover under way.
-    pub standing_by: bool,
-    /// The reason for which `set-identity` would be refused without asking the store.
-    pub objection: Option<String>,
+/// The state of the owner, as far as the evidence shows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Condition {
+    /// This process has just started and has heard from no owner. The owner's machine may be starting too.
+    Unknown,
+    Works,
+    Released,
+    /// It has written nothing to a store that was accepting writes, so it cannot have voted.
+    Dead,
+    /// It writes nothing, but new votes arrive. They come from agave, or from a process with another store.
+    VotesWithoutStore,
+    /// It runs, but does not reach a slot that this machine has replayed.
+    Behind,
+    LosesVotes,
+    /// Its votes count, but it reports that its blocks are skipped.
+    LosesBlocks,
+}
+
+/// What a standby knows of the owner of one term, and of itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Observation {
+    pub term: Term,
+    pub condition: Condition,
+    /// How long the owner has been in this condition.
+    pub lasted: Duration,
+    /// The cause in the term's audit entry. Versions up to 0.2.0 record it only there.
+    pub release: Option<ReleaseCause>,
+    /// How many owners in a row have never had their votes counted.
+    pub failed_terms: u32,
+    pub promotions_left: usize,
+    /// See [`AutoConfig::turn`].
+    pub turn: Duration,
+    pub store_answers: bool,
+    /// Is true while `failover hold` is on.
+    pub is_held: bool,
     /// Is true if this machine has a problem that would cost it votes or blocks as the owner.
     pub is_unfit: bool,
 }
 
-/// Watches the owner on behalf of a standby.
+/// Gathers the evidence about the owner, also while this machine is the owner.
 #[derive(Debug)]
-pub struct Watchdog {
+pub struct Monitor {
     config: AutoConfig,
-    /// Is true while `failover hold` is on.
-    held: bool,
     owner: Option<Owner>,
     silence: Silence,
-    votes: Votes,
-    /// Is true if the cluster cannot finalize blocks without this identity.
-    is_needed: bool,
-    /// The last term that this process owned.
-    own_term: Option<Term>,
     hold_down_until: Tick,
-    promotions: VecDeque<(Tick, Trigger)>,
+    tip: Slot,
+    tip_moved_at: Tick,
+    /// The identity's newest vote in a block or in gossip, and when it was first seen.
+    newest_vote: (Slot, Tick),
+    failed_terms: u32,
+    /// The promotions of the last hour: when, over which term, and whether its owner was dead.
+    promotions: VecDeque<(Tick, Term, bool)>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Owner {
-    term: Term,
+    record: OwnerRecord,
+    seen_at: Tick,
     /// The revision of the newest write that only the owner can have made.
-    newest_sign: Revision,
-    /// The revision of the newest Alpenglow vote that a probe has found.
-    newest_vote: Revision,
-    release: Option<Release>,
-    /// Is true unless the store has shown that the owner's presence record has expired.
+    newest_write: Revision,
+    /// The owner cannot have voted much past this slot without another write.
+    slot_at_write: Slot,
+    /// The revision of the newest vote that a probe has found since that write.
+    probed_vote: Option<Revision>,
+    release: Option<ReleaseCause>,
+    /// Is true unless its presence record has expired.
     is_present: bool,
-    /// Since when the owner has been asking for a handover.
-    unhealthy_since: Option<Tick>,
-    /// When this node last tried to take over from it.
-    tried: Option<Tick>,
+    /// Is true once its presence record has shown that it signs.
+    is_active: bool,
+    loses_blocks: bool,
+    lag: Option<Lag>,
+    /// The blocks up to this slot say nothing about its votes.
+    judged_after: Slot,
+    have_votes_counted: bool,
+    has_failed: bool,
+    condition: (Condition, Tick),
 }
 
+/// A slot that this machine has replayed and the owner has not.
 #[derive(Clone, Copy, Debug)]
-struct Release {
-    at: Tick,
-    /// Is `None` until the audit entry has been read.
-    cause: Option<ReleaseCause>,
-    /// Is false if the identity was already released when this node first saw the term.
-    is_witnessed: bool,
+struct Lag {
+    slot: Slot,
+    since: Tick,
+    /// The numbers of the first and of the newest heartbeat that showed it.
+    beats: (u64, u64),
 }
 
-impl Watchdog {
+impl Monitor {
     /// Starts watching. The hold-down begins now.
     pub fn new(config: AutoConfig, now: Tick) -> Self {
         Self {
-            held: false,
             owner: None,
-            silence: Silence::new(config.silence, now),
-            votes: Votes::new(now),
-            is_needed: false,
-            own_term: None,
-            hold_down_until: now + config.hold_down,
+            silence: Silence::new(config.turn, now),
+            hold_down_until: now + HOLD_DOWN,
+            tip: 0,
+            tip_moved_at: now,
+            newest_vote: (0, now),
+            failed_terms: 0,
             promotions: VecDeque::new(),
             config,
         }
     }
 
-    /// Notes a write of the owner: a heartbeat, a vote or a leader slot.
-    pub fn sign(&mut self, now: Tick, revision: Revision) {
-        if let Some(owner) = self.owner.as_mut().filter(|owner| revision > owner.newest_sign) {
-            owner.newest_sign = revision;
-            if owner.release.is_none() && owner.unhealthy_since.is_none() {
-                owner.tried = None;
-            }
-            self.silence.heard(now);
-            self.votes.owner_wrote();
-        }
-    }
-
     /// Notes the owner record.
-    pub fn owner_is(&mut self, now: Tick, term: Term, released: bool, revision: Revision) {
-        let release = |is_witnessed| released.then_some(Release { at: now, cause: None, is_witnessed });
-        match &mut self.owner {
-            Some(owner) if owner.term > term => {}
-            Some(owner) if owner.term == term => {
-                owner.release = owner.release.or(release(true));
-                owner.newest_sign = owner.newest_sign.max(revision);
+    pub fn note_owner(&mut self, now: Tick, record: &OwnerRecord, revision: Revision) {
+        if self.owner.as_ref().is_none_or(|owner| record.term > owner.record.term) {
+            if let Some(last) = &self.owner {
+                self.failed_terms += u32::from(last.has_failed && !last.have_votes_counted);
+                self.hold_down_until = now;
             }
-            before => {
-                // The first owner that this node sees is not a change of owner.
-                if before.is_some() {
-                    self.hold_down_until = self.hold_down_until.max(now + self.config.hold_down);
-                }
-                *before = Some(Owner {
-                    term,
-                    newest_sign: revision,
-                    newest_vote: 0,
-                    release: release(false),
-                    is_present: true,
-                    unhealthy_since: None,
-                    tried: None,
-                });
-                self.silence.heard(now);
-                self.votes.owner_wrote();
-            }
+            self.owner = Some(Owner::new(now, record, revision, self.tip));
+            self.silence.owner_changed(now);
+        }
+        let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == record.term) else { return };
+        if record.released {
+            owner.record = record.clone();
+            owner.release = owner.release.or(record.ended.as_deref().map(ReleaseCause::parse));
         }
     }
 
-    /// Notes why the owner of `term` released the identity.
-    pub fn released_because(&mut self, term: Term, cause: ReleaseCause) {
-        let owner = self.owner.as_mut().filter(|owner| owner.term == term);
-        if let Some(release) = owner.and_then(|owner| owner.release.as_mut()) {
-            release.cause = Some(cause);
+    /// Notes the cause in the audit entry of a term that was released.
+    pub fn note_release(&mut self, term: Term, cause: ReleaseCause) {
+        if let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == term) {
+            owner.release = Some(cause);
         }
     }
 
-    /// Notes what a read of the store has shown. A read does not prove silence: only [`Self::probed`] does.
-    pub fn saw(&mut self, now: Tick, pulse: &Pulse) {
+    /// Notes a write of the owner: a heartbeat, a vote or a leader slot.
+    pub fn note_write(&mut self, now: Tick, revision: Revision) {
+        if let Some(owner) = self.owner.as_mut().filter(|owner| revision > owner.newest_write) {
+            (owner.newest_write, owner.slot_at_write) = (revision, self.tip.max(self.newest_vote.0));
+            (owner.probed_vote, self.hold_down_until) = (None, self.hold_down_until.min(now));
+            self.silence.heard(now);
+        }
+    }
+
+    /// Notes whether the pair's link to a process works.
+    pub fn note_link(&mut self, peer: InstanceId, is_up: bool) {
+        if self.owner.as_ref().is_some_and(|owner| owner.record.instance == peer) {
+            self.silence.set_link(is_up);
+        }
+    }
+
+    /// Notes what a heartbeat says about the owner's tip.
+    pub fn note_beat(&mut self, beat: &BeatRecord) {
+        let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == beat.term) else { return };
+        owner.lag.take_if(|lag| beat.tip >= lag.slot);
+        owner.lag.iter_mut().for_each(|lag| lag.beats.1 = lag.beats.1.max(beat.beat));
+    }
+
+    /// Notes a read of the store. A read does not prove silence: only [`Self::note_probe`] does.
+    pub fn note_read(&mut self, now: Tick, pulse: &Pulse) {
         let Some(found) = &pulse.owner else { return };
-        let record = &found.value;
-        self.owner_is(now, record.term, record.released, found.mod_revision);
-        self.sign(now, pulse.newest_sign);
-        if let Some(cause) = pulse.release_cause {
-            self.released_because(record.term, cause);
-        }
-        let Some(owner) = self.owner.as_mut().filter(|owner| owner.term == record.term) else { return };
-        if pulse.vote_revision > owner.newest_sign.max(owner.newest_vote) {
-            owner.newest_vote = pulse.vote_revision;
-            self.votes.owner_wrote();
-        }
-        // A process that was restarted on the owner's machine stands by, and is not the owner.
-        let is_owner =
-            |machine: &&PresenceRecord| machine.host == record.host && (record.released || machine.role != "STANDBY");
-        let mut present = pulse.machines.iter().filter(is_owner).peekable();
-        owner.is_present = present.peek().is_some();
-        let asks = present.any(|machine| machine.asks_for_handover);
-        owner.unhealthy_since = asks.then(|| owner.unhealthy_since.unwrap_or(now));
+        let (term, newest_write) = (found.value.term, pulse.newest_sign);
+        // The first read cannot tell how old the owner's writes are.
+        let known = if self.owner.is_none() { newest_write } else { found.mod_revision };
+        self.note_owner(now, &found.value, known);
+        self.note_write(now, newest_write);
+        pulse.release_cause.into_iter().for_each(|cause| self.note_release(term, cause));
+        let beat = pulse.beat.as_ref().map(|beat| &beat.value).filter(|beat| beat.term == term);
+        beat.into_iter().for_each(|beat| self.note_beat(beat));
+        let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == term) else { return };
+        let presence = pulse.owner_presence.as_ref();
+        owner.is_present = presence.is_some_and(|presence| presence.role != "STANDBY");
+        owner.is_active |= presence.is_some_and(|presence| presence.role == "ACTIVE");
+        owner.loses_blocks = presence.is_some_and(|presence| presence.reports_lost_blocks());
+        // A lag begins with a read, because the watch may deliver old heartbeats.
+        let lag = |beat: &BeatRecord| Lag { slot: self.tip, since: now, beats: (beat.beat, beat.beat) };
+        owner.lag = owner.lag.or(beat.filter(|beat| beat.tip < self.tip).map(lag));
     }
 
-    /// Notes the answer to a probe that was sent at `asked`.
-    pub fn probed(&mut self, asked: Tick, now: Tick, pulse: &Pulse) {
+    /// Notes the answer to a probe that was sent at `asked`, or `None` if the store did not answer in time.
+    pub fn note_probe(&mut self, asked: Tick, now: Tick, pulse: Option<&Pulse>) {
+        let Some(pulse) = pulse else { return self.silence.failed(now) };
         self.silence.answered(asked, now);
-        self.saw(now, pulse);
-        // An owner stops its heartbeat when its chain stands still. If this node's chain stands still too, and the
-        // cluster is not waiting for this identity, another machine would do no better.
-        let is_halted = self.votes.no_block_for(now) >= HALTED_AFTER && !self.is_needed;
-        if is_halted && self.owner.is_some_and(|owner| owner.is_present) {
+        self.note_read(now, pulse);
+        // The watch does not show Alpenglow votes, so only a change between two probes proves that one is new.
+        let before = self.owner.as_mut().and_then(|owner| owner.probed_vote.replace(pulse.vote_revision));
+        if before.is_some_and(|before| pulse.vote_revision > before) {
+            self.silence.heard(now);
+        }
+        // Versions up to 0.2.0 stop their heartbeat when the cluster halts, but go on renewing their presence.
+        let is_present = self.owner.as_ref().is_some_and(|owner| owner.is_present) && !self.silence.is_link_lost();
+        if is_present && now.since(self.tip_moved_at) >= HALTED_AFTER {
             self.silence.restart(now);
         }
     }
 
-    /// Notes that the store did not answer a probe.
-    pub fn probe_failed(&mut self, now: Tick) {
-        self.silence.failed(now);
-    }
-
-    /// Notes the tip, the identity's newest vote seen anywhere, and whether the cluster needs this identity.
-    pub fn chain(&mut self, now: Tick, tip: Slot, newest_vote: Option<Slot>, is_needed: bool) {
-        self.votes.note(now, tip, newest_vote);
-        self.is_needed = is_needed;
-    }
-
-    /// Notes whether `failover hold` is on.
-    pub fn hold(&mut self, held: bool) {
-        self.held = held;
-    }
-
-    /// Sets how long a store call takes for the slowest machine.
-    pub fn set_latency(&mut self, latency: Duration) {
+    /// Takes in the chain and the latency of the store, and judges the owner's condition. It must be called often.
+    pub fn update(&mut self, now: Tick, chain: &ChainStatus, votes: &VoteLog, latency: Duration) {
+        let was_halted = now.since(self.tip_moved_at) >= HALTED_AFTER;
+        if chain.tip != self.tip {
+            (self.tip, self.tip_moved_at) = (chain.tip, now);
+        }
+        let vote = chain.own_vote_on_chain.max(chain.own_vote_in_gossip).unwrap_or(0);
+        if vote > self.newest_vote.0 {
+            self.newest_vote = (vote, now);
+        }
         self.silence.latency = latency;
-    }
-
-    /// Notes that this node owns the identity now. If it gives up, the other machines get the first chance.
-    pub fn owns(&mut self, now: Tick, term: Term) {
-        self.own_term = Some(term);
-        self.hold_down_until = now + self.config.hold_down;
-    }
-
-    /// Notes that this node has handed the identity back in order. If it had taken it from a silent owner, that
-    /// promotion no longer counts against the budget: the machines are not fighting over the identity.
-    pub fn handed_back(&mut self) {
-        if self.promotions.back().is_some_and(|(_, trigger)| *trigger == Trigger::Silent) {
-            self.promotions.pop_back();
+        let Some(owner) = &mut self.owner else { return };
+        // Votes that were lost in a halt, or in a silence that is over, say nothing about the owner's next ones.
+        // Nor do the old blocks that this machine replays while it catches up.
+        let is_catching_up = chain.slots_behind > VOTES_AHEAD_MAX;
+        if !owner.is_active || is_catching_up || was_halted || self.silence.is_noticeable(now) {
+            owner.judged_after = owner.judged_after.max(chain.tip);
         }
-    }
-
-    /// Returns what this node would do now, and changes nothing.
-    pub fn verdict(&self, now: Tick, standing: &Standing) -> Verdict {
-        if !standing.standing_by {
-            return Verdict::NotStandingBy;
+        let votes = votes.summary(owner.judged_after);
+        if votes.do_count() {
+            (owner.have_votes_counted, self.failed_terms) = (true, 0);
         }
-        if self.held {
-            return Verdict::Held;
-        }
-        if standing.objection.is_some() {
-            return Verdict::NotAble;
-        }
-        if !self.silence.store_answers() {
-            return Verdict::StoreSilent;
-        }
-        if now < self.hold_down_until && !self.has_seen_other_give_up() {
-            return Verdict::HoldDown;
-        }
-        let Some(owner) = self.owner else { return Verdict::NoOwner };
-        let trigger = match self.trigger(now, &owner, standing) {
-            Ok(trigger) => trigger,
-            Err(verdict) => return verdict,
+        // A cluster that cannot finalize without this identity shows lost votes by standing still.
+        let stalls_cluster = chain.is_indispensable && chain.stands_still && !chain.begins && !chain.awaits_others;
+        // In a halt this machine may have one window of blocks that nobody else has, so its chain must go further.
+        let is_behind = |Lag { slot, since, beats }: Lag| {
+            beats.1 >= beats.0 + LAG_BEATS
+                && now.since(since) >= LAG_MIN
+                && chain.tip >= slot + NUM_CONSECUTIVE_LEADER_SLOTS
         };
-        match owner.tried {
-            Some(tried) if now.since(tried) < self.config.retry_after => Verdict::Tried,
-            // The budget stops two running machines from taking turns. It never protects an owner that is gone.
-            None if owner.is_present && self.promotions_left(now) == 0 => Verdict::BudgetSpent,
-            Some(_) | None => Verdict::Promote(owner.term, trigger),
+        let condition = if now < self.hold_down_until {
+            Condition::Unknown
+        } else if owner.record.released {
+            Condition::Released
+        } else if self.silence.is_long_enough() {
+            let (vote, seen_at) = self.newest_vote;
+            let is_new = vote > owner.slot_at_write + VOTES_AHEAD_MAX && now.since(seen_at) < VOTE_GAP_MAX;
+            if is_new { Condition::VotesWithoutStore } else { Condition::Dead }
+        } else if owner.lag.is_some_and(is_behind) {
+            Condition::Behind
+        } else if votes.are_lost || stalls_cluster && owner.is_active && now.since(owner.seen_at) >= HOLD_DOWN {
+            Condition::LosesVotes
+        } else if owner.loses_blocks && !self.silence.failed_lately(now) {
+            Condition::LosesBlocks
+        } else {
+            Condition::Works
+        };
+        owner.has_failed |= matches!(condition, Condition::Behind | Condition::LosesVotes);
+        if condition != owner.condition.0 {
+            owner.condition = (condition, now);
         }
     }
 
-    fn has_seen_other_give_up(&self) -> bool {
-        let release = self.owner.filter(|owner| Some(owner.term) != self.own_term).and_then(|owner| owner.release);
-        release.is_some_and(|release| release.is_witnessed && release.cause == Some(ReleaseCause::Failure))
+    /// Returns the owner record and the evidence as of the last update, once the store has shown an owner.
+    pub fn observe(&self, now: Tick, is_held: bool, is_unfit: bool) -> Option<(&OwnerRecord, Observation)> {
+        let owner = self.owner.as_ref()?;
+        let observation = Observation {
+            term: owner.record.term,
+            condition: owner.condition.0,
+            lasted: now.since(owner.condition.1),
+            release: owner.release,
+            failed_terms: self.failed_terms,
+            promotions_left: self.promotions_left(now),
+            turn: self.config.turn,
+            store_answers: self.silence.store_answers(),
+            is_held,
+            is_unfit,
+        };
+        Some((&owner.record, observation))
     }
 
-    /// Returns the reason to replace this owner, or else the verdict that says why it stays.
-    fn trigger(&self, now: Tick, owner: &Owner, standing: &Standing) -> Result<Trigger, Verdict> {
-        if let Some(release) = owner.release {
-            let wait = match release.cause {
-                Some(ReleaseCause::Failure) => self.config.silence.saturating_sub(SILENCE_MIN),
-                Some(ReleaseCause::Failback) => FAILBACK_WAIT + self.silence.threshold(),
-                Some(ReleaseCause::Operator) => return Err(Verdict::NoOwner),
-                None => return Err(Verdict::JustReleased),
-            };
-            return if now.since(release.at) >= wait { Ok(Trigger::Released) } else { Err(Verdict::JustReleased) };
-        }
-        if self.silence.is_long_enough() {
-            return self.missing_votes(now).map(|_| Trigger::Silent).ok_or(Verdict::VotesLand);
-        }
-        match owner.unhealthy_since {
-            None => Err(Verdict::OwnerSpeaks),
-            Some(_) if standing.is_unfit => Err(Verdict::BothUnfit),
-            // Votes and blocks that were lost while the store was down are not the owner's fault.
-            Some(since) if now.since(since) < self.config.silence || self.silence.failed_lately(now) => {
-                Err(Verdict::OwnerMayRecover)
-            }
-            Some(_) => Ok(Trigger::Unhealthy),
+    /// Describes what the owner has done to be replaced.
+    pub fn evidence(&self) -> String {
+        let Some(owner) = &self.owner else { return String::new() };
+        match (owner.condition.0, owner.release) {
+            (Condition::Dead, _) => format!(
+                "is taken for dead (it has written nothing for {} ms in which the store answered{})",
+                self.silence.counted().as_millis(),
+                if self.silence.is_link_lost() { ", and is gone from the pair's link" } else { "" }
+            ),
+            (Condition::Behind, _) => format!("has fallen behind this machine, which is at slot {}", self.tip),
+            (Condition::LosesVotes, _) => "runs, but its votes do not reach the chain".to_owned(),
+            (Condition::LosesBlocks, _) => "reports that its blocks do not reach the chain".to_owned(),
+            (_, Some(ReleaseCause::Failure)) => "gave up the identity without an operator's decision".to_owned(),
+            _ => "released the identity for a machine that has not claimed it".to_owned(),
         }
     }
 
-    fn missing_votes(&self, now: Tick) -> Option<Missing> {
-        self.votes.missing(now, self.silence.confirmed_at(), self.silence.threshold(), &self.config)
-    }
-
-    /// Returns the term to take over from and why, if it is time to. A failed attempt is repeated after a while.
-    pub fn decide(&mut self, now: Tick, standing: &Standing) -> Option<(Term, Trigger)> {
-        let Verdict::Promote(term, trigger) = self.verdict(now, standing) else { return None };
-        self.promotions.retain(|(at, _)| now.since(*at) < HOUR);
-        // Only the first attempt against an owner counts against the budget.
-        if self.owner.as_mut()?.tried.replace(now).is_none() {
-            self.promotions.push_back((now, trigger));
+    /// Notes that this node promotes itself. Only the first attempt against an owner counts against the budget.
+    pub fn note_promotion(&mut self, now: Tick, seen: &Observation) {
+        self.promotions.retain(|(at, ..)| now.since(*at) < HOUR);
+        if self.promotions.back().is_none_or(|(_, term, _)| *term != seen.term) {
+            self.promotions.push_back((now, seen.term, seen.condition == Condition::Dead));
         }
-        Some((term, trigger))
     }
 
-    /// Returns the owner's term if a probe is to be sent now. It is answered by `probed` or `probe_failed`.
+    /// Notes that this node has handed the identity back in order. A takeover from a dead owner then no longer counts.
+    pub fn note_handback(&mut self) {
+        self.promotions.pop_back_if(|(.., was_dead)| *was_dead);
+    }
+
+    /// Returns how much of the hourly budget is left.
+    pub fn promotions_left(&self, now: Tick) -> usize {
+        PROMOTIONS_PER_HOUR.saturating_sub(self.promotions.iter().filter(|(at, ..)| now.since(*at) < HOUR).count())
+    }
+
+    /// Returns the owner's term if a probe is to be sent now. [`Self::note_probe`] takes the answer.
     pub fn probe_due(&mut self, now: Tick) -> Option<Term> {
-        let term = self.owner?.term;
         self.next_probe().filter(|at| *at <= now)?;
         self.silence.sent(now);
-        Some(term)
+        Some(self.owner.as_ref()?.record.term)
     }
 
     fn next_probe(&self) -> Option<Tick> {
-        match self.owner?.release {
-            Some(Release { cause: Some(_), .. }) if self.silence.store_answers() => None,
-            release => Some(self.silence.next_probe(release.is_some())),
-        }
+        let owner = self.owner.as_ref()?;
+        let is_settled = owner.record.released && owner.release.is_some() && self.silence.store_answers();
+        (!is_settled).then(|| self.silence.next_probe(owner.record.released))
     }
 
-    /// Returns when `probe_due` or `decide` should be called next.
+    /// Returns when `probe_due` or `update` should be called next.
     pub fn next_deadline(&self, now: Tick) -> Tick {
         let latest = now + BEAT_EVERY;
         self.next_probe().filter(|at| *at > now).map_or(latest, |at| at.min(latest))
     }
 
-    /// Returns how much of the hourly budget is left.
-    pub fn promotions_left(&self, now: Tick) -> usize {
-        let spent = self.promotions.iter().filter(|(at, _)| now.since(*at) < HOUR).count();
-        self.config.promotions_per_hour_max.saturating_sub(spent)
-    }
-
     /// Returns how long the owner has been silent while the store was answering.
     pub fn silent_for(&self) -> Option<Duration> {
-        self.owner.filter(|owner| owner.release.is_none()).map(|_| self.silence.counted())
+        self.owner.as_ref().filter(|owner| !owner.record.released).map(|_| self.silence.counted())
     }
 }
 
-/// Covers one heartbeat that times out on a dead etcd member and is repeated on the next member.
-const SILENCE_MIN: Duration = Duration::from_millis(500);
-/// How long a primary that asked for the identity gets to claim it.
-const FAILBACK_WAIT: Duration = Duration::from_secs(3);
-/// Is shorter than the time after which an owner whose chain stands still stops its heartbeat.
+impl Owner {
+    fn new(now: Tick, record: &OwnerRecord, revision: Revision, tip: Slot) -> Self {
+        Self {
+            record: record.clone(),
+            seen_at: now,
+            newest_write: revision,
+            slot_at_write: tip,
+            probed_vote: None,
+            release: None,
+            is_present: true,
+            is_active: false,
+            loses_blocks: false,
+            lag: None,
+            judged_after: tip,
+            have_votes_counted: false,
+            has_failed: false,
+            condition: (Condition::Unknown, now),
+        }
+    }
+}
+
+/// The interval of the owner's heartbeat.
+pub const BEAT_EVERY: Duration = Duration::from_millis(150);
+const HOLD_DOWN: Duration = Duration::from_secs(10);
+/// Is shorter than the time after which an older owner whose chain stands still stops its heartbeat.
 const HALTED_AFTER: Duration = Duration::from_secs(3);
+/// An owner that needs this many heartbeats to reach a slot votes too late for its reward.
+const LAG_BEATS: u64 = 16;
+const LAG_MIN: Duration = Duration::from_secs(2);
+/// An owner skips a whole leader window at once, and this machine may be a window behind it.
+const VOTES_AHEAD_MAX: Slot = 8;
+const VOTE_GAP_MAX: Duration = Duration::from_secs(4);
+const PROMOTIONS_PER_HOUR: usize = 3;
 const HOUR: Duration = Duration::from_secs(3600);

@@ -19,6 +19,15 @@ pub enum Failback {
     Sticky,
 }
 
+/// What a node does at its start if no other machine has claimed the identity since its last run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnRestart {
+    /// A primary claims the identity, and a secondary stands by.
+    ByRole,
+    /// The last owner claims it, and nobody does after `set-identity` to an unstaked key.
+    Resume,
+}
+
 /// What a node does when it must stop speaking for the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnLoss {
@@ -41,6 +50,7 @@ pub struct Config {
     /// Name of this machine in the store. Two nodes of a pair must have different ones, also on one computer.
     pub host: String,
     pub failback: Failback,
+    pub on_restart: OnRestart,
     pub on_identity_loss: OnLoss,
     pub on_store_loss: OnLoss,
     /// Refuse to claim while the store has no tower.

@@ -7,7 +7,7 @@ pub use crate::{
 };
 
 use {
-    crate::{ExitStatus, auto::Trigger},
+    crate::{ExitStatus, auto::Observation, policy::Reason},
     tandem_fence::{
         kv::Revision,
         records::{IntentRecord, OwnerRecord},
@@ -62,10 +62,10 @@ pub enum Event {
     IntentWritten,
     /// `set-identity`.
     SetIdentity(SetIdentity),
-    /// The watchdog (`auto.rs`) has decided to take over from the owner of this term.
+    /// The policy wants an automatic failover, because of what this standby has observed.
     Promote {
-        term: Term,
-        trigger: Trigger,
+        reason: Reason,
+        observed: Observation,
         candidate: Candidate,
     },
     /// Answer to `Claim`.

@@ -49,15 +49,16 @@ pub use {
 use {
     crate::{
         ExitStatus,
-        config::{Config, ConfiguredRole},
+        config::{Config, ConfiguredRole, OnRestart},
         event::{
             ChainStatus, Effect, Event, HandoverReport, ReadId, Refused, RefusedKind, RequestId, RoleState, StoreFacts,
             Transition,
         },
+        policy::Interruption,
     },
     join::Joined,
     owner::Active,
-    pursuit::Pursuit,
+    pursuit::{Pursuit, Why},
     std::{collections::BTreeMap, time::Duration},
     stepdown::StepDown,
     takeover::Takeover,
@@ -77,9 +78,9 @@ pub struct Machine {
     chain: ChainStatus,
     /// The tip goes back when another fork becomes the heaviest. Votes may have been cast up to here.
     highest_tip: Slot,
-    /// A configured primary claims by itself once in its life: after it has lost or given the identity, only an
-    /// operator makes it active again, or two machines would play ping-pong.
-    claims_by_itself: bool,
+    /// See [`crate::policy::Situation::is_starting`]. A node reclaims only once, or two machines would take turns.
+    is_starting: bool,
+    has_identity_key: bool,
     /// Why it did not claim, as was said last, and whom the vote account named then.
     objected: Option<(RefusedKind, Option<Pubkey>)>,
     /// Not before this, after an attempt that failed.
@@ -89,9 +90,8 @@ pub struct Machine {
     last_takeover: Option<HandoverReport>,
     /// A claim of ours was never answered: if the store turns out to name us, we go on from there.
     claim_unresolved: bool,
-    /// We stand by only because the store was lost: if it comes back and still names us, nobody else has had the
-    /// identity in between, and we go on.
-    store_was_lost: bool,
+    /// The last term that this process owned, why it stopped voting, and when.
+    last_term: Option<(Term, Interruption, Tick)>,
     /// Why nothing is signed on the store's word, as of the last look at it.
     quarantine: Option<String>,
     /// The quarantine comes from comparing the store with the chain, and not from the store itself.
@@ -142,7 +142,10 @@ enum State {
 impl Machine {
     /// `identity`: the contested one, if the node was started with it. `instance` must be random and new.
     pub fn new(config: Config, instance: InstanceId, identity: Option<Pubkey>, standby_identity: Pubkey) -> Self {
-        let claims_by_itself = config.role == ConfiguredRole::Primary && identity.is_some();
+        let is_starting = match config.role {
+            ConfiguredRole::Primary => identity.is_some(),
+            ConfiguredRole::Secondary => config.on_restart == OnRestart::Resume,
+        };
         Self {
             config,
             instance,
@@ -151,13 +154,14 @@ impl Machine {
             state: State::Standby(None),
             chain: ChainStatus::default(),
             highest_tip: 0,
-            claims_by_itself,
+            is_starting,
+            has_identity_key: true,
             objected: None,
             claims_after: Tick::ZERO,
             dead_runs: Vec::new(),
             last_takeover: None,
             claim_unresolved: false,
-            store_was_lost: false,
+            last_term: None,
             quarantine: None,
             is_behind_chain: false,
             has_stepped_down: false,
@@ -296,7 +300,9 @@ impl Machine {
             }
             Event::IntentWritten => self.standby_intent_written(now, out),
             Event::SetIdentity(wish) => self.set_identity(now, wish, out),
-            Event::Promote { term, trigger, candidate } => self.promote(now, (term, trigger), &candidate, out),
+            Event::Promote { reason, observed, candidate } => {
+                self.promote(now, Why::Policy(reason, Some(observed)), &candidate, out)
+            }
             Event::ClaimDone(claim) => self.claim_done(now, &claim, out),
             Event::ClaimRefused(facts) => {
                 self.learn(&facts);

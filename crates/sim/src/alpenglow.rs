@@ -92,6 +92,11 @@ impl Cluster {
         }
     }
 
+    /// Returns whether the block of `slot` rewards a vote of ours, or `None` if it is too early to reward any.
+    pub fn rewards_own_vote(&self, slot: Slot) -> Option<bool> {
+        (slot > PAID_AFTER).then(|| self.own_said.contains(&(slot - PAID_AFTER)))
+    }
+
     /// The newest vote of ours that the blocks up to this one have paid.
     pub fn own_paid(&self, tip: Slot) -> Option<Slot> {
         self.own_said.range(..=tip.checked_sub(PAID_AFTER)?).next_back().copied()

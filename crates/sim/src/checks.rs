@@ -135,7 +135,11 @@ impl World {
         let knows_better = |owner: OwnerSign| owner.tip > look.tip + near || owner.finalizes && !look.root_advancing;
         if is_behind {
             self.oracle.violate("order", format!("node {node} claims and has not caught up: {look:?}"));
-        } else if !self.chain.needs_us() && life.sight.others(&self.chain) == 0 && !self.begins_now(look.begins) {
+        } else if !self.chain.needs_us()
+            && life.sight.others(&self.chain) == 0
+            && !self.begins_now(look.begins)
+            && !self.has_halted(&look)
+        {
             self.oracle.violate("order", format!("node {node} claims and has heard nothing of the cluster: {look:?}"));
         } else if look.owner.is_some_and(knows_better) {
             self.oracle
@@ -145,6 +149,11 @@ impl World {
         {
             self.oracle.violate("order", format!("node {node} claims without the key that signs its votes"));
         }
+    }
+
+    /// Returns true if the node says that the cluster has halted, and the simulation has halted it.
+    fn has_halted(&self, look: &ChainStatus) -> bool {
+        look.is_halted && self.unattended.as_ref().is_some_and(|run| self.now < run.halted_until + SECOND)
     }
 
     /// "From the claim to the first signature there are 30 s, waits that are there for safety not counted."

@@ -93,7 +93,8 @@ impl World {
     pub fn end(&mut self, node: usize) {
         self.kill(node);
         let span = self.rng.between(500 * MS, 5 * SECOND);
-        self.after(span, Event::Boot { node });
+        let at = self.unattended.as_ref().map_or(self.now + span, |run| run.restart_time(node, self.now));
+        self.at(at, Event::Boot { node });
     }
 
     /// What the cluster has rooted.

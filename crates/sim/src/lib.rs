@@ -27,6 +27,7 @@ mod rng;
 mod role;
 mod run;
 mod sight;
+mod unattended;
 mod vote;
 mod votor;
 mod wire;
@@ -36,6 +37,9 @@ pub use {
     engine_login::run_engine_login_seed,
     mutants::MUTANTS,
     oracle::Violation,
-    run::{Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose},
+    run::{
+        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose, run_unattended_seed,
+        run_unattended_seed_verbose,
+    },
     votor::{run_votor_seed, run_votor_seed_verbose},
 };

@@ -26,8 +26,8 @@ use {
         time::{Duration, Instant},
     },
     tandem_sim::{
-        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose, run_votor_seed,
-        run_votor_seed_verbose,
+        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose, run_unattended_seed,
+        run_unattended_seed_verbose, run_votor_seed, run_votor_seed_verbose,
     },
 };
 
@@ -61,12 +61,16 @@ struct Args {
     /// Failovers in a cluster of Tower BFT
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow"])]
     tower_bft: bool,
+    /// A pair that must keep voting without an operator's help. Every sixth seed uses Tower BFT
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft"])]
+    unattended: bool,
 }
 
 fn main() -> ExitCode {
     let args = Args::parse();
     if args.trace {
         let run = match (args.votor, !args.tower_bft) {
+            _ if args.unattended => run_unattended_seed_verbose,
             (true, _) => run_votor_seed_verbose,
             (false, true) => run_alpenglow_seed_verbose,
             (false, false) => run_seed_verbose,
@@ -82,6 +86,7 @@ fn main() -> ExitCode {
         return hunt::run(known_seeds, &args);
     }
     let run = match (args.votor, !args.tower_bft) {
+        _ if args.unattended => run_unattended_seed,
         (true, _) => run_votor_seed,
         (false, true) => run_alpenglow_seed,
         (false, false) => run_seed,

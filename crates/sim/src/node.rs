@@ -20,7 +20,7 @@ use {
     tandem_follow::certified::Follower,
     tandem_identity::Vault,
     tandem_producer::{Leader, tower::WindowConfig},
-    tandem_role::{Config, Machine, auto::AutoConfig, event::RequestId},
+    tandem_role::{Config, Machine, OnRestart, auto::AutoConfig, event::RequestId},
     tandem_types::{Block, InstanceId, Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
     tandem_vote::Now,
 };
@@ -134,6 +134,8 @@ pub struct Life {
     /// Every `ParentReady` that the lead shell was given: the window's first slot, and the parent.
     pub ready_parents: BTreeSet<(Slot, Block)>,
     pub timers: [Option<Time>; 3],
+    /// The newest confirmed slot that the role shell was told of, and the last vote that had landed by then.
+    pub sampled: (Slot, Option<Slot>),
     // What the oracles hold against it.
     pub seen: Seen,
 }
@@ -232,6 +234,9 @@ impl Life {
         }
         let known = spec.knows_identity.then_some(name);
         let machine = Machine::new(spec.config.clone(), instance, known, vault.standby());
+        // The other machines have lost the list of their runs, and ask an earlier run for the identity.
+        let knows_runs = spec.config.on_restart == OnRestart::Resume;
+        let machine = machine.with_dead_runs(if knows_runs { host.instances.clone() } else { Vec::new() });
         let config = tandem_vote::Config { vote_account: chain::vote_account(), identity: name };
         let block = chain.frozen(root);
         let key = block.key;
@@ -271,6 +276,7 @@ impl Life {
             producing: None,
             ready_parents: BTreeSet::new(),
             timers: [None; 3],
+            sampled: (key.slot, None),
             seen: Seen { in_store: memory.newest_vote(), ..Seen::default() },
         }
     }

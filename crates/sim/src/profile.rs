@@ -11,7 +11,7 @@ use {
     },
     std::time::Duration,
     tandem_fence::records::Preference,
-    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, auto::AutoConfig, config::LISTEN_SLOTS},
+    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, auto::AutoConfig, config::LISTEN_SLOTS},
     tandem_types::Slot,
 };
 
@@ -160,6 +160,40 @@ impl Profile {
         }
     }
 
+    /// Returns machines with the product's thresholds and the keys that `pair init` writes, and no random fault.
+    pub fn unattended(is_alpenglow: bool, rng: &mut Rng) -> Self {
+        let (auto, sticky, stands_by) = (rng.permille(800), rng.permille(800), rng.permille(700));
+        let machine = |node: usize| {
+            let mut spec = spec(node, false, false, sticky, rng);
+            let on_loss = if stands_by { OnLoss::Standby } else { OnLoss::Exit };
+            (spec.config.on_identity_loss, spec.config.on_store_loss) = (on_loss, on_loss);
+            (spec.config.on_restart, spec.config.intent_deadline) = (OnRestart::Resume, Duration::from_secs(2));
+            let auto = auto.then(|| AutoConfig::of_priority(if node < 2 { 10 } else { 9 }));
+            Spec { auto, knows_identity: true, clock_ppm: 0, ..spec }
+        };
+        let mut specs: Vec<Spec> = (0..3).map(machine).collect();
+        specs.truncate(if rng.permille(850) { 2 } else { 3 });
+        Self {
+            specs,
+            faults: Vec::new(),
+            fault_span: Time::MAX,
+            history: false,
+            strays: false,
+            twin: false,
+            account: Account::default(),
+            duplicates: false,
+            fast_handover: is_alpenglow && rng.permille(750),
+            weight: if is_alpenglow && rng.permille(300) { Weight::Third } else { Weight::Little },
+            blank: None,
+            liar: false,
+            stale_reads: false,
+            store_latency: rng.pick(&[0, 0, 160 * MS]),
+            lawless: false,
+            lead_every: rng.between(3, 7),
+            sharp: 0,
+        }
+    }
+
     /// Without what only a tower can meet.
     pub fn under_alpenglow(self, rng: &mut Rng) -> Self {
         let is_weighty = self.weight != Weight::Little;
@@ -223,6 +257,7 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         role: if primary { ConfiguredRole::Primary } else { ConfiguredRole::Secondary },
         host: format!("machine{node}"),
         failback: if sticky { Failback::Sticky } else { Failback::Preferred },
+        on_restart: if auto { OnRestart::Resume } else { OnRestart::ByRole },
         on_identity_loss: loss(rng),
         on_store_loss: loss(rng),
         require_tower: false,
@@ -237,14 +272,7 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         standby_poll: Duration::from_secs(1),
         release_poll: Duration::from_millis(50),
     };
-    let auto = auto.then(|| AutoConfig {
-        silence: Duration::from_millis(1_200 + 900 * node as u64),
-        missed_slots: 3,
-        missed_for: Duration::from_millis(250),
-        hold_down: Duration::from_secs(4),
-        promotions_per_hour_max: 20,
-        retry_after: Duration::from_secs(2),
-    });
+    let auto = auto.then(|| AutoConfig { turn: Duration::from_millis(700 + 900 * node as u64) });
     Spec {
         preference: if primary { Preference::Primary } else { Preference::Secondary },
         knows_identity: primary || auto.is_some() || rng.permille(500),

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        chain::Chain,
+        chain::{self, Chain},
         node::{ERRANDS, wall},
         profile::Weight,
         promise::Inbox,
@@ -24,6 +24,7 @@ use {
             Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, Refused, RequestId, RoleState, TowerSource,
             Transition,
         },
+        vote_log::BlockSample,
     },
     tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
@@ -39,6 +40,7 @@ pub struct Wires<'a> {
     met: &'a mut Option<Pubkey>,
     /// How many errands wait.
     errands: usize,
+    has_waiting_beat: bool,
     said: Vec<Said>,
 }
 
@@ -49,6 +51,7 @@ enum Said {
     Post(What),
     Adopted(TowerSource),
     Claims,
+    Asks,
     Unlocked(Permit),
     SpeaksAs(Pubkey),
     Transition(Transition),
@@ -100,6 +103,7 @@ impl RolePort for Wires<'_> {
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure> {
         match &command {
             StoreCommand::Claim { .. } => self.said.push(Said::Claims),
+            StoreCommand::WriteIntent { .. } => self.said.push(Said::Asks),
             StoreCommand::AdoptChainTower { .. } => self.said.push(Said::Adopted(TowerSource::Chain)),
             _other => {}
         }
@@ -107,7 +111,9 @@ impl RolePort for Wires<'_> {
     }
 
     fn errand(&mut self, errand: Errand) -> bool {
-        let whose = self.met.filter(|_| self.errands < ERRANDS_WAITING_MAX);
+        // A node has threads for heartbeats alone. Here all errands share one, so heartbeats must not crowd out others.
+        let is_surplus = matches!(errand, Errand::Beat { .. }) && self.has_waiting_beat;
+        let whose = self.met.filter(|_| self.errands < ERRANDS_WAITING_MAX && !is_surplus);
         if let Some(identity) = whose {
             self.errands += 1;
             self.said.push(Said::Post(What::Promise(Inbox::Errand(Box::new(errand), identity))));
@@ -167,6 +173,7 @@ impl World {
         let auto = self.hosts[node].auto_setup();
         let Some(life) = self.hosts[node].life.as_mut() else { return };
         let tick = life.tick(now);
+        let is_beat = |it: &Inbox| matches!(it, Inbox::Errand(errand, _) if matches!(**errand, Errand::Beat { .. }));
         let mut wires = Wires {
             chain: &self.chain,
             sight: &life.sight,
@@ -174,6 +181,7 @@ impl World {
             auto: Some(auto),
             met: &mut life.met,
             errands: life.lanes[ERRANDS].inbox.len(),
+            has_waiting_beat: life.lanes[ERRANDS].inbox.iter().any(is_beat),
             said: Vec::new(),
         };
         let done = act(&mut life.role, tick, &mut wires);
@@ -279,6 +287,7 @@ impl World {
         let schedule = LeaderSchedule { own_slots, slot_time: Duration::from_nanos(SLOT) };
         let status = ChainStatus { own_block, schedule, ..status };
         life.saw_vote(status.own_vote_on_chain);
+        self.sample_votes(node);
         self.check_patience(node);
         self.check_told(node);
         self.check_named(node);
@@ -286,6 +295,27 @@ impl World {
             shell.look(now, status, port)?;
             shell.keep_watch(now, port)
         });
+    }
+
+    /// Tells the role shell whether the newest confirmed block has a vote of ours (`stages/role/health.rs` in `crates/node`).
+    fn sample_votes(&mut self, node: usize) {
+        let Some(life) = self.hosts[node].life.as_mut().filter(|life| life.sight.confirmed > life.sampled.0) else {
+            return;
+        };
+        let slot = life.sight.confirmed;
+        let (has_vote, last_vote) = match &self.alpenglow {
+            Some(cluster) => (cluster.rewards_own_vote(slot), cluster.own_paid(slot)),
+            None => {
+                let block = self.chain.find(&chain::key(slot));
+                let landed = block.and_then(|block| self.chain.own_landed(block).last_voted_slot());
+                (Some(landed > life.sampled.1), landed)
+            }
+        };
+        life.sampled = (slot, last_vote);
+        let (is_own, is_alpenglow) = (self.profile.leads(slot), self.alpenglow.is_some());
+        if let Some(has_vote) = has_vote {
+            life.role.note_block(BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow, can_count: true });
+        }
     }
 
     pub fn watch_event(&mut self, node: usize, event: WatchEvent) {
@@ -316,7 +346,9 @@ impl World {
                     life.seen.source = Some(source);
                 }
             }
+            Said::Asks => self.check_takeover(node),
             Said::Claims => {
+                self.check_takeover(node);
                 // What the machine was told; what the node learns later is looked at again, before the keys are unlocked.
                 let Some(life) = self.life(node) else { return };
                 let look = life.role.chain_status();

@@ -37,6 +37,16 @@ pub fn run_alpenglow_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
     run(seed, World::under_alpenglow(seed, true))
 }
 
+/// Runs a pair without an operator's help. Every sixth seed uses Tower BFT, and the others use Alpenglow.
+pub fn run_unattended_seed(seed: u64) -> Outcome {
+    run(seed, World::unattended(seed, false)).0
+}
+
+/// Works like [`run_unattended_seed`], and also returns the log of events.
+pub fn run_unattended_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
+    run(seed, World::unattended(seed, true))
+}
+
 fn run(seed: u64, mut world: World) -> (Outcome, Vec<String>) {
     let panic = guarded(|| world.run());
     let violation = panic.or_else(|| world.oracle.found.first().cloned());

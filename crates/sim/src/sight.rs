@@ -27,6 +27,8 @@ pub struct Sight {
     pub confirmed: Slot,
     joining: Joining,
     pub own_vote_seen: Slot,
+    /// The newest own vote in any replayed block. A node sees it even if its block is on another fork than the tip.
+    pub own_vote_replayed: Option<Slot>,
     /// The newest slot of which a block has come, executed or not.
     pub newest: Slot,
     /// Of which others have given it a part of a block.
@@ -51,6 +53,7 @@ impl Sight {
             confirmed: key.slot,
             joining: Joining::new(start),
             own_vote_seen: 0,
+            own_vote_replayed: None,
             newest: key.slot,
             parts: BTreeSet::new(),
             has_certificate: false,
@@ -109,6 +112,8 @@ impl Sight {
                 holds_third: chain.needs_us(),
             },
         );
+        let on_chain = chain.own_landed(self.processed).last_voted_slot();
+        let on_other_fork = self.own_vote_replayed.filter(|_| on_chain.is_none());
         ChainStatus {
             schedule: Default::default(),
             tip,
@@ -124,8 +129,8 @@ impl Sight {
             is_halted: judgement.is_halted,
             root_needs_us: judgement.root_needs_us,
             owner,
-            own_vote_on_chain: chain.own_landed(self.processed).last_voted_slot(),
-            own_vote_in_gossip: Some(self.own_vote_seen).filter(|slot| *slot > 0),
+            own_vote_on_chain: on_chain,
+            own_vote_in_gossip: Some(self.own_vote_seen).filter(|slot| *slot > 0).or(on_other_fork),
             candidate: self.candidate(chain, None),
             own_block: None,
             awaits_others: false,

@@ -109,8 +109,9 @@ impl World {
     pub fn vote_take(&mut self, node: usize, input: TowerInput) {
         match input {
             TowerInput::Frozen(block) => {
-                let frozen = self.chain.frozen(block);
+                let (frozen, landed) = (self.chain.frozen(block), self.chain.own_landed(block).last_voted_slot());
                 let Some(life) = self.life(node) else { return };
+                life.sight.own_vote_replayed = life.sight.own_vote_replayed.max(landed);
                 life.sight.replayed.insert(frozen.key.slot, frozen.key);
                 self.vote(node, |shell, now, port| shell.frozen(now, frozen, now.tick, port));
             }
@@ -224,7 +225,7 @@ impl World {
         let lockout = |(slot, count): &(Slot, u32)| Lockout::new_with_confirmation_count(*slot, *count);
         let tower = tandem_vote::TowerState { votes: parsed.lockouts.iter().map(lockout).collect(), root: parsed.root };
         let lost = self.hosts[node].cluster_cut || (self.healed_at.is_none() && self.rng.permille(100));
-        if !lost {
+        if self.passes_firewall(node, parsed.slot) && !lost {
             let delay = self.rng.between(30 * MS, 300 * MS);
             self.after(delay, WorldEvent::VoteAtCluster(key, Box::new(tower), by));
         }

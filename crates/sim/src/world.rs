@@ -2,6 +2,7 @@
 //! its way for a while. Nothing happens but by an event, and all chance comes from the seed.
 
 mod event;
+mod setup;
 mod store;
 
 pub use event::{Event, What};
@@ -9,21 +10,21 @@ pub use event::{Event, What};
 use {
     self::event::Queued,
     crate::{
-        alpenglow::{Cluster, Votes},
+        alpenglow::Cluster,
         chain::Chain,
         etcd::{Etcd, Space},
         fiber::{Answer, Ask, Out},
         loner::{LONER, Loner},
         node::{self, FiberState, Host, Lane, Life, RECORDS},
         oracle::Oracle,
-        profile::{Blank, Profile},
+        profile::Profile,
         rng::Rng,
+        unattended::Unattended,
         wire::{ProducerInput, TowerInput},
     },
     std::collections::{BTreeMap, BinaryHeap},
     tandem_fence::kv::KvError,
-    tandem_types::{Hash, Slot},
-    tandem_vote::TowerState,
+    tandem_types::Slot,
 };
 
 /// Nanoseconds of true time since the world began.
@@ -48,6 +49,8 @@ pub struct World {
     pub before: Option<Loner>,
     /// A process with a store of its own that votes while the machines do.
     pub twin: Option<Loner>,
+    /// Is present in a run in which no operator helps.
+    pub unattended: Option<Unattended>,
     pub oracle: Oracle,
     pub counts: BTreeMap<&'static str, u64>,
     /// Faults are over.
@@ -68,78 +71,6 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, verbose: bool) -> Self {
-        let mut rng = Rng::new(seed);
-        let profile = Profile::draw(&mut rng);
-        let mut world = Self::with(rng, profile, verbose);
-        world.at(SLOT, Event::Slot(crate::chain::ROOT_SLOT + 1));
-        world
-    }
-
-    /// The same machines in a cluster of Alpenglow.
-    pub fn under_alpenglow(seed: u64, verbose: bool) -> Self {
-        let mut rng = Rng::new(seed);
-        let profile = Profile::draw(&mut rng).under_alpenglow(&mut rng);
-        let mut world = Self::with(rng, profile, verbose);
-        world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
-        world.chain = world.chain.at_genesis();
-        world.alpenglow = Some(Cluster::new(&world.chain));
-        world.oracle.votes = world.oracle.keys(&node::identity()).cloned().map(Votes::new);
-        world.begin_alpenglow();
-        world
-    }
-
-    fn with(mut rng: Rng, profile: Profile, verbose: bool) -> Self {
-        let mut hosts: Vec<Host> = profile.specs.iter().map(|spec| Host::new(spec.clone())).collect();
-        hosts.iter_mut().for_each(|host| host.has_voter = rng.permille(700));
-        let count = hosts.len();
-        // Of one that is never named nobody opens a store.
-        let identities = [node::identity(), node::heir()];
-        let identities = &identities[..if profile.account.heir_from.is_some() { 2 } else { 1 }];
-        let mut world = Self {
-            now: 0,
-            queue: BinaryHeap::new(),
-            order: 0,
-            chain: Chain::new(profile.history, profile.lawless, profile.weight.stake(), profile.account),
-            alpenglow: None,
-            before: if profile.strays { Loner::start(TowerState::default()) } else { None },
-            twin: None,
-            etcd: Etcd::new(1 + rng.below(1000), profile.stale_reads),
-            oracle: Oracle::new(&Hash::default(), identities, count),
-            rng,
-            profile,
-            hosts,
-            counts: BTreeMap::new(),
-            healed_at: None,
-            gossip_cut: false,
-            storm: false,
-            done: false,
-            votes_at_heal: 0,
-            rooted: (0, 0),
-            sound_since: 0,
-            next_call: 0,
-            last_post: vec![0; count],
-            hash: 0xcbf2_9ce4_8422_2325,
-            log: verbose.then(Vec::new),
-        };
-        for node in 0..count {
-            let at = world.profile.starts_after() + world.rng.below(3 * SECOND);
-            world.at(at, Event::Boot { node });
-        }
-        world.at(2 * SECOND, Event::Chaos);
-        world.at(3 * SECOND, Event::Operator);
-        world.at(SECOND, Event::Lease);
-        world.at(world.profile.fault_span, Event::Heal);
-        if world.profile.twin {
-            let at = world.rng.between(2 * SECOND, world.profile.fault_span);
-            world.at(if world.profile.starts_after() > 0 { 0 } else { at }, Event::Twin);
-        }
-        if let Some(Blank::Lost(at)) = world.profile.blank {
-            world.at(at, Event::LoseAll);
-        }
-        world
-    }
-
     /// Runs to the end, or to the first finding.
     pub fn run(&mut self) {
         while !self.done && self.oracle.found.is_empty() {
@@ -217,7 +148,11 @@ impl World {
                 }
             }
             Event::Arrives { node, life, call, store, txn } => self.arrives(node, life, call, store, txn),
-            Event::Other { other, news } => self.other(other, news),
+            Event::Other { other, news } => match self.unattended.as_ref().map(|run| run.halted_until) {
+                Some(until) if until > self.now => self.at(until, Event::Other { other, news }),
+                Some(_) | None => self.other(other, news),
+            },
+            Event::Act(action) => self.act(action),
             Event::Slot(slot) => self.slot(slot),
             Event::VoteAtCluster(key, tower, by) => {
                 self.chain.take_vote(key, *tower);

@@ -11,11 +11,12 @@ use {
         },
         thread,
     },
-    tandem_sim::{Outcome, run_alpenglow_seed, run_seed, run_votor_seed},
+    tandem_sim::{Outcome, run_alpenglow_seed, run_seed, run_unattended_seed, run_votor_seed},
 };
 
 const SEEDS: u64 = 1000;
 const ALPENGLOW_SEEDS: u64 = 250;
+const UNATTENDED_SEEDS: u64 = 120;
 const VOTOR_SEEDS: u64 = 300;
 
 fn run_all(run: fn(u64) -> Outcome, seeds: u64) -> Vec<Outcome> {
@@ -103,6 +104,31 @@ fn failovers_under_alpenglow_break_nothing_and_were_not_empty() {
 }
 
 #[test]
+fn a_pair_that_nobody_watches_keeps_voting() {
+    let incidents = [
+        "broken links",
+        "cluster restarts",
+        "crashes after a handover",
+        "deaths in a handover",
+        "exits after a handover",
+        "halts",
+        "machines lost with etcd's leader",
+        "machines that lose votes in turn",
+        "outages of the store",
+        "owners cut off from the cluster",
+        "owners killed",
+        "owners stopped by SIGTERM",
+        "owners that lose votes",
+        "pairs that lose votes",
+        "pauses of the store",
+        "silences",
+    ];
+    let mut happened = incidents.map(|name| (name, 5)).to_vec();
+    happened.push(("runs without help that ended voting", UNATTENDED_SEEDS));
+    assert_sound(&run_all(run_unattended_seed, UNATTENDED_SEEDS), &happened);
+}
+
+#[test]
 fn clusters_under_alpenglow_agree_and_go_on() {
     let happened = [
         ("blocks", 20_000),
@@ -138,7 +164,7 @@ fn the_same_seed_is_the_same_history() {
         assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");
         assert_ne!(one.trace, run_seed(seed + 1000).trace, "seed {seed}");
     }
-    for run in [run_votor_seed, run_alpenglow_seed] {
+    for run in [run_votor_seed, run_alpenglow_seed, run_unattended_seed] {
         for seed in 0..5 {
             let (one, two) = (run(seed), run(seed));
             assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");

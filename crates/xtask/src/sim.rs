@@ -46,6 +46,9 @@ pub struct Args {
     /// Failovers in a cluster of Tower BFT
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow"])]
     tower_bft: bool,
+    /// A pair that must keep voting without an operator's help. Every sixth seed uses Tower BFT
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "coverage"])]
+    unattended: bool,
     /// Show how many lines of the failover's code were run
     #[arg(long, conflicts_with_all = ["mutants", "trace", "votor"])]
     coverage: bool,
@@ -89,6 +92,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     if args.tower_bft {
         command.arg("--tower-bft");
     }
+    command.args(args.unattended.then_some("--unattended"));
     let status = command.status().context("starting cargo")?;
     if !status.success() {
         bail!(

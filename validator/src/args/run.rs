@@ -162,6 +162,11 @@ pub struct RunArgs {
     #[arg(long, value_enum, default_value = "preferred", help_heading = FAILOVER)]
     pub failback: Failback,
 
+    /// Which machine votes after a restart if no other has taken over. The default is `resume` with --failover auto,
+    /// and `by-role` without it
+    #[arg(long, value_enum, help_heading = FAILOVER)]
+    pub on_restart: Option<OnRestart>,
+
     /// With `auto`, this standby takes over when the owner dies, stops (also on SIGTERM) or loses its votes or blocks.
     /// It needs --tower-storage etcd and the identity keypair on this machine; a secondary gives that with
     /// --authorized-voter. `failover hold on` suspends it
@@ -178,7 +183,8 @@ pub struct RunArgs {
     pub on_identity_loss: OnLoss,
 
     /// What to do when the vote store cannot be written for --etcd-write-timeout: exit with status 8, or stand by and
-    /// resume voting if this node is still the owner when the store returns
+    /// resume voting if this node is still the owner when the store returns. With `standby`, the node also starts while
+    /// etcd is down
     #[arg(long, value_enum, default_value = "exit", help_heading = FAILOVER)]
     pub on_store_loss: OnLoss,
 
@@ -354,6 +360,14 @@ pub enum Failback {
     Preferred,
     /// Leave the identity on the other machine
     Sticky,
+}
+
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnRestart {
+    /// A primary claims the identity, and a secondary stands by
+    ByRole,
+    /// A secondary also votes again if it was the last owner. After set-identity to an unstaked key, neither does
+    Resume,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]

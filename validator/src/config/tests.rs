@@ -90,6 +90,7 @@ fn a_whole_command_line_becomes_data() {
     assert!(!config.network.announce_rpc && config.network.allow_private_addresses);
     assert_eq!(config.network.announce, None, "the entrypoint tells");
     assert_eq!(config.roles.failback, tandem_role::Failback::Sticky);
+    assert_eq!(config.roles.on_restart, tandem_role::OnRestart::ByRole);
     assert_eq!(config.roles.on_identity_loss, tandem_role::OnLoss::Standby);
     assert_eq!(config.roles.on_store_loss, tandem_role::OnLoss::Exit);
     assert_eq!(config.roles.intent_deadline, Duration::from_millis(500));

@@ -3,10 +3,13 @@
 use {
     crate::{BOTH, PRIMARY, SECONDARY, VALIDATOR, VOTE_PORT, VOTER_A, is_watching, outlook, problem, voter_and_pair},
     serde_json::{Value, json},
-    std::{thread, time::Duration},
+    std::{
+        thread,
+        time::{Duration, Instant},
+    },
     tandem_admin::{problem::ProblemKind, status::NodeStatus},
     tandem_env::exit::Failure,
-    tandem_lab::harness::{Cluster, ClusterSpec, Hosts, Signal, Stake, active},
+    tandem_lab::harness::{Cluster, ClusterSpec, Hosts, Signal, Slots, Stake, active},
 };
 
 fn automatic(spec: ClusterSpec) -> ClusterSpec {
@@ -32,9 +35,17 @@ fn an_owner_whose_votes_do_not_land_hands_over_needs_root() -> Result<(), Failur
 
     wait_for_votes(&mut cluster, SECONDARY)?;
     let primary = cluster.wait(PRIMARY, "stood by", |status| status.role == "STANDBY")?;
-    assert!(loses_votes(&primary), "it must not look fit: {:?}", primary.problems);
+    assert!(loses_votes(&primary), "it must go on reporting its fault: {:?}", primary.problems);
     let history = cluster.text(SECONDARY, "failover history")?;
     assert!(history.contains("asked for the identity (automatic: the owner's votes or blocks"), "{history}");
+
+    // The repaired primary still reports its fault, and is better than an owner whose votes are lost now.
+    cluster.wait_for_counted_vote(SECONDARY, Slots(100))?;
+    cluster.network().heal()?;
+    let cut_at = Instant::now();
+    cluster.network().drop_udp_from(cluster.index(SECONDARY), cluster.index(VOTER_A), port)?;
+    cluster.wait(PRIMARY, "taken over again", active)?;
+    println!("ACTIVE {} ms after the owner's votes were dropped", cut_at.elapsed().as_millis());
     cluster.finish()
 }
 

@@ -14,6 +14,7 @@ mod new_gates;
 mod operator;
 mod partition;
 mod ports;
+mod unattended;
 
 use {
     tandem_admin::{problem::ProblemKind, status::NodeStatus},
@@ -49,7 +50,7 @@ fn outlook(status: &NodeStatus) -> &str {
     status.failover.outlook.as_deref().unwrap_or_default()
 }
 
-/// Returns whether a standby's hold-down is over, so that it would replace a dead owner at once.
+/// Returns whether a standby has heard from the owner, so that it would replace a dead owner at once.
 fn is_watching(status: &NodeStatus) -> bool {
     outlook(status).contains("the owner speaks")
 }

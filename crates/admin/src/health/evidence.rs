@@ -6,6 +6,7 @@ use {
         status::StandingReport,
     },
     std::time::Duration,
+    tandem_role::vote_log::Votes,
     tandem_types::{Slot, UnixMillis},
 };
 
@@ -66,18 +67,6 @@ pub(super) enum Chain {
     Stalled(Duration),
     /// The cluster restarts, and too little of its stake is online.
     AwaitsSupermajority,
-}
-
-/// Summarizes whether the vote account's votes have landed in the latest confirmed blocks.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Votes {
-    /// The last slot that the vote account has voted for, if that vote is recent.
-    pub recent: Option<Slot>,
-    /// Counts the blocks that could contain a vote of the current owner, and those of them that contain none.
-    pub judged: usize,
-    pub missing: usize,
-    /// Is true if so many are missing that the owner is not voting in effect.
-    pub are_lost: bool,
 }
 
 /// A finalized leader slot of the identity.

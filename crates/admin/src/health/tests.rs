@@ -4,7 +4,7 @@ mod pair;
 
 use {
     super::{
-        evidence::{Candidate, Chain, Obstacle, Owner, Since, Standby, Votes},
+        evidence::{Candidate, Chain, Obstacle, Owner, Since, Standby},
         *,
     },
     crate::{
@@ -13,6 +13,7 @@ use {
         status::StandingReport,
     },
     std::time::Duration,
+    tandem_role::vote_log::Votes,
     tandem_types::UnixMillis,
 };
 

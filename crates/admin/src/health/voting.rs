@@ -3,11 +3,12 @@
 use {
     super::{
         Check, TAKE_OVER, bad,
-        evidence::{Chain, Evidence, Owner, Votes},
+        evidence::{Chain, Evidence, Owner},
         fine, warn,
     },
     crate::problem::ProblemKind,
     std::time::Duration,
+    tandem_role::vote_log::Votes,
 };
 
 pub(super) fn check(evidence: &Evidence) -> Check {
@@ -102,7 +103,7 @@ fn check_votes(evidence: &Evidence) -> Check {
         return warn(format!("no recent vote of {host} is on chain yet"), "wait a few seconds for its first votes");
     };
     let voting = format!("{host} votes, last for slot {slot}");
-    if missing >= MISSING_FOR_WARNING {
+    if evidence.votes.deserve_warning() {
         return warn(format!("{voting}, but {missing} of the last {judged} blocks have no vote of it"), diagnose);
     }
     match exclusion {
@@ -113,5 +114,3 @@ fn check_votes(evidence: &Evidence) -> Check {
 
 /// A new owner that adopts the chain's tower waits for 512 slots, which is well below this time.
 const PREPARING_MAX: Duration = Duration::from_secs(600);
-/// A third of the blocks that are kept.
-const MISSING_FOR_WARNING: usize = 11;

@@ -2,16 +2,16 @@
 
 use {
     super::{
-        AbsentMachine, BlockSample, Health, ShortNames,
+        AbsentMachine, Health, ShortNames,
         evidence::{Chain, Evidence, LeaderSlot, Owner, Since, Standby},
         judge,
         machines::{Machines, NAMESAKE, is_stepping_down},
         standby::START_MAX,
-        votes::VoteLog,
     },
     crate::{problem::ProblemKind, status::NodeStatus},
     std::{collections::VecDeque, time::Duration},
     tandem_fence::{hints::PresenceRecord, protocol::Pulse, records::OwnerRecord},
+    tandem_role::vote_log::VoteLog,
     tandem_types::{Slot, Tick},
 };
 
@@ -24,6 +24,7 @@ pub struct Observation<'a> {
     pub store: StoreView<'a>,
     /// Is true if the vote account has stake in this epoch.
     pub has_stake: bool,
+    pub votes: &'a VoteLog,
 }
 
 #[derive(Clone, Copy)]
@@ -37,7 +38,6 @@ pub enum StoreView<'a> {
 #[derive(Default)]
 pub struct HealthWatch {
     machines: Machines,
-    votes: VoteLog,
     leader_slots: VecDeque<LeaderSlot>,
     started_at: Option<Tick>,
     caught_up_at: Option<Tick>,
@@ -56,10 +56,14 @@ pub struct HealthWatch {
 pub const LEADER_SLOTS_KEPT: usize = 32;
 
 impl HealthWatch {
-    /// Notes that a block was confirmed. `block` is `None` if it says nothing about anybody's votes.
-    pub fn note_block(&mut self, now: Tick, block: Option<BlockSample>) {
+    /// Notes that a block was confirmed.
+    pub fn note_progress(&mut self, now: Tick) {
         self.progress_at = Some(now);
-        block.into_iter().for_each(|block| self.votes.note(block));
+    }
+
+    /// Returns the slot after which the owner of `term` answers for votes and blocks, once that term has been observed.
+    pub fn owner_since(&self, term: u64) -> Option<Slot> {
+        (self.term == Some(term)).then_some(self.owner_since)
     }
 
     /// Notes a finalized leader slot of the identity. Slots must come in ascending order.
@@ -112,7 +116,7 @@ impl HealthWatch {
             None => Owner::Unknown,
         };
         self.note_owner(&owner, &seen, claim);
-        let votes = self.votes.summary(self.owner_since);
+        let votes = seen.votes.summary(self.owner_since);
         let chain = self.chain(&seen, name);
         self.has_seen_voting |= match owner {
             Owner::Active { .. } => true,

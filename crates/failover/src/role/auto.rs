@@ -1,18 +1,19 @@
 //! Runs automatic failover: sends the owner's heartbeat, publishes this machine's presence record, and promotes a
-//! standby when `tandem_role::auto` says so.
+//! standby when the policy says so.
 
 use {
     super::{RolePort, RoleShell},
     crate::{errand::Errand, orders::FailoverInput},
-    std::time::Duration,
+    std::{fmt::Display, time::Duration},
     tandem_env::exit::Failure,
     tandem_fence::{
         hints::{HoldRecord, PresenceRecord, ReleaseCause},
         protocol::Pulse,
     },
     tandem_role::{
-        auto::{AutoConfig, Heart, Standing, StoreLatency, Verdict, Watchdog},
+        auto::{AutoConfig, BEAT_EVERY, Monitor, Observation, StoreLatency},
         event::{Candidate, Event, OwnerSign, RoleState},
+        policy::{Decision, Wait},
     },
     tandem_tower_storage::SignOfLife,
     tandem_types::{Slot, Tick, UnixMillis},
@@ -60,7 +61,7 @@ pub struct Fitness {
 #[derive(Default)]
 pub(super) struct Auto {
     setup: Option<AutoSetup>,
-    watchdog: Option<Watchdog>,
+    monitor: Option<Monitor>,
     hold: Option<HoldRecord>,
     /// When `hold` was known to be current. A read that was sent earlier must not replace it.
     hold_at: Tick,
@@ -74,7 +75,8 @@ pub(super) struct Auto {
     latency: Duration,
     /// The newest beat that the watch has seen, and when.
     beat: Option<(Tick, OwnerSign)>,
-    heart: Option<Heart>,
+    /// The number of this owner's last heartbeat, and when the next one is due.
+    heart: Option<(u64, Tick)>,
     presence_at: Tick,
     presence_as: Option<RoleState>,
 }
@@ -93,8 +95,15 @@ impl Auto {
 
     /// Notes that this node releases the identity with this text for the audit log.
     pub(super) fn note_release(&mut self, reason: &str) {
-        if let Some(dog) = self.watchdog.as_mut().filter(|_| ReleaseCause::parse(reason) != ReleaseCause::Failure) {
-            dog.handed_back();
+        if ReleaseCause::parse(reason) != ReleaseCause::Failure {
+            self.tell(Monitor::note_handback);
+        }
+    }
+
+    /// Passes evidence to the monitor, which exists only with `--failover auto`.
+    fn tell(&mut self, note: impl FnOnce(&mut Monitor)) {
+        if let Some(monitor) = &mut self.monitor {
+            note(monitor);
         }
     }
 
@@ -135,45 +144,32 @@ impl RoleShell {
     }
 
     /// Returns true if the hourly budget keeps this standby from replacing the owner.
-    pub fn is_held_back_by_budget(&self, now: Tick) -> bool {
-        let verdict = self.auto.watchdog.as_ref().map(|dog| dog.verdict(now, &self.assumed_standing()));
-        verdict == Some(Verdict::BudgetSpent)
+    pub fn is_held_back_by_budget(&self, now: Tick, wall: UnixMillis) -> bool {
+        self.machine.is_standing_by()
+            && self.decide(now, self.hold(wall).is_some()).0 == Decision::Wait(Wait::BudgetSpent)
     }
 
     /// From the store's watch, or from an errand.
     pub fn hint(&mut self, now: Tick, input: FailoverInput, port: &mut impl RolePort) -> Result<(), Failure> {
         match input {
-            FailoverInput::Sign(revision) => {
-                if let Some(dog) = &mut self.auto.watchdog {
-                    dog.sign(now, revision);
-                }
+            FailoverInput::Sign(revision) => self.auto.tell(|monitor| monitor.note_write(now, revision)),
+            FailoverInput::Beat(beat) => {
+                self.auto.beat = Some((now, OwnerSign { term: beat.term, tip: beat.tip, finalizes: beat.finalizes }));
+                self.auto.tell(|monitor| monitor.note_beat(&beat));
             }
-            FailoverInput::Beat(sign) => self.auto.beat = Some((now, sign)),
-            FailoverInput::Owner { term, released, revision } => {
-                if let Some(dog) = &mut self.auto.watchdog {
-                    dog.owner_is(now, term, released, revision);
-                }
-            }
-            FailoverInput::Released { term, cause } => {
-                if let Some(dog) = &mut self.auto.watchdog {
-                    dog.released_because(term, cause);
-                }
-            }
+            FailoverInput::Owner { record, revision } => self.auto.tell(|it| it.note_owner(now, &record, revision)),
+            FailoverInput::Released { term, cause } => self.auto.tell(|monitor| monitor.note_release(term, cause)),
+            FailoverInput::Link { peer, is_up } => self.auto.tell(|monitor| monitor.note_link(peer, is_up)),
             FailoverInput::Hold(hold) => (self.auto.hold, self.auto.hold_at) = (Some(*hold), now),
             FailoverInput::Written { asked } => self.auto.own_latency.note(now.since(asked)),
             FailoverInput::Looked { asked, pulse } => {
                 self.auto.note_pulse(asked, &pulse);
-                if let Some(dog) = &mut self.auto.watchdog {
-                    dog.saw(now, &pulse);
-                }
+                self.auto.tell(|monitor| monitor.note_read(now, &pulse));
             }
-            FailoverInput::Probed { asked, pulse: Some(pulse) } => {
-                self.auto.note_pulse(asked, &pulse);
-                if let Some(dog) = &mut self.auto.watchdog {
-                    dog.probed(asked, now, &pulse);
-                }
+            FailoverInput::Probed { asked, pulse } => {
+                pulse.iter().for_each(|pulse| self.auto.note_pulse(asked, pulse));
+                self.auto.tell(|monitor| monitor.note_probe(asked, now, pulse.as_deref()));
             }
-            FailoverInput::Probed { pulse: None, .. } => self.probe_failed(now),
             // A beat of an earlier term of ours proves nothing about this one.
             FailoverInput::BeatFenced { term, by } if self.machine.term() == Some(term) => {
                 return self.event(now, Event::RecordFenced { by }, port);
@@ -183,39 +179,25 @@ impl RoleShell {
         Ok(())
     }
 
-    fn probe_failed(&mut self, now: Tick) {
-        if let Some(dog) = &mut self.auto.watchdog {
-            dog.probe_failed(now);
-        }
-    }
-
     /// Sends the heartbeat, presence record or probe that is due, and promotes this node if it is time to. It must be
     /// called often, and at `next_deadline`.
     pub fn keep_watch(&mut self, now: Tick, port: &mut impl RolePort) -> Result<(), Failure> {
         let Some(setup) = &self.auto.setup else { return Ok(()) };
         let config = setup.config.clone();
-        let status = self.chain;
         self.auto.latency = self.auto.own_latency.usual().max(self.auto.others_latency);
         self.machine.set_store_latency(self.auto.latency);
-        self.beat(now, status.tip, port);
+        self.beat(now, self.chain.tip, port);
         self.announce_presence(now, port);
         let Some(config) = config else { return Ok(()) };
-        let held = self.hold(port.wall_clock()).is_some();
-        let dog = self.auto.watchdog.get_or_insert_with(|| Watchdog::new(config, now));
-        dog.hold(held);
-        dog.set_latency(self.auto.latency);
-        let newest_vote = status.own_vote_on_chain.max(status.own_vote_in_gossip);
-        dog.chain(now, status.tip, newest_vote, status.root_needs_us || status.is_indispensable);
-        if let Some(term) = self.machine.term() {
-            dog.owns(now, term);
-        }
+        let monitor = self.auto.monitor.get_or_insert_with(|| Monitor::new(config, now));
+        monitor.update(now, &self.chain, &self.votes, self.auto.latency);
         if !self.machine.is_standing_by() {
             return Ok(());
         }
-        if let Some(term) = dog.probe_due(now) {
+        if let Some(term) = monitor.probe_due(now) {
             let (deadline, presence) = (self.auto.own_latency.call_deadline(), Box::new(self.presence(now, port)));
             if !port.errand(Errand::Probe { asked: now, deadline, presence, term }) {
-                self.probe_failed(now);
+                self.auto.tell(|monitor| monitor.note_probe(now, now, None));
             }
         }
         self.promote_if_due(now, port)
@@ -235,31 +217,39 @@ impl RoleShell {
         }
     }
 
-    fn promote_if_due(&mut self, now: Tick, port: &mut impl RolePort) -> Result<(), Failure> {
-        let verdict = self.auto.watchdog.as_ref().map(|dog| dog.verdict(now, &self.assumed_standing()));
-        if !matches!(verdict, Some(Verdict::Promote(..))) {
-            return Ok(());
-        }
-        let (standing, candidate) = self.standing(port);
-        let Some(dog) = &mut self.auto.watchdog else { return Ok(()) };
-        let Some((term, trigger)) = dog.decide(now, &standing) else { return Ok(()) };
-        tracing::warn!("automatic failover: the owner of term {term} {}: taking over", dog.evidence(now, trigger));
-        port.count("automatic_promotions");
-        // The key may have been added after this node learned the identity.
-        if let Some(identity) = self.machine.identity() {
-            self.vault.take_up_identity(&identity);
-        }
-        self.event(now, Event::Promote { term, trigger, candidate }, port)
+    /// Returns what the policy wants, and the evidence for it.
+    fn decide(&self, now: Tick, is_held: bool) -> (Decision, Option<Observation>) {
+        let seen = self.auto.monitor.as_ref().and_then(|it| it.observe(now, is_held, self.auto.fitness.is_unfit));
+        let Some((record, observed)) = seen else { return (Decision::Wait(Wait::NoOwner), None) };
+        (self.machine.decide(now, Some(record), Some(observed)), Some(observed))
     }
 
-    /// From the claim on: an owner that waits for its hold to pass must not look dead.
+    fn promote_if_due(&mut self, now: Tick, port: &mut impl RolePort) -> Result<(), Failure> {
+        let decided = self.decide(now, self.hold(port.wall_clock()).is_some());
+        let (Decision::Claim(reason) | Decision::Ask(reason), Some(observed)) = decided else { return Ok(()) };
+        if !reason.is_automatic() || !self.machine.may_try(now) {
+            return Ok(());
+        }
+        let candidate = port.candidate(None);
+        let (None, Some(monitor)) = (self.objection_to_promotion(&candidate), &mut self.auto.monitor) else {
+            return Ok(());
+        };
+        monitor.note_promotion(now, &observed);
+        tracing::warn!("automatic failover: the owner of term {} {}: taking over", observed.term, monitor.evidence());
+        port.count("automatic_promotions");
+        self.event(now, Event::Promote { reason, observed, candidate }, port)
+    }
+
+    /// Sends a heartbeat from the claim on, whatever the chain does. The standbys compare its tip with their own.
     fn beat(&mut self, now: Tick, tip: Slot, port: &mut impl RolePort) {
         let Some(claim) = self.claim.as_ref().filter(|claim| self.machine.term() == Some(claim.term)) else {
             self.auto.heart = None;
             return;
         };
-        let heart = self.auto.heart.get_or_insert_with(|| Heart::new(now));
-        if let Some(beat) = heart.beat(now, tip) {
+        let (last, due_at) = self.auto.heart.unwrap_or((0, now));
+        if now >= due_at {
+            let beat = last + 1;
+            self.auto.heart = Some((beat, now + BEAT_EVERY));
             let beater = claim.beater.clone();
             let may_vote = self.machine.may_vote(now);
             let finalizes = self.chain.root_advancing;
@@ -268,15 +258,8 @@ impl RoleShell {
         }
     }
 
-    /// Leaves out the objections, which take longer to find.
-    fn assumed_standing(&self) -> Standing {
-        Standing { standing_by: self.machine.is_standing_by(), objection: None, is_unfit: self.auto.fitness.is_unfit }
-    }
-
-    fn standing(&self, port: &impl RolePort) -> (Standing, Candidate) {
-        let candidate = port.candidate(None);
-        let objection = self.machine.objection_to_itself(&candidate).or_else(|| self.lacks_key());
-        (Standing { objection, ..self.assumed_standing() }, candidate)
+    fn objection_to_promotion(&self, candidate: &Candidate) -> Option<String> {
+        self.machine.objection_to_itself(candidate).or_else(|| self.lacks_key())
     }
 
     /// Returns why this standby could not take over. `by_hand` describes it with the key that `set-identity` brings,
@@ -284,8 +267,8 @@ impl RoleShell {
     pub fn takeover_objection(&self, by_hand: &Candidate, port: &impl RolePort) -> Option<String> {
         if self.machine.term().is_some() {
             None
-        } else if self.auto.watchdog.is_some() {
-            self.standing(port).0.objection
+        } else if self.auto.monitor.is_some() {
+            self.objection_to_promotion(&port.candidate(None))
         } else {
             self.machine.objection_to_itself(by_hand)
         }
@@ -301,12 +284,25 @@ impl RoleShell {
 
     /// Nothing without `--failover auto`.
     pub fn outlook(&self, now: Tick, port: &impl RolePort) -> Option<Outlook> {
-        let dog = self.auto.watchdog.as_ref()?;
-        let (standing, _) = self.standing(port);
+        let monitor = self.auto.monitor.as_ref()?;
+        let is_held = self.hold(port.wall_clock()).is_some();
+        let refusal = |reason: &dyn Display| format!("would not promote: {reason}");
+        let explained = match (self.decide(now, is_held), self.objection_to_promotion(&port.candidate(None))) {
+            _ if !self.machine.is_standing_by() => refusal(&"this node is not standing by"),
+            _ if is_held => refusal(&Wait::Held),
+            (_, Some(objection)) => refusal(&objection),
+            ((Decision::Wait(wait), _), None) => refusal(&wait),
+            ((Decision::Claim(reason) | Decision::Ask(reason), Some(seen)), None) if reason.is_automatic() => {
+                format!("would promote now: the owner of term {} {}", seen.term, monitor.evidence())
+            }
+            ((Decision::Claim(reason) | Decision::Ask(reason), _), None) => {
+                format!("would promote now: {}", reason.text())
+            }
+        };
         Some(Outlook {
-            explained: dog.explain(now, &standing),
-            promotions_left: dog.promotions_left(now),
-            owner_silent_for: dog.silent_for(),
+            explained,
+            promotions_left: monitor.promotions_left(now),
+            owner_silent_for: monitor.silent_for(),
         })
     }
 
@@ -325,7 +321,7 @@ impl RoleShell {
             at: port.wall_clock(),
             problems: self.auto.fitness.problems.clone(),
             is_unfit: self.auto.fitness.is_unfit,
-            asks_for_handover: self.auto.fitness.asks_for_handover,
+            asks_for_handover: self.auto.fitness.asks_for_handover || self.is_owner_far_behind(),
             tip_flags: self.auto.fitness.tip_flags.clone(),
             problem_kinds: self.auto.fitness.problem_kinds.clone(),
             objection: self.auto.fitness.objection.clone(),
@@ -333,6 +329,13 @@ impl RoleShell {
             started_at: self.auto.fitness.started_at,
             store_latency_ms: u64::try_from(self.auto.own_latency.usual().as_millis()).unwrap_or(u64::MAX),
         }
+    }
+
+    /// A standby of 0.2.0 does not compare tips, so an owner that is cut off from the cluster must ask it for help.
+    fn is_owner_far_behind(&self) -> bool {
+        let far_ahead = self.chain.tip.saturating_add(2 * self.machine.caught_up_slots_max());
+        let is_ahead = |machine: &PresenceRecord| machine.caught_up && machine.tip > far_ahead;
+        self.machine.role() == RoleState::Active && self.pulse().is_some_and(|(_, it)| it.machines.iter().any(is_ahead))
     }
 
     /// Replay is at the cluster's tip, and the cluster goes on (or cannot without us).
@@ -343,9 +346,9 @@ impl RoleShell {
 
     pub(super) fn auto_deadline(&self, now: Tick) -> Option<Tick> {
         self.auto.setup.as_ref()?;
-        let heart = self.auto.heart.as_ref().map(Heart::next_deadline);
+        let heart = self.auto.heart.map(|(_, due_at)| due_at);
         let standing_by = self.machine.is_standing_by();
-        let dog = self.auto.watchdog.as_ref().filter(|_| standing_by).map(|dog| dog.next_deadline(now));
-        [heart, dog, Some(self.auto.presence_at)].into_iter().flatten().min()
+        let monitor = self.auto.monitor.as_ref().filter(|_| standing_by).map(|monitor| monitor.next_deadline(now));
+        [heart, monitor, Some(self.auto.presence_at)].into_iter().flatten().min()
     }
 }

@@ -117,6 +117,7 @@ impl Claim {
             nonce: request.nonce,
             vote_account: keys.account().filter(|_| request.succession.is_some()).map(|(account, _)| *account),
             moved_to: None,
+            ended: None,
         };
         let mut then = vec![
             Op::Put { key: keys.owner(), value: owner.encode() },
@@ -246,7 +247,7 @@ impl Release {
     pub fn new(keys: &Keys, fence: Fence, owner: &OwnerRecord, log: &LogRecord) -> Self {
         // The vote account is not compared: who takes that writes our owner record too. An agave node that takes over writes only its
         // instance; a release after that would say that nobody owns the identity, while agave votes.
-        let released = OwnerRecord { released: true, lease: None, ..owner.clone() };
+        let released = OwnerRecord { released: true, lease: None, ended: log.ended.clone(), ..owner.clone() };
         let compares = claimed(keys, &fence);
         let agave = keys.agave().map(|agave| unchanged(agave.instance.clone(), fence.owner_revision));
         let txn = Txn {

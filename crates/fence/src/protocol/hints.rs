@@ -18,6 +18,8 @@ pub struct Pulse {
     pub beat: Option<Versioned<BeatRecord>>,
     pub hold: Option<Versioned<HoldRecord>>,
     pub machines: Vec<PresenceRecord>,
+    /// The presence record of the very process that the owner record names. Two machines may have the same name.
+    pub owner_presence: Option<PresenceRecord>,
     pub tower_revision: Revision,
     /// Revision of the newest change that only an owner makes.
     pub newest_sign: Revision,
@@ -87,7 +89,10 @@ impl Operation for ReadPulse {
             let log = rest.first().and_then(|log| record::<LogRecord>(log).ok().flatten());
             log.and_then(|log| ReleaseCause::of(&log.value)).unwrap_or(ReleaseCause::Operator)
         });
+        let instance = owner.as_ref().map(|owner| owner.value.instance.to_string());
+        let of_owner = instance.and_then(|instance| machines.iter().find(|entry| entry.key.ends_with(&instance)));
         Ok(Pulse {
+            owner_presence: of_owner.and_then(|entry| PresenceRecord::decode(&entry.value).ok()),
             owner,
             release_cause,
             vote_revision: rest.iter().skip(1).take(3).map(|head| revision_of(head)).max().unwrap_or(0),

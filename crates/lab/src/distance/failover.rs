@@ -42,8 +42,7 @@ pub fn aim_ms(round_trip_ms: u64) -> f64 {
     if round_trip_ms == 0 { 1_000.0 } else { 2_000.0 }
 }
 
-/// Kills the owner and restarts it as the standby, again and again. Each process promotes itself only once, so the
-/// hourly budget never holds it back.
+/// Kills the owner and restarts it as the standby, again and again.
 pub fn kills(bed: &mut Testbed, round_trip_ms: u64, rounds: u32) -> Result<Measurement, Failure> {
     bed.set_distance(round_trip_ms, city_of(bed.standby()))?;
     let mut kills = Vec::new();
@@ -145,13 +144,11 @@ fn has_promoted(bed: &mut Testbed, budget: Option<usize>) -> Result<bool, Failur
     Ok(bed.owner == standby || left.is_some_and(|left| Some(left) < budget))
 }
 
-/// Waits until the standby is caught up and its hold-down is over, and returns its status.
+/// Waits until the standby is caught up and has heard from the owner, and returns its status.
 fn wait_until_armed(bed: &mut Testbed) -> Result<NodeStatus, Failure> {
-    pause(HOLD_DOWN.saturating_sub(bed.standby_since.elapsed()))?;
     bed.cluster.wait_for(bed.standby(), "become ready to promote itself", STEP_TIME_MAX, |status| {
         let failover = &status.failover;
-        let is_held_down = failover.outlook.as_ref().is_some_and(|outlook| outlook.contains("hold-down"));
-        standing_by(status) && failover.auto && failover.promotions_left != Some(0) && !is_held_down
+        standing_by(status) && failover.outlook.as_ref().is_some_and(|outlook| outlook.contains("the owner speaks"))
     })
 }
 
@@ -162,7 +159,5 @@ const DISTURBANCES: [Disturbance; 5] = [
     Disturbance::CutOffOwnersMember,
     Disturbance::CutOffStandbysMember,
 ];
-/// A standby does not promote itself for ten seconds after its start or a change of owner.
-const HOLD_DOWN: Duration = Duration::from_millis(10_200);
 const SLOTS_AROUND_KILL: Slot = 4;
 const SLOTS_AFTER_DISTURBANCE: Slot = 8;

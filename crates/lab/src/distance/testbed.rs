@@ -18,12 +18,7 @@ use {
         program,
     },
     serde_json::json,
-    std::{
-        fs,
-        path::Path,
-        sync::Arc,
-        time::{Duration, Instant},
-    },
+    std::{fs, path::Path, sync::Arc, time::Duration},
     tandem_env::exit::{Failure, Status},
     tandem_types::Slot,
     tandem_witness::{Judge, Verdict, read_log},
@@ -52,8 +47,6 @@ pub struct Testbed {
     pub observer: Observer,
     /// The node that has the identity.
     pub owner: usize,
-    /// The time at which the standby's current process had caught up.
-    pub standby_since: Instant,
     _ports: Ports,
     _folder: Folder,
 }
@@ -107,7 +100,6 @@ impl Testbed {
             store,
             setup,
             owner: PRIMARY,
-            standby_since: Instant::now(),
             _ports: ports,
             _folder: folder,
         };
@@ -122,7 +114,6 @@ impl Testbed {
         self.cluster
             .wait_for(PRIMARY, "voted", START_TIME_MAX, |status| active(status) && status.last_vote.is_some())?;
         self.cluster.wait_for(SECONDARY, "caught up", START_TIME_MAX, standing_by)?;
-        self.standby_since = Instant::now();
         self.follow_until(FIRST_SLOT)
     }
 
@@ -191,7 +182,6 @@ impl Testbed {
         self.cluster.kill(standby);
         self.cluster.start(standby)?;
         self.cluster.wait_for(standby, "caught up", START_TIME_MAX, standing_by)?;
-        self.standby_since = Instant::now();
         Ok(())
     }
 

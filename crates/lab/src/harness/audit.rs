@@ -1,7 +1,7 @@
 //! Judges a cluster at its end: no validator has contradicted itself, and all nodes have the same bank hashes.
 
 use {
-    super::{Client, Cluster, LIMIT, Node, NodeId, Process, Signal, node::Role},
+    super::{Client, Cluster, LIMIT, Node, NodeId, Process, Signal, Slots, node::Role},
     std::{
         collections::{BTreeMap, BTreeSet},
         fs,
@@ -20,6 +20,7 @@ impl Cluster {
 
     /// Works like `finish`, for a cluster in which some nodes are meant to compute other banks from `slot` on.
     pub fn finish_below(mut self, slot: Slot) -> Result<(), Failure> {
+        self.check_that_pairs_vote()?;
         self.stop_all()?;
         let verdict = self.audit()?;
         let started = Vec::from_iter(self.nodes.iter().filter(|node| node.log.exists()));
@@ -41,6 +42,13 @@ impl Cluster {
         );
         self.has_passed = true;
         Ok(())
+    }
+
+    /// A pair with automatic failover must be voting at the end of every test, unless none of its machines runs.
+    fn check_that_pairs_vote(&mut self) -> Result<(), Failure> {
+        let is_automatic = |node: &usize| self.status(*node).is_ok_and(|status| status.failover.auto);
+        let machine = (0..self.nodes.len()).find(is_automatic);
+        machine.map_or(Ok(()), |machine| self.wait_for_counted_vote(machine, Slots(200)))
     }
 
     fn stop_all(&mut self) -> Result<(), Failure> {

@@ -22,7 +22,6 @@ use {
     },
     chain::ChainWatch,
     health::HealthSampler,
-    problems::VoteCheck,
     std::{sync::Arc, time::Duration},
     step_down::{Request, StepDowns},
     tandem_admin::RoleRequest,
@@ -52,7 +51,8 @@ pub struct RoleStage {
     chain: ChainWatch,
     chain_at: Tick,
     status_at: Tick,
-    vote_check: VoteCheck,
+    /// When this node, as the owner, last found that its votes were lost.
+    lost_votes_at: Option<Tick>,
     health: HealthSampler,
     commit: Option<&'static str>,
     started_at: UnixMillis,
@@ -95,7 +95,7 @@ impl RoleStage {
             chain,
             chain_at: Tick::ZERO,
             status_at: Tick::ZERO,
-            vote_check: VoteCheck::default(),
+            lost_votes_at: None,
             health: HealthSampler::default(),
             commit,
             started_at: wall_clock(),
@@ -174,8 +174,8 @@ impl Stage for RoleStage {
         }
         if now >= self.status_at {
             self.status_at = now + STATUS_EVERY;
+            self.sample_chain(now);
             self.check_problems(now);
-            self.health.sample_chain(now, &self.wires.shared.views);
             self.publish_status(now);
         }
         self.poll_step_downs(now)?;

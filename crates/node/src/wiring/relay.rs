@@ -18,6 +18,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_etcd::PairTls,
+    tandem_types::InstanceId,
     tokio::{
         net::TcpStream,
         sync::{Notify, oneshot},
@@ -84,13 +85,13 @@ impl Connections {
     async fn subscribe(self: Arc<Self>, address: SocketAddr) {
         loop {
             let connected = timeout(CONNECT_WITHIN, self.connect(address)).await;
-            let stream = match connected.unwrap_or_else(|late| Err(late.into())) {
-                Ok(stream) => stream,
+            let (peer, stream) = match connected.unwrap_or_else(|late| Err(late.into())) {
+                Ok(connection) => connection,
                 Err(error) => return tracing::debug!(%address, "cannot subscribe to the pair's relay: {error}"),
             };
             tracing::info!(%address, "the relay from the other machine of the pair is connected");
             self.subscribed.fetch_add(1, Relaxed);
-            let (connected_at, error) = (Instant::now(), self.link.subscribe(stream).await);
+            let (connected_at, error) = (Instant::now(), self.link.subscribe(peer, stream).await);
             self.subscribed.fetch_sub(1, Relaxed);
             tracing::info!(%address, "the relay from the other machine of the pair is disconnected: {error}");
             if connected_at.elapsed() < LOOK_UP_EVERY {
@@ -100,7 +101,7 @@ impl Connections {
         }
     }
 
-    async fn connect(&self, address: SocketAddr) -> io::Result<client::TlsStream<TcpStream>> {
+    async fn connect(&self, address: SocketAddr) -> io::Result<(InstanceId, client::TlsStream<TcpStream>)> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         // The files are read for each connection, so that renewed certificates are used.
@@ -110,8 +111,7 @@ impl Connections {
         if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
             return Err(io::Error::other("the other machine only serves files"));
         }
-        self.link.handshake(&mut stream).await?;
-        Ok(stream)
+        Ok((self.link.handshake(&mut stream).await?, stream))
     }
 }
 

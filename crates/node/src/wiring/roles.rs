@@ -81,6 +81,7 @@ pub fn role_config_of(config: &Config, role: Role) -> role_config::Config {
         role: role.configured,
         host: config.roles.host.clone(),
         failback: config.roles.failback,
+        on_restart: config.roles.on_restart,
         on_identity_loss: config.roles.on_identity_loss,
         on_store_loss: config.roles.on_store_loss,
         require_tower: config.roles.require_tower,

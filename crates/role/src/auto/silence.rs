@@ -1,15 +1,17 @@
-//! The first signal: how long the owner has written nothing to a store that was accepting writes.
+//! Measures how long the owner has written nothing to a store that was accepting writes.
 //!
 //! As soon as a heartbeat is late, the standby probes the store again and again. A probe is a write that also reads
 //! the owner's keys, because etcd can answer reads while it commits nothing. Only time that probes have covered counts
 //! as silence, so the watch may lose events without harm.
 
-use {std::time::Duration, tandem_types::Tick};
+use {super::BEAT_EVERY, std::time::Duration, tandem_types::Tick};
 
 #[derive(Debug)]
 pub(super) struct Silence {
-    /// The threshold for a store without latency.
-    base: Duration,
+    /// How much longer this standby waits because of its priority.
+    turn: Duration,
+    /// How many more writes of the owner prove that only the pair's link is broken. It is 0 while the link is up.
+    link_doubts: u8,
     pub latency: Duration,
     heard_at: Tick,
     /// Is `heard_at`, moved forward by the time in which the store did not answer.
@@ -24,13 +26,16 @@ pub(super) struct Silence {
     /// When a probe was last slow or failed.
     disturbed_at: Option<Tick>,
     failed_at: Option<Tick>,
+    /// Is false until the owner has written more than its claim.
+    has_heard: bool,
 }
 
 impl Silence {
-    /// Starts counting at `now`, with `base` as the threshold for a store without latency.
-    pub fn new(base: Duration, now: Tick) -> Self {
+    /// Starts counting at `now`, and adds `turn` to every threshold.
+    pub fn new(turn: Duration, now: Tick) -> Self {
         Self {
-            base,
+            turn,
+            link_doubts: 0,
             latency: Duration::ZERO,
             heard_at: now,
             counted_from: now,
@@ -41,13 +46,31 @@ impl Silence {
             store_answers: true,
             disturbed_at: None,
             failed_at: None,
+            has_heard: false,
         }
     }
 
     /// Notes a write of the owner.
     pub fn heard(&mut self, now: Tick) {
-        self.heard_at = self.heard_at.max(now);
+        (self.heard_at, self.has_heard) = (self.heard_at.max(now), true);
+        self.link_doubts = self.link_doubts.saturating_sub(1);
         self.restart(now);
+    }
+
+    /// Notes the claim of a new owner.
+    pub fn owner_changed(&mut self, now: Tick) {
+        self.heard(now);
+        (self.has_heard, self.link_doubts) = (false, 0);
+    }
+
+    /// Notes whether the pair's link to the owner works. A dead owner's last writes may still arrive afterwards.
+    pub fn set_link(&mut self, is_up: bool) {
+        self.link_doubts = if is_up { 0 } else { LATE_WRITES_MAX + 1 };
+    }
+
+    /// Returns true if the pair's link suggests that the owner is dead.
+    pub fn is_link_lost(&self) -> bool {
+        self.link_doubts > 0
     }
 
     /// Counts the silence from `now`.
@@ -83,19 +106,19 @@ impl Silence {
         self.restart(now);
     }
 
+    /// Returns true if the owner has been silent for long enough to lose several votes, whatever the cause.
+    pub fn is_noticeable(&self, now: Tick) -> bool {
+        now.since(self.heard_at) >= NOTICEABLE
+    }
+
     /// Returns false if the latest probe failed.
     pub fn store_answers(&self) -> bool {
         self.store_answers
     }
 
-    /// Returns true if an outage of the store could still explain lost votes and blocks.
+    /// Returns true if an outage of the store could still explain lost blocks.
     pub fn failed_lately(&self, now: Tick) -> bool {
         self.failed_at.is_some_and(|at| now.since(at) < OUTAGE_SHOWS_FOR)
-    }
-
-    /// Returns when the newest answered probe was sent.
-    pub fn confirmed_at(&self) -> Tick {
-        self.confirmed_at
     }
 
     /// Returns the silence that probes have confirmed.
@@ -104,11 +127,15 @@ impl Silence {
     }
 
     /// Returns how long a living owner can be silent. A heartbeat needs two calls' time to give up on an etcd member
-    /// and one more to reach the next. After a disturbance it may have to do so twice, and to get a new lease.
+    /// and one more to reach the next. After a disturbance it may have to do so twice, and to get a new lease. A new
+    /// owner needs a lease too. An owner that has also vanished from the pair's link may miss only one heartbeat.
     pub fn threshold(&self) -> Duration {
-        let usual = self.base + 3 * self.latency;
+        if self.is_link_lost() {
+            return self.turn + BEAT_EVERY + BEAT_JITTER + self.latency;
+        }
+        let usual = self.turn + SILENCE_MIN + 3 * self.latency;
         let is_recovering = self.disturbed_at.is_some_and(|at| self.heard_at < at + RECOVERS_FOR);
-        if is_recovering { 2 * usual } else { usual }
+        if is_recovering || !self.has_heard { 2 * usual } else { usual }
     }
 
     /// Returns true if the confirmed silence has reached the threshold.
@@ -132,8 +159,13 @@ impl Silence {
     }
 }
 
+/// Covers one heartbeat that times out on a dead etcd member and is repeated on the next member.
+const SILENCE_MIN: Duration = Duration::from_millis(500);
+const BEAT_JITTER: Duration = Duration::from_millis(40);
+const LATE_WRITES_MAX: u8 = 2;
 /// A heartbeat is late when this much time has passed since the one before.
 const LATE_AFTER: Duration = Duration::from_millis(250);
+const NOTICEABLE: Duration = Duration::from_millis(800);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// A probe is slow when it takes this much longer than one and a half usual calls.
 const SLOW_MARGIN: Duration = Duration::from_millis(100);

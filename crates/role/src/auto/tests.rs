@@ -1,11 +1,13 @@
-//! Runs the watchdog against a model of an owner, a store and a chain with slots of 200 ms, in steps of 10 ms.
+//! Runs the monitor against a model of an owner, a store and a chain with slots of 200 ms, in steps of 10 ms.
 
 use {
     super::*,
+    crate::vote_log::BlockSample,
     std::ops::Range,
     tandem_fence::{
+        hints::{LEADER_SLOTS_LOST, PresenceRecord},
         protocol::Versioned,
-        records::{OwnerRecord, Record},
+        records::Record,
     },
 };
 
@@ -19,311 +21,337 @@ fn at(ms: u64) -> Tick {
 }
 
 struct Model {
-    dog: Watchdog,
-    standing: Standing,
+    monitor: Monitor,
+    votes: VoteLog,
     now: u64,
     call_ms: u64,
-    /// How many slots after a block its vote shows up.
-    vote_lag: Slot,
     /// The store answers nobody during this time.
     outage: Range<u64>,
     /// The owner writes no heartbeat during this time.
     silent: Range<u64>,
-    stops_voting_at: u64,
+    /// No vote of this time is rewarded.
+    lost_votes: Range<u64>,
     halts_at: u64,
-    is_needed: bool,
+    /// The owner replays no block after this time.
+    stuck_at: u64,
+    is_indispensable: bool,
+    slots_behind: u64,
     is_present: bool,
-    is_unhealthy: bool,
+    loses_blocks: bool,
+    /// The owner records votes although it writes no heartbeat.
+    records_votes: bool,
     term: u64,
-    release: Option<ReleaseCause>,
     sign: Revision,
     probe_sent_at: Option<u64>,
 }
 
 impl Model {
     /// Returns a model whose owner has been healthy until `START`.
-    fn new(call_ms: u64, vote_lag: Slot) -> Self {
+    fn new(call_ms: u64) -> Self {
         let mut model = Self {
-            dog: Watchdog::new(AutoConfig::of_priority(PRIORITY_MAX), at(0)),
-            standing: Standing { standing_by: true, objection: None, is_unfit: false },
+            monitor: Monitor::new(AutoConfig::of_priority(PRIORITY_MAX), at(0)),
+            votes: VoteLog::default(),
             now: 0,
             call_ms,
-            vote_lag,
             outage: 0..0,
             silent: 0..0,
-            stops_voting_at: NEVER,
+            lost_votes: 0..0,
             halts_at: NEVER,
-            is_needed: false,
+            stuck_at: NEVER,
+            is_indispensable: false,
+            slots_behind: 0,
             is_present: true,
-            is_unhealthy: false,
+            loses_blocks: false,
+            records_votes: false,
             term: 1,
-            release: None,
             sign: 1,
             probe_sent_at: None,
         };
-        model.dog.set_latency(Duration::from_millis(call_ms));
         assert_eq!(model.run(START), None);
         model
     }
 
-    fn pulse(&self, is_probe: bool) -> Pulse {
-        let (term, released, instance) = (self.term, self.release.is_some(), "01".repeat(16));
+    fn beat(&self) -> BeatRecord {
+        let tip = self.sign.min(self.halts_at).min(self.stuck_at) / SLOT_MS;
+        BeatRecord {
+            term: Term(self.term),
+            beat: self.sign / 150,
+            tip,
+            may_vote: true,
+            finalizes: true,
+            at: Default::default(),
+        }
+    }
+
+    fn pulse(&self) -> Pulse {
+        let (term, instance) = (self.term, "01".repeat(16));
         let json = format!(
             r#"{{"term":{term},"instance":"{instance}","host":"alpha","version":"","standby_identity":"",
-                "slot_at_claim":0,"released":{released},"preference":"primary"}}"#
+                "slot_at_claim":0,"preference":"primary"}}"#
         );
-        let owner = OwnerRecord::decode(json.as_bytes()).unwrap();
-        let (host, role) = ("alpha".into(), "ACTIVE".into());
-        let presence = PresenceRecord { host, role, asks_for_handover: self.is_unhealthy, ..Default::default() };
+        let (role, problem_kinds) = ("ACTIVE".into(), vec![LEADER_SLOTS_LOST.into()]);
+        let presence =
+            PresenceRecord { role, asks_for_handover: self.loses_blocks, problem_kinds, ..Default::default() };
         Pulse {
-            owner: Some(Versioned { value: owner, mod_revision: 1 }),
-            machines: self.is_present.then_some(presence).into_iter().collect(),
+            owner: Some(Versioned { value: OwnerRecord::decode(json.as_bytes()).unwrap(), mod_revision: 1 }),
+            beat: Some(Versioned { value: self.beat(), mod_revision: self.sign }),
+            owner_presence: self.is_present.then_some(presence),
             newest_sign: self.sign,
-            vote_revision: if is_probe { self.voted_until() / SLOT_MS * SLOT_MS } else { 0 },
-            release_cause: self.release.filter(|_| is_probe),
+            vote_revision: if self.records_votes { self.now / SLOT_MS * SLOT_MS } else { self.sign + 1 },
             ..Pulse::default()
         }
     }
 
-    fn voted_until(&self) -> u64 {
-        self.now.min(self.stops_voting_at).min(self.halts_at)
-    }
-
-    /// Runs for at most `span` ms. Returns after how many the standby promoted itself, and why.
-    fn run(&mut self, span: u64) -> Option<(u64, Trigger)> {
+    /// Runs for at most `span` ms. Returns after how many the owner was found at fault, and its condition.
+    fn run(&mut self, span: u64) -> Option<(u64, Condition)> {
         let began = self.now;
         while self.now < began + span {
             self.now += 10;
             self.step();
-            assert!(self.dog.next_deadline(at(self.now)) > at(self.now), "a deadline in the past would spin");
-            if let Some((_, trigger)) = self.dog.decide(at(self.now), &self.standing) {
-                return Some((self.now - began, trigger));
+            assert!(self.monitor.next_deadline(at(self.now)) > at(self.now), "a deadline in the past would spin");
+            match self.observation().map(|seen| seen.condition) {
+                None | Some(Condition::Unknown | Condition::Works | Condition::VotesWithoutStore) => {}
+                Some(condition) => return Some((self.now - began, condition)),
             }
         }
         None
     }
 
+    fn finds(&mut self, span: u64) -> Option<Condition> {
+        self.run(span).map(|(_, condition)| condition)
+    }
+
     fn step(&mut self) {
         let (ms, now) = (self.now, at(self.now));
         let is_up = !self.outage.contains(&ms);
-        if is_up && ms.is_multiple_of(150) && !self.silent.contains(&ms) && self.release.is_none() {
+        if is_up && ms.is_multiple_of(150) && !self.silent.contains(&ms) {
             self.sign = ms;
-            self.dog.sign(now, ms);
+            self.monitor.note_beat(&self.beat());
+            self.monitor.note_write(now, ms);
         }
         if is_up && ms.is_multiple_of(1_000) {
-            self.dog.saw(now, &self.pulse(false));
+            self.monitor.note_read(now, &self.pulse());
         }
         let tip = ms.min(self.halts_at) / SLOT_MS;
-        let vote = (self.voted_until() / SLOT_MS).min(tip.saturating_sub(self.vote_lag));
-        self.dog.chain(now, tip, Some(vote), self.is_needed);
-        let served_from = if ms >= self.outage.start { self.outage.end } else { 0 };
-        match self.probe_sent_at {
-            Some(sent) if ms >= sent.max(served_from) + self.call_ms => {
-                self.dog.probed(at(sent), now, &self.pulse(true))
-            }
-            Some(sent) if ms >= sent + 200 + 2 * self.call_ms => self.dog.probe_failed(now),
-            Some(_) => return,
-            None => {}
+        let is_rewarded = |slot: &Slot| !self.lost_votes.contains(&(slot * SLOT_MS));
+        let last_vote = (0..=tip.saturating_sub(8)).rev().find(is_rewarded);
+        if ms == tip * SLOT_MS {
+            let has_vote = last_vote == tip.checked_sub(8);
+            self.votes.note(BlockSample {
+                slot: tip,
+                is_own: false,
+                has_vote,
+                last_vote,
+                is_alpenglow: true,
+                can_count: true,
+            });
         }
-        self.probe_sent_at = self.dog.probe_due(now).map(|_| ms);
+        let stands_still = ms.saturating_sub(self.halts_at) >= 15_000;
+        let chain = ChainStatus {
+            tip,
+            own_vote_on_chain: last_vote,
+            stands_still,
+            is_indispensable: self.is_indispensable,
+            slots_behind: self.slots_behind,
+            ..Default::default()
+        };
+        let served_from = if ms >= self.outage.start { self.outage.end } else { 0 };
+        if let Some(sent) = self.probe_sent_at {
+            let is_answered = ms >= sent.max(served_from) + self.call_ms;
+            if is_answered || ms >= sent + 200 + 2 * self.call_ms {
+                self.monitor.note_probe(at(sent), now, is_answered.then(|| self.pulse()).as_ref());
+                self.probe_sent_at = None;
+            }
+        }
+        self.monitor.update(now, &chain, &self.votes, Duration::from_millis(self.call_ms));
+        self.probe_sent_at = self.probe_sent_at.or_else(|| self.monitor.probe_due(now).map(|_| ms));
     }
 
     fn kill(&mut self) {
-        (self.silent, self.stops_voting_at) = (self.now..NEVER, self.now);
+        (self.silent, self.lost_votes) = (self.now..NEVER, self.now..NEVER);
     }
 
-    /// Lets a healthy owner claim the next term, and waits out the hold-down.
-    fn next_owner(&mut self) {
-        (self.silent, self.stops_voting_at, self.release, self.is_unhealthy) = (0..0, NEVER, None, false);
+    fn change_owner(&mut self) {
         self.term += 1;
-        self.dog.saw(at(self.now), &self.pulse(false));
-        assert_eq!(self.run(START), None);
+        self.monitor.note_read(at(self.now), &self.pulse());
     }
 
-    fn give_up(&mut self, cause: ReleaseCause) {
-        self.release = Some(cause);
-        self.dog.owner_is(at(self.now), Term(self.term), true, 1);
-    }
-
-    fn verdict(&self) -> Verdict {
-        self.dog.verdict(at(self.now), &self.standing)
-    }
-
-    fn evidence(&self) -> String {
-        self.dog.evidence(at(self.now), Trigger::Silent)
+    fn observation(&self) -> Option<Observation> {
+        self.monitor.observe(at(self.now), false, false).map(|(_, seen)| seen)
     }
 }
 
 #[test]
-fn a_dead_owner_is_found_in_time_at_any_distance_however_late_its_votes_show() {
+fn a_dead_owner_is_found_in_time_at_any_distance_also_just_after_its_claim() {
     for (call_ms, limit) in [(10, 800), (160, 1_200), (320, 1_850)] {
-        for vote_lag in [0, 1, 8] {
-            for phase in (0..600).step_by(50) {
-                let mut model = Model::new(call_ms, vote_lag);
-                model.run(phase);
-                model.kill();
-                let found = model.run(limit).map(|(_, trigger)| trigger);
-                assert_eq!(found, Some(Trigger::Silent), "calls of {call_ms} ms, lag {vote_lag}, phase {phase}");
-            }
+        for phase in (200..800).step_by(50) {
+            let mut model = Model::new(call_ms);
+            model.change_owner();
+            model.run(phase);
+            model.kill();
+            assert_eq!(model.finds(limit), Some(Condition::Dead), "calls of {call_ms} ms, phase {phase}");
         }
     }
 }
 
 #[test]
-fn a_pause_of_the_store_is_not_the_owners_silence() {
+fn the_pairs_link_shortens_the_wait_and_never_decides_alone() {
+    let owner = InstanceId([1; 16]);
+    for (call_ms, limit) in [(10, 220), (160, 520)] {
+        for phase in (0..300).step_by(10) {
+            let mut model = Model::new(call_ms);
+            model.run(phase);
+            model.monitor.note_link(owner, false);
+            assert_eq!(model.run(2_000), None, "only the link is broken");
+            model.monitor.note_link(owner, false);
+            model.kill();
+            assert_eq!(model.finds(limit), Some(Condition::Dead), "calls of {call_ms} ms, phase {phase}");
+        }
+    }
+    // The machine dies with etcd's leader, and the election takes 1.5 s.
+    for (peer, limit) in [(owner, 1_500..1_800), (InstanceId([2; 16]), 2_500..2_800)] {
+        let mut model = Model::new(10);
+        model.outage = START..START + 1_500;
+        model.kill();
+        model.monitor.note_link(peer, false);
+        assert!(model.run(3_000).is_some_and(|(ms, _)| limit.contains(&ms)), "{limit:?}");
+    }
+}
+
+#[test]
+fn a_pause_of_the_store_is_not_the_owners_fault() {
     for call_ms in [10, 160, 320] {
         for pause in (500..=4_000).step_by(70) {
-            let mut model = Model::new(call_ms, 8);
+            let mut model = Model::new(call_ms);
             model.outage = START..START + pause;
             // The owner loses one more call after the store is back, and casts no vote until then.
             let back_at = START + pause + 200 + 3 * call_ms;
-            (model.silent, model.stops_voting_at) = (START..back_at, START);
+            (model.silent, model.lost_votes) = (START..back_at, START..back_at);
             assert_eq!(model.run(pause + 10_000), None, "calls of {call_ms} ms, a pause of {pause} ms");
         }
     }
 }
 
 #[test]
-fn an_owner_that_dies_during_a_pause_is_replaced_after_it() {
-    let mut model = Model::new(10, 8);
+fn an_owner_that_dies_during_a_pause_is_found_after_it() {
+    let mut model = Model::new(10);
     model.outage = START..START + 3_000;
     model.kill();
-    assert_eq!((model.run(2_990), model.verdict()), (None, Verdict::StoreSilent));
+    assert_eq!((model.run(2_990), model.observation().unwrap().store_answers), (None, false));
     assert_eq!(model.run(1_000), None);
-    assert!(model.run(300).is_some());
+    assert_eq!(model.finds(300), Some(Condition::Dead));
 }
 
 #[test]
 fn an_owner_has_time_to_turn_from_a_dead_etcd_member_to_the_next() {
     for call_ms in [10, 160, 320] {
-        let mut model = Model::new(call_ms, 8);
-        (model.silent, model.stops_voting_at) = (START..START + 200 + 3 * call_ms, START);
+        let mut model = Model::new(call_ms);
+        let silence = START..START + 200 + 3 * call_ms;
+        (model.silent, model.lost_votes) = (silence.clone(), silence);
         assert_eq!(model.run(10_000), None, "calls of {call_ms} ms");
     }
 }
 
 #[test]
-fn votes_that_arrive_as_late_as_always_are_not_missing() {
-    for vote_lag in [0, 1, 8] {
-        let mut model = Model::new(10, vote_lag);
-        model.silent = START..NEVER;
-        assert_eq!((model.run(30_000), model.verdict()), (None, Verdict::VotesLand), "lag {vote_lag}");
-        let mut model = Model::new(10, vote_lag);
-        model.stops_voting_at = START;
-        assert_eq!((model.run(30_000), model.verdict()), (None, Verdict::OwnerSpeaks), "lag {vote_lag}");
+fn a_recorded_vote_is_as_good_as_a_heartbeat() {
+    let mut model = Model::new(10);
+    (model.silent, model.records_votes) = (START..NEVER, true);
+    assert_eq!(model.run(30_000), None);
+}
+
+#[test]
+fn an_owner_outside_the_store_is_left_alone_while_its_votes_arrive() {
+    let mut model = Model::new(10);
+    model.silent = START..NEVER;
+    while model.now < START + 4_000 {
+        model.run(10);
+    }
+    assert_eq!((model.run(30_000), model.observation().unwrap().condition), (None, Condition::VotesWithoutStore));
+    model.lost_votes = model.now..NEVER;
+    assert_eq!(model.finds(6_000), Some(Condition::Dead));
+}
+
+#[test]
+fn lost_votes_and_a_stuck_owner_are_found_within_four_seconds() {
+    for phase in (0..1_000).step_by(100) {
+        let mut model = Model::new(10);
+        model.lost_votes = START + phase..NEVER;
+        assert_eq!(model.finds(phase + 3_300), Some(Condition::LosesVotes));
+        let mut model = Model::new(10);
+        model.stuck_at = START + phase;
+        assert_eq!(model.finds(phase + 3_800), Some(Condition::Behind));
     }
 }
 
 #[test]
-fn the_log_line_names_the_evidence_that_was_seen() {
-    for (vote_lag, halts_at, evidence) in [
-        (0, NEVER, "its vote for slot 101 has not shown up for"),
-        (8, NEVER, "it has recorded no vote while the chain went from slot"),
-        (8, START, "the chain has stood at slot 100 for"),
-    ] {
-        let mut model = Model::new(10, vote_lag);
-        model.halts_at = halts_at;
-        model.kill();
-        assert!(model.run(1_000).is_some());
-        assert!(model.evidence().contains(evidence), "{}", model.evidence());
-    }
+fn old_blocks_without_votes_are_not_held_against_the_owner() {
+    let mut model = Model::new(10);
+    (model.slots_behind, model.lost_votes) = (100, START..START + 10_000);
+    assert_eq!(model.run(10_000), None);
+    model.slots_behind = 0;
+    assert_eq!(model.run(10_000), None);
 }
 
 #[test]
-fn in_a_halted_cluster_a_standby_takes_over_only_if_that_can_help() {
-    for (is_needed, is_present, promotes) in [(false, true, false), (true, true, true), (false, false, true)] {
-        let mut model = Model::new(10, 8);
-        (model.halts_at, model.silent) = (START, START + 4_000..NEVER);
-        (model.is_needed, model.is_present) = (is_needed, is_present);
-        assert_eq!(model.run(30_000).is_some(), promotes, "needed: {is_needed}, present: {is_present}");
-    }
-}
-
-#[test]
-fn promotions_that_were_handed_back_do_not_use_up_the_budget() {
-    let mut model = Model::new(10, 8);
-    for _ in 0..5 {
-        model.kill();
-        assert!(model.run(1_000).is_some());
-        model.dog.handed_back();
-        model.next_owner();
-    }
-}
-
-#[test]
-fn the_budget_protects_only_an_owner_that_still_runs() {
-    let mut model = Model::new(10, 8);
-    for left in [2, 1, 0] {
-        model.kill();
-        assert!(model.run(1_000).is_some());
-        assert_eq!(model.run(2_000), Some((2_000, Trigger::Silent)), "a failed attempt is repeated");
-        assert_eq!(model.dog.promotions_left(at(model.now)), left);
-        model.next_owner();
-    }
-    model.kill();
-    assert_eq!((model.run(3_000), model.verdict()), (None, Verdict::BudgetSpent));
-    assert_eq!(model.dog.promotions_left(at(model.now + 3_600_000)), 3);
-    model.is_present = false;
-    assert!(model.run(200).is_some());
-}
-
-#[test]
-fn only_an_operators_release_holds_the_standby_back() {
-    let after = |cause| {
-        let mut model = Model::new(10, 8);
-        model.give_up(cause);
-        model.run(60_000).map(|(ms, trigger)| (ms / 1_000, trigger))
+fn in_a_halted_cluster_only_an_owner_that_is_gone_or_indispensable_is_at_fault() {
+    let in_a_halt = |change: fn(&mut Model)| {
+        let mut model = Model::new(10);
+        model.halts_at = START;
+        change(&mut model);
+        model.finds(120_000)
     };
-    assert_eq!(after(ReleaseCause::Failure), Some((0, Trigger::Released)));
-    assert_eq!(after(ReleaseCause::Failback), Some((3, Trigger::Released)));
-    assert_eq!(after(ReleaseCause::Operator), None);
+    assert_eq!(in_a_halt(|_| {}), None);
+    assert_eq!(in_a_halt(|model| model.stuck_at = START - 3 * SLOT_MS), None, "only this machine has the last blocks");
+    assert_eq!(in_a_halt(|model| model.silent = START + 4_000..NEVER), None, "0.2.0 stops its heartbeat");
+    assert_eq!(
+        in_a_halt(|model| (model.silent, model.is_present) = (START + 4_000..NEVER, false)),
+        Some(Condition::Dead)
+    );
+    assert_eq!(in_a_halt(|model| model.is_indispensable = true), Some(Condition::LosesVotes));
 }
 
 #[test]
-fn the_hold_down_delays_a_node_that_gave_up_itself_and_not_its_successor() {
-    let mut model = Model::new(10, 8);
-    model.dog.owns(at(START), Term(1));
-    model.give_up(ReleaseCause::Failure);
-    assert_eq!(model.run(60_000), Some((10_000, Trigger::Released)));
-    (model.term, model.release) = (2, None);
-    assert_eq!((model.run(2_000), model.verdict()), (None, Verdict::HoldDown));
-    model.give_up(ReleaseCause::Failure);
-    assert!(model.run(200).is_some());
+fn owners_whose_votes_never_count_are_counted_until_the_votes_of_one_do() {
+    let mut model = Model::new(10);
+    model.lost_votes = START..NEVER;
+    for failed_terms in [0, 0, 1, 2] {
+        assert_eq!(model.finds(6_000), Some(Condition::LosesVotes));
+        assert_eq!(model.observation().unwrap().failed_terms, failed_terms);
+        model.change_owner();
+    }
+    model.lost_votes = START..model.now;
+    assert_eq!((model.run(8_000), model.observation().unwrap().failed_terms), (None, 0));
 }
 
 #[test]
-fn an_unhealthy_owner_is_relieved_only_by_a_fit_standby_and_not_for_an_outage() {
-    let mut model = Model::new(10, 8);
-    (model.is_unhealthy, model.standing.is_unfit) = (true, true);
-    assert_eq!((model.run(30_000), model.verdict()), (None, Verdict::BothUnfit));
-    model.standing.is_unfit = false;
-    assert_eq!(model.run(10), Some((10, Trigger::Unhealthy)));
-    model.next_owner();
-    (model.outage, model.is_unhealthy) = (model.now..model.now + 4_000, true);
-    assert_eq!((model.run(20_000), model.verdict()), (None, Verdict::OwnerMayRecover));
-    model.standing.is_unfit = true;
+fn lost_blocks_are_not_held_against_the_owner_after_an_outage() {
+    let mut model = Model::new(10);
+    (model.outage, model.loses_blocks) = (START..START + 4_000, true);
+    assert_eq!(model.run(23_000), None);
+    assert_eq!(model.finds(2_000), Some(Condition::LosesBlocks));
+}
+
+#[test]
+fn a_new_process_gives_an_owner_that_it_has_never_heard_ten_seconds() {
+    let mut model = Model::new(10);
     model.kill();
-    assert_eq!(model.run(1_000).map(|(_, trigger)| trigger), Some(Trigger::Silent), "unfit is better than dead");
+    model.run(3_000);
+    model.monitor = Monitor::new(AutoConfig::of_priority(PRIORITY_MAX), at(model.now));
+    assert_eq!(model.run(20_000), Some((10_000, Condition::Dead)));
 }
 
 #[test]
-fn a_hold_or_an_objection_forbids_every_promotion() {
-    let mut model = Model::new(10, 8);
-    model.dog.hold(true);
-    model.kill();
-    assert_eq!((model.run(5_000), model.verdict()), (None, Verdict::Held));
-    assert!(model.dog.silent_for() > Some(Duration::from_secs(4)));
-    model.give_up(ReleaseCause::Failure);
-    assert_eq!(model.run(5_000), None);
-    model.dog.hold(false);
-    model.standing.objection = Some("this node has not caught up".into());
-    assert_eq!(model.dog.explain(at(model.now), &model.standing), "would not promote: this node has not caught up");
-    model.standing = Standing { standing_by: false, objection: None, is_unfit: false };
-    assert_eq!(model.verdict(), Verdict::NotStandingBy);
+fn the_budget_counts_each_owner_once_and_forgets_a_failover_that_was_handed_back() {
+    let mut monitor = Monitor::new(AutoConfig::of_priority(PRIORITY_MAX), at(0));
+    for (term, condition) in [(1, Condition::LosesBlocks), (1, Condition::LosesBlocks), (3, Condition::Dead)] {
+        monitor.note_promotion(at(0), &Observation::example(Term(term), condition));
+    }
+    assert_eq!([0, 3_600_000].map(|ms| monitor.promotions_left(at(ms))), [1, 3]);
+    (0..2).for_each(|_| monitor.note_handback());
+    assert_eq!(monitor.promotions_left(at(0)), 2);
 }
 
 #[test]
 fn a_lower_priority_waits_longer() {
-    let [first, second] = [10, 9].map(|priority| AutoConfig::of_priority(priority).silence);
-    assert_eq!((first, second), (Duration::from_millis(500), Duration::from_secs(1)));
+    assert_eq!([10, 9].map(|priority| AutoConfig::of_priority(priority).turn.as_millis()), [0, 500]);
 }

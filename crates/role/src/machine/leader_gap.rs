@@ -38,7 +38,7 @@ impl Machine {
         let latency = self.store_latency.min(Duration::from_millis(pursuit.phases.read_ms) * 3);
         let patience = GAP_WAIT_MAX.saturating_sub(now.since(pursuit.mark));
         if is_leading
-            && !matches!(pursuit.why, Why::Automatic(..))
+            && !matches!(pursuit.why, Why::Policy(reason, _) if reason.is_automatic())
             && should_wait(self.chain.schedule, latency, patience)
         {
             *until = now + RECHECK_EVERY;

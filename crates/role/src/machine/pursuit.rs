@@ -2,12 +2,13 @@
 
 use {
     crate::{
-        auto::{BEAT_EVERY, Trigger},
+        auto::{BEAT_EVERY, Observation},
         event::{Phases, ReadId, RequestId, StoreFacts},
+        policy::Reason,
     },
     std::time::Duration,
     tandem_fence::kv::Revision,
-    tandem_types::{Pubkey, Slot, Term, Tick},
+    tandem_types::{Pubkey, Slot, Tick},
 };
 
 #[derive(Debug)]
@@ -37,14 +38,8 @@ pub(super) struct Pursuit {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Why {
     Operator,
-    /// A configured primary came up.
-    Restart,
-    /// A claim without an answer turned out to have happened.
-    Resumed,
-    /// The store that we had to stand by for answers again, and still names us.
-    StoreBack,
-    /// The watchdog has decided to take over from the owner of this term.
-    Automatic(Term, Trigger),
+    /// The policy wants it. An automatic failover comes with its evidence.
+    Policy(Reason, Option<Observation>),
 }
 
 #[derive(Debug)]
@@ -102,16 +97,13 @@ impl Pursuit {
 
     /// Nobody asked for it, and nobody will ask again.
     pub fn is_restart(&self) -> bool {
-        self.why == Why::Restart
+        matches!(self.why, Why::Policy(Reason::Restart, _))
     }
 
     pub fn reason(&self) -> &'static str {
         match self.why {
             Why::Operator => "set-identity",
-            Why::Restart => FAILBACK_REASON,
-            Why::Resumed => "claim found done",
-            Why::StoreBack => "the store is back and still names this machine",
-            Why::Automatic(_, trigger) => trigger.reason(),
+            Why::Policy(reason, _) => reason.text(),
         }
     }
 
@@ -128,9 +120,6 @@ pub(super) fn millis(now: Tick, since: Tick) -> u64 {
 pub(super) fn slots_missed(last_vote: Option<Slot>, tip: Slot) -> u64 {
     last_vote.map_or(0, |vote| tip.saturating_sub(vote).saturating_sub(1))
 }
-
-/// The reason that a restarted primary gives when it asks for the identity.
-pub(super) const FAILBACK_REASON: &str = "restart";
 
 /// An owner that lives beats four times meanwhile, and has answered long before.
 const SILENCE: Duration = BEAT_EVERY.saturating_mul(4);

@@ -11,17 +11,14 @@ use {
     },
     crate::{
         ExitStatus,
-        auto::Trigger,
-        config::Failback,
+        config::ConfiguredRole,
         event::{
             Candidate, Effect, HandoverReport, NodeIdentity, Phases, ReadId, RefusedKind, RequestId, RoleState,
             SetIdentity, StoreCall, StoreFacts,
         },
+        policy::{Decision, Interruption, Reason},
     },
-    tandem_fence::{
-        protocol::describe_owner,
-        records::{OwnerRecord, Preference},
-    },
+    tandem_fence::{protocol::describe_owner, records::OwnerRecord},
     tandem_types::{Pubkey, Slot, Term, Tick},
 };
 
@@ -40,12 +37,6 @@ impl Objection {
             remedy: "add it with `authorized-voter add` (`validator doctor` says which); nothing was claimed",
         }
     }
-}
-
-enum Approach {
-    Claim,
-    Ask,
-    LeaveAlone(String),
 }
 
 impl Machine {
@@ -89,7 +80,7 @@ impl Machine {
     }
 
     /// Why a claim that nobody asked for is not made; said once, though the root that it speaks of moves on.
-    fn object(&mut self, objection: &Objection, out: &mut Vec<Effect>) {
+    pub(super) fn object(&mut self, objection: &Objection, out: &mut Vec<Effect>) {
         let about = (objection.kind, self.chain.candidate.vote_account_node);
         if objection.kind != RefusedKind::NotCaughtUp && self.objected != Some(about) {
             self.objected = Some(about);
@@ -175,14 +166,18 @@ impl Machine {
         self.catch_up_then_ask(now, out);
         let State::Standby(None) = self.state else { return };
         let Some(identity) = self.identity else { return };
-        if self.claims_by_itself && self.caught_up() && now >= self.claims_after {
+        if self.is_starting
+            && self.config.role == ConfiguredRole::Primary
+            && self.caught_up()
+            && now >= self.claims_after
+        {
             if let Err(objection) = self.admissible(&identity, &self.chain.candidate) {
                 self.object(&objection, out);
                 self.end_if_misnamed(&identity, out);
                 return;
             }
             self.objected = None;
-            self.pursue(now, identity, None, false, Why::Restart, out);
+            self.pursue(now, identity, None, false, Why::Policy(Reason::Restart, None), out);
         } else if self.poll_at.is_none() {
             self.poll_at = Some(now + self.config.standby_poll);
         }
@@ -239,7 +234,9 @@ impl Machine {
             Some(Step::Waiting { .. }) => self.look_while_waiting(out),
             Some(Step::WritingIntent { owner_changed, .. }) => *owner_changed = true,
             // Worth a look before the next poll is due; nobody waits for it, so once is enough.
-            None if self.claim_unresolved || self.store_was_lost => self.poll_at = Some(now),
+            None if self.claim_unresolved || matches!(self.last_term, Some((_, Interruption::StoreLost, _))) => {
+                self.poll_at = Some(now)
+            }
             // Who is asked then is looked at when the wish is written.
             Some(Step::Opening | Step::Reading(_) | Step::CatchingUp { .. } | Step::Claiming) | None => {}
         }
@@ -247,25 +244,7 @@ impl Machine {
 
     pub(super) fn standby_read(&mut self, now: Tick, read: ReadId, facts: &StoreFacts, out: &mut Vec<Effect>) {
         let State::Standby(pursuit) = &mut self.state else { return };
-        let Some(pursuit) = pursuit else {
-            let ours = facts.owner.as_ref().is_some_and(|owner| owner.instance == self.instance && !owner.released);
-            // Somebody else has had it since, or was given it: from then on only an operator gives it to us.
-            self.store_was_lost &= ours;
-            let why = match (self.claim_unresolved, self.store_was_lost) {
-                (true, _) => Why::Resumed,
-                // With a claim we do not use we would only keep the other machine waiting.
-                (false, true) if self.caught_up() => Why::StoreBack,
-                (false, _) => return,
-            };
-            if let (true, Some(identity)) = (ours, self.identity) {
-                if let Err(objection) = self.admissible(&identity, &self.chain.candidate) {
-                    self.object(&objection, out);
-                    return;
-                }
-                self.pursue(now, identity, None, false, why, out);
-            }
-            return;
-        };
+        let Some(pursuit) = pursuit else { return self.resume(now, facts.owner.as_ref(), out) };
         let is_silent = pursuit.is_silent(now, facts, self.store_latency);
         match &mut pursuit.step {
             Step::Reading(asked) if *asked == read => {
@@ -295,79 +274,37 @@ impl Machine {
         }
     }
 
-    /// The store was read: refuse, claim at once, ask the owner, or leave it alone.
+    /// Goes on when the store has been read: refuses, claims at once, asks the owner, or leaves it alone.
     fn approach(&mut self, now: Tick, facts: &StoreFacts, out: &mut Vec<Effect>) {
         if let Some(objection) = self.objection(facts) {
-            self.refuse_pursuit(now, objection, out);
-            return;
+            return self.refuse_pursuit(now, objection, out);
         }
-        match self.approach_to(facts) {
-            Approach::Claim => self.claim(now, facts, out),
-            // Who would not wait for the answer need not ask.
-            Approach::Ask if self.config.intent_deadline.is_zero() => self.claim(now, facts, out),
-            Approach::Ask => {
-                let State::Standby(Some(pursuit)) = &mut self.state else { return };
-                // A dead owner's last block may never come: the operator must not wait much longer for it than for the owner.
-                let until = now + self.config.intent_deadline / 4;
-                pursuit.step = Step::CatchingUp { facts: Box::new(facts.clone()), until };
-                self.catch_up_then_ask(now, out);
+        let State::Standby(Some(pursuit)) = &self.state else { return };
+        let owner = facts.owner.as_ref();
+        let (why, must_ask) = match pursuit.why {
+            Why::Operator => {
+                let may_run = |it: &OwnerRecord| !it.released && !self.is_me(it) && !self.is_dead_run_of_ours(it);
+                (Why::Operator, !self.config.store_is_exclusive && owner.is_some_and(may_run))
             }
-            Approach::LeaveAlone(why) => {
-                self.claims_by_itself = false;
-                self.enter(State::Standby(None), &why, out);
-            }
-        }
-    }
-
-    fn approach_to(&self, facts: &StoreFacts) -> Approach {
-        let Some(owner) = facts.owner.as_ref().filter(|owner| !owner.released) else { return Approach::Claim };
-        if self.is_me(owner) || self.config.store_is_exclusive || self.is_dead_run_of_ours(owner) {
-            return Approach::Claim;
-        }
-        let why = match &self.state {
-            State::Standby(Some(pursuit)) => pursuit.why,
-            State::Standby(None)
-            | State::Acquired(_)
-            | State::Recovered(_)
-            | State::CaughtUp(_)
-            | State::Active(_)
-            | State::HaltLead(_)
-            | State::HaltVote(_)
-            | State::Locked(_)
-            | State::Ended(_) => Why::Restart,
+            Why::Policy(_, observed) => match self.decide(now, owner, observed) {
+                Decision::Claim(reason) => (Why::Policy(reason, observed), false),
+                Decision::Ask(reason) => (Why::Policy(reason, observed), true),
+                Decision::Wait(wait) => {
+                    (self.is_starting, self.claims_after) = (false, now + self.config.standby_poll);
+                    return self.enter(State::Standby(None), &format!("{}: {wait}", describe_owner(owner)), out);
+                }
+            },
         };
-        let asked = match why {
-            Why::Operator => true,
-            Why::Restart | Why::Resumed => false,
-            Why::StoreBack => {
-                return Approach::LeaveAlone(format!(
-                    "the store is back, but meanwhile {}: staying standby; use set-identity to take over",
-                    describe_owner(Some(owner))
-                ));
-            }
-            Why::Automatic(term, Trigger::Unhealthy) if term == owner.term => true,
-            Why::Automatic(term, Trigger::Silent) if term == owner.term => return Approach::Claim,
-            Why::Automatic(term, _) => {
-                return Approach::LeaveAlone(format!(
-                    "no automatic failover: the owner of term {term} was to be replaced, but {}",
-                    describe_owner(Some(owner))
-                ));
-            }
-        };
-        if asked || owner.host == self.config.host {
-            return Approach::Ask;
+        let State::Standby(Some(pursuit)) = &mut self.state else { return };
+        pursuit.why = why;
+        // A node that would not wait for the answer need not ask.
+        if !must_ask || self.config.intent_deadline.is_zero() {
+            return self.claim(now, facts, out);
         }
-        match (self.config.failback, owner.preference) {
-            (Failback::Preferred, Preference::Secondary) => Approach::Ask,
-            (Failback::Preferred, Preference::Primary) => Approach::LeaveAlone(format!(
-                "{}, and that machine is a configured primary too: staying standby; use set-identity to take over",
-                describe_owner(Some(owner))
-            )),
-            (Failback::Sticky, _) => Approach::LeaveAlone(format!(
-                "{}: staying standby (--failback sticky); use set-identity to take over",
-                describe_owner(Some(owner))
-            )),
-        }
+        // A dead owner's last block may never come, so the wait for it is short.
+        let until = now + self.config.intent_deadline / 4;
+        pursuit.step = Step::CatchingUp { facts: Box::new(facts.clone()), until };
+        self.catch_up_then_ask(now, out);
     }
 
     /// What in the store forbids a claim. Looked at before anything is written.
@@ -599,7 +536,7 @@ impl Machine {
         }
         let why = format!("{}; {}", objection.reason, objection.remedy);
         match objection.kind {
-            RefusedKind::TowerMissing if pursuit.why == Why::Restart => {
+            RefusedKind::TowerMissing if pursuit.is_restart() && self.config.role == ConfiguredRole::Primary => {
                 out.push(Effect::Exit { status: ExitStatus::TowerMissing, reason: why });
                 self.state = State::Ended(RoleState::Standby);
             }
@@ -613,7 +550,7 @@ impl Machine {
             }
             // Only a person can mend it; asking again and again would bury the report.
             RefusedKind::Quarantined => {
-                self.claims_by_itself = false;
+                self.is_starting = false;
                 self.enter(State::Standby(None), &why, out);
             }
             RefusedKind::Busy

@@ -5,6 +5,7 @@ use {
     crate::{
         ExitStatus,
         event::{Effect, HandoverReport, NodeIdentity, Phases, RefusedKind, RequestId, RoleState},
+        policy::Interruption,
     },
     std::time::Duration,
     tandem_fence::hints::ReleaseCause,
@@ -19,6 +20,8 @@ pub(super) struct StepDown {
     pub reason: String,
     /// Tells a standby whether it may take over by itself.
     pub cause: ReleaseCause,
+    /// Is true if it stops only because the store does not answer.
+    is_store_lost: bool,
     pub last_vote: Option<Slot>,
     /// When patience ends in the present state.
     pub deadline: Option<Tick>,
@@ -65,6 +68,7 @@ impl StepDown {
             identity,
             reason: String::new(),
             cause: ReleaseCause::Failure,
+            is_store_lost: false,
             last_vote: None,
             deadline: None,
             patience: Duration::ZERO,
@@ -145,7 +149,7 @@ impl Machine {
             }
             State::HaltLead(old) | State::HaltVote(old) => {
                 let mut down = StepDown::new(old.term, old.identity, true, old.end.clone());
-                (down.lead_done, down.votes_done) = (old.lead_done, old.votes_done);
+                (down.lead_done, down.votes_done, down.cause) = (old.lead_done, old.votes_done, old.cause);
                 (down.report, down.last_vote, down.refuse) = (old.report, old.last_vote, old.refuse.clone());
                 down
             }
@@ -164,7 +168,7 @@ impl Machine {
         // Ours no more, or nothing can be written: there is nothing to give back.
         down.released = true;
         if !leaving_anyway {
-            self.store_was_lost = because == Because::StoreLost;
+            down.is_store_lost = because == Because::StoreLost;
             down.end = match because {
                 Because::Fenced => self.end_after_loss(self.config.on_identity_loss, ExitStatus::Fenced, reason),
                 Because::StoreLost => self.end_after_loss(self.config.on_store_loss, ExitStatus::StoreLost, reason),
@@ -319,6 +323,8 @@ impl Machine {
             return;
         }
         let (term, last_vote) = (down.term, down.last_vote);
+        let why = if down.is_store_lost { Interruption::StoreLost } else { Interruption::SteppedDown(down.cause) };
+        self.last_term = Some((term, why, now));
         let (report, refused) = (down.report.take(), down.refuse.take());
         self.poll_at = Some(now + self.config.standby_poll);
         if let NodeIdentity::StandbyAs(key) = name {

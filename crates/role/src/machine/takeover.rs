@@ -51,7 +51,7 @@ pub(super) struct Takeover {
     is_shown: bool,
     /// When patience ends, unless a hold is on.
     pub give_up_at: Tick,
-    /// A primary that came up: it tries again.
+    /// Is true for the claim of a node that has just started, which tries again.
     is_restart: bool,
     /// Somebody has voted since our claim, and the store is asked who owns the identity now.
     pub suspicion: Option<Suspicion>,
@@ -91,9 +91,9 @@ impl Machine {
             out.push(Effect::Release { term: claim.term, reason });
             return;
         };
-        let claimed_by_itself = std::mem::take(&mut self.claims_by_itself);
+        let was_starting = std::mem::take(&mut self.is_starting);
         self.claim_unresolved = false;
-        self.store_was_lost = false;
+        self.last_term = None;
         self.blind = None;
         pursuit.phases.claim_ms = pursuit.lap(now);
         let voted = self.chain.own_vote_on_chain.max(self.chain.own_vote_in_gossip);
@@ -118,7 +118,7 @@ impl Machine {
             (None, Some(reason)) => {
                 self.back_out(now, RefusedKind::NoRecord, reason, out);
                 // It passes by itself when others make blocks final.
-                self.claims_by_itself = claimed_by_itself;
+                self.is_starting = was_starting;
                 self.claims_after = now + self.config.standby_poll;
             }
             (None, None) => out.push(Effect::Adopt { term: claim.term, source, outlives }),
@@ -257,7 +257,7 @@ impl Machine {
             self.chain.slots_behind
         );
         self.back_out(now, RefusedKind::TooLong, &reason, out);
-        self.claims_by_itself = is_restart;
+        self.is_starting = is_restart;
         // It claims again only when it has caught up: that is wait enough.
         self.claims_after = now + self.config.standby_poll;
     }

@@ -29,7 +29,7 @@ impl Machine {
         let seen = self.set_aside.remove(&identity).unwrap_or_default();
         (self.tower_seen, self.term_seen, self.accepted) = (seen.tower, seen.term, seen.accepted);
         (self.quarantine, self.objected, self.unopened) = (None, None, None);
-        (self.claim_unresolved, self.store_was_lost) = (false, false);
+        (self.claim_unresolved, self.last_term) = (false, None);
         self.last_read = ReadId(self.last_read.0 + 1);
         self.open(identity, out);
     }
@@ -109,7 +109,7 @@ impl Machine {
         let end = End::Standby(Some(name));
         self.has_stepped_down = true;
         self.leave_politely(now, self.config.intent_deadline, end, &reason, out);
-        self.set_release_cause(ReleaseCause::Operator, out);
+        self.set_release_cause(ReleaseCause::Silence, out);
         if let State::HaltLead(down) = &mut self.state {
             down.report = Some(wish.request);
         }

@@ -267,7 +267,7 @@ impl World {
             if let Some(life) = self.life(node) {
                 life.own_votes.insert(*vote);
             }
-            if self.hosts[node].cluster_cut {
+            if !self.passes_firewall(node, vote.slot()) || self.hosts[node].cluster_cut {
                 continue;
             }
             self.oracle.votes.iter_mut().for_each(|votes| votes.arrived(*vote));

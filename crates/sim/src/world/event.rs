@@ -5,6 +5,7 @@ use {
     crate::{
         alpenglow,
         promise::Inbox,
+        unattended::Action,
         wire::{Heard, ProducerInput, RoleInput, TowerInput},
     },
     std::cmp::Ordering,
@@ -66,6 +67,7 @@ pub enum Event {
     Lease,
     Heal,
     Monitor,
+    Act(Action),
 }
 
 pub enum What {

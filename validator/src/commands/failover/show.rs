@@ -106,7 +106,9 @@ fn print_node(node: &NodeStatus) {
     }
     if let Some(outlook) = &node.failover.outlook {
         let left = node.failover.promotions_left.unwrap_or_default();
-        println!("           {outlook} (budget: {left} more promotions within the hour)");
+        println!(
+            "           {outlook} (budget: {left} more promotions within the hour; it protects only an owner that votes)"
+        );
     } else {
         println!("           automatic failover is off (--failover auto turns it on)");
     }

@@ -100,6 +100,7 @@ impl Settings {
         let chosen = [
             self.choose("failover", given, "off".into(), "set it to auto, and the standby takes over by itself"),
             self.choose("failback", None, "sticky".into(), "a handover stays in place when the primary restarts"),
+            self.choose("on-restart", None, "resume".into(), "the machine that voted last goes on after a restart"),
             self.choose("on-identity-loss", None, "standby".into(), "the old owner keeps running as a standby"),
             self.choose("on-store-loss", None, "standby".into(), "the owner resumes when etcd is back"),
         ];

@@ -1,6 +1,6 @@
 use {
     super::{asker::Asker, *},
-    crate::args::{Cli, Command, Failback, FailoverMode, OnLoss, PairInitArgs, RunArgs},
+    crate::args::{Cli, Command, Failback, FailoverMode, OnLoss, OnRestart, PairInitArgs, RunArgs},
     clap::Parser,
     std::{fs, path::PathBuf},
     tandem_types::{Keypair, Signer},
@@ -260,6 +260,7 @@ fn six_piped_answers_give_a_pair_that_keeps_a_handover() {
     assert!(report.contains("warning: without a known validator"), "{report}");
     for flags in desk.flags() {
         assert_eq!((flags.failback, flags.on_identity_loss), (Failback::Sticky, OnLoss::Standby));
+        assert_eq!(flags.on_restart, Some(OnRestart::Resume));
         assert_eq!((flags.failover, flags.limit_ledger_size), (FailoverMode::Off, Some(200_000_000)));
     }
     assert!(!desk.path("pair/primary/wait-for-migration").exists());

@@ -3,7 +3,7 @@
 
 use {
     crate::{
-        health::{BlockSample, Health, HealthWatch, LeaderSlot, Observation, StoreView},
+        health::{Health, HealthWatch, LeaderSlot, Observation, StoreView},
         pair::Level::{self, Bad, Fine, Warn},
         status::NodeStatus,
     },
@@ -14,6 +14,7 @@ use {
         records::{OwnerRecord, Preference},
     },
     tandem_identity::Vault,
+    tandem_role::vote_log::{BlockSample, VoteLog},
     tandem_types::{InstanceId, Keypair, Term, Tick, UnixMillis},
 };
 
@@ -21,6 +22,7 @@ struct Machine {
     record: PresenceRecord,
     is_running: bool,
     watch: HealthWatch,
+    votes: VoteLog,
     read: Option<(Tick, Pulse)>,
     health: Health,
 }
@@ -38,7 +40,14 @@ impl Machine {
     fn start(host: &str, role: &str, ms: u64) -> Self {
         let (host, role, started_at) = (host.to_owned(), role.to_owned(), UnixMillis(ms));
         let record = PresenceRecord { host, role, started_at, caught_up: true, ..PresenceRecord::default() };
-        Self { record, is_running: true, watch: HealthWatch::default(), read: None, health: Health::default() }
+        Self {
+            record,
+            is_running: true,
+            watch: HealthWatch::default(),
+            votes: VoteLog::default(),
+            read: None,
+            health: Health::default(),
+        }
     }
 }
 
@@ -72,8 +81,10 @@ impl Pair {
             (machine.record.at, machine.record.tip) = (UnixMillis(self.ms), slot);
             if self.ms.is_multiple_of(400) {
                 let (has_vote, last_vote) = (self.votes_land, Some(slot));
-                let block = BlockSample { slot, is_own: false, has_vote, last_vote, is_alpenglow: true };
-                machine.watch.note_block(now, Some(block));
+                let block =
+                    BlockSample { slot, is_own: false, has_vote, last_vote, is_alpenglow: true, can_count: true };
+                machine.votes.note(block);
+                machine.watch.note_progress(now);
                 machine.watch.note_leader_slot(LeaderSlot { slot, has_block: true });
             }
             if self.ms.is_multiple_of(1_000) {
@@ -83,7 +94,14 @@ impl Pair {
             let node = NodeStatus { tip: slot, term, ..self.status.clone() };
             let store = StoreView::Etcd(machine.read.as_ref().map(|(at, pulse)| (*at, pulse)));
             let here = machine.record.clone();
-            machine.health = machine.watch.observe(Observation { now, node: &node, here, store, has_stake: true });
+            machine.health = machine.watch.observe(Observation {
+                now,
+                node: &node,
+                here,
+                store,
+                has_stake: true,
+                votes: &machine.votes,
+            });
         }
     }
 
@@ -104,6 +122,7 @@ impl Pair {
             nonce: Default::default(),
             vote_account: None,
             moved_to: None,
+            ended: None,
         };
         let machines = records.filter(|record| record.at.0 + 3_000 > self.ms).collect();
         Pulse { owner: Some(Versioned { value, mod_revision: 1 }), machines, ..Pulse::default() }

@@ -1,20 +1,24 @@
 //! Runs the relay over one authenticated connection.
 //!
 //! Each machine connects to the other and subscribes, so a pair has two connections and data flows one way on each.
-//! Both ends send heartbeats, and every read and write has a deadline.
+//! Both ends send heartbeats, and every read and write has a deadline. The subscriber tells the role stage when the
+//! other process falls silent or its connection closes, which speeds up automatic failover.
 
 use {
     super::{
         Relay,
         frame::{Frame, Hello},
     },
-    crate::topology::{RelayOut, Shared, ShredInput},
+    crate::topology::{RelayOut, RoleInput, Shared, ShredInput},
     std::{
         convert::Infallible,
         io,
+        pin::pin,
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
+    tandem_failover::orders::FailoverInput,
+    tandem_types::InstanceId,
     tandem_views::Views,
     tokio::{
         io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, split},
@@ -47,14 +51,15 @@ impl RelayLink {
         Self { hello, relay: shared.relay.clone(), views: shared.views.clone(), out }
     }
 
-    /// Exchanges the first frames. Fails unless the other end is another process of this validator on this cluster.
-    pub async fn handshake(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+    /// Exchanges the first frames, and returns the id of the other process. Fails unless the other end is another
+    /// process of this validator on this cluster.
+    pub async fn handshake(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<InstanceId> {
         write_frame(stream, &Frame::Hello(self.hello)).await?;
         let refusal = match read_frame(stream).await? {
             Some(Frame::Hello(other)) if other.genesis_hash != self.hello.genesis_hash => "is on another cluster",
             Some(Frame::Hello(other)) if other.vote_account != self.hello.vote_account => "has another vote account",
             Some(Frame::Hello(other)) if other.instance == self.hello.instance => "is this process",
-            Some(Frame::Hello(_)) => return Ok(()),
+            Some(Frame::Hello(other)) => return Ok(other.instance),
             _ => "did not introduce itself",
         };
         Err(io::Error::other(format!("the other end {refusal}")))
@@ -74,21 +79,36 @@ impl RelayLink {
     }
 
     /// Hands what the other machine relays to the stages until the connection fails. Returns the reason.
-    pub async fn subscribe(&self, stream: impl AsyncRead + AsyncWrite) -> io::Error {
+    pub async fn subscribe(&self, peer: InstanceId, stream: impl AsyncRead + AsyncWrite) -> io::Error {
         self.views.counters.add("relay_connections", 1);
         let (input, mut output) = split(stream);
         let mut input = BufReader::with_capacity(BATCH_BYTES, input);
         let Err(error) = tokio::select! {
-            ended = self.receive(&mut input) => ended,
+            ended = self.receive(peer, &mut input) => ended,
             ended = send_heartbeats(&mut output) => ended,
         };
+        self.report(peer, false);
         error
     }
 
-    async fn receive(&self, input: &mut (impl AsyncRead + Unpin)) -> io::Result<Infallible> {
+    fn report(&self, peer: InstanceId, is_up: bool) {
+        self.out.role.offer(RoleInput::Failover(FailoverInput::Link { peer, is_up }));
+    }
+
+    /// Reads one frame, and reports the silence before it if that is long.
+    async fn next_frame(&self, peer: InstanceId, input: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Frame>> {
+        let mut reading = pin!(read_frame(input));
+        if let Ok(frame) = timeout(SILENT_AFTER, &mut reading).await {
+            return frame;
+        }
+        self.report(peer, false);
+        reading.await.inspect(|_| self.report(peer, true))
+    }
+
+    async fn receive(&self, peer: InstanceId, input: &mut (impl AsyncRead + Unpin)) -> io::Result<Infallible> {
         loop {
             // A full queue drops the item and counts it in its own metric.
-            let counter = match read_frame(input).await? {
+            let counter = match self.next_frame(peer, input).await? {
                 Some(Frame::Heartbeat) => continue,
                 Some(Frame::Message(message)) => {
                     let is_vote = message.voter.is_some();
@@ -194,6 +214,8 @@ async fn write(output: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 /// One place is for the other machine, and one for its next process while the old connection times out.
 pub(super) const SUBSCRIBERS_MAX: usize = 2;
 const BATCH_BYTES: usize = 64 << 10;
-const HEARTBEAT_EVERY: Duration = Duration::from_millis(500);
+const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
+/// Is longer than one TCP retransmission, and than the 500 ms between the heartbeats of 0.2.0.
+const SILENT_AFTER: Duration = Duration::from_millis(600);
 /// The time allowed for reading one frame and for writing one batch.
 const DEADLINE: Duration = Duration::from_secs(3);

@@ -2,9 +2,10 @@ use {
     super::{drain::Drain, frame::BODY_MAX, link::SUBSCRIBERS_MAX, *},
     crate::{
         stages::testing::{World, world},
-        topology::{Readers, RelayOut, ShredInput},
+        topology::{Readers, RelayOut, RoleInput, ShredInput},
     },
     std::{io::ErrorKind, time::Duration},
+    tandem_failover::orders::FailoverInput,
     tandem_types::{Hash, InstanceId, Tick},
     tokio::{
         io::{AsyncWriteExt, duplex},
@@ -37,7 +38,7 @@ impl Machine {
 
     async fn subscribe_to(&self, other: &Self) {
         let ((near, far), subscriber, server) = (duplex(4_096), self.link.clone(), other.link.clone());
-        tokio::spawn(async move { subscriber.subscribe(near).await });
+        tokio::spawn(async move { subscriber.subscribe(hello(9).instance, near).await });
         tokio::spawn(async move { server.serve(far).await });
         settle().await;
     }
@@ -106,6 +107,27 @@ async fn only_another_process_of_the_same_validator_and_cluster_is_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_role_stage_hears_of_a_silent_or_closed_link_and_no_frame_is_torn() {
+    let own = Machine::new(hello(1));
+    let ((near, mut far), link) = (duplex(4_096), own.link.clone());
+    tokio::spawn(async move { link.subscribe(hello(2).instance, near).await });
+    let reports = async |ms| {
+        sleep(Duration::from_millis(ms)).await;
+        let report = |input| match input {
+            RoleInput::Failover(FailoverInput::Link { peer, is_up }) if peer == hello(2).instance => is_up,
+            _ => panic!("another input"),
+        };
+        std::iter::from_fn(|| own.readers.role.pop()).map(report).collect::<Vec<bool>>()
+    };
+    far.write_all(&[3, 1, 0]).await.unwrap();
+    assert_eq!((reports(550).await, reports(100).await), (vec![], vec![false]));
+    far.write_all(&[7]).await.unwrap();
+    assert_eq!((reports(1).await, own.received().await), (vec![true], (vec![7], 0)));
+    drop(far);
+    assert_eq!(reports(1).await, [false]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn other_votes_and_shreds_are_relayed_only_on_demand_and_certificates_only_once() {
     let (owner, standby) = (Machine::new(hello(1)), Machine::new(hello(2)));
     standby.subscribe_to(&owner).await;
@@ -147,7 +169,7 @@ async fn a_silent_peer_is_disconnected_and_subscribers_are_limited() {
     assert_eq!(owner.link.serve(near).await.kind(), ErrorKind::TimedOut);
     assert!(!owner.relay().has_subscriber());
     let (near, _silent) = duplex(4_096);
-    assert_eq!(standby.link.subscribe(near).await.kind(), ErrorKind::TimedOut);
+    assert_eq!(standby.link.subscribe(hello(9).instance, near).await.kind(), ErrorKind::TimedOut);
     for _ in 0..SUBSCRIBERS_MAX {
         standby.subscribe_to(&owner).await;
     }

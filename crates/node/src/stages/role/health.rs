@@ -5,12 +5,12 @@ use {
     solana_account::ReadableAccount,
     solana_slot_history::{Check, SlotHistory},
     tandem_admin::{
-        health::{BlockSample, HealthWatch, LEADER_SLOTS_KEPT, LeaderSlot, Observation, StoreView},
+        health::{HealthWatch, LEADER_SLOTS_KEPT, LeaderSlot, Observation, StoreView},
         status::NodeStatus,
     },
     tandem_bank::Bank,
+    tandem_role::vote_log::{BlockSample, Votes},
     tandem_types::{Pubkey, Slot, Tick},
-    tandem_views::Views,
 };
 
 #[derive(Default)]
@@ -27,34 +27,47 @@ impl RoleStage {
     pub(super) fn add_health(&mut self, now: Tick, node: &mut NodeStatus) {
         let store = if node.store.starts_with("etcd") { StoreView::Etcd(self.shell.pulse()) } else { StoreView::File };
         let (here, has_stake) = (self.shell.presence(now, &self.wires), self.health.has_stake);
-        node.health = self.health.watch.observe(Observation { now, node, here, store, has_stake });
+        let votes = self.shell.votes();
+        node.health = self.health.watch.observe(Observation { now, node, here, store, has_stake, votes });
         node.absent_machines = self.health.watch.absent_machines();
+    }
+
+    /// Returns the outcome of this node's votes as the owner, as the health verdict sees it.
+    pub(super) fn owner_votes(&self) -> Votes {
+        let since = self.shell.machine().term().and_then(|term| self.health.watch.owner_since(term.0));
+        since.map_or_else(Votes::default, |since| self.shell.votes().summary(since))
+    }
+
+    /// Samples the newest confirmed and finalized blocks. A block that only this node has seen proves nothing.
+    pub(super) fn sample_chain(&mut self, now: Tick) {
+        let views = &self.wires.shared.views;
+        let Some(account) = &views.vote_account else { return };
+        let chain = views.chain.load();
+        let is_admitted = views.standing.load().as_deref().is_none_or(|standing| standing.counts);
+        if let Some(block) = self.health.sample_votes(now, &chain.confirmed, account, is_admitted) {
+            self.shell.note_block(block);
+        }
+        self.health.sample_leader_slots(&chain.finalized, account);
     }
 }
 
 impl HealthSampler {
-    /// Samples the newest confirmed and finalized blocks. A block that only this node has seen proves nothing.
-    pub(super) fn sample_chain(&mut self, now: Tick, views: &Views) {
-        let Some(account) = &views.vote_account else { return };
-        let chain = views.chain.load();
-        self.sample_votes(now, &chain.confirmed, account);
-        self.sample_leader_slots(&chain.finalized, account);
-    }
-
-    fn sample_votes(&mut self, now: Tick, bank: &Bank, account: &Pubkey) {
+    /// Returns the sample of a confirmed block that is new and says something about votes.
+    fn sample_votes(&mut self, now: Tick, bank: &Bank, account: &Pubkey, is_admitted: bool) -> Option<BlockSample> {
         let slot = bank.slot();
         if self.confirmed.is_some_and(|(sampled, _)| slot <= sampled) {
-            return;
+            return None;
         }
         self.has_stake = bank.epoch_stakes(bank.epoch()).is_some_and(|stakes| stakes.vote_account_stake(account) > 0);
         let last_vote = bank.vote_accounts().get(account).and_then(|account| account.state().last_voted_slot());
         // The block that the node starts from may be of any age.
-        let Some((_, vote_before)) = self.confirmed.replace((slot, last_vote)) else { return };
+        let (_, vote_before) = self.confirmed.replace((slot, last_vote))?;
+        self.watch.note_progress(now);
         let is_alpenglow = bank.is_alpenglow();
         let has_vote = if is_alpenglow { footer_has_vote(bank, account) } else { Some(last_vote > vote_before) };
         let is_own = bank.leader_at(slot).map(|leader| leader.identity) == bank.identity_of(account);
-        let sample = has_vote.map(|has_vote| BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow });
-        self.watch.note_block(now, sample);
+        let can_count = self.has_stake && is_admitted;
+        has_vote.map(|has_vote| BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow, can_count })
     }
 
     /// Compares the leader schedule with the SlotHistory sysvar, which also covers the time before this node started.

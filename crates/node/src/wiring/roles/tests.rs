@@ -6,7 +6,7 @@ use {
     std::net::Ipv4Addr,
     tandem_etcd::EtcdOptions,
     tandem_role::{
-        Failback, OnLoss,
+        Failback, OnLoss, OnRestart,
         config::ConfiguredRole::{Primary, Secondary},
     },
 };
@@ -69,6 +69,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         roles: Roles {
             host: "machine:ledger".into(),
             failback: Failback::Preferred,
+            on_restart: OnRestart::ByRole,
             on_identity_loss: OnLoss::Exit,
             on_store_loss: OnLoss::Exit,
             require_tower: false,

@@ -8,9 +8,9 @@ use super::{
 #[test]
 fn a_release_says_whether_an_operator_decided_it() {
     for (event, cause) in [
-        ("shutdown", "Operator"),
-        ("set-identity junk", "Operator"),
-        ("intent term=1", "Operator"),
+        ("shutdown", "Exit"),
+        ("set-identity junk", "Silence"),
+        ("intent term=1", "Handover"),
         ("intent term=1 failback", "Failback"),
         ("intent term=1 unhealthy", "Failure"),
         ("give-up", "Failure"),
@@ -26,7 +26,7 @@ fn a_release_says_whether_an_operator_decided_it() {
             ),
         );
     }
-    for (event, cause) in [("shutdown", "Operator"), ("give-up", "Failure")] {
+    for (event, cause) in [("shutdown", "Exit"), ("give-up", "Failure")] {
         secondary(&format!(
             "set-identity                                     => read
              store owner=alpha:released term=1 rev=5 tower=98 => claim over term=1 rev=5
@@ -54,6 +54,38 @@ fn an_unhealthy_owner_is_asked_and_then_stands_by_instead_of_exiting() {
          speaking standby        => LOCKED->STANDBY
          chain tip=101",
     );
+}
+
+#[test]
+fn an_old_owner_resumes_if_the_handover_is_not_completed() {
+    let hand_over = "intent term=1    => ACTIVE->HALT_LEAD; halt-lead
+                     leader-slot-done => HALT_LEAD->HALT_VOTE; halt-vote
+                     votes-settled    => HALT_VOTE->LOCKED; lock; release 1
+                     released         => speak-as standby
+                     speaking standby => LOCKED->STANDBY
+                     stale-store owner=me:handover term=1 rev=6 tower=99
+                     at 5000          => read";
+    for then in [
+        "store owner=beta:secondary term=2 rev=7 tower=99",
+        "store owner=me:handover term=1 rev=6 tower=99 => read
+         store owner=me:handover term=1 rev=6 tower=99 => claim over term=1 rev=6",
+        "store owner=me:handover term=1 rev=6 tower=99    => read
+         store owner=beta:secondary term=2 rev=7 tower=99 => STANDBY->STANDBY",
+    ] {
+        active_primary("loss-standby", &format!("{hand_over}\n{then}"));
+    }
+}
+
+#[test]
+fn a_restarted_secondary_resumes_only_its_own_term() {
+    let start = "node secondary knows resumes recorded-runs\n chain tip=100\n at 5000 => read";
+    for then in [
+        "store owner=beta:exit term=2 rev=7 tower=99 => read\n store owner=beta:exit term=2 rev=7 tower=99 => claim over term=2 rev=7",
+        "store owner=beta:silence term=2 rev=7 tower=99",
+        "store owner=alpha:exit term=2 rev=7 tower=99",
+    ] {
+        check(&format!("{start}\n{then}"));
+    }
 }
 
 #[test]

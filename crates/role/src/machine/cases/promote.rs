@@ -44,8 +44,10 @@ fn a_failed_automatic_failover_can_be_tried_again() {
          store owner=alpha term=1 rev=5 tower=98   => claim over term=1 rev=5
          claim-unavailable                         => STANDBY->STANDBY
          promote term=1                            => read
-         # The owner woke up meanwhile and gave the identity back, say to a person's handover.
-         store owner=alpha:released term=1 rev=6 tower=99 => claim over term=1 rev=6
+         # The owner woke up meanwhile, and an operator ran `validator exit`.
+         store owner=alpha:exit term=1 rev=6 tower=99 => STANDBY->STANDBY
+         promote term=1                            => read
+         store owner=alpha:failure term=1 rev=6 tower=99 => claim over term=1 rev=6
          claim-refused owner=gamma term=2 rev=7    => STANDBY->STANDBY",
     );
 }

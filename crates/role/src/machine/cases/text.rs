@@ -1,18 +1,20 @@
 //! Cases as text: one event a line, and after `=>` exactly the effects it must have.
 
+mod node;
 mod told;
 mod words;
 
 use {
     crate::{
-        auto::Trigger,
-        config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, LISTEN_SLOTS, OnLoss},
+        auto::{Condition, Observation},
         event::{
             Candidate, ChainStatus, ClaimFacts, Effect, Event, NodeIdentity, OwnerSign, ReadId, RefusedKind, RequestId,
             SetIdentity, StoreCall,
         },
         machine::Machine,
+        policy::Reason,
     },
+    node::machine,
     std::{collections::BTreeSet, time::Duration},
     tandem_fence::{hints::ReleaseCause, records::IntentRecord},
     tandem_types::{InstanceId, Pubkey, Term, Tick},
@@ -269,7 +271,7 @@ impl Harness {
             "intent" => {
                 let (deadline_ms, term) = (words.number("deadline").unwrap_or(2000), words.number("term").unwrap_or(1));
                 let reason = match (words.has("unhealthy"), words.has("failback")) {
-                    (true, _) => Trigger::Unhealthy.reason(),
+                    (true, _) => Reason::OwnerUnhealthy.text(),
                     (false, true) => "restart",
                     (false, false) => "set-identity",
                 };
@@ -295,9 +297,10 @@ impl Harness {
                 })
             }
             "promote" => {
-                let trigger = if words.has("unhealthy") { Trigger::Unhealthy } else { Trigger::Silent };
                 let term = Term(words.number("term").expect("a term"));
-                Event::Promote { term, trigger, candidate: candidate(words) }
+                let condition = if words.has("unhealthy") { Condition::LosesVotes } else { Condition::Dead };
+                let observed = Observation::example(term, condition);
+                Event::Promote { reason: Reason::OwnerSilent, observed, candidate: candidate(words) }
             }
             "claimed" => Event::ClaimDone(Box::new(ClaimFacts {
                 term: Term(words.number("term").expect("a term")),
@@ -367,33 +370,4 @@ fn candidate(words: &Words) -> Candidate {
         authorized_voter_held: !words.has("no-voter"),
         voter_held_until: words.number("voter-until"),
     }
-}
-
-fn machine(words: &Words) -> Machine {
-    let primary = words.has("primary");
-    let on = |word: &str| if words.has(word) { OnLoss::Standby } else { OnLoss::Exit };
-    let config = Config {
-        role: if primary { ConfiguredRole::Primary } else { ConfiguredRole::Secondary },
-        host: if primary { "alpha".into() } else { "beta".into() },
-        failback: if words.has("sticky") { Failback::Sticky } else { Failback::Preferred },
-        on_identity_loss: on("loss-standby"),
-        on_store_loss: on("store-loss-standby"),
-        require_tower: words.has("require-tower"),
-        adopt_chain_tower: words.has("adopts"),
-        store_is_exclusive: words.has("file-store"),
-        intent_deadline: Duration::from_millis(if words.has("unasked") { 0 } else { 2000 }),
-        caught_up_slots_max: 8,
-        replay_deadline: Duration::from_millis(10_000),
-        takeover_deadline: Duration::from_millis(30_000),
-        chain_tower_hold_slots: CHAIN_TOWER_HOLD_SLOTS,
-        listen_slots: if words.has("listens") { LISTEN_SLOTS } else { 0 },
-        standby_poll: Duration::from_millis(5000),
-        release_poll: Duration::from_millis(100),
-    };
-    let machine = Machine::new(config, ME, (primary || words.has("knows")).then(identity), standby());
-    // The runs of the owners `alpha` and `gamma` in these cases.
-    if words.has("recorded-runs") {
-        return machine.with_dead_runs(vec![InstanceId([2; 16]), InstanceId([3; 16])]);
-    }
-    machine
 }

@@ -12,7 +12,9 @@ use {
     },
     tandem_failover::orders::{PromiseInput, StoreCommand},
     tandem_fence::records::{Nonce, OwnerRecord, Preference},
-    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, Phases, StoreFacts, config::CHAIN_TOWER_HOLD_SLOTS},
+    tandem_role::{
+        Config, ConfiguredRole, Failback, OnLoss, OnRestart, Phases, StoreFacts, config::CHAIN_TOWER_HOLD_SLOTS,
+    },
     tandem_types::{InstanceId, Signer, Term, UnixMillis},
 };
 
@@ -43,6 +45,7 @@ fn config() -> Config {
         role: ConfiguredRole::Primary,
         host: HOST.to_owned(),
         failback: Failback::Preferred,
+        on_restart: OnRestart::ByRole,
         on_identity_loss: OnLoss::Exit,
         on_store_loss: OnLoss::Exit,
         require_tower: false,
@@ -82,6 +85,7 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
         nonce: Nonce::default(),
         vote_account: None,
         moved_to: None,
+        ended: None,
     };
     Box::new(StoreFacts {
         owner: Some(owner),

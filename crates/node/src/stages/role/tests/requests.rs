@@ -19,7 +19,7 @@ use {
     tandem_fence::records::Preference,
     tandem_role::{
         ExitStatus,
-        config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss},
+        config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss, OnRestart},
         event::{Refused, RefusedKind},
     },
     tandem_types::{InstanceId, Pubkey, Signer},
@@ -54,6 +54,7 @@ fn config(role: ConfiguredRole, on_loss: OnLoss) -> Config {
         role,
         host: "machine 1".into(),
         failback: Failback::Preferred,
+        on_restart: OnRestart::ByRole,
         on_identity_loss: on_loss,
         on_store_loss: on_loss,
         require_tower: false,

@@ -14,7 +14,7 @@ use {
     tandem_fence::records::IntentRecord,
     tandem_identity::Permit,
     tandem_role::{
-        config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss},
+        config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss, OnRestart},
         event::StoreFacts,
     },
     tandem_types::{InstanceId, Pubkey, Signer, Term},
@@ -39,6 +39,7 @@ impl Bench {
             role: ConfiguredRole::Secondary,
             host: "beta".into(),
             failback: Failback::Preferred,
+            on_restart: OnRestart::ByRole,
             on_identity_loss: OnLoss::Standby,
             on_store_loss: OnLoss::Standby,
             require_tower: false,

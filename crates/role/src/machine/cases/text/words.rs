@@ -4,9 +4,19 @@ use {
     super::{ME, intent},
     crate::event::{FileFacts, StoreFacts},
     std::collections::BTreeMap,
-    tandem_fence::records::{Nonce, OwnerRecord, Preference},
+    tandem_fence::{
+        hints::ReleaseCause,
+        records::{Nonce, OwnerRecord, Preference},
+    },
     tandem_types::{InstanceId, Term, UnixMillis},
 };
+
+const CAUSES: [(&str, ReleaseCause); 4] = [
+    ("exit", ReleaseCause::Exit),
+    ("silence", ReleaseCause::Silence),
+    ("handover", ReleaseCause::Handover),
+    ("failure", ReleaseCause::Failure),
+];
 
 pub(super) struct Words<'a> {
     pub(super) flags: Vec<&'a str>,
@@ -55,13 +65,14 @@ impl<'a> Words<'a> {
             version: String::new(),
             standby_identity: String::new(),
             slot_at_claim: 0,
-            released: rest.contains(&"released"),
+            released: rest.contains(&"released") || CAUSES.iter().any(|(word, _)| rest.contains(word)),
             lease: None,
             preference: if rest.contains(&"secondary") { Preference::Secondary } else { Preference::Primary },
             claimed_at: UnixMillis(0),
             nonce: Nonce::default(),
             vote_account: None,
             moved_to: None,
+            ended: CAUSES.iter().find(|(word, _)| rest.contains(word)).map(|(_, cause)| cause.label("why")),
         })
     }
 

@@ -1,6 +1,7 @@
-//! Tracks which of the latest confirmed blocks contain a vote of the vote account.
+//! Records which of the latest confirmed blocks contain a vote of the vote account. The health verdict, `/health`, the
+//! metrics and automatic failover all judge votes by this record.
 
-use {super::evidence::Votes, std::collections::VecDeque, tandem_types::Slot};
+use {std::collections::VecDeque, tandem_types::Slot};
 
 /// Describes the vote account's state in one confirmed block.
 #[derive(Clone, Copy, Debug)]
@@ -13,21 +14,53 @@ pub struct BlockSample {
     /// The last slot that the account has voted for, as of this block.
     pub last_vote: Option<Slot>,
     pub is_alpenglow: bool,
+    /// Is false if the account has no stake in this epoch, or was not admitted to it.
+    pub can_count: bool,
 }
 
-#[derive(Default)]
-pub(super) struct VoteLog {
+/// Summarizes whether the vote account's votes have landed in the latest confirmed blocks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Votes {
+    /// The last slot that the vote account has voted for, if that vote is recent.
+    pub recent: Option<Slot>,
+    /// Counts the blocks that could contain a vote of the current owner, and those of them that contain none.
+    pub judged: usize,
+    pub missing: usize,
+    /// Is true if so many are missing that the owner is not voting in effect. Another machine should then take over.
+    pub are_lost: bool,
+}
+
+impl Votes {
+    /// Returns true if enough votes are missing for a warning.
+    pub fn deserve_warning(self) -> bool {
+        self.missing >= MISSING_FOR_WARNING
+    }
+
+    /// Returns true if the blocks prove that most of the owner's votes count.
+    pub fn do_count(self) -> bool {
+        !self.are_lost && self.judged >= BLOCKS_KEPT / 2 && self.missing * 2 < self.judged
+    }
+}
+
+/// Holds the outcomes of the latest blocks.
+#[derive(Debug, Default)]
+pub struct VoteLog {
     /// Oldest first.
     blocks: VecDeque<BlockSample>,
     newest: Option<BlockSample>,
     /// The slot of the newest block of another leader.
     other_leader_slot: Option<Slot>,
+    /// The slot of the newest block in which no vote of the account could count.
+    uncounted_slot: Slot,
 }
 
 impl VoteLog {
     /// Notes a confirmed block. Blocks must come in ascending order.
     pub fn note(&mut self, block: BlockSample) {
         self.newest = Some(block);
+        if !block.can_count {
+            self.uncounted_slot = block.slot;
+        }
         if !block.is_own {
             self.other_leader_slot = Some(block.slot);
         }
@@ -49,19 +82,26 @@ impl VoteLog {
         let gap_max = if newest.is_alpenglow { ALPENGLOW_GAP_MAX } else { TOWER_GAP_MAX };
         let latest = self.blocks.iter().rev();
         let is_recent = latest.clone().take(gap_max).any(|block| block.has_vote);
-        let judged = latest.take_while(|block| block.slot > owner_since.saturating_add(FIRST_VOTE_SLOTS));
+        let judged_after = owner_since.max(self.uncounted_slot).saturating_add(FIRST_VOTE_SLOTS);
+        let judged = latest.take_while(|block| block.slot > judged_after);
         let missing_in = |count| judged.clone().take(count).filter(|block| !block.has_vote).count();
         Votes {
             recent: newest.last_vote.filter(|_| is_recent),
             judged: judged.clone().count(),
             missing: missing_in(BLOCKS_KEPT),
-            // The second condition finds an owner that lands only a stray vote now and then.
-            are_lost: missing_in(gap_max) == gap_max || missing_in(2 * gap_max) >= 2 * gap_max - 3,
+            // The later conditions find an owner that lands only a stray vote, or one leader window, now and then.
+            are_lost: missing_in(gap_max) == gap_max
+                || missing_in(2 * gap_max) >= 2 * gap_max - 3
+                || missing_in(BLOCKS_KEPT) >= MISSING_FOR_HANDOVER,
         }
     }
 }
 
 const BLOCKS_KEPT: usize = 32;
+/// A third of the blocks that are kept.
+const MISSING_FOR_WARNING: usize = 11;
+/// Three quarters of them.
+const MISSING_FOR_HANDOVER: usize = 24;
 /// Votes are lost when this many blocks in a row have none, which is two leader windows. An Alpenglow vote is rewarded
 /// 8 slots after it was cast, so the loss shows after 16 slots.
 const ALPENGLOW_GAP_MAX: usize = 8;
@@ -76,11 +116,19 @@ mod tests {
     use super::*;
 
     /// Each letter is a block, from slot 100 on: `+` has our vote and `-` has not; `O` and `o` are the same in our own.
+    /// In `.` the account has no stake.
     fn summary(blocks: &str, owner_since: Slot, is_alpenglow: bool) -> Votes {
         let mut log = VoteLog::default();
         for (slot, letter) in (100..).zip(blocks.chars()) {
             let (is_own, has_vote) = ("Oo".contains(letter), "+O".contains(letter));
-            log.note(BlockSample { slot, is_own, has_vote, last_vote: Some(7), is_alpenglow });
+            log.note(BlockSample {
+                slot,
+                is_own,
+                has_vote,
+                last_vote: Some(7),
+                is_alpenglow,
+                can_count: letter != '.',
+            });
         }
         log.summary(owner_since)
     }
@@ -97,6 +145,8 @@ mod tests {
             ("----------------++++", 0, true, false),
             ("OOOO", 0, true, false),
             ("OOOOoooooooo", 0, false, true),
+            ("................----------------", 0, false, false),
+            ("................--------------------", 0, false, true),
             // The owner took over at slot 105, after a time in which nobody voted.
             ("--------------------", 105, false, false),
             ("--------------------------", 105, false, true),
@@ -107,5 +157,15 @@ mod tests {
         assert!(!summary("+++-----------", 0, false).are_lost && summary("+++------------", 0, false).are_lost);
         let long = summary(&"++-".repeat(100), 0, true);
         assert_eq!((long.judged, long.missing), (BLOCKS_KEPT, 11));
+        assert!(long.deserve_warning() && long.do_count());
+    }
+
+    #[test]
+    fn votes_that_land_in_one_leader_window_of_five_are_lost_at_every_moment() {
+        let blocks = "++++----------------".repeat(5);
+        for end in 32..blocks.len() {
+            let votes = summary(&blocks[..end], 0, true);
+            assert!(votes.are_lost && !votes.do_count(), "{end}: {votes:?}");
+        }
     }
 }

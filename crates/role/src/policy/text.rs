@@ -1,0 +1,53 @@
+//! The wording of the policy's decisions, for the log, the audit entries and `failover status`.
+
+use {
+    super::{Reason, Wait},
+    std::fmt,
+};
+
+impl Reason {
+    /// Returns the text of the audit entry and of a request for a handover. The owner, which may run an older version,
+    /// recognizes the texts of `Restart` and `OwnerUnhealthy`, so they must not change.
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Restart => "restart",
+            Self::ClaimFound => "claim found done",
+            Self::StoreBack => "the store is back and still names this machine",
+            Self::HandoverFailed => "the machine that asked for the identity has not claimed it",
+            Self::OwnerSilent => "automatic: the owner is silent",
+            Self::OwnerGaveUp => "automatic: the owner gave up",
+            Self::OwnerUnhealthy => "automatic: the owner's votes or blocks do not reach the chain",
+        }
+    }
+
+    /// Returns true for the reasons that need `--failover auto`.
+    pub fn is_automatic(self) -> bool {
+        matches!(self, Self::OwnerSilent | Self::OwnerGaveUp | Self::OwnerUnhealthy)
+    }
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NoOwner => "the identity has no owner; use set-identity",
+            Self::Silenced => "the identity has no owner, because an operator released it; use set-identity",
+            Self::Sticky => "staying standby (--failback sticky); use set-identity to take over",
+            Self::OtherPrimary => "that machine is a configured primary too; use set-identity to take over",
+            Self::NotAutomatic => "staying standby; use set-identity to take over",
+            Self::Held => "`failover hold` is on",
+            Self::StoreSilent => "the store does not answer this node",
+            Self::HoldDown => "this node has just started, and its hold-down lasts until it hears from an owner",
+            Self::OwnerWorks => "the owner speaks",
+            Self::VotesArrive => "the owner is silent in the store, but new votes of the identity arrive",
+            Self::BothUnfit => "the owner votes and loses its blocks, but this machine has a problem too",
+            Self::BudgetSpent => "the owner votes and loses its blocks, but this hour's promotions are used up",
+            Self::Delay(left) => {
+                return write!(
+                    f,
+                    "this node takes over in {:.1} s unless the owner changes or recovers",
+                    left.as_secs_f64()
+                );
+            }
+        })
+    }
+}

@@ -1,0 +1,225 @@
+//! Simulates a pair that nobody watches. One ordinary incident follows another, a supervisor restarts what exits, and
+//! no operator helps. `unattended/property.rs` checks all the while that the identity keeps voting.
+
+mod property;
+
+use {
+    crate::{
+        node,
+        wire::RoleInput,
+        world::{Event, MS, SECOND, Time, What, World},
+    },
+    property::Property,
+    tandem_failover::orders::FailoverInput,
+    tandem_fence::records::{OwnerRecord, Record},
+    tandem_role::event::Event as RoleEvent,
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
+};
+
+/// The state of a run without an operator's help.
+pub struct Unattended {
+    incidents_left: u32,
+    /// The next incident begins when the present one is over and the pair has recovered.
+    incident_ends_at: Time,
+    /// The other validators do nothing until this time.
+    pub halted_until: Time,
+    /// An operator has set the identity to an unstaked key, and has not set it back.
+    wants_silence: bool,
+    machines: Vec<MachineState>,
+    property: Property,
+}
+
+#[derive(Clone, Copy, Default)]
+struct MachineState {
+    /// The supervisor cannot start the validator before this time.
+    down_until: Time,
+    vote_loss: VoteLoss,
+}
+
+/// Says which of a machine's votes a firewall drops.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum VoteLoss {
+    #[default]
+    None,
+    /// Only the votes for one leader window in five arrive.
+    Most,
+    All,
+}
+
+/// One thing that happens during an incident.
+#[derive(Clone, Copy, Debug)]
+pub enum Action {
+    /// Checks the property, and begins the next incident if it is time to.
+    Check,
+    /// Kills a machine's validator, which stays down for the given time.
+    Kill(usize, Time),
+    /// Stops it with SIGTERM.
+    Terminate(usize, Time),
+    /// Runs `validator exit`.
+    Exit(usize),
+    /// Runs `set-identity` with the staked key.
+    TakeOver(usize),
+    /// Runs `set-identity` with an unstaked key.
+    Silence(usize),
+    LoseVotes(usize, VoteLoss),
+    /// Cuts a machine off from the cluster, but not from the store.
+    CutOff(usize, Time),
+    /// Tells the other machines that their link to this one is lost.
+    LoseLink(usize),
+    StoreOutage(Time),
+    Halt(Time),
+}
+
+impl Unattended {
+    /// Returns the state at the start of a run with this many machines.
+    pub fn new(machines: usize) -> Self {
+        Self {
+            incidents_left: INCIDENTS,
+            incident_ends_at: 0,
+            halted_until: 0,
+            wants_silence: false,
+            machines: vec![MachineState::default(); machines],
+            property: Property::new(machines),
+        }
+    }
+
+    /// Returns when the supervisor starts a validator that has ended at `now`.
+    pub fn restart_time(&self, node: usize, now: Time) -> Time {
+        self.machines[node].down_until.max(now + RESTART_AFTER)
+    }
+}
+
+impl World {
+    /// Carries out one step of an incident.
+    pub fn act(&mut self, action: Action) {
+        let now = self.now;
+        if !matches!(action, Action::Check) {
+            self.note(0, &format!("{action:?}"), 0);
+        }
+        let Some(run) = &mut self.unattended else { return };
+        match action {
+            Action::Check => {
+                self.after(CHECK_EVERY, Event::Act(Action::Check));
+                self.check_property();
+                self.begin_incident_if_due();
+            }
+            Action::Kill(node, span) => {
+                run.machines[node].down_until = now + span;
+                self.lose_link(node);
+                self.crash(node);
+            }
+            Action::Terminate(node, span) => {
+                run.machines[node].down_until = now + span;
+                self.role_event(node, RoleEvent::GiveUp { reason: "asked to stop by SIGTERM".into() });
+            }
+            Action::Exit(node) => {
+                run.property.note_exit(node);
+                self.node_after(0, node, What::Shutdown);
+            }
+            Action::TakeOver(node) | Action::Silence(node) => {
+                run.wants_silence = matches!(action, Action::Silence(_));
+                let contested = !run.wants_silence;
+                self.node_after(0, node, What::SetIdentity { contested, require_tower: false });
+            }
+            Action::LoseVotes(node, loss) => run.machines[node].vote_loss = loss,
+            Action::CutOff(node, span) => {
+                self.hosts[node].cluster_cut = true;
+                self.after(span, Event::ClusterLink { node });
+            }
+            Action::LoseLink(node) => self.lose_link(node),
+            Action::StoreOutage(span) => self.etcd.no_leader_until = now + span,
+            Action::Halt(span) => run.halted_until = now + span,
+        }
+    }
+
+    /// Notes that a machine sends a vote. Returns false if a firewall drops it.
+    pub fn passes_firewall(&mut self, node: usize, slot: Slot) -> bool {
+        let Some(run) = &self.unattended else { return true };
+        let loss = run.machines[node].vote_loss;
+        self.note_vote(node);
+        match loss {
+            VoteLoss::None => true,
+            VoteLoss::Most => (slot / NUM_CONSECUTIVE_LEADER_SLOTS).is_multiple_of(5),
+            VoteLoss::All => false,
+        }
+    }
+
+    /// Tells the other machines that their link to this machine's process is lost. Tower BFT has no link.
+    fn lose_link(&mut self, node: usize) {
+        let Some(peer) = self.life(node).map(|life| life.instance).filter(|_| self.alpenglow.is_some()) else { return };
+        for other in (0..self.hosts.len()).filter(|other| *other != node) {
+            let lost = What::Role(RoleInput::Failover(FailoverInput::Link { peer, is_up: false }));
+            self.node_after(MS + self.profile.store_latency / 4, other, lost);
+        }
+    }
+
+    /// Returns the store's owner record and the machine that it names.
+    fn stored_owner(&self) -> Option<(usize, OwnerRecord)> {
+        let (bytes, _) = self.etcd.memory.entries.get(&self.oracle.keys(&node::identity())?.owner())?;
+        let record = OwnerRecord::decode(bytes).ok()?;
+        Some((self.hosts.iter().position(|host| host.spec.config.host == record.host)?, record))
+    }
+
+    fn begin_incident_if_due(&mut self) {
+        let Some((owner, _)) = self.stored_owner().filter(|_| self.has_recovered()) else { return };
+        let Some(run) = self.unattended.as_mut().filter(|run| self.now >= run.incident_ends_at) else { return };
+        if run.incidents_left == 0 {
+            self.count("runs without help that ended voting");
+            self.done = true;
+            return;
+        }
+        run.incidents_left -= 1;
+        let standby = (owner + 1 + self.rng.index(self.hosts.len() - 1)) % self.hosts.len();
+        let (name, steps) = self.draw_incident(owner, standby);
+        self.count(name);
+        let last_step = steps.iter().map(|(delay, _)| *delay).max().unwrap_or(0);
+        self.unattended.iter_mut().for_each(|run| run.incident_ends_at = self.now + last_step + 3 * SECOND);
+        steps.into_iter().for_each(|(delay, action)| self.after(delay, Event::Act(action)));
+    }
+
+    /// Returns the name of an incident, and its steps with their delays.
+    fn draw_incident(&mut self, owner: usize, standby: usize) -> (&'static str, Vec<(Time, Action)>) {
+        use Action::{CutOff, Exit, Halt, Kill, LoseLink, LoseVotes, Silence, StoreOutage, TakeOver, Terminate};
+        let long = self.rng.between(25 * SECOND, 35 * SECOND);
+        let down = self.rng.pick(&[0, long]);
+        let either = self.rng.pick(&[owner, standby]);
+        // A vote of Tower BFT also earns credits for the earlier slots in its tower, so a few votes still count.
+        let loss =
+            self.rng.pick(&[VoteLoss::All, if self.alpenglow.is_some() { VoteLoss::Most } else { VoteLoss::All }]);
+        let mend = |node: usize| LoseVotes(node, VoteLoss::None);
+        let pause = self.rng.between(300 * MS, 4 * SECOND);
+        let within_handover = self.rng.below(40 * MS + 6 * self.profile.store_latency);
+        // Only the model of Alpenglow has a link between the machines, and can halt.
+        match self.rng.below(if self.alpenglow.is_some() { 17 } else { 14 }) {
+            0 => ("owners killed", vec![(0, Kill(owner, down))]),
+            1 => ("owners stopped by SIGTERM", vec![(0, Terminate(owner, down))]),
+            2 => ("machines lost with etcd's leader", vec![(0, Kill(either, long)), (0, StoreOutage(1_200 * MS))]),
+            3 => ("exits after a handover", vec![(0, TakeOver(standby)), (14 * SECOND, Exit(standby))]),
+            4 => ("crashes after a handover", vec![(0, TakeOver(standby)), (SECOND, Kill(standby, long))]),
+            5 | 6 => ("deaths in a handover", vec![(0, TakeOver(standby)), (within_handover, Kill(standby, long))]),
+            7 => ("silences", vec![(0, Silence(owner)), (4 * SECOND, Kill(either, 0)), (long, TakeOver(either))]),
+            8 => ("owners that lose votes", vec![(0, LoseVotes(owner, loss)), (long, mend(owner))]),
+            9 => {
+                let first = [(0, LoseVotes(owner, VoteLoss::All)), (long, mend(owner))];
+                let second = [(long + 5 * SECOND, LoseVotes(standby, loss)), (2 * long + 5 * SECOND, mend(standby))];
+                ("machines that lose votes in turn", [first, second].concat())
+            }
+            10 => {
+                let both = [(0, LoseVotes(owner, loss)), (0, LoseVotes(standby, loss))];
+                let mended = [(long, mend(either)), (3 * long, mend(owner)), (3 * long, mend(standby))];
+                ("pairs that lose votes", [&both[..], &mended].concat())
+            }
+            11 => ("owners cut off from the cluster", vec![(0, CutOff(owner, long))]),
+            12 => ("pauses of the store", vec![(0, StoreOutage(pause))]),
+            13 => ("outages of the store", vec![(0, StoreOutage(6 * SECOND + pause))]),
+            14 => ("broken links", vec![(0, LoseLink(owner)), (pause, LoseLink(owner))]),
+            15 => ("halts", vec![(0, Halt(long))]),
+            _ => ("cluster restarts", vec![(0, Halt(2 * long)), (pause, Kill(owner, 0)), (SECOND, Kill(standby, 0))]),
+        }
+    }
+}
+
+const INCIDENTS: u32 = 2;
+const CHECK_EVERY: Time = 100 * MS;
+/// The packaged unit restarts the validator after this time.
+const RESTART_AFTER: Time = 2 * SECOND;

@@ -1,0 +1,175 @@
+//! Checks the property of the failover policy. If the store answers, a machine could safely vote, and no operator has
+//! asked for silence, then the identity votes within a bounded time. While its votes count, the owner does not change
+//! unasked.
+//!
+//! The checks use what the simulation has done to the machines, and nothing that the machines have concluded.
+
+use {
+    super::VoteLoss,
+    crate::world::{SECOND, Time, World},
+    tandem_role::{ConfiguredRole, Failback, event::RoleState},
+};
+
+pub(super) struct Property {
+    /// The identity has owed a vote since this time.
+    owed_since: Time,
+    /// Since this time the owner has been a machine whose votes are lost, although another machine could vote.
+    failing_since: Time,
+    /// When a vote last reached the cluster from a machine without a fault.
+    voted_at: Time,
+    /// When the cluster last stood still, or lockouts last kept the identity from voting.
+    hindered_at: Time,
+    /// When more than one machine last lost its votes.
+    all_failed_at: Option<Time>,
+    /// When each machine last lost its votes or was cut off.
+    faulty_at: Vec<Option<Time>>,
+    /// The machine on which an operator has run `validator exit`, until the identity votes again.
+    exited: Option<usize>,
+}
+
+impl Property {
+    /// Returns the state at the start of a run with this many machines.
+    pub fn new(machines: usize) -> Self {
+        let faulty_at = vec![None; machines];
+        Self {
+            owed_since: 0,
+            failing_since: 0,
+            voted_at: 0,
+            hindered_at: 0,
+            all_failed_at: None,
+            faulty_at,
+            exited: None,
+        }
+    }
+
+    /// Notes that an operator has run `validator exit` on a machine.
+    pub fn note_exit(&mut self, node: usize) {
+        self.exited = Some(node);
+    }
+}
+
+impl World {
+    /// Checks that the identity has not been silent for longer than the bounds allow.
+    pub(super) fn check_property(&mut self) {
+        self.note_faults();
+        let (now, owner) = (self.now, self.stored_owner());
+        let Some(run) = &self.unattended else { return };
+        let last_owner = owner.as_ref().map_or(0, |(node, _)| *node);
+        // Without automatic failover, and after `validator exit`, the identity stays on its machine.
+        let may_move = self.hosts[0].spec.auto.is_some() && run.property.exited != Some(last_owner);
+        let could_vote = (0..self.hosts.len()).any(|node| self.is_able(node) && (may_move || node == last_owner));
+        let is_owed = could_vote
+            && now >= self.etcd.no_leader_until
+            && !run.wants_silence
+            && now - run.property.hindered_at >= SETTLE;
+        let is_failing = self.running_owner().is_some_and(|node| self.is_faulty(node));
+        let in_turns = run.property.all_failed_at.is_some_and(|at| now - at < 2 * RETRY_DELAY_MAX);
+        let slack = 16 * self.profile.store_latency + if self.alpenglow.is_some() { 0 } else { TOWER_SLACK };
+        let Some(property) = self.unattended.as_mut().map(|run| &mut run.property) else { return };
+        property.owed_since = if is_owed && !is_failing { property.owed_since.max(property.voted_at) } else { now };
+        property.failing_since = if is_owed { property.failing_since.max(property.voted_at) } else { now };
+        let (owed, failing) = (now - property.owed_since, now - property.failing_since);
+        let failing_max = FAILING_MAX + if in_turns { RETRY_DELAY_MAX + FAILING_MAX } else { 0 };
+        if owed > SILENT_MAX + slack || failing > failing_max + slack {
+            let what = format!("no vote has counted for {} s although a machine could vote", failing / SECOND);
+            self.oracle.violate("always votes", format!("{what}; the store has {owner:?}"));
+        }
+        if now > RUN_MAX {
+            self.count("runs without help that never settled");
+            self.done = true;
+        }
+    }
+
+    /// Notes that a machine sends a vote.
+    pub(super) fn note_vote(&mut self, node: usize) {
+        let (now, is_faulty) = (self.now, self.is_faulty(node));
+        let has_restarted = self.hosts[node].life.as_ref().is_some_and(|life| now - life.boot < WARM_UP);
+        let Some(run) = self.unattended.as_mut().filter(|_| !is_faulty) else { return };
+        run.property.voted_at = now;
+        run.property.exited.take_if(|exited| *exited == node && has_restarted);
+    }
+
+    /// Checks a machine that asks the owner for the identity, or claims it.
+    pub fn check_takeover(&mut self, node: usize) {
+        let (Some(run), Some(life)) = (&self.unattended, &self.hosts[node].life) else { return };
+        let config = &self.hosts[node].spec.config;
+        let reclaims = config.role == ConfiguredRole::Primary && config.failback == Failback::Preferred;
+        if !life.requests.is_empty() {
+            return;
+        }
+        let is_recent = |at: Time| self.now - at < EVIDENCE_LASTS;
+        let has_no_fault = |owner: &usize| {
+            !run.property.faulty_at[*owner].is_some_and(is_recent)
+                && (self.alpenglow.is_some() || !is_recent(run.property.hindered_at))
+        };
+        let last_owner = self.stored_owner().map(|(owner, _)| owner);
+        let what = if run.wants_silence {
+            "although an operator has asked for silence"
+        } else if reclaims && life.seen.claimed.is_none() {
+            return;
+        } else if run.property.exited.is_some_and(|exited| exited != node && Some(exited) == last_owner) {
+            "after `validator exit` on the owner"
+        } else if self.running_owner().filter(has_no_fault).is_some_and(|owner| owner != node) {
+            "from an owner without a fault"
+        } else {
+            return;
+        };
+        self.oracle.violate("stable owner", format!("node {node} takes the identity unasked {what}"));
+    }
+
+    /// Returns true if the identity votes and every machine could take over.
+    pub(super) fn has_recovered(&self) -> bool {
+        let Some(run) = &self.unattended else { return false };
+        self.now - run.property.voted_at < SECOND
+            && self.now - run.property.hindered_at >= SETTLE
+            && self.now >= self.etcd.no_leader_until + SETTLE
+            && self.running_owner().is_some()
+            && (0..self.hosts.len()).all(|node| self.is_able(node))
+    }
+
+    fn note_faults(&mut self) {
+        let faulty: Vec<usize> = (0..self.hosts.len()).filter(|node| self.is_faulty(*node)).collect();
+        let is_locked_out = self.alpenglow.is_none() && self.bound_until() >= self.tip_slot();
+        let Some(run) = &mut self.unattended else { return };
+        faulty.iter().for_each(|node| run.property.faulty_at[*node] = Some(self.now));
+        if faulty.len() > 1 {
+            run.property.all_failed_at = Some(self.now);
+        }
+        if is_locked_out || self.now < run.halted_until {
+            run.property.hindered_at = self.now;
+        }
+    }
+
+    /// Returns the machine whose running process owns the identity and is not giving it up.
+    fn running_owner(&self) -> Option<usize> {
+        let (node, record) = self.stored_owner()?;
+        let life = self.hosts[node].life.as_ref().filter(|life| life.instance == record.instance)?;
+        (RoleState::Acquired..=RoleState::Active).contains(&life.role.machine().role()).then_some(node)
+    }
+
+    fn is_faulty(&self, node: usize) -> bool {
+        let loses_votes = self.unattended.as_ref().is_some_and(|run| run.machines[node].vote_loss != VoteLoss::None);
+        loses_votes || self.hosts[node].cluster_cut
+    }
+
+    /// Returns true if a machine has no fault, and has had the time to catch up.
+    fn is_able(&self, node: usize) -> bool {
+        let faulty_at = self.unattended.as_ref().and_then(|run| run.property.faulty_at[node]);
+        self.hosts[node].life.as_ref().is_some_and(|life| self.now - life.boot >= WARM_UP)
+            && faulty_at.is_none_or(|at| self.now - at >= SETTLE)
+    }
+}
+
+/// The identity votes within this time if the store shows that it has no running owner.
+const SILENT_MAX: Time = 6 * SECOND;
+/// It votes within this time if only the chain shows that the owner's votes are lost. Slots take 400 ms here.
+const FAILING_MAX: Time = 18 * SECOND;
+/// Machines that all lose their votes try in turns, with at most this delay.
+const RETRY_DELAY_MAX: Time = 32 * SECOND;
+/// Under Tower BFT there is no vote without a block, and votes are lost only after more blocks.
+const TOWER_SLACK: Time = 10 * SECOND;
+/// The chain shows lost votes for this long after the fault has ended.
+const EVIDENCE_LASTS: Time = 25 * SECOND;
+const WARM_UP: Time = 11 * SECOND;
+const SETTLE: Time = 3 * SECOND;
+const RUN_MAX: Time = 600 * SECOND;

@@ -1,0 +1,114 @@
+//! Builds the world of a seed, and schedules its first events.
+
+use {
+    super::{Event, SECOND, SLOT, World},
+    crate::{
+        alpenglow::{Cluster, Votes},
+        chain::Chain,
+        etcd::Etcd,
+        loner::Loner,
+        node::{self, Host},
+        oracle::Oracle,
+        profile::{Blank, Profile},
+        rng::Rng,
+        unattended::{Action, Unattended},
+    },
+    std::collections::{BTreeMap, BinaryHeap},
+    tandem_types::Hash,
+    tandem_vote::TowerState,
+};
+
+impl World {
+    /// Returns a world under Tower BFT with random faults. With `verbose` it keeps a log of its events.
+    pub fn new(seed: u64, verbose: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        let profile = Profile::draw(&mut rng);
+        Self::with_tower_bft(rng, profile, verbose)
+    }
+
+    fn with_tower_bft(rng: Rng, profile: Profile, verbose: bool) -> Self {
+        let mut world = Self::with(rng, profile, verbose);
+        world.at(SLOT, Event::Slot(crate::chain::ROOT_SLOT + 1));
+        world
+    }
+
+    /// The same machines in a cluster of Alpenglow.
+    pub fn under_alpenglow(seed: u64, verbose: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        let profile = Profile::draw(&mut rng).under_alpenglow(&mut rng);
+        Self::with_alpenglow(rng, profile, verbose)
+    }
+
+    /// Returns a world without random faults, in which the incidents of `unattended.rs` happen.
+    pub fn unattended(seed: u64, verbose: bool) -> Self {
+        let (mut rng, is_alpenglow) = (Rng::new(seed), seed % 6 != 5);
+        let profile = Profile::unattended(is_alpenglow, &mut rng);
+        let build = if is_alpenglow { Self::with_alpenglow } else { Self::with_tower_bft };
+        let mut world = build(rng, profile, verbose);
+        (world.healed_at, world.unattended) = (Some(0), Some(Unattended::new(world.hosts.len())));
+        world.at(0, Event::Act(Action::Check));
+        world
+    }
+
+    fn with_alpenglow(rng: Rng, profile: Profile, verbose: bool) -> Self {
+        let mut world = Self::with(rng, profile, verbose);
+        world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
+        world.chain = world.chain.at_genesis();
+        world.alpenglow = Some(Cluster::new(&world.chain));
+        world.oracle.votes = world.oracle.keys(&node::identity()).cloned().map(Votes::new);
+        world.begin_alpenglow();
+        world
+    }
+
+    fn with(mut rng: Rng, profile: Profile, verbose: bool) -> Self {
+        let mut hosts: Vec<Host> = profile.specs.iter().map(|spec| Host::new(spec.clone())).collect();
+        hosts.iter_mut().for_each(|host| host.has_voter = rng.permille(700));
+        let count = hosts.len();
+        // Of one that is never named nobody opens a store.
+        let identities = [node::identity(), node::heir()];
+        let identities = &identities[..if profile.account.heir_from.is_some() { 2 } else { 1 }];
+        let mut world = Self {
+            now: 0,
+            queue: BinaryHeap::new(),
+            order: 0,
+            chain: Chain::new(profile.history, profile.lawless, profile.weight.stake(), profile.account),
+            alpenglow: None,
+            before: if profile.strays { Loner::start(TowerState::default()) } else { None },
+            twin: None,
+            unattended: None,
+            etcd: Etcd::new(1 + rng.below(1000), profile.stale_reads),
+            oracle: Oracle::new(&Hash::default(), identities, count),
+            rng,
+            profile,
+            hosts,
+            counts: BTreeMap::new(),
+            healed_at: None,
+            gossip_cut: false,
+            storm: false,
+            done: false,
+            votes_at_heal: 0,
+            rooted: (0, 0),
+            sound_since: 0,
+            next_call: 0,
+            last_post: vec![0; count],
+            hash: 0xcbf2_9ce4_8422_2325,
+            log: verbose.then(Vec::new),
+        };
+        for node in 0..count {
+            let at = world.profile.starts_after() + world.rng.below(3 * SECOND);
+            world.at(at, Event::Boot { node });
+        }
+        world.at(2 * SECOND, Event::Chaos);
+        world.at(3 * SECOND, Event::Operator);
+        world.at(SECOND, Event::Lease);
+        world.at(world.profile.fault_span, Event::Heal);
+        if world.profile.twin {
+            let at = world.rng.between(2 * SECOND, world.profile.fault_span);
+            world.at(if world.profile.starts_after() > 0 { 0 } else { at }, Event::Twin);
+        }
+        if let Some(Blank::Lost(at)) = world.profile.blank {
+            world.at(at, Event::LoseAll);
+        }
+        world
+    }
+}
