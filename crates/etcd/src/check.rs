@@ -2,14 +2,14 @@
 
 use {
     crate::{
-        classify::Failure,
+        classify::{Failure, is_tls_failure},
         kv::{Core, EtcdKv},
-        lineage::PROBE_KEY,
+        lineage::{PROBE_KEY, is_kept_from_us},
         member::Member,
         pem::FileError,
         scheme,
     },
-    std::{fmt, sync::Arc, time::Duration},
+    std::{sync::Arc, time::Duration},
     tokio::{task::JoinSet, time},
 };
 
@@ -18,26 +18,19 @@ use {
 pub struct CheckReport {
     /// etcd's cluster id.
     pub store_id: u64,
-    pub members: Vec<MemberReport>,
+    /// The endpoints that have answered.
+    pub members: Vec<String>,
     /// What works now and will not for long, or not for all: one line each.
     pub warnings: Vec<String>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MemberReport {
-    pub endpoint: String,
-    pub version: String,
-    pub is_leader: bool,
-    pub db_bytes: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CheckError {
     #[error("etcd certificate file {0}")]
     File(FileError),
-    /// One line for each member.
-    #[error("no etcd member can be used:\n{}", Lines(.0))]
-    NoMember(Vec<String>),
+    /// Has one line for each member. `is_outage` is true if one of them may become usable without a change here.
+    #[error("no etcd member can be used:\n{}", .lines.join("\n"))]
+    NoMember { lines: Vec<String>, is_outage: bool },
     #[error("the etcd endpoints belong to different clusters ({0}): name the members of one cluster only")]
     TwoClusters(String),
 }
@@ -51,34 +44,51 @@ impl EtcdKv {
         };
         let core = self.core.clone();
         let asked = self.threads.run(deadline + Duration::from_millis(100), ask_all(core, deadline));
-        let asked = asked.ok_or_else(|| CheckError::NoMember(vec!["this machine is too busy to ask".to_owned()]))?;
-        let mut found: Vec<(u64, MemberReport)> = Vec::new();
-        let mut failures: Vec<String> = Vec::new();
+        let too_busy =
+            || CheckError::NoMember { lines: vec!["this machine is too busy to ask".into()], is_outage: true };
+        let asked = asked.ok_or_else(too_busy)?;
+        let mut found: Vec<(u64, String)> = Vec::new();
+        let (mut failures, mut is_outage) = (Vec::new(), false);
         for (member, result) in asked {
             match result {
-                Ok((store_id, report, complaints)) => {
-                    found.push((store_id, report));
+                Ok((store_id, complaints)) => {
+                    found.push((store_id, member.name.clone()));
                     warnings.extend(complaints);
                 }
-                Err(reason) => failures.push(format!("{}: {reason}", member.name)),
+                Err(unusable) => {
+                    failures.push(format!("{}: {}", member.name, unusable.reason));
+                    is_outage |= unusable.is_outage;
+                }
             }
         }
         let Some(store_id) = found.first().map(|(store_id, _)| *store_id) else {
-            return Err(CheckError::NoMember(failures));
+            return Err(CheckError::NoMember { lines: failures, is_outage });
         };
         if found.iter().any(|(other, _)| *other != store_id) {
-            let ids = found.iter().map(|(id, report)| format!("{} is of {id:x}", report.endpoint));
+            let ids = found.iter().map(|(id, endpoint)| format!("{endpoint} is of {id:x}"));
             return Err(CheckError::TwoClusters(ids.collect::<Vec<_>>().join(", ")));
         }
         if found.len() == 1 && failures.is_empty() {
             warnings.push("one etcd endpoint only: when that machine is down, the validator cannot vote".to_owned());
         }
         warnings.extend(failures);
-        Ok(CheckReport { store_id, members: found.into_iter().map(|(_, report)| report).collect(), warnings })
+        Ok(CheckReport { store_id, members: found.into_iter().map(|(_, endpoint)| endpoint).collect(), warnings })
     }
 }
 
-type Answer = Result<(u64, MemberReport, Vec<String>), String>;
+/// Holds a member's cluster id and the warnings about it.
+type Answer = Result<(u64, Vec<String>), Unusable>;
+
+/// The reason why a member cannot be used.
+pub(crate) struct Unusable {
+    pub reason: String,
+    /// Is false if only another certificate, address or permission can help.
+    is_outage: bool,
+}
+
+/// Tells the operator what is lost where etcd does not answer status requests.
+pub const STATUS_REFUSED: &str = "this etcd shows its status only to root. Votes are recorded as usual, but a restore \
+    that keeps the cluster id is noticed only by older revisions and votes";
 
 async fn ask_all(core: Arc<Core>, deadline: Duration) -> Vec<(Arc<Member>, Answer)> {
     let mut asked = JoinSet::new();
@@ -86,7 +96,9 @@ async fn ask_all(core: Arc<Core>, deadline: Duration) -> Vec<(Arc<Member>, Answe
         let core = core.clone();
         asked.spawn(async move {
             let answer = time::timeout(deadline, ask(&core, &member)).await.unwrap_or_else(|_elapsed| {
-                Err(format!("no answer within {} ms: it hangs, or its cluster has no leader", deadline.as_millis()))
+                let reason =
+                    format!("no answer within {} ms: it hangs, or its cluster has no leader", deadline.as_millis());
+                Err(Unusable { reason, is_outage: true })
             });
             (index, member, answer)
         });
@@ -102,33 +114,28 @@ async fn ask(core: &Core, member: &Arc<Member>) -> Answer {
         Ok(read) => read,
         Err(error) => return Err(explain_first_read(core, member, &error).await),
     };
-    let store_id = read.header().map(|header| header.cluster_id()).ok_or("its answer has no header")?;
+    let no_header = || Unusable { reason: "its answer has no header".to_owned(), is_outage: false };
+    let store_id = read.header().map(|header| header.cluster_id()).ok_or_else(no_header)?;
     member.answered();
-    let status = member.client().await.maintenance_client().status().await.map_err(|error| error.to_string())?;
-    let report = MemberReport {
-        endpoint: member.name.clone(),
-        version: status.version().to_owned(),
-        is_leader: status.header().is_some_and(|header| header.member_id() == status.leader()),
-        db_bytes: status.db_size(),
+    let complaints = match member.client().await.maintenance_client().status().await {
+        // These are NOSPACE and CORRUPT alarms, in etcd's own words.
+        Ok(status) => status.errors().iter().map(|error| format!("{}: etcd reports {error}", member.name)).collect(),
+        Err(error) if is_kept_from_us(&error) => vec![format!("{}: {STATUS_REFUSED}", member.name)],
+        Err(error) => return Err(Unusable { reason: error.to_string(), is_outage: true }),
     };
-    // NOSPACE and CORRUPT alarms, in etcd's own words.
-    let complaints = status.errors().iter().map(|error| format!("{}: etcd reports {error}", member.name)).collect();
-    Ok((store_id, report, complaints))
+    Ok((store_id, complaints))
 }
 
 /// Describes why the first read from a member failed.
-pub(crate) async fn explain_first_read(core: &Core, member: &Member, error: &etcd_client::Error) -> String {
-    match core.classify(error) {
-        Failure::NotDone(reason) | Failure::Refused(reason) => reason,
-        Failure::Unknown(reason) => scheme::explain_failure(&member.name, reason).await,
-        Failure::LeaseGone => error.to_string(),
-    }
-}
-
-struct Lines<'a>(&'a [String]);
-
-impl fmt::Display for Lines<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.join("\n"))
-    }
+pub(crate) async fn explain_first_read(core: &Core, member: &Member, error: &etcd_client::Error) -> Unusable {
+    let (reason, is_outage) = match core.classify(error) {
+        Failure::NotDone(reason) => (reason, !is_tls_failure(error)),
+        Failure::Refused(reason) => (reason, false),
+        Failure::Unknown(reason) => match scheme::find_mistake(&member.name).await {
+            Some(mistake) => (mistake.to_owned(), false),
+            None => (reason, true),
+        },
+        Failure::LeaseGone => (error.to_string(), true),
+    };
+    Unusable { reason, is_outage }
 }

@@ -76,6 +76,16 @@ fn classify_status(status: &Status, tls: Option<&TlsFiles>) -> Failure {
     }
 }
 
+/// Returns true if no connection was made because of a certificate or a name.
+pub(crate) fn is_tls_failure(error: &etcd_client::Error) -> bool {
+    let etcd_client::Error::GRpcStatus(status) = error else { return false };
+    match connect_failure(status) {
+        Some(ConnectFailure::Tls(io)) => io.get_ref().is_some_and(|inner| inner.is::<TlsError>()),
+        Some(ConnectFailure::Name(_)) => true,
+        Some(ConnectFailure::Tcp(_) | ConnectFailure::Timeout(_) | ConnectFailure::Ended) | None => false,
+    }
+}
+
 /// The reason why no connection was made, if that is what went wrong.
 fn connect_failure(status: &Status) -> Option<&ConnectFailure> {
     let mut error: Option<&(dyn Error + 'static)> = status.source();

@@ -7,7 +7,7 @@ use {
         check::explain_first_read,
         classify::Failure,
         kv::{Core, EtcdKv},
-        lineage::PROBE_KEY,
+        lineage::{PROBE_KEY, is_kept_from_us},
         member::Member,
     },
     etcd_client::{AlarmAction, AlarmType, Compare, CompareOp, Txn, TxnOp},
@@ -29,17 +29,22 @@ pub struct Examination {
 #[derive(Clone, PartialEq, Debug)]
 pub struct MemberFacts {
     pub store_id: u64,
-    pub member_id: u64,
-    pub version: String,
-    pub is_leader: bool,
-    pub has_leader: bool,
-    pub db_bytes: i64,
+    /// Is `None` if etcd shows it only to root, as recent releases do with authentication.
+    pub status: Option<MemberStatus>,
     /// As `NOSPACE`.
     pub alarms: Vec<String>,
-    /// Members that the cluster says it has.
-    pub members: usize,
+    /// How many members the cluster says it has, unless it shows that only to root.
+    pub members: Option<usize>,
     pub read: Latency,
     pub transaction: Latency,
+}
+
+/// What a member says of itself.
+#[derive(Clone, PartialEq, Debug)]
+pub struct MemberStatus {
+    pub version: String,
+    pub is_leader: bool,
+    pub db_bytes: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -73,21 +78,21 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
     let mut kv = member.client().await.kv_client();
     let first = match time::timeout(deadline, kv.get(PROBE_KEY, None)).await.map_err(late)? {
         Ok(first) => first,
-        Err(error) => return Err(explain_first_read(core, member, &error).await),
+        Err(error) => return Err(explain_first_read(core, member, &error).await.reason),
     };
     let store_id = first.header().map(|header| header.cluster_id()).ok_or("its answer has no header")?;
     let mut maintenance = member.client().await.maintenance_client();
-    let status = time::timeout(deadline, maintenance.status()).await.map_err(late)?.map_err(say)?;
+    let status = unless_refused(time::timeout(deadline, maintenance.status()).await.map_err(late)?).map_err(say)?;
     let alarms = maintenance.alarm(AlarmAction::Get, AlarmType::None, None);
-    let alarms = time::timeout(deadline, alarms).await.map_err(late)?.map_err(say)?;
-    let alarms = alarms.alarms().iter().map(|alarm| match alarm.alarm() {
+    let alarms = unless_refused(time::timeout(deadline, alarms).await.map_err(late)?).map_err(say)?;
+    let alarms = alarms.iter().flat_map(|answer| answer.alarms()).map(|alarm| match alarm.alarm() {
         AlarmType::None => "none".to_owned(),
         AlarmType::Nospace => "NOSPACE".to_owned(),
         AlarmType::Corrupt => "CORRUPT".to_owned(),
     });
     let alarms: Vec<String> = alarms.collect();
     let mut cluster = member.client().await.cluster_client();
-    let members = time::timeout(deadline, cluster.member_list()).await.map_err(late)?.map_err(say)?;
+    let members = unless_refused(time::timeout(deadline, cluster.member_list()).await.map_err(late)?).map_err(say)?;
     let mut reads = Vec::with_capacity(SAMPLES);
     let mut transactions = Vec::with_capacity(SAMPLES);
     let began = Instant::now();
@@ -109,16 +114,21 @@ async fn examine(core: &Core, member: &Arc<Member>, deadline: Duration) -> Resul
     }
     Ok(MemberFacts {
         store_id,
-        member_id: status.header().map_or(0, |header| header.member_id()),
-        version: status.version().to_owned(),
-        is_leader: status.header().is_some_and(|header| header.member_id() == status.leader()),
-        has_leader: status.leader() != 0,
-        db_bytes: status.db_size(),
+        status: status.map(|status| MemberStatus {
+            version: status.version().to_owned(),
+            is_leader: status.header().is_some_and(|header| header.member_id() == status.leader()),
+            db_bytes: status.db_size(),
+        }),
         alarms,
-        members: members.members().len(),
+        members: members.map(|answer| answer.members().len()),
         read: latency(reads),
         transaction: latency(transactions),
     })
+}
+
+/// Turns the refusal of a request that needs root into `None`.
+fn unless_refused<T>(answer: Result<T, etcd_client::Error>) -> Result<Option<T>, etcd_client::Error> {
+    answer.map(Some).or_else(|error| if is_kept_from_us(&error) { Ok(None) } else { Err(error) })
 }
 
 /// Nothing has been changed at the last revision there can ever be.

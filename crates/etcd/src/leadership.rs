@@ -1,7 +1,7 @@
 //! Moves etcd's leadership to the member on this machine, where a write then takes one round trip instead of two.
 //!
 //! Only the current leader accepts the request. etcd 3.4.23 accepts it from any client that may connect, also with
-//! authentication on. A release that demands the root role refuses it, and the caller gets etcd's error.
+//! authentication on. Current releases demand the root role. The caller then gets etcd's error.
 
 use {
     crate::{

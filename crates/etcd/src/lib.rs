@@ -29,8 +29,8 @@ mod write;
 
 pub use {
     certificate::{Certificate, check_client},
-    check::{CheckError, CheckReport, MemberReport},
-    examine::{Examination, Latency, MemberFacts},
+    check::{CheckError, CheckReport, STATUS_REFUSED},
+    examine::{Examination, Latency, MemberFacts, MemberStatus},
     kv::EtcdKv,
     leadership::LeadershipMove,
     member::EndpointFigures,

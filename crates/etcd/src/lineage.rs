@@ -83,10 +83,12 @@ impl Lineage {
     }
 }
 
-/// Not everybody tells everybody where his log is: a proxy, or an etcd that asks who is there. That is no reason not to write there.
-fn is_kept_from_us(error: &Error) -> bool {
+/// Returns true if a request about the cluster itself was refused by a proxy or by etcd's authentication. Keys can be
+/// written there all the same.
+pub(crate) fn is_kept_from_us(error: &Error) -> bool {
     let Error::GRpcStatus(status) = error else { return false };
     matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated)
+        || status.message().ends_with("permission denied")
 }
 
 async fn by_its_id(client: &mut Client) -> Result<Origin, Error> {

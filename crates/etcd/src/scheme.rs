@@ -12,13 +12,11 @@ use {
     tokio_rustls::TlsConnector,
 };
 
-/// Returns `reason`, or the real cause if `endpoint` is an http:// address of a TLS port.
-pub(crate) async fn explain_failure(endpoint: &str, reason: String) -> String {
-    let Some(address) = Address::parse(endpoint).ok().filter(|address| !address.https) else { return reason };
-    match timeout(HANDSHAKE_TIME_MAX, speaks_tls(&address)).await {
-        Ok(Some(true)) => "it speaks TLS: write https:// instead of http://".to_owned(),
-        _ => reason,
-    }
+/// Returns the cause of a failure if `endpoint` is an http:// address of a TLS port.
+pub(crate) async fn find_mistake(endpoint: &str) -> Option<&'static str> {
+    let address = Address::parse(endpoint).ok().filter(|address| !address.https)?;
+    let is_tls = timeout(HANDSHAKE_TIME_MAX, speaks_tls(&address)).await.ok()??;
+    is_tls.then_some("it speaks TLS: write https:// instead of http://")
 }
 
 /// Starts a handshake that trusts nobody. Only a TLS server answers it with a certificate or an alert.

@@ -147,7 +147,11 @@ fn nobody_there_is_unavailable_with_a_reason() {
     assert!(matches!(error, KvError::Unavailable { .. }), "{error}");
     assert!(error.to_string().contains("127.0.0.1:1") && error.to_string().contains("refused"), "{error}");
     let error = kv.check(DEADLINE).unwrap_err();
-    assert!(matches!(error, CheckError::NoMember(_)) && error.to_string().contains("is etcd running there"), "{error}");
+    assert!(
+        matches!(error, CheckError::NoMember { is_outage: true, .. })
+            && error.to_string().contains("is etcd running there"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -165,7 +169,11 @@ fn wrong_files_are_named_with_the_remedy() {
         EtcdKv::open(options)
     };
     let opened = |change: &dyn Fn(&mut EtcdOptions)| open(change).map(drop).unwrap_err().to_string();
-    let checked = |change: &dyn Fn(&mut EtcdOptions)| open(change).unwrap().check(DEADLINE).unwrap_err().to_string();
+    let checked = |change: &dyn Fn(&mut EtcdOptions)| {
+        let error = open(change).unwrap().check(DEADLINE).unwrap_err();
+        assert!(!matches!(error, CheckError::NoMember { is_outage: true, .. }), "waiting does not help: {error}");
+        error.to_string()
+    };
     let has = |text: String, parts: &[&str]| {
         parts.iter().for_each(|part| assert!(text.contains(part), "{part:?} is not in: {text}"));
     };
@@ -199,7 +207,6 @@ fn wrong_files_are_named_with_the_remedy() {
     // The name given is the one verified, whatever the address is.
     let named = open(&|o| o.domain_name = Some(ELSEWHERE.into())).unwrap().check(DEADLINE).expect("a valid name");
     assert_eq!(named.members.len(), 1);
-    assert!(named.members[0].is_leader && named.members[0].version.starts_with("3."), "{named:?}");
     assert!(named.warnings.iter().any(|warning| warning.contains("one etcd endpoint only")), "{named:?}");
 }
 

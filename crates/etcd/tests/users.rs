@@ -1,9 +1,9 @@
-//! An etcd that asks who is there. Where none is installed the test prints a line and passes.
+//! Tests an etcd with authentication. `ci/test etcd` also runs it with a release that shows its status only to root.
 #![allow(clippy::unwrap_used)]
 
 use {
     std::time::Duration,
-    tandem_etcd::EtcdKv,
+    tandem_etcd::{EtcdKv, STATUS_REFUSED},
     tandem_fence::kv::{Kv, Op, Txn},
     tandem_lab::harness::{etcd::Etcd, process},
 };
@@ -47,5 +47,8 @@ fn who_may_not_write_under_our_prefix_is_told_who_he_is_and_what_he_lacks() {
     ctl("role grant-permission tandem --prefix=true readwrite /tandem/");
     let written = kv.txn(&write, DEADLINE).unwrap();
     assert!(kv.txn_in(written.store_id, &write, DEADLINE).unwrap().succeeded);
-    assert!(kv.examine(DEADLINE).remove(0).found.is_ok());
+    let facts = kv.examine(DEADLINE).remove(0).found.unwrap();
+    let warnings = kv.check(DEADLINE).unwrap().warnings;
+    println!("status without root: {:?}", facts.status);
+    assert_eq!(warnings.iter().any(|it| it.contains(STATUS_REFUSED)), facts.status.is_none(), "{warnings:?}");
 }

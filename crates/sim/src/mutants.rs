@@ -24,6 +24,7 @@ pub const MUTANTS: &[&str] = &[
     "knowledge: a person's word is taken whatever was seen",
     "knowledge: a restart ends a quarantine",
     "knowledge: a restart forgets what was seen",
+    "knowledge: a stale read is taken for a rollback",
     "knowledge: a store that went back is believed",
     "policy: a broken link is a death",
     "policy: a pause of the store counts against the owner",

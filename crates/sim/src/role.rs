@@ -229,7 +229,7 @@ impl World {
             if let Some(life) = self.life(node) {
                 life.seen.in_store = life.seen.in_store_before;
             }
-            if !self.oracle.has_broken() && !self.profile.stale_reads {
+            if !self.oracle.has_broken() {
                 self.oracle.violate("no false alarm", format!("node {node} doubts a store that is sound: {event:?}"));
             }
         }

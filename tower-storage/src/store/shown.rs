@@ -4,7 +4,7 @@ use {
     super::{PromiseStore, patience::Patience},
     crate::tower::StoredTower,
     tandem_fence::{
-        kv::{KvError, Txn, TxnReply},
+        kv::{KvError, Op, Txn, TxnReply},
         protocol::Fault,
         records::{OwnerRecord, Record, WindowRecord},
         votes::HistoryHead,
@@ -21,6 +21,28 @@ pub(super) struct Shown {
 
 impl PromiseStore {
     pub(super) fn ask(&mut self, txn: &Txn, patience: &mut Patience) -> (Result<TxnReply, KvError>, Shown) {
+        let answer = self.call(txn, patience).and_then(|reply| self.confirm_rollback(txn, reply, patience));
+        let shown = self.shown_by(&answer);
+        (answer, shown)
+    }
+
+    /// Repeats a read that shows an older revision than was seen before. Some releases of etcd can answer a transaction
+    /// without writes from an old state. Deleting a key that never exists sends it through etcd's log instead.
+    fn confirm_rollback(&mut self, txn: &Txn, reply: TxnReply, patience: &mut Patience) -> Result<TxnReply, KvError> {
+        let is_read = txn.then.iter().all(|op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. }));
+        if !is_read || Some(reply.store_id) != self.knowledge.store_id || reply.revision >= self.knowledge.revision {
+            return Ok(reply);
+        }
+        let mut logged = txn.clone();
+        logged.then.push(Op::Delete { key: format!("{}never-written", self.keys.prefix()) });
+        let mut confirmed = self.call(&logged, patience)?;
+        if confirmed.succeeded {
+            confirmed.reads.pop();
+        }
+        Ok(if confirmed.revision >= self.knowledge.revision { confirmed } else { reply })
+    }
+
+    fn call(&mut self, txn: &Txn, patience: &mut Patience) -> Result<TxnReply, KvError> {
         let asked_at = self.pace.now();
         let deadline = patience.deadline(asked_at);
         let answer = match self.knowledge.store_id {
@@ -28,8 +50,7 @@ impl PromiseStore {
             None => self.kv.txn(txn, deadline),
         };
         patience.ran(asked_at, deadline, self.pace.now());
-        let shown = self.shown_by(&answer);
-        (answer, shown)
+        answer
     }
 
     /// Nothing, if this is no refusal. What cannot be read is passed over: the next look says so.

@@ -6,7 +6,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_lab::harness::{Bench, etcd::Etcd},
+    tandem_lab::harness::{Bench, LIMIT, etcd::Etcd},
     tandem_witness::{Judge, RecordKind, read_log},
 };
 
@@ -56,6 +56,17 @@ fn a_lost_quorum_makes_a_standby_that_goes_on_when_the_store_is_back() {
         });
         node.wait_until("its votes go out", || votes() > before + 3);
     }
+
+    // A node that starts without a quorum waits for it, unless it has the flags of Solana's guide.
+    let before = votes();
+    drop(node);
+    [0, 1].into_iter().for_each(|member| etcd.kill(member));
+    assert_eq!(bench.start("+").ends(LIMIT), Some(8));
+    let mut node = bench.start(&format!("+ {timeout} --on-store-loss standby --release-log @released"));
+    node.wait_until("it runs without etcd", || role() == "STANDBY");
+    assert!(node.log().contains("cannot vote until etcd answers"), "{}", node.log());
+    etcd.start_members().expect("etcd starts again");
+    node.wait_until("it votes when etcd is back", || role() == "ACTIVE" && votes() > before + 8);
 
     let mut judge = Judge::default();
     judge.add_machine(read_log(&bench.path("released")).expect("a release log"));

@@ -19,12 +19,13 @@ use {
         Waits,
         exit::{Failure, Status},
     },
-    tandem_etcd::{EndpointFigures, EtcdKv},
+    tandem_etcd::{CheckError, EndpointFigures, EtcdKv},
     tandem_failover::{OpenStore, first_look},
     tandem_fence::{
         Keys,
         kv::{Kv, Op, Txn},
     },
+    tandem_role::OnLoss,
     tandem_tower_storage::{ChainFork, FileKv, LastRun, Limits, Opening, PromiseStore, SystemPace},
     tandem_types::{Hash, InstanceId, Pubkey},
 };
@@ -47,15 +48,21 @@ const CHECK_DEADLINE: Duration = Duration::from_secs(5);
 /// One identity has a handful, and an audit entry for each of its last terms.
 const KEYS_LOOKED_AT: u32 = 10_000;
 
-/// Opens and checks it: a wrong certificate or an unreachable etcd is said now, not at the first vote.
+/// Opens and checks the store, so that a wrong certificate is reported now and not at the first vote. With
+/// `--on-store-loss standby`, a node starts during an outage of etcd and follows the chain meanwhile.
 pub fn open(config: &Config, _runtime: &tokio::runtime::Runtime) -> Result<Store, Failure> {
     match &config.tower_storage {
         TowerStorage::File { dir } => Ok(Store::File(dir.clone())),
         TowerStorage::Etcd { options, mirror_agave_keys } => {
             let kv = EtcdKv::open(options.clone()).map_err(|error| Failure::caused(Status::Usage, &error))?;
-            let report = kv.check(CHECK_DEADLINE).map_err(|error| Failure::caused(Status::StoreLost, &error))?;
-            for warning in report.warnings {
-                tracing::warn!("{warning}");
+            match kv.check(CHECK_DEADLINE) {
+                Ok(report) => report.warnings.iter().for_each(|warning| tracing::warn!("{warning}")),
+                Err(error @ CheckError::NoMember { is_outage: true, .. })
+                    if config.roles.on_store_loss == OnLoss::Standby =>
+                {
+                    tracing::error!("this node follows the chain, and cannot vote until etcd answers; {error}");
+                }
+                Err(error) => return Err(Failure::caused(Status::StoreLost, &error)),
             }
             Ok(Store::Etcd { kv, mirror_agave_keys: *mirror_agave_keys, watched: Arc::default() })
         }

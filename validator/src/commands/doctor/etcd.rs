@@ -7,7 +7,7 @@ use {
     super::{Finding, Patient, files},
     crate::{args::TowerStorageKind, config::tower_storage},
     std::time::Duration,
-    tandem_etcd::{EtcdKv, EtcdOptions, Examination, MemberFacts},
+    tandem_etcd::{EtcdKv, EtcdOptions, Examination, MemberFacts, MemberStatus, STATUS_REFUSED},
     tandem_node::config::TowerStorage,
 };
 
@@ -90,13 +90,30 @@ fn round_trip(write_ms: f64) -> Finding {
     }
 }
 
+fn status(subject: &str, status: &MemberStatus, findings: &mut Vec<Finding>) {
+    let (place, size) = (if status.is_leader { "leader" } else { "follower" }, status.db_bytes.max(0) >> 20);
+    findings.push(Finding::ok(subject, format!("answers, {place}, version {}, database {size} MiB", status.version)));
+    findings.extend(version(subject, &status.version));
+    if status.db_bytes > DB_WARN_BYTES {
+        findings.push(Finding::warn(
+            subject,
+            format!("database of {size} MiB"),
+            "etcd stops all writes at 2 GiB, its default quota",
+            "etcdctl defrag; and give etcd --auto-compaction-mode revision --auto-compaction-retention 1000",
+        ));
+    }
+}
+
 fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
-    let place = if facts.is_leader { "leader" } else { "follower" };
-    findings.push(Finding::ok(
-        subject,
-        format!("answers, {place}, version {}, database {} MiB", facts.version, facts.db_bytes.max(0) >> 20),
-    ));
-    findings.extend(version(subject, &facts.version));
+    match &facts.status {
+        Some(known) => status(subject, known, findings),
+        None => findings.push(Finding::warn(
+            subject,
+            "answers; its version and the size of its database are unknown",
+            STATUS_REFUSED,
+            "restore a backup only with a new --initial-cluster-token, and watch the quota with etcd's own metrics",
+        )),
+    }
     for alarm in &facts.alarms {
         findings.push(Finding::fail(
             subject,
@@ -109,14 +126,6 @@ fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
                 "NOSPACE" => "etcdctl compact $(revision), etcdctl defrag, etcdctl alarm disarm; and give etcd --auto-compaction-mode revision --auto-compaction-retention 1000",
                 _ => "remove this member from the cluster, delete its data, and add it again",
             },
-        ));
-    }
-    if facts.db_bytes > DB_WARN_BYTES {
-        findings.push(Finding::warn(
-            subject,
-            format!("database of {} MiB", facts.db_bytes >> 20),
-            "etcd stops all writes at 2 GiB, its default quota",
-            "etcdctl defrag; and give etcd --auto-compaction-mode revision --auto-compaction-retention 1000",
         ));
     }
     let (read, txn) = (facts.read, facts.transaction);
@@ -137,8 +146,8 @@ fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
     });
 }
 
-/// What is known of etcd's versions: 3.5.0 to 3.5.2 could lose data after a crash (fixed in 3.5.3), and reads of 3.4 and 3.5
-/// can be stale after a member was paused (github.com/etcd-io/etcd/issues/20418, mended from February 2026 on).
+/// Names the known faults of etcd's versions. 3.5.0 to 3.5.2 can lose data in a crash. Reads can be stale after a pause
+/// before 3.4.42, 3.5.28 and 3.6.9 (github.com/etcd-io/etcd/issues/20418).
 fn version(subject: &str, version: &str) -> Option<Finding> {
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
     let (major, minor, patch) = (numbers.next()??, numbers.next()??, numbers.next()??);
@@ -150,11 +159,11 @@ fn version(subject: &str, version: &str) -> Option<Finding> {
             "it can come back from a crash with data that differs from the other members'",
             remedy,
         )),
-        (3, 4 | 5, _) => Some(Finding::warn(
+        (3, 4, ..42) | (3, 5, ..28) | (3, 6, ..9) => Some(Finding::warn(
             subject,
             format!("version {version}"),
-            "releases of this series from before spring 2026 can return stale reads after a pause; Tandem decides \
-             only by transactions and is not affected, but other programs may be",
+            "it can return stale reads after a pause; Tandem confirms such a read through etcd's log, but other programs \
+             may not",
             remedy,
         )),
         (0..=2, _, _) | (3, 0..=3, _) => Some(Finding::fail(
@@ -177,7 +186,7 @@ fn quorum(first: &MemberFacts, good: &[&MemberFacts], named: usize, findings: &m
         ));
         return;
     }
-    let (answer, all) = (good.len(), first.members.max(named));
+    let (answer, all) = (good.len(), first.members.unwrap_or(0).max(named));
     let fact = format!("{answer} of {all} members answer, cluster {:016x}", first.store_id);
     let needed = all / 2 + 1;
     findings.push(if answer < needed && named >= all {
@@ -234,7 +243,8 @@ mod tests {
         assert_eq!(verdict("3.5.3"), Some(Verdict::Warn));
         assert_eq!(verdict("3.4.23"), Some(Verdict::Warn));
         assert_eq!(verdict("3.3.27"), Some(Verdict::Fail));
-        assert_eq!(verdict("3.6.4"), None);
+        assert_eq!(verdict("3.6.4"), Some(Verdict::Warn));
+        assert_eq!(["3.4.42", "3.5.28", "3.6.9"].map(verdict), [None; 3]);
         assert_eq!(verdict("not a version"), None, "an unknown version is no finding");
     }
 }

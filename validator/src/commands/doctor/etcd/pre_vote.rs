@@ -11,10 +11,10 @@ pub fn look(all: &[Examination]) -> Vec<Finding> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let processes: Vec<Settings> = processes.filter_map(|entry| Settings::of_process(&entry.path())).collect();
     let judged = all.iter().filter_map(|examination| {
-        let facts = examination.found.as_ref().ok().filter(|facts| facts.members > 1)?;
+        let facts = examination.found.as_ref().ok().filter(|facts| facts.members > Some(1))?;
         let settings = processes.iter().find(|settings| settings.advertises(&examination.endpoint))?;
         let subject = format!("pre-vote of {}", examination.endpoint);
-        Some(if settings.has_pre_vote(&facts.version) {
+        Some(if settings.has_pre_vote(&facts.status.as_ref()?.version) {
             Finding::ok(subject, "on")
         } else {
             Finding::warn(
