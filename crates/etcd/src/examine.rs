@@ -29,17 +29,17 @@ pub struct Examination {
 #[derive(Clone, PartialEq, Debug)]
 pub struct MemberFacts {
     pub store_id: u64,
-    /// Is `None` if etcd shows it only to root, as recent releases do with authentication.
+    /// The member's status, or `None` if etcd shows it only to root, as recent releases do with authentication.
     pub status: Option<MemberStatus>,
     /// As `NOSPACE`.
     pub alarms: Vec<String>,
-    /// How many members the cluster says it has, unless it shows that only to root.
+    /// The number of members of the etcd cluster, or `None` if etcd lists them only for root.
     pub members: Option<usize>,
     pub read: Latency,
     pub transaction: Latency,
 }
 
-/// What a member says of itself.
+/// The answer of an etcd member to a status request.
 #[derive(Clone, PartialEq, Debug)]
 pub struct MemberStatus {
     pub version: String,

@@ -45,18 +45,18 @@ pub enum Condition {
     Unknown,
     Works,
     Released,
-    /// It has written nothing to a store that was accepting writes, so it cannot have voted.
+    /// The owner has written nothing while etcd was accepting writes, so it cannot have voted.
     Dead,
-    /// It writes nothing, but new votes arrive. They come from agave, or from a process with another store.
+    /// The owner writes nothing to etcd, but new votes arrive from agave or from a process with another vote store.
     VotesWithoutStore,
-    /// It runs, but does not reach a slot that this machine has replayed.
+    /// The owner sends heartbeats, but its replay does not reach a slot that this machine has replayed.
     Behind,
     LosesVotes,
-    /// Its votes count, but it reports that its blocks are skipped.
+    /// The owner's votes land, but the owner reports that its leader slots are skipped.
     LosesBlocks,
 }
 
-/// What a standby knows of the owner of one term, and of itself.
+/// A standby's input to the failover policy: its evidence about one term's owner, and its own readiness.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Observation {
     pub term: Term,
@@ -104,13 +104,13 @@ struct Owner {
     /// The revision of the newest vote that a probe has found since that write.
     probed_vote: Option<Revision>,
     release: Option<ReleaseCause>,
-    /// Is true unless its presence record has expired.
+    /// Is true unless the owner's presence record in etcd has expired.
     is_present: bool,
-    /// Is true once its presence record has shown that it signs.
+    /// Is true once the owner's presence record has shown the role ACTIVE.
     is_active: bool,
     loses_blocks: bool,
     lag: Option<Lag>,
-    /// The blocks up to this slot say nothing about its votes.
+    /// Missing votes in the blocks up to this slot are not held against the owner.
     judged_after: Slot,
     have_votes_counted: bool,
     has_failed: bool,
@@ -382,7 +382,7 @@ impl Owner {
 /// The interval of the owner's heartbeat.
 pub const BEAT_EVERY: Duration = Duration::from_millis(150);
 const HOLD_DOWN: Duration = Duration::from_secs(10);
-/// Is shorter than the time after which an older owner whose chain stands still stops its heartbeat.
+/// A tip that has not moved for this long counts as a halt. An owner of 0.2.0 stops its heartbeat a second later.
 const HALTED_AFTER: Duration = Duration::from_secs(3);
 /// An owner that needs this many heartbeats to reach a slot votes too late for its reward.
 const LAG_BEATS: u64 = 16;

@@ -19,12 +19,12 @@ pub enum Failback {
     Sticky,
 }
 
-/// What a node does at its start if no other machine has claimed the identity since its last run.
+/// The value of `--on-restart`, which says whether a restarted validator claims an identity that no other machine owns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnRestart {
     /// A primary claims the identity, and a secondary stands by.
     ByRole,
-    /// The last owner claims it, and nobody does after `set-identity` to an unstaked key.
+    /// The last owner claims the identity, and no machine does after `set-identity` to an unstaked key.
     Resume,
 }
 

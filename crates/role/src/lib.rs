@@ -1,4 +1,4 @@
-//! Who may speak for an identity: the policy decides who should, and the role machine carries that out.
+//! Decides which machine votes and leads for an identity. The policy chooses, and the role machine hands over safely.
 //! Owns: the order of a hand-over, what stands against a claim, whether this node has caught up.   Never knows: slots' contents, keys, the store's wire.
 //! In: `Event`.  Out: `Effect`.  Invariant: nothing is unlocked but under a claim that a store confirmed.
 //! Read first: `policy.rs`, `event.rs`, `machine.rs`, then `joining.rs`; cases as text in `machine/cases/`.

@@ -25,13 +25,13 @@ pub struct Situation<'a> {
     pub config: &'a Config,
     /// The process that the store's owner record names.
     pub owner: Owner,
-    /// Why that process gave up the identity, if it has.
+    /// The cause for which the owner released the identity, or `None` if the store shows no release.
     pub release: Option<ReleaseCause>,
     /// Is true until this process has claimed the identity or has left it to another machine.
     pub is_starting: bool,
     /// How long a store call takes for the slowest machine.
     pub latency: Duration,
-    /// What this standby has seen of that owner. It is `None` without `--failover auto`.
+    /// The evidence that this standby has about the owner, or `None` without `--failover auto`.
     pub observed: Option<Observation>,
 }
 
@@ -53,10 +53,10 @@ pub enum Owner {
 /// The reason why this process stands by although the store names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Interruption {
-    /// Its claim succeeded, but the answer was lost.
+    /// The process's claim succeeded in etcd, but the answer was lost.
     ClaimUnanswered,
     StoreLost,
-    /// It stopped voting for this cause. The store may have missed the release.
+    /// The process stopped voting for this cause. The store may have missed the release.
     SteppedDown(ReleaseCause),
 }
 

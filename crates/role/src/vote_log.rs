@@ -26,7 +26,7 @@ pub struct Votes {
     /// Counts the blocks that could contain a vote of the current owner, and those of them that contain none.
     pub judged: usize,
     pub missing: usize,
-    /// Is true if so many are missing that the owner is not voting in effect. Another machine should then take over.
+    /// Is true if so many blocks lack a vote that the owner is not voting in effect. A standby should then take over.
     pub are_lost: bool,
 }
 
@@ -98,9 +98,9 @@ impl VoteLog {
 }
 
 const BLOCKS_KEPT: usize = 32;
-/// A third of the blocks that are kept.
+/// The health verdict warns when this many of the kept blocks, which is a third, have no vote.
 const MISSING_FOR_WARNING: usize = 11;
-/// Three quarters of them.
+/// Votes are lost when this many of the kept blocks, which is three quarters, have no vote.
 const MISSING_FOR_HANDOVER: usize = 24;
 /// Votes are lost when this many blocks in a row have none, which is two leader windows. An Alpenglow vote is rewarded
 /// 8 slots after it was cast, so the loss shows after 16 slots.

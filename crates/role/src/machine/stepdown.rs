@@ -20,7 +20,7 @@ pub(super) struct StepDown {
     pub reason: String,
     /// Tells a standby whether it may take over by itself.
     pub cause: ReleaseCause,
-    /// Is true if it stops only because the store does not answer.
+    /// Is true if the owner stops voting only because the vote store does not answer.
     is_store_lost: bool,
     pub last_vote: Option<Slot>,
     /// When patience ends in the present state.

@@ -162,7 +162,7 @@ impl World {
 
 /// The identity votes within this time if the store shows that it has no running owner.
 const SILENT_MAX: Time = 6 * SECOND;
-/// It votes within this time if only the chain shows that the owner's votes are lost. Slots take 400 ms here.
+/// The identity votes within this time if only the chain shows that the owner's votes are lost. Slots take 400 ms.
 const FAILING_MAX: Time = 18 * SECOND;
 /// Machines that all lose their votes try in turns, with at most this delay.
 const RETRY_DELAY_MAX: Time = 32 * SECOND;

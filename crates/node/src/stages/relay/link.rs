@@ -215,7 +215,7 @@ async fn write(output: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 pub(super) const SUBSCRIBERS_MAX: usize = 2;
 const BATCH_BYTES: usize = 64 << 10;
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
-/// Is longer than one TCP retransmission, and than the 500 ms between the heartbeats of 0.2.0.
+/// The link counts as lost after this silence, which outlasts a TCP retransmission and 0.2.0's heartbeat of 500 ms.
 const SILENT_AFTER: Duration = Duration::from_millis(600);
 /// The time allowed for reading one frame and for writing one batch.
 const DEADLINE: Duration = Duration::from_secs(3);
