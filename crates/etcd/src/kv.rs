@@ -1,8 +1,8 @@
 //! `EtcdKv`: transactions over the members, from any thread.
 //!
 //! A read is hedged: the next member is asked when the first is slow. A write goes to one member at a time, and to the
-//! next only when it surely did not happen. A write without an answer is `Unknown`, and is never sent again from here:
-//! only the caller, who reads back under its compare, can know whether it counts.
+//! next only when it surely did not happen. A write without an answer is `Unknown`, and only the caller, who reads
+//! back under its compare, can know whether it counts. It is not sent again unless the caller allows that (`repeat.rs`).
 
 use {
     crate::{
@@ -38,6 +38,8 @@ use {
 pub struct EtcdKv {
     pub(crate) core: Arc<Core>,
     pub(crate) threads: Arc<Threads>,
+    /// See [`EtcdKv::repeating`].
+    pub(crate) repeats: bool,
 }
 
 /// What the tasks share.
@@ -75,7 +77,7 @@ impl EtcdKv {
             .run(Duration::from_secs(5), core)
             .unwrap_or_else(|| Err(etcd_client::Error::EndpointError("the client did not start".into())))
             .map_err(std::io::Error::other)?;
-        Ok(Self { core: Arc::new(core), threads: Arc::new(threads) })
+        Ok(Self { core: Arc::new(core), threads: Arc::new(threads), repeats: false })
     }
 
     /// What was seen of each endpoint.
@@ -114,7 +116,10 @@ impl Kv for EtcdKv {
 impl EtcdKv {
     fn call(&self, store: Option<u64>, txn: &Txn, deadline: Duration) -> Result<TxnReply, KvError> {
         let (core, txn, end) = (self.core.clone(), txn.clone(), Instant::now() + deadline);
-        let call = async move { core.txn(store, &txn, end).await };
+        let repeats = self.repeats;
+        let call = async move {
+            if repeats { core.repeated_txn(store, &txn, end).await } else { core.txn(store, &txn, end).await }
+        };
         // The task keeps its own deadline; the slack is for a machine too busy to run it.
         self.threads.run(deadline + SLACK, call).unwrap_or_else(|| {
             Err(KvError::Unknown {
@@ -180,8 +185,7 @@ impl Core {
     /// A transaction without a word to the caller's thread: a read is hedged, a write goes to one member at a time.
     pub(crate) async fn txn(self: Arc<Self>, store: Option<u64>, txn: &Txn, end: Instant) -> Result<TxnReply, KvError> {
         self.measure_if_due();
-        let reads_only = txn.then.iter().chain(&txn.otherwise).all(is_read);
-        if reads_only { self.read(store, txn, end).await } else { self.write(store, txn, end).await }
+        if only_reads(txn) { self.read(store, txn, end).await } else { self.write(store, txn, end).await }
     }
 
     /// Returns the members in the order to ask them: the preferred one, then the others by speed. Members that were
@@ -290,11 +294,11 @@ enum Read {
     Restored(u64),
 }
 
-fn is_read(op: &Op) -> bool {
-    match op {
+pub(crate) fn only_reads(txn: &Txn) -> bool {
+    txn.then.iter().chain(&txn.otherwise).all(|op| match op {
         Op::Get { .. } | Op::GetPrefix { .. } => true,
         Op::Put { .. } | Op::PutLeased { .. } | Op::Delete { .. } => false,
-    }
+    })
 }
 
 pub(crate) fn to_etcd(txn: &Txn, lease: Option<i64>) -> etcd_client::Txn {

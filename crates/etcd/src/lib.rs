@@ -22,6 +22,7 @@ mod options;
 mod pair;
 mod pem;
 mod quota;
+mod repeat;
 mod scheme;
 mod tls;
 mod watch;

@@ -5,6 +5,7 @@ mod cluster;
 mod distance;
 mod leases;
 mod maintenance;
+mod repeats;
 mod restored;
 mod wires;
 

@@ -155,6 +155,6 @@ enum WriteError {
     LeaseGone(String),
 }
 
-fn needs_lease(txn: &Txn) -> bool {
+pub(crate) fn needs_lease(txn: &Txn) -> bool {
     txn.then.iter().chain(&txn.otherwise).any(|op| matches!(op, Op::PutLeased { .. }))
 }
