@@ -49,6 +49,11 @@ pub struct PairInitArgs {
     #[arg(long, value_name = "HOST", conflicts_with = "etcd_endpoint")]
     pub third: Option<String>,
 
+    /// Longest round trip between the three machines, from which etcd's election timeout follows [default: measured if
+    /// this is one of them, and else a cautious timeout of 1200 ms]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=1_000), conflicts_with = "etcd_endpoint")]
+    pub round_trip: Option<u64>,
+
     /// User for ssh on each machine: root, or a user who may use sudo [default: root]
     #[arg(long, value_name = "USER")]
     pub user: Option<String>,

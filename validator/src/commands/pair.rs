@@ -11,6 +11,7 @@ mod init;
 mod machine;
 mod old_flags;
 mod settings;
+mod timing;
 mod validate;
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
 //! Runs a real etcd with the settings that `pair init` writes. Where none is installed the test is skipped.
 
 use {
-    super::machine::etcd_defaults,
+    super::{machine::etcd_defaults, timing::Timing},
     crate::{
         args::{CertsCommand, CertsInitArgs, CertsRenewArgs},
         commands::certs,
     },
     arc_swap::ArcSwap,
     serde_json::Value,
-    std::{process::Command, sync::Arc, time::Duration},
+    std::{path::Path, process::Command, sync::Arc, time::Duration},
     tandem_admin::{etcd_leader::follow_owner, status::NodeStatus},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_identity::Vault,
@@ -25,7 +25,8 @@ const LIMIT: Duration = Duration::from_secs(40);
 
 /// Returns the settings that begin with one of `names`, as flags.
 fn flags_of(names: &[&str]) -> Vec<String> {
-    let defaults = etcd_defaults("primary", &[("primary", "10.0.0.1")], "token");
+    let defaults =
+        etcd_defaults("primary", &[("primary", "10.0.0.1")], "token", &Timing::choose(Some(80), &[], Path::new("")));
     let settings = defaults.lines().filter_map(|line| line.strip_prefix("ETCD_"));
     let flags = settings.map(|setting| format!("--{}", setting.to_lowercase().replace('_', "-")));
     flags.filter(|flag| names.iter().any(|name| flag.starts_with(name))).collect()

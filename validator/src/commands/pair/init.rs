@@ -7,6 +7,7 @@ use {
         machine::{etcd_defaults, validator_toml, voter_file},
         old_flags::OldFlags,
         settings::Settings,
+        timing::Timing,
         validate,
     },
     crate::{
@@ -49,13 +50,16 @@ pub fn create(args: &PairInitArgs, asker: &mut Asker) -> Result<String, Failure>
         fs::remove_dir_all(&unfinished).map_err(|error| named(&unfinished, &error))?;
     }
     fs::create_dir_all(&unfinished).map_err(|error| named(&unfinished, &error))?;
-    let written = Folder { at: unfinished.clone() }.write(&answers, &settings);
+    let hosts: Vec<&str> = answers.machines().iter().map(|(_, host)| *host).collect();
+    let timing = matches!(answers.etcd, Etcd::New { .. }).then(|| Timing::choose(args.round_trip, &hosts, &unfinished));
+    let written = Folder { at: unfinished.clone() }.write(&answers, &settings, timing.as_ref());
     let finished = written.and_then(|()| fs::rename(&unfinished, &args.dir).map_err(|error| named(&args.dir, &error)));
     if finished.is_err() {
         let _the_first_error_is_reported = fs::remove_dir_all(&unfinished);
     }
     finished?;
-    Ok([decisions(&answers, &old, &settings), next_steps(&args.dir, &answers), left_to_do(&args.dir, &answers)]
+    let timing: Vec<String> = timing.iter().map(Timing::describe).collect();
+    Ok([decisions(&answers, &old, &settings), timing, next_steps(&args.dir, &answers), left_to_do(&args.dir, &answers)]
         .concat()
         .join("\n"))
 }
@@ -65,11 +69,11 @@ struct Folder {
 }
 
 impl Folder {
-    fn write(&self, answers: &Answers, settings: &[Settings; 2]) -> Result<(), Failure> {
+    fn write(&self, answers: &Answers, settings: &[Settings; 2], timing: Option<&Timing>) -> Result<(), Failure> {
         fs::set_permissions(&self.at, Permissions::from_mode(0o700)).map_err(|error| named(&self.at, &error))?;
         let machines = answers.machines();
-        if let Etcd::New { .. } = answers.etcd {
-            self.etcd(&machines)?;
+        if let Some(timing) = timing {
+            self.etcd(&machines, timing)?;
         }
         for (name, settings) in VALIDATORS.into_iter().zip(settings) {
             self.validator(name, answers, settings)?;
@@ -95,7 +99,7 @@ impl Folder {
         self.script("check", include_str!("../../../../packaging/pair/check"))
     }
 
-    fn etcd(&self, machines: &[(&str, &str)]) -> Result<(), Failure> {
+    fn etcd(&self, machines: &[(&str, &str)], timing: &Timing) -> Result<(), Failure> {
         certs::make(&CertsInitArgs {
             dir: self.at.join(CERTS),
             members: machines.iter().map(|(_, host)| (*host).to_owned()).collect(),
@@ -106,7 +110,7 @@ impl Folder {
         })?;
         let token = format!("tandem-{}", random_instance_id());
         for (number, (name, _)) in (1..).zip(machines) {
-            self.text(&format!("{name}/etcd/default"), &etcd_defaults(name, machines, &token))?;
+            self.text(&format!("{name}/etcd/default"), &etcd_defaults(name, machines, &token, timing))?;
             self.link(&format!("{name}/etcd/etcd-ca.pem"), &certificate("etcd-ca"))?;
             self.link(&format!("{name}/etcd/member.pem"), &certificate(&format!("etcd-{number}")))?;
             self.link(&format!("{name}/etcd/member-key.pem"), &certificate(&format!("etcd-{number}-key")))?;

@@ -4,6 +4,7 @@ use {
     super::{
         answers::{Answers, Etcd},
         settings::Settings,
+        timing::Timing,
     },
     crate::commands::certs::{CLIENT_NAME, https},
     std::fmt::Write,
@@ -11,7 +12,7 @@ use {
 };
 
 /// Returns the environment file of Debian's etcd service. `token` keeps members of other etcd clusters out.
-pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str) -> String {
+pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str, timing: &Timing) -> String {
     let peer = |(name, host): &(&str, &str)| format!("{name}={}", https(host, 2380));
     let own = hosts.iter().find(|(other, _)| *other == name).map_or("", |(_, host)| host);
     let all: Vec<String> = hosts.iter().map(peer).collect();
@@ -38,10 +39,8 @@ pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str) -> String 
         ("PEER_KEY_FILE", "/etc/etcd/member-key.pem".to_owned()),
         // Without pre-vote, a member that was cut off forces an election when it returns.
         ("PRE_VOTE", "true".to_owned()),
-        // An election with pre-vote takes two round trips. The timeout is almost four times that at 160 ms. etcd
-        // waits up to twice the timeout, which still leaves half of the validator's --etcd-write-timeout.
-        ("HEARTBEAT_INTERVAL", "120".to_owned()),
-        ("ELECTION_TIMEOUT", "1200".to_owned()),
+        ("HEARTBEAT_INTERVAL", timing.heartbeat_ms().to_string()),
+        ("ELECTION_TIMEOUT", timing.election_ms.to_string()),
         // Each vote is a revision; nobody reads old ones.
         ("AUTO_COMPACTION_MODE", "revision".to_owned()),
         ("AUTO_COMPACTION_RETENTION", "1000".to_owned()),
