@@ -2,7 +2,7 @@
 
 use {
     crate::{check::Violation, store::StoreSnapshot, votes::Contradicts},
-    tandem_fence::kv::KvError,
+    tandem_fence::{kv::KvError, records::OwnerRecord},
     tandem_types::{Pubkey, Slot},
     thiserror::Error,
 };
@@ -84,8 +84,9 @@ pub enum RecordError {
     NoKey { identity: Pubkey },
     #[error("leader slot {slot} is not above the watermark {watermark}: it may have been used already")]
     SlotNotAboveWatermark { slot: Slot, watermark: Slot },
+    /// `successor` is the new owner's record if its claim was a planned handover.
     #[error("the identity was taken: {by}")]
-    Fenced { by: String },
+    Fenced { by: String, successor: Option<Box<OwnerRecord>> },
     #[error("{store} did not take the record within the write timeout{}: {source}", if *.unresolved { ", and it may have happened" } else { "" })]
     StoreLost {
         store: String,

@@ -26,6 +26,7 @@ mod patience;
 mod promise;
 #[cfg(test)]
 mod races;
+mod release;
 #[cfg(test)]
 mod resolve_tests;
 mod retry;
@@ -68,8 +69,8 @@ use {
         keys::Keys,
         kv::{Kv, KvError, Revision},
         protocol::{
-            self, ClaimOutcome, Fault, Held, IntentOutcome, Knowledge, Quarantine, ReadLogs, RecordTowerVote, Release,
-            StoreView, Versioned,
+            self, ClaimOptions, ClaimOutcome, Fault, Held, IntentOutcome, Knowledge, Quarantine, ReadLogs,
+            RecordTowerVote, Release, StoreView, Versioned,
         },
         records::{AccountRecord, IntentRecord, LogRecord, OwnerRecord, Preference, WindowRecord},
         votes::HistoryHead,
@@ -119,6 +120,8 @@ pub struct PromiseStore {
     /// The newest look, which a claim takes over from.
     seen: Option<Seen>,
     tenure: Result<Tenure, String>,
+    /// Holds the term that a planned handover has ended, until its audit entry is completed.
+    handed_over: Option<Tenure>,
     /// When the last operation ran out of time, if it did.
     gave_up_at: Option<Duration>,
 }
@@ -153,6 +156,7 @@ pub struct ClaimRequest {
     pub reason: String,
     pub claimed_at: UnixMillis,
     pub require_tower: bool,
+    pub options: ClaimOptions,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -204,6 +208,7 @@ impl PromiseStore {
             seen: None,
             gave_up_at: None,
             tenure: Err("it was not claimed yet".into()),
+            handed_over: None,
         }
     }
 
@@ -298,7 +303,7 @@ impl PromiseStore {
         let Some(mut seen) = self.seen_by(&request)? else {
             return Err(ClaimError::Refused(Box::new(self.read().map_err(claim_error)?)));
         };
-        self.tenure = Err("a new claim is being made".into());
+        (self.tenure, self.handed_over) = (Err("a new claim is being made".into()), None);
         let until = self.pace.now() + self.limits.write_timeout;
         loop {
             let request = self.protocol_request(&request, &seen, purpose)?;
@@ -428,28 +433,6 @@ impl PromiseStore {
         Ok(true)
     }
 
-    /// Gives the identity back. Lock the keys first. Whatever it answers, this process promises nothing any more.
-    pub fn release(&mut self, at: UnixMillis) -> Result<(), StoreError> {
-        let why = "it was given back".to_string();
-        let tenure = match std::mem::replace(&mut self.tenure, Err(why)) {
-            Ok(tenure) => tenure,
-            Err(why) => {
-                self.tenure = Err(why);
-                return Err(StoreError::NotOwner);
-            }
-        };
-        let log = LogRecord {
-            released_at: Some(at),
-            last_vote_slot: tenure.last_vote(),
-            watermark: tenure.held.watermark.max(tenure.leader_slots.highest()),
-            ..tenure.log
-        };
-        let highest_used = tenure.leader_slots.highest().unwrap_or(0);
-        let release = Release::new(&self.keys, tenure.held.fence, &tenure.owner, &log);
-        let release = release.giving_back(&self.keys, &tenure.held, highest_used, self.pace.nonce());
-        self.drive(release).map_err(|ended| self.store_error(ended))
-    }
-
     /// Asks the owner of `owner_revision` to let go. `Some`: it is another owner by now.
     pub fn write_intent(
         &mut self,
@@ -464,14 +447,6 @@ impl PromiseStore {
                 let view = if self.follow(&view) { *view } else { self.look_at_all()? };
                 self.snapshot(view).map(Some).map_err(|reason| self.distrust(reason))
             }
-        }
-    }
-
-    /// The audit entry of our term will say that it ended for this reason when it is next written, as a release does: the next owner
-    /// waits for that one transaction, not for two.
-    pub fn explain(&mut self, reason: String) {
-        if let Ok(tenure) = &mut self.tenure {
-            tenure.log.ended = Some(reason);
         }
     }
 

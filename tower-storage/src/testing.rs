@@ -208,6 +208,7 @@ pub fn request(snapshot: &StoreSnapshot) -> ClaimRequest {
         reason: "test".into(),
         claimed_at: UnixMillis(1),
         require_tower: false,
+        options: Default::default(),
     }
 }
 

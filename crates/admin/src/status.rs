@@ -128,6 +128,11 @@ impl NodeStatus {
         }
     }
 
+    /// Returns true while this node still shows the staked identity, although its successor may already use it.
+    pub fn is_stepping_down(&self) -> bool {
+        matches!(self.role.as_str(), "HALT_LEAD" | "HALT_VOTE" | "LOCKED")
+    }
+
     /// Agave's names for the phases of a start (solana-core 4.4.0, validator.rs:ValidatorStartProgress).
     pub fn start_progress(&self) -> Value {
         if let Some(AwaitedStake { slot, percent }) = &self.awaited_stake {

@@ -58,6 +58,7 @@ fn claim(store: &mut PromiseStore) -> StoreSnapshot {
         reason: "test".into(),
         claimed_at: UnixMillis(1),
         require_tower: false,
+        options: Default::default(),
     };
     store.claim(request).unwrap();
     seen
@@ -147,7 +148,7 @@ fn agave_and_we_fence_each_other_and_hand_the_tower_on() {
     let mut agave = Agave::start(&cluster, 1_700_000_000_000);
     let loaded = agave.load().expect("our tower is where agave looks for it");
     assert_eq!(loaded.last_slot(), Some(4), "the newest one");
-    assert!(matches!(vote(&mut ours, 5), Err(RecordError::Fenced { by }) if by.contains("agave")));
+    assert!(matches!(vote(&mut ours, 5), Err(RecordError::Fenced { by, .. }) if by.contains("agave")));
     assert!(agave.store(&loaded), "agave votes");
 
     let mut other = open(&cluster, 2);

@@ -42,7 +42,9 @@ impl Errand {
                     answered => answered,
                 };
                 match outcome {
-                    Err(Skipped::Fenced { by }) => Some(FailoverInput::BeatFenced { term: beater.term(), by }),
+                    Err(Skipped::Fenced { by, successor }) => {
+                        Some(FailoverInput::BeatFenced { term: beater.term(), by, successor })
+                    }
                     Ok(()) | Err(Skipped::NoAnswer { .. }) => is_timed.then_some(FailoverInput::Written { asked }),
                 }
             }

@@ -66,13 +66,22 @@ pub struct LeadShell {
     parents: Vec<(Slot, Block)>,
     /// No further slot will begin, so none is claimed ahead.
     is_halting: bool,
+    /// The previous owner makes the blocks up to this slot, so they are not missed here.
+    leads_after: Option<Slot>,
     effects: Vec<Effect>,
 }
 
 impl LeadShell {
     /// Makes nothing before `allow`.
     pub fn new(keys: BlockKeys, leader: Leader) -> Self {
-        Self { rights: Rights::new(keys), leader, parents: Vec::new(), is_halting: false, effects: Vec::new() }
+        Self {
+            rights: Rights::new(keys),
+            leader,
+            parents: Vec::new(),
+            is_halting: false,
+            leads_after: None,
+            effects: Vec::new(),
+        }
     }
 
     /// When `Event::Timer` is wanted, if nothing else happens before.
@@ -121,7 +130,8 @@ impl LeadShell {
         let Some(reset) = port.reset(self.rights.identity(), propagated) else { return Ok(()) };
         if let Some((first, last)) = reset.mine {
             let current = reset.parent + 1;
-            let slots: Vec<Slot> = (first..=last.min(current + CLAIM_AHEAD_SLOTS_MAX)).collect();
+            let slots: Vec<Slot> =
+                (first..=last.min((current + CLAIM_AHEAD_SLOTS_MAX) | (NUM_CONSECUTIVE_LEADER_SLOTS - 1))).collect();
             let slot_time = Duration::from_nanos(reset.params.ns_per_slot);
             self.report_upcoming(UpcomingSlots { slots, current, step: 1, slot_time }, port)?;
         }
@@ -137,16 +147,17 @@ impl LeadShell {
         self.event(now, Event::SlotClaimed { slot }, port)
     }
 
-    /// The role machine lets this node lead for `identity`, from the middle of a window if that runs. Which slots are ours is looked at anew.
+    /// Starts leading for `identity`, also in the middle of a window. The previous owner leads up to the slot `after`.
     pub fn allow(
         &mut self,
         now: Tick,
         identity: Pubkey,
         permit: Permit,
+        after: Option<Slot>,
         port: &mut impl LeadPort,
     ) -> Result<(), Failure> {
         self.rights.give(identity, permit);
-        self.is_halting = false;
+        (self.is_halting, self.leads_after) = (false, after);
         if let Some((first, parent)) = self.parents.first().copied() {
             self.report_windows(first, parent, port)?;
         }
@@ -241,6 +252,7 @@ impl LeadShell {
                 tracing::info!(slot, ?why, "own block abandoned");
                 port.give_up(now, slot, why)?;
             }
+            Effect::Missed { slot, .. } if Some(slot) <= self.leads_after => {}
             Effect::Missed { slot, why } => {
                 tracing::debug!(slot, ?why, "own leader slot missed");
                 port.missed(slot, why);

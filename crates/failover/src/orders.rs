@@ -9,7 +9,7 @@ use {
     tandem_fence::{
         hints::{BeatRecord, HoldRecord, ReleaseCause},
         kv::Revision,
-        protocol::Pulse,
+        protocol::{ClaimOptions, Pulse},
         records::OwnerRecord,
     },
     tandem_identity::Permit,
@@ -73,6 +73,7 @@ pub enum StoreCommand {
         previous_host: Option<String>,
         reason: String,
         slot: Slot,
+        options: ClaimOptions,
     },
     /// No tower in the store: votes are checked against the chain's.
     AdoptChainTower {
@@ -158,9 +159,11 @@ pub enum FailoverInput {
         asked: Tick,
         pulse: Option<Box<Pulse>>,
     },
+    /// A heartbeat was refused. `successor` is the new owner's record if its claim was a planned handover.
     BeatFenced {
         term: Term,
         by: String,
+        successor: Option<Box<OwnerRecord>>,
     },
 }
 

@@ -169,8 +169,8 @@ impl<P: PromisePort> PromiseShell<P> {
     fn submit_task(&mut self, task: Task) -> Result<(), Failure> {
         match task {
             Task::Command(StoreCommand::HaltVotes) => {
-                self.stop_signing();
-                return self.port.tell_role(RoleEvent::VotesSettled);
+                self.permit = None;
+                return self.port.tell_role(RoleEvent::VotesSettled { last_claimed: self.claims.highest() });
             }
             Task::Command(StoreCommand::Resume { permit }) => {
                 self.permit = Some(permit);
@@ -257,10 +257,16 @@ impl<P: PromisePort> PromiseShell<P> {
 
     /// Logs a refusal of the store. If it ends this node's term, nothing more is signed and the role shell is told.
     fn report(&mut self, error: &RecordError) -> Result<(), Failure> {
-        tracing::warn!("{error}");
         self.port.refused(error);
+        // After a planned handover, the leader slots that are already claimed stay with this node.
+        if let RecordError::Fenced { by, successor: Some(successor) } = error {
+            self.permit = None;
+            self.port.tell_role(RoleEvent::OwnerChanged(Some(successor.clone())))?;
+            return self.port.tell_role(RoleEvent::RecordFenced { by: by.clone() });
+        }
+        tracing::warn!("{error}");
         let event = match error {
-            RecordError::Fenced { by } => RoleEvent::RecordFenced { by: by.clone() },
+            RecordError::Fenced { by, .. } => RoleEvent::RecordFenced { by: by.clone() },
             RecordError::StoreLost { .. } => RoleEvent::RecordTimeout { reason: error.to_string() },
             RecordError::Quarantined { reason, .. } => RoleEvent::StoreQuarantined { reason: reason.clone() },
             // Only this one decision was at fault, or the term had ended before.

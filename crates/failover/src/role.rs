@@ -273,20 +273,20 @@ impl RoleShell {
                 port.phase("read");
                 port.store(StoreCommand::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason })?;
             }
-            Effect::Claim { owner_revision, term_seen, previous_host, reason } => {
+            Effect::Claim { owner_revision, term_seen, previous_host, reason, options } => {
                 port.phase("intent");
                 // Without `set-identity`, the identity's key is one of the authorized voters.
                 if let Some(identity) = self.machine.identity() {
                     self.vault.take_up_identity(&identity);
                 }
                 let slot = port.tip();
-                port.store(StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot })?;
+                port.store(StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot, options })?;
             }
             Effect::Adopt { term, source, outlives } => {
                 port.phase("claim");
                 return self.adopt(term, source, outlives, port);
             }
-            Effect::Unlock { term, watermark: _ } => self.unlock(term, port)?,
+            Effect::Unlock { term, leads_after } => self.unlock(term, leads_after, port)?,
             Effect::HaltLead { abandon } => port.halt_lead(abandon)?,
             Effect::HaltVote => {
                 port.tell_voter(VoterInput::StandDown)?;
@@ -349,12 +349,12 @@ impl RoleShell {
         Ok(None)
     }
 
-    fn unlock(&mut self, term: Term, port: &mut impl RolePort) -> Result<(), Failure> {
+    fn unlock(&mut self, term: Term, leads_after: Option<Slot>, port: &mut impl RolePort) -> Result<(), Failure> {
         let Some(identity) = self.machine.identity() else { return Ok(()) };
         let permit = self.vault.unlock(term);
         port.store(StoreCommand::Resume { permit: permit.clone() })?;
         port.tell_voter(VoterInput::Activate)?;
-        port.allow_lead(identity, permit)
+        port.allow_lead(identity, permit, leads_after)
     }
 
     fn switch(&mut self, to: NodeIdentity, port: &mut impl RolePort) -> Result<(), Failure> {

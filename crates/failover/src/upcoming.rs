@@ -1,5 +1,7 @@
 //! Decides how far ahead leader slots are claimed. A claim must be durable before its slot begins. But a crash loses
 //! the slots that are claimed and not begun, so the distance follows the store's latency.
+//!
+//! A window is always claimed whole. A handover at any moment then leaves each window to exactly one machine.
 
 use {
     std::time::Duration,
@@ -26,12 +28,13 @@ pub struct UpcomingSlots {
 
 impl UpcomingSlots {
     /// Returns the slots that cannot wait for the next report, if a store call takes up to `latency`. That is at least
-    /// the current step and the next one.
+    /// the windows of the current step and of the next one, so that a short stall of the store costs no block.
     pub(crate) fn due(&self, latency: Duration) -> Vec<Slot> {
         let step_time = self.slot_time.as_nanos().max(1) * u128::from(self.step);
         let steps = (latency * STORE_CALLS_TO_CLAIM).as_nanos().div_ceil(step_time).max(1);
         let ahead = u64::try_from(steps).unwrap_or(u64::MAX).saturating_mul(self.step).min(CLAIM_AHEAD_SLOTS_MAX);
         let end = (self.current + 1).next_multiple_of(self.step) + ahead;
+        let end = end.next_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS);
         self.slots.iter().copied().filter(|slot| *slot < end).collect()
     }
 }
@@ -41,13 +44,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_claimed_further_ahead_the_slower_the_store_is() {
+    fn whole_windows_are_claimed_further_ahead_the_slower_the_store_is() {
         let last_due = |step, latency_ms| {
             let slot_time = Duration::from_millis(200);
             let upcoming = UpcomingSlots { slots: (8..100).collect(), current: 8, step, slot_time };
             upcoming.due(Duration::from_millis(latency_ms)).pop().unwrap()
         };
         assert_eq!([0, 5, 160, 320, 600, 60_000].map(|ms| last_due(4, ms)), [15, 15, 15, 19, 23, 27]);
-        assert_eq!([0, 5, 160, 320, 60_000].map(|ms| last_due(1, ms)), [9, 9, 11, 13, 24]);
+        assert_eq!([0, 5, 160, 320, 60_000].map(|ms| last_due(1, ms)), [11, 11, 11, 15, 27]);
     }
 }

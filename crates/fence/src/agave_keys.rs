@@ -82,6 +82,8 @@ fn agave_owner(instance: &[u8], term: Term) -> OwnerRecord {
         vote_account: None,
         moved_to: None,
         ended: None,
+        machine: None,
+        handover: None,
     }
 }
 

@@ -35,7 +35,7 @@ mod wish;
 mod writes;
 
 pub use {
-    claim::{Claim, ClaimOutcome, ClaimRequest, Claimed, Found, Release},
+    claim::{Claim, ClaimOptions, ClaimOutcome, ClaimRequest, Claimed, CompleteLog, Found, Release},
     hints::{Announce, DropTower, Forget, Pulse, ReadNotes, ReadPulse, SetHold},
     succession::{Before, Succession},
     votes::{CloseSlots, HistoryView, InspectHistory, ReadHistory, ReadHistoryHead, RecordVotes, WINDOWS_MAX},

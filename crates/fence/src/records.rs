@@ -49,9 +49,20 @@ pub struct OwnerRecord {
     /// A release copies [`LogRecord::ended`] here, so that one read shows its cause. Versions up to 0.2.0 do not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
+    /// Identifies the owner's machine across restarts. Tools and versions up to 0.2.0 have no machine id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
+    /// Holds the reason if this claim was a planned handover. The previous owner then finishes its leader slots.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<String>,
 }
 
 impl OwnerRecord {
+    /// Returns true if this owner understands a claim as a planned handover. Older versions must be asked to release.
+    pub fn accepts_handover_claim(&self) -> bool {
+        self.machine.is_some() && self.moved_to.is_none()
+    }
+
     /// Returns why the identity was released, or `None` if it was not.
     pub fn release_cause(&self) -> Option<ReleaseCause> {
         self.released.then(|| ReleaseCause::parse(self.ended.as_deref().unwrap_or_default()))
@@ -289,6 +300,8 @@ mod tests {
             vote_account: None,
             moved_to: None,
             ended: None,
+            machine: None,
+            handover: None,
         }
     }
 

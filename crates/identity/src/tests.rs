@@ -81,6 +81,7 @@ fn store(term: u64) -> PromiseStore {
             reason: String::new(),
             claimed_at: UnixMillis(0),
             require_tower: false,
+            options: Default::default(),
         };
         store.claim(request).unwrap();
     }

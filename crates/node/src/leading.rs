@@ -6,7 +6,7 @@ use {
     std::{
         collections::HashMap,
         net::SocketAddr,
-        sync::{Arc, Mutex, MutexGuard, PoisonError},
+        sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
         time::Duration,
     },
     tandem_admin::leading::{EngineStatus, Setting},
@@ -32,6 +32,8 @@ pub struct LeadingState {
     stake_overrides: ArcSwap<HashMap<Pubkey, u64>>,
     /// The producer stage publishes for whom it leads. The permit stops being valid by itself.
     pub owner: ArcSwapOption<(Pubkey, Permit)>,
+    /// After a planned handover, the previous owner makes the blocks up to this slot.
+    pub leads_after: AtomicU64,
     /// The store stage publishes its newest successful write.
     pub newest_write: ArcSwapOption<AcceptedWrite>,
     /// Wakes the block engine stage.

@@ -86,7 +86,7 @@ mod tests {
             RecordError::Violation(Violation::LastSlot { named: 1, last: None }),
             RecordError::WrongIdentity { expected, found },
             RecordError::NoKey { identity: expected },
-            RecordError::Fenced { by: String::new() },
+            RecordError::Fenced { by: String::new(), successor: None },
             RecordError::StoreLost { store: String::new(), unresolved: false, source },
             RecordError::Quarantined { store, reason },
         ];

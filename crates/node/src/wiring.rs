@@ -89,7 +89,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let (mut ledger, reader) = chain::open_ledger(&config, files.ledger)?;
     let instance = random_instance_id();
     // The ledger is locked: whoever recorded itself there before has ended.
-    let dead_runs = runs::record(&config.ledger, instance)?;
+    let runs = runs::record(&config.ledger, &config.roles.host, instance)?;
     let startup = Startup::default();
     startup.begin("opening the accounts");
     let announcer = announce::Announcer::start(&config.ledger, &startup, runtime.handle())?;
@@ -216,7 +216,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         cluster,
         fork,
         instance,
-        dead_runs,
+        runs,
         kv,
         whose,
         tls: tls.clone(),

@@ -2,11 +2,15 @@
 //! decision to [`crate::policy`].
 
 mod latency;
+mod observation;
 mod silence;
 #[cfg(test)]
 mod tests;
 
-pub use latency::StoreLatency;
+pub use {
+    latency::StoreLatency,
+    observation::{Condition, Observation},
+};
 
 use {
     crate::{event::ChainStatus, vote_log::VoteLog},
@@ -38,45 +42,6 @@ impl AutoConfig {
 /// The highest value of `--failover-priority`.
 pub const PRIORITY_MAX: u8 = 10;
 
-/// The state of the owner, as far as the evidence shows it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Condition {
-    /// This process has just started and has heard from no owner. The owner's machine may be starting too.
-    Unknown,
-    Works,
-    Released,
-    /// The owner has written nothing while etcd was accepting writes, so it cannot have voted.
-    Dead,
-    /// The owner writes nothing to etcd, but new votes arrive from agave or from a process with another vote store.
-    VotesWithoutStore,
-    /// The owner sends heartbeats, but its replay does not reach a slot that this machine has replayed.
-    Behind,
-    LosesVotes,
-    /// The owner's votes land, but the owner reports that its leader slots are skipped.
-    LosesBlocks,
-}
-
-/// A standby's input to the failover policy: its evidence about one term's owner, and its own readiness.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Observation {
-    pub term: Term,
-    pub condition: Condition,
-    /// How long the owner has been in this condition.
-    pub lasted: Duration,
-    /// The cause in the term's audit entry. Versions up to 0.2.0 record it only there.
-    pub release: Option<ReleaseCause>,
-    /// How many owners in a row have never had their votes counted.
-    pub failed_terms: u32,
-    pub promotions_left: usize,
-    /// See [`AutoConfig::turn`].
-    pub turn: Duration,
-    pub store_answers: bool,
-    /// Is true while `failover hold` is on.
-    pub is_held: bool,
-    /// Is true if this machine has a problem that would cost it votes or blocks as the owner.
-    pub is_unfit: bool,
-}
-
 /// Gathers the evidence about the owner, also while this machine is the owner.
 #[derive(Debug)]
 pub struct Monitor {
@@ -103,6 +68,7 @@ struct Owner {
     slot_at_write: Slot,
     /// The revision of the newest vote that a probe has found since that write.
     probed_vote: Option<Revision>,
+    probed_heartbeat: Revision,
     release: Option<ReleaseCause>,
     /// Is true unless the owner's presence record in etcd has expired.
     is_present: bool,
@@ -215,6 +181,7 @@ impl Monitor {
         let Some(pulse) = pulse else { return self.silence.failed(now) };
         self.silence.answered(asked, now);
         self.note_read(now, pulse);
+        self.owner.iter_mut().for_each(|owner| owner.probed_heartbeat = pulse.beat_revision);
         // The watch does not show Alpenglow votes, so only a change between two probes proves that one is new.
         let before = self.owner.as_mut().and_then(|owner| owner.probed_vote.replace(pulse.vote_revision));
         if before.is_some_and(|before| pulse.vote_revision > before) {
@@ -288,6 +255,7 @@ impl Monitor {
             condition: owner.condition.0,
             lasted: now.since(owner.condition.1),
             release: owner.release,
+            last_heartbeat: self.silence.is_link_lost().then_some(owner.probed_heartbeat),
             failed_terms: self.failed_terms,
             promotions_left: self.promotions_left(now),
             turn: self.config.turn,
@@ -366,6 +334,7 @@ impl Owner {
             newest_write: revision,
             slot_at_write: tip,
             probed_vote: None,
+            probed_heartbeat: 0,
             release: None,
             is_present: true,
             is_active: false,

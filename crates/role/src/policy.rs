@@ -43,6 +43,8 @@ pub enum Owner {
     ThisProcess(Interruption, Duration),
     /// A process that ran on this machine's ledger and has ended.
     EarlierRun,
+    /// The process that this one has handed the identity to. It has not voted yet, and is silent for the given time.
+    Successor(Duration),
     /// Another process. It may still run even if it has this machine's name.
     Other {
         has_same_name: bool,
@@ -64,7 +66,7 @@ pub enum Interruption {
 pub enum Decision {
     /// Claim the identity without asking its owner.
     Claim(Reason),
-    /// Ask the owner for a planned handover.
+    /// Take over by a planned handover, in which the owner finishes its leader slots.
     Ask(Reason),
     Wait(Wait),
 }
@@ -75,7 +77,7 @@ pub enum Reason {
     Restart,
     ClaimFound,
     StoreBack,
-    /// This process gave up the identity for a machine that has not claimed it.
+    /// This process gave up the identity for a machine that has not begun to vote.
     HandoverFailed,
     OwnerSilent,
     OwnerGaveUp,
@@ -113,8 +115,10 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
         (Owner::ThisProcess(StoreLost, _), None) => Claim(Reason::StoreBack),
         (Owner::ThisProcess(SteppedDown(Silence), _), _) => Decision::Wait(Wait::Silenced),
         (Owner::ThisProcess(SteppedDown(Handover | Failback), waited), _) => {
-            after(RESUME_AFTER + HANDOVER_CALLS * situation.latency, waited, Claim(Reason::HandoverFailed))
+            after(resume_delay(situation.latency), waited, Claim(Reason::HandoverFailed))
         }
+        (Owner::Successor(silent), None) if silent >= resume_delay(situation.latency) => Claim(Reason::HandoverFailed),
+        (Owner::Successor(_), Some(Failure)) => Claim(Reason::HandoverFailed),
         (Owner::ThisProcess(..) | Owner::EarlierRun, _) if is_starting && resumes && release != Some(Operator) => {
             Claim(Reason::Restart)
         }
@@ -129,6 +133,7 @@ fn reclaim(situation: &Situation<'_>) -> Decision {
     let is_free = situation.release.is_some() || situation.config.store_is_exclusive;
     match (situation.owner, situation.config.failback) {
         (Owner::Nobody | Owner::ThisProcess(..) | Owner::EarlierRun, _) => Decision::Claim(Reason::Restart),
+        (Owner::Successor(_), _) => Decision::Wait(Wait::OwnerWorks),
         _ if is_free => Decision::Claim(Reason::Restart),
         (Owner::Other { has_same_name: true, .. }, _)
         | (Owner::Other { preference: Preference::Secondary, .. }, Failback::Preferred) => {
@@ -151,7 +156,7 @@ fn fail_over(situation: &Situation<'_>, seen: &Observation) -> Decision {
         (_, Condition::Unknown) => return Decision::Wait(Wait::HoldDown),
         (Some(Failure), _) => after(seen.turn, seen.lasted, Claim(Reason::OwnerGaveUp)),
         (Some(Handover | Failback), _) => {
-            let delay = 2 * RESUME_AFTER + HANDOVER_CALLS * situation.latency + seen.turn;
+            let delay = RESUME_AFTER + resume_delay(situation.latency) + seen.turn;
             after(delay, seen.lasted, Claim(Reason::OwnerGaveUp))
         }
         (None, Condition::Works | Condition::Released) => return Decision::Wait(Wait::OwnerWorks),
@@ -166,8 +171,13 @@ fn fail_over(situation: &Situation<'_>, seen: &Observation) -> Decision {
     };
     match situation.owner {
         Owner::ThisProcess(_, waited) => after(OWN_FAILURE_DELAY, waited, decision),
-        Owner::Nobody | Owner::EarlierRun | Owner::Other { .. } => decision,
+        Owner::Nobody | Owner::EarlierRun | Owner::Successor(_) | Owner::Other { .. } => decision,
     }
+}
+
+/// Returns how long the old owner waits for a sign of life from the machine that it has handed the identity to.
+pub(crate) fn resume_delay(latency: Duration) -> Duration {
+    RESUME_AFTER + HANDOVER_CALLS * latency
 }
 
 /// Returns `decision` if the time that has `passed` has reached `delay`.

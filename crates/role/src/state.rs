@@ -1,17 +1,25 @@
-//! The states of the role machine by name, and a change from one to the next.
+//! The roles of a node, and a change from one to the next.
 
 use {std::fmt, tandem_types::Term};
 
-/// The states of section 5, by name.
+/// The role that operators see.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RoleState {
+    /// The node replays under an unstaked key, and signs nothing for the identity.
     Standby,
+    /// The store has confirmed the claim, so nobody else can record a vote. The vote history is being checked.
     Acquired,
+    /// The voter has the history. Under Tower BFT the node replays the last vote's block, or waits for its lockouts.
     Recovered,
+    /// The node could vote, and first switches gossip to the staked identity.
     CaughtUp,
+    /// The keys are unlocked.
     Active,
+    /// The node completes its block, or after a planned handover the leader slots that it has claimed.
     HaltLead,
+    /// The node casts no new vote, and waits until the last one is recorded.
     HaltVote,
+    /// The keys are locked. Only now is the identity released, so that two machines can never both sign votes.
     Locked,
 }
 

@@ -266,8 +266,8 @@ impl World {
         let Some(life) = self.hosts[node].life.as_mut() else { return };
         let Ok(reply) = answer else { return };
         let shown = (reply.store_id, reply.revision);
-        // A stale read of a sound store is repeated, and teaches nothing.
-        if !self.oracle.has_broken() && life.seen.store.is_some_and(|(_, revision)| revision > shown.1) {
+        // A read may be stale, so only its repetition through etcd's log can show a rollback.
+        if life.seen.is_reading && life.seen.store.is_some_and(|(id, revision)| id == shown.0 && revision > shown.1) {
             return;
         }
         if let Some((id, revision)) = life.seen.store

@@ -5,7 +5,7 @@ use {
         alpenglow,
         etcd::Space,
         fiber::Answer,
-        node::{Cut, ERRANDS, Host, Life, PROMISES, RECORDS, ROOT_STALE, Spec},
+        node::{BEATS, Cut, ERRANDS, Host, Life, PROMISES, RECORDS, ROOT_STALE, Spec},
         profile::{Fault, Weight},
         promise::Memory,
         world::{Event, MS, SECOND, SLOT, Time, What, World},
@@ -70,7 +70,7 @@ impl World {
         // What the ledger kept is replayed; the rest comes with the next block.
         let kept: Vec<usize> = host.blocks.iter().copied().filter(|block| *block > root).collect();
         self.note(node, "boots", number);
-        for lane in [RECORDS, ERRANDS, PROMISES] {
+        for lane in [RECORDS, ERRANDS, PROMISES].into_iter().chain(BEATS) {
             self.drive(node, lane, Answer::Go);
         }
         for block in kept {

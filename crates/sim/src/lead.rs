@@ -259,7 +259,7 @@ impl World {
             ProducerInput::ParentReady { first, parent } => shell.parent_ready(now, first, parent, port),
             ProducerInput::Claimed(claim) => shell.claimed(now, claim, port),
             ProducerInput::Refused(slot) => shell.event(now, Event::SlotRefused { slot }, port),
-            ProducerInput::Allow { identity, permit } => shell.allow(now, identity, permit, port),
+            ProducerInput::Allow { identity, permit, after } => shell.allow(now, identity, permit, after, port),
             ProducerInput::Halt { abandon } => shell.halt(now, abandon, port),
         });
         if is_halt && self.life(node).and_then(|life| life.producing.as_ref()).is_some_and(|block| block.is_optimistic)

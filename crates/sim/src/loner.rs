@@ -66,6 +66,7 @@ impl Loner {
             reason: "alone".into(),
             claimed_at: UnixMillis(1),
             require_tower: false,
+            options: Default::default(),
         };
         let permit = vault.unlock(store.claim(claim).ok()?.term);
         store.adopt_chain_tower(promised(&tower)).ok()?;

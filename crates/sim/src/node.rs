@@ -33,6 +33,8 @@ pub struct Spec {
     /// Started with the identity, or told which one it stands by for.
     pub knows_identity: bool,
     pub auto: Option<AutoConfig>,
+    /// Is false for a machine that writes its owner record as 0.2.0 does, and so is asked to release the identity.
+    pub has_machine_id: bool,
     /// How much faster than true time its monotonic clock runs.
     pub clock_ppm: i64,
 }
@@ -89,6 +91,8 @@ pub struct Lane {
 pub const RECORDS: usize = 0;
 pub const ERRANDS: usize = 1;
 pub const PROMISES: usize = 2;
+/// Heartbeats take turns in these lanes, so that they overlap as in a node.
+pub const BEATS: [usize; 2] = [3, 4];
 
 impl Lane {
     fn new(fiber: Fiber) -> Self {
@@ -122,7 +126,7 @@ pub struct Life {
     pub asks_since: Option<Time>,
     /// What our voter has said under Alpenglow, as far as this process has said it or heard of it.
     pub own_votes: HashSet<Vote>,
-    pub lanes: [Lane; 3],
+    pub lanes: [Lane; 5],
     /// Whose store is watched, and told that this machine is there.
     pub met: Option<Pubkey>,
     /// Requests of operators that were not answered yet.
@@ -171,6 +175,8 @@ pub struct Seen {
     /// A request of an operator who insists on a tower.
     pub insists: Option<RequestId>,
     pub store: Option<(u64, u64)>,
+    /// The store worker's latest transaction has no write.
+    pub is_reading: bool,
     pub went_back: bool,
     pub claimed: Option<tandem_types::Term>,
     pub prepared: bool,
@@ -234,9 +240,11 @@ impl Life {
         }
         let known = spec.knows_identity.then_some(name);
         let machine = Machine::new(spec.config.clone(), instance, known, vault.standby());
-        // The other machines have lost the list of their runs, and ask an earlier run for the identity.
+        // The other machines lose their id and the list of their runs at each start.
         let knows_runs = spec.config.on_restart == OnRestart::Resume;
-        let machine = machine.with_dead_runs(if knows_runs { host.instances.clone() } else { Vec::new() });
+        let machine_id = if knows_runs { node.to_string() } else { instance.to_string() };
+        let dead_runs = if knows_runs { host.instances.clone() } else { Vec::new() };
+        let machine = machine.on_machine(spec.has_machine_id.then_some(machine_id), dead_runs);
         let config = tandem_vote::Config { vote_account: chain::vote_account(), identity: name };
         let block = chain.frozen(root);
         let key = block.key;
@@ -269,6 +277,8 @@ impl Life {
                 Lane::new(Fiber::spawn(move || promise::run_worker(setup))),
                 Lane::new(Fiber::spawn(move || promise::run_errands(instance))),
                 Lane::new(Fiber::spawn(move || promise::run_shell(shell_vault, account))),
+                Lane::new(Fiber::spawn(move || promise::run_errands(instance))),
+                Lane::new(Fiber::spawn(move || promise::run_errands(instance))),
             ],
             requests: BTreeSet::new(),
             met: known,

@@ -278,6 +278,7 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         knows_identity: primary || auto.is_some() || rng.permille(500),
         config,
         auto,
+        has_machine_id: rng.permille(700),
         // No safety may hang on a clock, so some are a fifth fast or slow.
         clock_ppm: if rng.permille(300) { rng.between(0, 400_000) as i64 - 200_000 } else { 0 },
     }

@@ -6,7 +6,7 @@ use {
         account::Account,
         chain,
         fiber::{self, Out, SimKv, SimPace},
-        node::{ERRANDS, PROMISES, RECORDS},
+        node::{BEATS, ERRANDS, PROMISES, RECORDS},
         wire::RoleInput,
     },
     std::{
@@ -39,7 +39,7 @@ impl Inbox {
     pub fn lane(&self) -> usize {
         match self {
             Self::Order(_) => PROMISES,
-            Self::Errand(..) => ERRANDS,
+            Self::Errand(errand, _) => lane_of(errand),
             Self::Request(_) => RECORDS,
         }
     }
@@ -295,4 +295,12 @@ impl PromisePort for Wires {
     }
 
     fn vote_took(&mut self, _frozen_at: Tick, _record_from: Tick, _record: Duration) {}
+}
+
+/// Returns the lane that performs an errand.
+pub fn lane_of(errand: &Errand) -> usize {
+    match errand {
+        Errand::Beat { sign, .. } => BEATS[sign.beat as usize % BEATS.len()],
+        _other => ERRANDS,
+    }
 }

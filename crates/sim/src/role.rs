@@ -5,7 +5,7 @@ use {
         chain::{self, Chain},
         node::{ERRANDS, wall},
         profile::Weight,
-        promise::Inbox,
+        promise::{Inbox, lane_of},
         sight::Sight,
         wire::{ProducerInput, RoleInput},
         world::{MS, SECOND, SLOT, What, World},
@@ -38,9 +38,8 @@ pub struct Wires<'a> {
     wall: UnixMillis,
     auto: Option<AutoSetup>,
     met: &'a mut Option<Pubkey>,
-    /// How many errands wait.
-    errands: usize,
-    has_waiting_beat: bool,
+    /// How many errands wait in each lane.
+    waiting: [usize; 5],
     said: Vec<Said>,
 }
 
@@ -111,11 +110,11 @@ impl RolePort for Wires<'_> {
     }
 
     fn errand(&mut self, errand: Errand) -> bool {
-        // A node has threads for heartbeats alone. Here all errands share one, so heartbeats must not crowd out others.
-        let is_surplus = matches!(errand, Errand::Beat { .. }) && self.has_waiting_beat;
-        let whose = self.met.filter(|_| self.errands < ERRANDS_WAITING_MAX && !is_surplus);
+        let lane = lane_of(&errand);
+        let room = if lane == ERRANDS { ERRANDS_WAITING_MAX } else { 1 };
+        let whose = self.met.filter(|_| self.waiting[lane] < room);
         if let Some(identity) = whose {
-            self.errands += 1;
+            self.waiting[lane] += 1;
             self.said.push(Said::Post(What::Promise(Inbox::Errand(Box::new(errand), identity))));
         }
         whose.is_some()
@@ -125,9 +124,9 @@ impl RolePort for Wires<'_> {
         self.post(What::Voter(input))
     }
 
-    fn allow_lead(&mut self, identity: Pubkey, permit: Permit) -> Result<(), Failure> {
+    fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure> {
         self.said.push(Said::Unlocked(permit.clone()));
-        self.post(What::Producer(ProducerInput::Allow { identity, permit }))
+        self.post(What::Producer(ProducerInput::Allow { identity, permit, after }))
     }
 
     fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure> {
@@ -173,15 +172,13 @@ impl World {
         let auto = self.hosts[node].auto_setup();
         let Some(life) = self.hosts[node].life.as_mut() else { return };
         let tick = life.tick(now);
-        let is_beat = |it: &Inbox| matches!(it, Inbox::Errand(errand, _) if matches!(**errand, Errand::Beat { .. }));
         let mut wires = Wires {
             chain: &self.chain,
             sight: &life.sight,
             wall: wall(now, skew),
             auto: Some(auto),
             met: &mut life.met,
-            errands: life.lanes[ERRANDS].inbox.len(),
-            has_waiting_beat: life.lanes[ERRANDS].inbox.iter().any(is_beat),
+            waiting: life.lanes.each_ref().map(|lane| lane.inbox.len()),
             said: Vec::new(),
         };
         let done = act(&mut life.role, tick, &mut wires);

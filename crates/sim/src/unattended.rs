@@ -68,6 +68,8 @@ pub enum Action {
     LoseLink(usize),
     StoreOutage(Time),
     Halt(Time),
+    /// Checks that a planned handover after this slot has cost no leader slot.
+    CheckBlocks(Slot),
 }
 
 impl Unattended {
@@ -129,6 +131,7 @@ impl World {
             Action::LoseLink(node) => self.lose_link(node),
             Action::StoreOutage(span) => self.etcd.no_leader_until = now + span,
             Action::Halt(span) => run.halted_until = now + span,
+            Action::CheckBlocks(after) => self.check_blocks(after),
         }
     }
 
@@ -190,7 +193,7 @@ impl World {
         let pause = self.rng.between(300 * MS, 4 * SECOND);
         let within_handover = self.rng.below(40 * MS + 6 * self.profile.store_latency);
         // Only the model of Alpenglow has a link between the machines, and can halt.
-        match self.rng.below(if self.alpenglow.is_some() { 17 } else { 14 }) {
+        match self.rng.below(if self.alpenglow.is_some() { 19 } else { 14 }) {
             0 => ("owners killed", vec![(0, Kill(owner, down))]),
             1 => ("owners stopped by SIGTERM", vec![(0, Terminate(owner, down))]),
             2 => ("machines lost with etcd's leader", vec![(0, Kill(either, long)), (0, StoreOutage(1_200 * MS))]),
@@ -214,6 +217,13 @@ impl World {
             13 => ("outages of the store", vec![(0, StoreOutage(6 * SECOND + pause))]),
             14 => ("broken links", vec![(0, LoseLink(owner)), (pause, LoseLink(owner))]),
             15 => ("halts", vec![(0, Halt(long))]),
+            16 | 17 => {
+                let at = self.rng.below(4 * SECOND);
+                (
+                    "planned handovers",
+                    vec![(at, TakeOver(standby)), (12 * SECOND, Action::CheckBlocks(self.tip_slot()))],
+                )
+            }
             _ => ("cluster restarts", vec![(0, Halt(2 * long)), (pause, Kill(owner, 0)), (SECOND, Kill(standby, 0))]),
         }
     }

@@ -57,6 +57,7 @@ pub enum ProducerInput {
     Allow {
         identity: Pubkey,
         permit: Permit,
+        after: Option<Slot>,
     },
     Halt {
         abandon: bool,

@@ -91,7 +91,7 @@ fn a_new_identity_takes_the_tower_over_and_the_old_one_promises_nothing_more() {
     let claimed = new.claim(request(&seen)).unwrap();
     assert_eq!((claimed.term, last(&claimed), claimed.facts().watermark), (Term(2), Some(3), None));
 
-    let Err(RecordError::Fenced { by }) = record(&mut old, 4, A) else { panic!("the old identity must be fenced") };
+    let Err(RecordError::Fenced { by, .. }) = record(&mut old, 4, A) else { panic!("the old identity must be fenced") };
     assert!(by.contains("vote account belongs to identity") && by.contains(&key(B).identity().to_string()), "{by}");
     let mut also_old = owner(&SharedKv::new(), 1, A, &[]);
     assert!(also_old.claim_leader_slot(5).is_ok());

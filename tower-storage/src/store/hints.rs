@@ -41,8 +41,8 @@ pub struct SignOfLife {
 /// Why a beat was not taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Skipped {
-    /// Somebody else owns the identity.
-    Fenced { by: String },
+    /// Another process owns the identity. `successor` is its record if its claim was a planned handover.
+    Fenced { by: String, successor: Option<Box<OwnerRecord>> },
     /// The next one comes soon.
     NoAnswer { reason: String },
 }
@@ -61,7 +61,10 @@ impl Beater {
         let SignOfLife { beat, tip, may_vote, finalizes } = sign;
         let record = BeatRecord { term: self.fence.term, beat, tip, may_vote, finalizes, at };
         once(kv, Beat::new(&self.keys, self.fence, &record), deadline).map_err(|skipped| match skipped {
-            Once::Fault(Fault::Fenced { owner }) => Skipped::Fenced { by: describe_owner(owner.as_deref()) },
+            Once::Fault(Fault::Fenced { owner }) => Skipped::Fenced {
+                by: describe_owner(owner.as_deref()),
+                successor: owner.filter(|owner| owner.handover.is_some()),
+            },
             Once::Fault(fault @ Fault::Quarantined(_)) => Skipped::NoAnswer { reason: fault.to_string() },
             Once::NoAnswer(reason) => Skipped::NoAnswer { reason },
         })

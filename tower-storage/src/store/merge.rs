@@ -85,6 +85,7 @@ impl ClaimRequest {
             reason,
             claimed_at: at,
             require_tower: false,
+            options: Default::default(),
         }
     }
 }

@@ -93,7 +93,7 @@ fn our_claim_fences_agave_and_agaves_load_fences_us() {
     let mut agave = Agave::started(1_700_000_000_000);
     agave.acquire(&kv);
     let refused = cast(&mut ours, 1).expect_err("fenced by agave's instance alone");
-    assert!(matches!(&refused, RecordError::Fenced { by } if by.contains("agave")), "{refused}");
+    assert!(matches!(&refused, RecordError::Fenced { by, .. } if by.contains("agave")), "{refused}");
     assert!(agave.load(&kv), "our tower is where agave looks for it");
     assert_eq!(agave.tower.as_ref().and_then(Tower::last_slot), Some(5));
     agave.vote(&kv, 3).expect("agave votes on");

@@ -46,7 +46,7 @@ fn breaks_within(bound: Bound, plant: Plant, properties: &[&'static str]) {
 }
 
 fn wishes(claims: u8, votes: u8, slots: u8, releases: u8) -> Wishes {
-    Wishes { identity: 0, claims, votes, slots, releases, seals: 0, claims_ahead: false }
+    Wishes { identity: 0, claims, votes, slots, releases, seals: 0, claims_ahead: false, hands_over: false }
 }
 
 /// The same under another identity of the vote account.
@@ -66,6 +66,13 @@ fn leader_slots_are_claimed_ahead_and_given_back() {
     let ahead = |claims, slots, releases| Wishes { claims_ahead: true, ..wishes(claims, 0, slots, releases) };
     holds(Bound { nodes: vec![ahead(2, 2, 1), ahead(1, 1, 1)], agaves: 0, faults: 1, crashes: 1 });
     holds(Bound { nodes: vec![ahead(1, 1, 1), ahead(1, 2, 0)], agaves: 0, faults: 2, crashes: 0 });
+}
+
+/// The old owner may begin a slot that it has claimed at any time after the handover, and may take the identity back.
+#[test]
+fn a_planned_handover_is_one_claim() {
+    let node = |claims, releases| Wishes { claims_ahead: true, hands_over: true, ..wishes(claims, 1, 1, releases) };
+    holds(Bound { nodes: vec![node(2, 1), node(1, 0)], agaves: 0, faults: 1, crashes: 0 });
 }
 
 #[test]

@@ -17,7 +17,8 @@ impl PromiseStore {
             let store = self.kv.describe();
             let error = match ended {
                 Ended::Fault(Fault::Fenced { owner }) => {
-                    RecordError::Fenced { by: protocol::describe_owner(owner.as_deref()) }
+                    let by = protocol::describe_owner(owner.as_deref());
+                    RecordError::Fenced { by, successor: owner.filter(|owner| owner.handover.is_some()) }
                 }
                 Ended::Fault(Fault::Quarantined(quarantine)) => {
                     let reason = quarantine.to_string();
@@ -26,7 +27,8 @@ impl PromiseStore {
                 }
                 Ended::TimedOut { unresolved, source } => RecordError::StoreLost { store, unresolved, source },
             };
-            self.tenure = Err(error.to_string());
+            let ended = std::mem::replace(&mut self.tenure, Err(error.to_string()));
+            self.handed_over = ended.ok().filter(|_| matches!(error, RecordError::Fenced { successor: Some(_), .. }));
             error
         })
     }

@@ -137,7 +137,7 @@ impl PromiseStore {
             Purpose::Seal => taken.sealing(),
             Purpose::Unseal => taken,
         });
-        let ClaimRequest { previous_host, host, version, standby_identity, reason, .. } = request.clone();
+        let ClaimRequest { previous_host, host, version, standby_identity, reason, options, .. } = request.clone();
         Ok(protocol::ClaimRequest {
             owner_revision: request.owner_revision,
             term_seen: request.term_seen,
@@ -154,6 +154,7 @@ impl PromiseStore {
             lease: None,
             nonce: self.pace.nonce(),
             succession,
+            options,
         })
     }
 

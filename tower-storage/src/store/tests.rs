@@ -182,7 +182,7 @@ fn a_paused_owner_wakes_up_and_can_promise_nothing() {
     let mut new = owner(&kv, 2, &[2]);
     assert_eq!(new.term(), Some(Term(2)));
     let before = kv.memory();
-    let Err(RecordError::Fenced { by }) = record(&mut old, 2) else { panic!("it must be fenced") };
+    let Err(RecordError::Fenced { by, .. }) = record(&mut old, 2) else { panic!("it must be fenced") };
     assert!(by.contains("term 2"), "{by}");
     assert!(matches!(old.claim_leader_slot(99), Err(RecordError::NotOwner { .. })));
     let mut also_old = owner(&SharedKv::new(), 1, &[1]);
@@ -499,7 +499,7 @@ fn an_owner_whose_store_was_wiped_is_told_by_its_beat_what_to_do() {
     let kv = SharedKv::new();
     let claimed = claim(&mut open(&kv, 1));
     kv.restore(SharedKv::new().memory());
-    let Err(Skipped::Fenced { by }) = beat(&claimed, &kv, 1) else { panic!("nobody owns it any more") };
+    let Err(Skipped::Fenced { by, .. }) = beat(&claimed, &kv, 1) else { panic!("nobody owns it any more") };
     assert!(by.contains("failover recover"), "{by}");
 }
 

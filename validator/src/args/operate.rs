@@ -25,9 +25,9 @@ impl OutputFormat {
 }
 
 #[derive(Args, Debug)]
-#[command(after_help = "With the keypair of the vote account's identity, this node takes over. A running owner first \
-                  finishes its slot, records its last vote and gives up the identity; after --intent-deadline this \
-                  node takes it anyway. That is safe whatever state the owner is in. The command returns when this \
+#[command(after_help = "With the keypair of the vote account's identity, this node takes over. A running owner votes \
+                  until that moment, and then finishes the leader slots that it has claimed. \
+                  That is safe whatever state the owner is in. The command returns when this \
                   node may vote and produce blocks. With any other keypair, this node gives up the staked identity \
                   and stands by under that key.\n\nA takeover merges agave's vote history or tower file from the \
                   ledger folder. Stepping down finishes a leader window that has begun, and writes that file before \

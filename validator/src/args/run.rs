@@ -153,8 +153,9 @@ pub struct RunArgs {
     #[arg(long, value_name = "MS", default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(100..=600_000), help_heading = VOTE_STORE)]
     pub etcd_write_timeout: u64,
 
-    /// Milliseconds that a takeover waits for the current owner to give up the identity. The wait ends early once the
-    /// owner has been silent in etcd for 0.6 s. With 0, the owner is not asked
+    /// Milliseconds that a takeover waits for an owner of version 0.2.0 or earlier to give up the identity. The wait
+    /// ends early once that owner has been silent in etcd for 0.6 s. With 0, an owner of any version is stopped at once
+    /// and does not finish its leader slots
     #[arg(long, value_name = "MS", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(0..=60_000), help_heading = FAILOVER)]
     pub intent_deadline: u64,
 

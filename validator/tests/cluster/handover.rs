@@ -10,7 +10,7 @@ use {
 
 const WINDOW: u64 = 4;
 /// The handover is requested this many slots before the leader window.
-const SLOTS_BEFORE: u64 = 6;
+const SLOTS_BEFORE: u64 = 10;
 const ATTEMPTS: usize = 4;
 
 #[test]
@@ -60,7 +60,7 @@ fn a_handover_just_before_a_leader_window_loses_no_slot() -> Result<(), Failure>
 }
 
 /// Moves the identity to the secondary shortly before a leader window, and returns the window's first slot.
-/// A busy machine may finish the handover only inside the window; that attempt is undone and repeated.
+/// On a busy machine the old owner may have claimed the window by then. That attempt is undone and repeated.
 fn hand_over_before_a_window(cluster: &mut Cluster) -> Result<u64, Failure> {
     for _ in 0..ATTEMPTS {
         cluster.wait(SECONDARY, "received certificates, votes and shreds over the relay", |status| {
@@ -76,7 +76,7 @@ fn hand_over_before_a_window(cluster: &mut Cluster) -> Result<u64, Failure> {
         let switched_at = cluster.node(VOTER_A).tip()?;
         cluster.gone(PRIMARY, &[Status::Fenced], LIMIT)?;
         println!("handed over at slot {switched_at}, for the window at {first}");
-        if switched_at + 1 < first {
+        if switched_at + 1 + WINDOW < first {
             return Ok(first);
         }
         cluster.start(PRIMARY)?;
@@ -87,12 +87,12 @@ fn hand_over_before_a_window(cluster: &mut Cluster) -> Result<u64, Failure> {
     Err(Failure::failed(format!("none of {ATTEMPTS} handovers finished before the leader window")))
 }
 
-/// Returns the first slot of the pair's next leader window that follows two windows of other leaders.
+/// Returns the first slot of the pair's next leader window that follows three windows of other leaders.
 fn next_window(cluster: &Cluster) -> Result<u64, Failure> {
     let (from, identity) = (cluster.node(VOTER_A).tip()?, cluster.pair_identity.to_string());
     let leaders = cluster.rpc(VOTER_A).call::<Vec<String>>("getSlotLeaders", json!([from, 1_000]));
     let leaders = leaders.map_err(Failure::failed)?;
-    let gap = 2 * WINDOW as usize;
+    let gap = 3 * WINDOW as usize;
     let found = leaders.windows(gap + 1).position(|slots| slots[gap] == identity && !slots[..gap].contains(&identity));
     found.map(|at| from + (at + gap) as u64).ok_or_else(|| Failure::failed("the pair has no leader window"))
 }

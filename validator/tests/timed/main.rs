@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod block_engine;
+mod handover;
 mod input_limits;
 mod two_cities;
 

@@ -95,6 +95,7 @@ fn claim(store: &mut PromiseStore, host: &str, clock: &mut Laps) -> Result<(), F
         reason: "rehearsal".into(),
         claimed_at: wall_clock(),
         require_tower: false,
+        options: Default::default(),
     };
     clock.lap("claim", || store.claim(request)).map(drop).map_err(|error| match error {
         ClaimError::Unavailable { .. } | ClaimError::Unresolved { .. } => Failure::caused(Status::StoreLost, &error),

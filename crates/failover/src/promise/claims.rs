@@ -17,6 +17,8 @@ pub(super) struct Claims {
     returned: Vec<LeaderSlotClaim>,
     /// The highest slot that was submitted since claims were last returned.
     submitted_max: Option<Slot>,
+    /// The highest slot that was claimed since claims were last returned.
+    claimed_max: Option<Slot>,
     /// The write in flight was submitted before the producer gave its claims up, so its claims are given back too.
     is_write_stale: bool,
 }
@@ -42,11 +44,17 @@ impl Claims {
         if self.is_write_stale {
             return self.returned.extend(claims);
         }
+        self.claimed_max = self.claimed_max.max(claims.last().map(LeaderSlotClaim::slot));
         self.reserved.extend(claims.into_iter().map(|claim| (claim.slot(), claim)));
         // The cluster has gone past these slots without our block. They stay claimed.
         while self.reserved.len() > RESERVED_MAX {
             self.reserved.pop_first();
         }
+    }
+
+    /// Returns the highest slot whose claim is here or with the producer.
+    pub fn highest(&self) -> Option<Slot> {
+        self.claimed_max
     }
 
     /// Returns the answers that the producer is owed now: a claim, or none for a slot that was `requested` in vain.
@@ -69,7 +77,7 @@ impl Claims {
     /// Gives back the slots that were claimed ahead.
     pub fn return_reserved(&mut self) {
         self.returned.extend(std::mem::take(&mut self.reserved).into_values());
-        self.submitted_max = None;
+        (self.submitted_max, self.claimed_max) = (None, None);
     }
 
     /// Removes the unused claims, which the next request takes to the store.

@@ -145,6 +145,21 @@ fn a_fenced_owner_hands_out_no_claim_that_it_made_ahead() {
 }
 
 #[test]
+fn after_a_planned_handover_each_window_belongs_to_one_machine() {
+    let mut old = Rig::owner();
+    old.tell(upcoming(4..12, 0));
+    old.finish_all();
+    let mut new = old.successor_by_handover();
+    old.skip(Some(0), &[3]);
+    old.tell(PromiseInput::Store(StoreCommand::HaltVotes));
+    assert_eq!(old.finish_all(), ["fenced", "refused 0", "settled"]);
+    for (rig, expected) in [(&mut old, ["claim 7", "no claim 8"]), (&mut new, ["no claim 7", "claim 8"])] {
+        [7, 8].into_iter().for_each(|slot| rig.tell(PromiseInput::ClaimSlot(slot)));
+        assert_eq!(rig.finish_all(), expected);
+    }
+}
+
+#[test]
 fn an_owner_that_cannot_sign_its_newest_votes_says_so_however_often_it_repeats_old_ones() {
     let mut rig = Rig::owner();
     let mut skip = |id, slots: &[Slot]| {

@@ -87,6 +87,8 @@ const PRESENCE_EVERY: Duration = Duration::from_secs(1);
 const PRESENCE_EVERY_MAX: Duration = Duration::from_millis(2_500);
 /// How long the content of a heartbeat is believed, with a store that has no latency.
 const BEAT_FRESH: Duration = Duration::from_secs(2);
+/// etcd's leader may have died with the owner. A probe waits for the election, and is answered right after it.
+const ELECTION_MAX: Duration = Duration::from_secs(2);
 
 impl Auto {
     pub(super) fn new(setup: Option<AutoSetup>) -> Self {
@@ -171,7 +173,10 @@ impl RoleShell {
                 self.auto.tell(|monitor| monitor.note_probe(asked, now, pulse.as_deref()));
             }
             // A beat of an earlier term of ours proves nothing about this one.
-            FailoverInput::BeatFenced { term, by } if self.machine.term() == Some(term) => {
+            FailoverInput::BeatFenced { term, by, successor } if self.machine.term() == Some(term) => {
+                if successor.is_some() {
+                    self.event(now, Event::OwnerChanged(successor), port)?;
+                }
                 return self.event(now, Event::RecordFenced { by }, port);
             }
             FailoverInput::BeatFenced { .. } => {}
@@ -195,7 +200,8 @@ impl RoleShell {
             return Ok(());
         }
         if let Some(term) = monitor.probe_due(now) {
-            let (deadline, presence) = (self.auto.own_latency.call_deadline(), Box::new(self.presence(now, port)));
+            let deadline = self.auto.own_latency.call_deadline() + ELECTION_MAX;
+            let presence = Box::new(self.presence(now, port));
             if !port.errand(Errand::Probe { asked: now, deadline, presence, term }) {
                 self.auto.tell(|monitor| monitor.note_probe(now, now, None));
             }

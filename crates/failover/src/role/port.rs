@@ -35,7 +35,8 @@ pub trait RolePort {
 
     /// Sends an input to the voter.
     fn tell_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
-    fn allow_lead(&mut self, identity: Pubkey, permit: Permit) -> Result<(), Failure>;
+    /// Starts block production. The previous owner makes the blocks up to the slot `after`.
+    fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure>;
     /// Answered by `Event::LeaderSlotDone`.
     fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure>;
 

@@ -32,7 +32,7 @@ impl StoreWorker {
                     None => no_store(StoreCall::Intent),
                 }
             }
-            StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot } => {
+            StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot, options } => {
                 let owner = &self.setup.owner;
                 let has_file = self.open.iter().zip(&self.files).any(|(open, files)| files.exists(&open.identity));
                 return self.claim(ClaimRequest {
@@ -47,6 +47,7 @@ impl StoreWorker {
                     reason,
                     claimed_at: (self.setup.wall_clock)(),
                     require_tower: owner.require_tower && !has_file,
+                    options,
                 });
             }
             StoreCommand::AdoptChainTower { tower } => match self.store().map(|store| store.adopt_chain_tower(tower)) {

@@ -19,6 +19,7 @@ fn instance(id: u8) -> InstanceId {
 
 fn request(id: u8, view: &StoreView) -> ClaimRequest {
     ClaimRequest {
+        options: Default::default(),
         owner_revision: view.owner_revision(),
         term_seen: view.term(),
         previous_host: None,

@@ -40,6 +40,18 @@ pub struct ClaimRequest {
     pub nonce: Nonce,
     /// What becomes of the vote account that the keys are for; nothing where they are for none.
     pub succession: Option<Succession>,
+    pub options: ClaimOptions,
+}
+
+/// The parts of a claim that only a validator sets. Tools use the default.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ClaimOptions {
+    /// See [`OwnerRecord::machine`].
+    pub machine: Option<String>,
+    /// See [`OwnerRecord::handover`].
+    pub handover: Option<String>,
+    /// Makes the claim fail unless the owner's heartbeat is still at this revision.
+    pub last_heartbeat: Option<Revision>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,6 +130,8 @@ impl Claim {
             vote_account: keys.account().filter(|_| request.succession.is_some()).map(|(account, _)| *account),
             moved_to: None,
             ended: None,
+            machine: request.options.machine,
+            handover: request.options.handover,
         };
         let mut then = vec![
             Op::Put { key: keys.owner(), value: owner.encode() },
@@ -128,6 +142,7 @@ impl Claim {
         let previous = request.previous.filter(|previous| *previous != instance);
         then.extend(previous.map(|previous| Op::Delete { key: keys.claim(previous) }));
         let mut compares = vec![unchanged(keys.owner(), request.owner_revision)];
+        compares.extend(request.options.last_heartbeat.map(|revision| unchanged(keys.alive(), revision)));
         if let Some(succession) = &request.succession {
             compares.extend(succession.compares(keys));
             then.extend(succession.writes(keys, &owner, &log));
@@ -299,5 +314,34 @@ impl Operation for Release {
             }
             owner => Err(Fault::Fenced { owner: owner.map(|owner| Box::new(owner.value)) }),
         }
+    }
+}
+
+/// Completes the audit entry of a term that a planned handover has ended. It changes nothing that decides who may sign.
+#[derive(Clone, Debug)]
+pub struct CompleteLog(Txn);
+
+impl CompleteLog {
+    /// Builds the write, which replaces only the entry that this owner's own claim has made.
+    pub fn new(keys: &Keys, fence: Fence, log: &LogRecord) -> Self {
+        let key = keys.log(fence.term);
+        let compares = vec![unchanged(key.clone(), fence.owner_revision)];
+        Self(Txn { compares, then: vec![Op::Put { key, value: log.encode() }], otherwise: Vec::new() })
+    }
+}
+
+impl Operation for CompleteLog {
+    type Output = ();
+
+    fn txn(&self) -> &Txn {
+        &self.0
+    }
+
+    fn writes(&self) -> bool {
+        true
+    }
+
+    fn interpret(&self, _: &TxnReply) -> Result<(), Fault> {
+        Ok(())
     }
 }

@@ -21,6 +21,8 @@ pub struct Pulse {
     /// The presence record of the very process that the owner record names. Two machines may have the same name.
     pub owner_presence: Option<PresenceRecord>,
     pub tower_revision: Revision,
+    /// The revision of the heartbeat key, also if its value cannot be read.
+    pub beat_revision: Revision,
     /// Revision of the newest change that only an owner makes.
     pub newest_sign: Revision,
     pub revision: Revision,
@@ -77,7 +79,8 @@ impl Operation for ReadPulse {
         let revision_of = |read: &[KeyValue]| read.first().map_or(0, |entry| entry.mod_revision);
         let beat: Option<Versioned<BeatRecord>> = record(alive).ok().flatten();
         let is_mute = beat.as_ref().is_some_and(|beat| !beat.value.may_vote);
-        let alive = if is_mute { 0 } else { revision_of(alive) };
+        let beat_revision = revision_of(alive);
+        let alive = if is_mute { 0 } else { beat_revision };
         let newest_sign = [owner, tower, window].map(|read| revision_of(read)).into_iter().fold(alive, u64::max);
         let hold = raw(hold)?.map(|found| Versioned {
             value: HoldRecord::decode(&found.value).unwrap_or_else(|_| HoldRecord::unreadable()),
@@ -101,6 +104,7 @@ impl Operation for ReadPulse {
             hold,
             machines: machines.iter().filter_map(|entry| PresenceRecord::decode(&entry.value).ok()).collect(),
             tower_revision: revision_of(tower),
+            beat_revision,
             newest_sign,
             revision: reply.revision,
         })

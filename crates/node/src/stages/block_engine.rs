@@ -14,7 +14,7 @@ use {
     authority::SessionAuthority,
     std::{
         net::{IpAddr, SocketAddr},
-        sync::Arc,
+        sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
     tandem_admin::problem::ProblemKind,
@@ -81,7 +81,9 @@ impl BlockEngineStage {
         if self.shared.views.pulse.slept(now, &mut self.pauses) {
             self.gate.process_paused(now);
         }
-        let owner = leading.owner.load_full().filter(|owner| owner.1.valid());
+        // A login would end the session of the previous owner while it finishes its leader window.
+        let has_turn = || self.shared.views.chain.load().processed.slot() >= leading.leads_after.load(Relaxed);
+        let owner = leading.owner.load_full().filter(|owner| owner.1.valid() && has_turn());
         let write = leading.newest_write.load().as_deref().copied();
         match (self.gate.poll(now, owner.as_ref().map(|owner| owner.1.term()), write), owner) {
             (Some(LoginAction::LogIn), Some(owner)) => {

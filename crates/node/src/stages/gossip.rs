@@ -196,6 +196,7 @@ impl GossipStage {
                 Effect::Votes(votes) => self.votes(votes),
                 Effect::ContactsChanged => self.publish_contacts(),
                 Effect::DuplicateProof { slot, proof, .. } => self.duplicate(slot, &proof)?,
+                Effect::IdentityElsewhere { .. } if self.shared.views.status.load().is_stepping_down() => {}
                 Effect::IdentityElsewhere { contact, alive, .. } => {
                     tracing::warn!(identity = %contact.pubkey, alive, gossip = ?contact.gossip(), "our identity is in gossip from elsewhere");
                     self.out.role.offer(RoleInput::SeenElsewhere { alive });

@@ -117,7 +117,10 @@ pub fn note_own_vote(
         return;
     };
     // An owner only: a standby sees the owner's votes, and whoever replays its ledger its own of before.
-    if views.speaker.is_owner() && views.own_tower_votes.is_foreign(slot, signature) {
+    if views.speaker.is_owner()
+        && !views.status.load().is_stepping_down()
+        && views.own_tower_votes.is_foreign(slot, signature)
+    {
         views.counters.add("own_votes_elsewhere", 1);
         // A twin votes again with the next slot.
         role.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));

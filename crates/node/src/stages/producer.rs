@@ -15,7 +15,11 @@ use {
         topology::{ProducerInput, ProducerOut, Shared, VerifiedBundle, VerifiedTransaction},
     },
     builder::BlockBuilder,
-    std::{io, sync::Arc, time::Duration},
+    std::{
+        io,
+        sync::{Arc, atomic::Ordering::Relaxed},
+        time::Duration,
+    },
     tandem_bank::Bank,
     tandem_env::{Doorbell, Rx, Seen, exit::Failure},
     tandem_failover::LeadShell,
@@ -81,10 +85,11 @@ impl ProducerStage {
             ProducerInput::SlotClaimed(claim) => lead.claimed(now, claim, builder),
             ProducerInput::SlotRefused(slot) => lead.event(now, Event::SlotRefused { slot }, builder),
             ProducerInput::OwnRefused(slot) => lead.event(now, Event::BlockExists { slot }, builder),
-            ProducerInput::Allow { identity, permit } => {
+            ProducerInput::Allow { identity, permit, after } => {
+                builder.shared.leading.leads_after.store(after.unwrap_or(0), Relaxed);
                 builder.shared.leading.owner.store(Some(Arc::new((identity, permit.clone()))));
                 builder.shared.leading.bell.ring();
-                lead.allow(now, identity, permit, builder)
+                lead.allow(now, identity, permit, after, builder)
             }
             ProducerInput::Halt { abandon } => lead.halt(now, abandon, builder),
         }

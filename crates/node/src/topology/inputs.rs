@@ -172,6 +172,8 @@ pub enum ProducerInput {
     Allow {
         identity: Pubkey,
         permit: Permit,
+        /// The previous owner makes the blocks up to this slot.
+        after: Option<Slot>,
     },
     Halt {
         abandon: bool,

@@ -1,5 +1,5 @@
-//! The runs of this ledger folder. Whoever holds the folder's lock knows that the runs recorded before it have ended, so that a
-//! node that comes back after a crash need not ask its own dead run to let the identity go.
+//! Identifies this machine across restarts, so that a validator recognizes its own earlier process in the vote store.
+//! That process has ended, because this one holds the ledger's lock.
 
 use {
     std::{
@@ -8,36 +8,48 @@ use {
     },
     tandem_env::{
         exit::{Failure, Status},
-        write_durably,
+        random_instance_id, write_durably,
     },
     tandem_types::InstanceId,
 };
 
-/// Records `run` as the newest run of the ledger, durably, and returns those before it. The caller holds the ledger's lock, and
-/// claims nothing before this returns.
-pub fn record(ledger: &Path, run: InstanceId) -> Result<Vec<InstanceId>, Failure> {
+/// What the ledger's file `runs` says about this machine.
+#[derive(Debug)]
+pub struct History {
+    pub machine_id: String,
+    /// Lists the latest earlier processes. Owner records of 0.2.0 and earlier name only the process.
+    pub dead_runs: Vec<InstanceId>,
+}
+
+/// Records `run` durably, and returns the machine's history. The caller holds the ledger's lock, and claims nothing before.
+pub fn record(ledger: &Path, host: &str, run: InstanceId) -> Result<History, Failure> {
     let path = file_of(ledger);
-    let mut runs = match fs::read(&path) {
-        Ok(bytes) => parse(&String::from_utf8_lossy(&bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+    let text = match fs::read(&path) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => {
             return Err(Failure::failed(format!("reading {}: {error}", path.display()))
                 .remedy("let this user read and write it, or remove it: it only makes restarts faster"));
         }
     };
-    let before = runs.clone();
-    runs.push(run);
-    let kept = &runs[runs.len().saturating_sub(RUNS_MAX)..];
-    let text: String = kept.iter().map(|run| format!("{run}\n")).collect();
+    // A ledger that was copied to another computer or folder, or that runs under another host name, gets a new id.
+    let computer = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let place = format!(" {:?}", (computer.trim(), host, fs::canonicalize(ledger).unwrap_or_default()));
+    let known_id = text.lines().find_map(|line| line.strip_prefix(MACHINE)?.strip_suffix(&place));
+    let machine_id = known_id.map_or_else(|| random_instance_id().to_string(), str::to_owned);
+    let dead_runs = parse(&text);
+    let kept = dead_runs.iter().skip(dead_runs.len().saturating_sub(RUNS_MAX - 1)).chain([&run]);
+    let text = format!("{MACHINE}{machine_id}{place}\n{}", kept.map(|run| format!("{run}\n")).collect::<String>());
     write_durably(&path, text.as_bytes()).map_err(|error| Failure::caused(Status::Failed, &error))?;
-    Ok(before)
+    Ok(History { machine_id, dead_runs })
 }
 
+/// Returns the path of the file.
 pub fn file_of(ledger: &Path) -> PathBuf {
     ledger.join("runs")
 }
 
-/// What is no run is passed over: a run that is not known is asked to let go, which costs two seconds.
+/// Skips the lines that name no process, as older versions do with the machine's line.
 fn parse(text: &str) -> Vec<InstanceId> {
     let run = |line: &str| {
         let is_one = line.len() == 32 && line.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -47,7 +59,8 @@ fn parse(text: &str) -> Vec<InstanceId> {
     runs[runs.len().saturating_sub(RUNS_MAX)..].to_vec()
 }
 
-/// The owner in the store may be an older run than the last: one that claimed before runs that ended too early to claim.
+const MACHINE: &str = "machine ";
+/// The store may name an older process than the last one, if later ones ended before they claimed.
 const RUNS_MAX: usize = 16;
 
 #[cfg(test)]
@@ -62,13 +75,23 @@ mod tests {
     fn each_run_learns_of_those_before_it() {
         let folder = TempDir::new().expect("a folder");
         for number in 0..20 {
-            let before = record(folder.path(), run(number)).expect("recorded");
+            let before = record(folder.path(), "host", run(number)).expect("recorded").dead_runs;
             let expected: Vec<InstanceId> = (number.saturating_sub(16)..number).map(run).collect();
             assert_eq!(before, expected);
         }
         let text = fs::read_to_string(file_of(folder.path())).expect("the file");
-        assert_eq!(text.lines().count(), 16);
+        assert_eq!(text.lines().count(), 17);
         assert_eq!(text.lines().last(), Some("13131313131313131313131313131313"));
+    }
+
+    #[test]
+    fn the_machine_id_survives_any_number_of_restarts_but_not_a_copy() {
+        let [folder, copy] = [(); 2].map(|()| TempDir::new().expect("a folder"));
+        let id = |folder: &TempDir, host| record(folder.path(), host, run(1)).expect("recorded").machine_id;
+        let first = id(&folder, "a\nb");
+        assert!((0..20).all(|_| id(&folder, "a\nb") == first));
+        fs::copy(file_of(folder.path()), file_of(copy.path())).expect("copied");
+        assert!(id(&copy, "a\nb") != first && id(&folder, "other") != first);
     }
 
     #[test]
@@ -77,15 +100,15 @@ mod tests {
         let good = run(0xab).to_string();
         let text = format!("+{}\n{good}\n{good}0\n\nzz\n{}\n", &good[1..], &good[..31]);
         fs::write(file_of(folder.path()), [text.as_bytes(), b"\xff\xfe\n"].concat()).expect("written");
-        assert_eq!(record(folder.path(), run(1)).expect("recorded"), [run(0xab)]);
-        assert_eq!(record(folder.path(), run(2)).expect("recorded"), [run(0xab), run(1)]);
+        assert_eq!(record(folder.path(), "host", run(1)).expect("recorded").dead_runs, [run(0xab)]);
+        assert_eq!(record(folder.path(), "host", run(2)).expect("recorded").dead_runs, [run(0xab), run(1)]);
     }
 
     #[test]
     fn a_file_that_cannot_be_read_is_named_with_the_remedy() {
         let folder = TempDir::new().expect("a folder");
         fs::create_dir(file_of(folder.path())).expect("a folder in its place");
-        let failure = record(folder.path(), run(1)).expect_err("no file");
+        let failure = record(folder.path(), "host", run(1)).expect_err("no file");
         assert!(failure.what.contains("runs"), "{failure}");
         assert!(failure.remedy.is_some_and(|remedy| remedy.contains("remove it")));
     }

@@ -67,7 +67,7 @@ pub(super) struct Parts<'a> {
     pub(super) cluster: Cluster,
     pub(super) fork: ChainFork,
     pub(super) instance: InstanceId,
-    pub(super) dead_runs: Vec<InstanceId>,
+    pub(super) runs: super::runs::History,
     pub(super) kv: store::Store,
     pub(super) whose: Whose,
     pub(super) tls: TpuIdentity,
@@ -100,7 +100,7 @@ impl Parts<'_> {
             cluster,
             fork,
             instance,
-            dead_runs,
+            runs,
             kv,
             whose,
             tls,
@@ -177,7 +177,7 @@ impl Parts<'_> {
 
         let replay_until = reader.highest_slot().filter(|slot| reader.is_complete(*slot)).unwrap_or_default();
         let machine = Machine::new(role_config_of(config, role), instance, role.identity, vault.standby())
-            .with_dead_runs(dead_runs);
+            .on_machine(Some(runs.machine_id), runs.dead_runs);
         let (genesis_hash, to_role) = (shared.views.genesis_hash, writers.role.waits());
         let mut meet = failover::meeting(config, &kv, genesis_hash, instance, (vault.clone(), whose), to_role);
         let met = role.identity.map(&mut meet).transpose()?.flatten();

@@ -151,7 +151,7 @@ impl Store {
                     check_is_ours(&mut kv, &keys)?;
                     Box::new(kv)
                 }
-                Store::Etcd { kv, .. } => Box::new(kv.clone()),
+                Store::Etcd { kv, .. } => Box::new(kv.repeating()),
             };
             let mirror = matches!(place, Store::Etcd { mirror_agave_keys: true, .. });
             let opening = Opening { genesis_hash, identity: *identity, vote_account, instance, limits };

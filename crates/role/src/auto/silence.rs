@@ -88,6 +88,10 @@ impl Silence {
         // If this process was stopped, the store may have been stopped with it.
         let was_unobserved = asked.since(self.probed_at.max(self.heard_at)) > 2 * LATE_AFTER + self.latency;
         let took = now.since(asked);
+        // A probe waits for an election, so an outage can also show as a late answer.
+        if took > 2 * self.latency + OUTAGE_MARGIN {
+            self.failed(now);
+        }
         if !self.store_answers || was_unobserved {
             self.disturbed_at = Some(now);
             self.restart(now);
@@ -123,15 +127,21 @@ impl Silence {
 
     /// Returns the silence that probes have confirmed.
     pub fn counted(&self) -> Duration {
-        self.confirmed_at.since(self.counted_from)
+        self.confirmed_at.since(self.silent_since())
+    }
+
+    /// An owner that is gone from the pair's link is not excused by an election: etcd's leader may have died with it.
+    fn silent_since(&self) -> Tick {
+        if self.is_link_lost() { self.heard_at } else { self.counted_from }
     }
 
     /// Returns how long a living owner can be silent. A heartbeat needs two calls' time to give up on an etcd member
     /// and one more to reach the next. After a disturbance it may have to do so twice, and to get a new lease. A new
-    /// owner needs a lease too. An owner that has also vanished from the pair's link may miss only one heartbeat.
+    /// owner needs a lease too. An owner that has also vanished from the pair's link may miss only one heartbeat,
+    /// but the claim still fails if the next one comes first.
     pub fn threshold(&self) -> Duration {
         if self.is_link_lost() {
-            return self.turn + BEAT_EVERY + BEAT_JITTER + self.latency;
+            return self.turn + BEAT_EVERY + BEAT_JITTER;
         }
         let usual = self.turn + SILENCE_MIN + 3 * self.latency;
         let is_recovering = self.disturbed_at.is_some_and(|at| self.heard_at < at + RECOVERS_FOR);
@@ -154,7 +164,7 @@ impl Silence {
         }
         let next = next.max(self.heard_at + LATE_AFTER).max(self.probed_at);
         // The deciding probe is sent exactly at the threshold, and must not wait for the one before it.
-        let deciding = self.counted_from + self.threshold();
+        let deciding = self.silent_since() + self.threshold();
         if self.sent_at < deciding && next + self.latency > deciding { deciding } else { next }
     }
 }
@@ -169,6 +179,7 @@ const NOTICEABLE: Duration = Duration::from_millis(800);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// A probe is slow when it takes this much longer than one and a half usual calls.
 const SLOW_MARGIN: Duration = Duration::from_millis(100);
+const OUTAGE_MARGIN: Duration = Duration::from_millis(200);
 /// A silence that begins this soon after a disturbance gets the longer threshold too.
 const RECOVERS_FOR: Duration = Duration::from_secs(2);
 const OUTAGE_SHOWS_FOR: Duration = Duration::from_secs(20);

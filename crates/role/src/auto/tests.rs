@@ -208,8 +208,13 @@ fn the_pairs_link_shortens_the_wait_and_never_decides_alone() {
             assert_eq!(model.finds(limit), Some(Condition::Dead), "calls of {call_ms} ms, phase {phase}");
         }
     }
+}
+
+#[test]
+fn an_election_and_the_owners_silence_pass_at_the_same_time() {
+    let owner = InstanceId([1; 16]);
     // The machine dies with etcd's leader, and the election takes 1.5 s.
-    for (peer, limit) in [(owner, 1_500..1_800), (InstanceId([2; 16]), 2_500..2_800)] {
+    for (peer, limit) in [(owner, 1_500..1_650), (InstanceId([2; 16]), 2_500..2_800)] {
         let mut model = Model::new(10);
         model.outage = START..START + 1_500;
         model.kill();
@@ -329,6 +334,15 @@ fn lost_blocks_are_not_held_against_the_owner_after_an_outage() {
     (model.outage, model.loses_blocks) = (START..START + 4_000, true);
     assert_eq!(model.run(23_000), None);
     assert_eq!(model.finds(2_000), Some(Condition::LosesBlocks));
+}
+
+#[test]
+fn a_probe_that_has_waited_for_an_outage_excuses_lost_blocks_too() {
+    let mut silence = Silence::new(Duration::ZERO, at(0));
+    silence.answered(at(250), at(260));
+    assert!(!silence.failed_lately(at(260)));
+    silence.answered(at(350), at(1_350));
+    assert!(silence.failed_lately(at(20_000)) && silence.store_answers() && silence.counted().is_zero());
 }
 
 #[test]

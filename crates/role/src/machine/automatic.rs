@@ -1,20 +1,15 @@
-//! Connects the role machine with the policy: describes the situation, starts a takeover that the policy wants, and
-//! records why the identity is released.
+//! Connects the role machine with the policy: describes the situation, and starts a takeover that the policy wants.
 
 use {
-    super::{Machine, State, pursuit::Why, stepdown::End},
+    super::{Machine, State, attempt::Trigger},
     crate::{
-        ExitStatus,
         auto::Observation,
         config::ConfiguredRole,
-        event::{Candidate, Effect},
+        event::Candidate,
         policy::{self, Decision, Interruption, Owner, Reason, Situation},
     },
     std::time::Duration,
-    tandem_fence::{
-        hints::ReleaseCause,
-        records::{IntentRecord, OwnerRecord},
-    },
+    tandem_fence::{hints::ReleaseCause, records::OwnerRecord},
     tandem_types::Tick,
 };
 
@@ -45,103 +40,62 @@ impl Machine {
 
     /// Returns true if a takeover may begin now. One that has failed is repeated after a pause.
     pub fn may_try(&self, now: Tick) -> bool {
-        self.is_standing_by() && now >= self.claims_after
+        self.is_standing_by() && now >= self.retry_at
+    }
+
+    /// Returns true if the record is from an earlier process on this ledger, which has therefore ended.
+    pub(super) fn is_earlier_run(&self, record: &OwnerRecord) -> bool {
+        match record.machine {
+            Some(_) => record.machine == self.machine_id && record.instance != self.instance,
+            // A copied ledger lists the runs of the machine that it came from, so the host name must match too.
+            None => record.host == self.config.host && self.dead_runs.contains(&record.instance),
+        }
     }
 
     fn identify(&self, now: Tick, record: &OwnerRecord) -> Owner {
-        if self.is_dead_run_of_ours(record) {
+        if self.is_earlier_run(record) {
             return Owner::EarlierRun;
         }
-        if !self.is_me(record) {
+        if let Some(successor) = self.successor.as_ref().filter(|successor| successor.term == record.term) {
+            return Owner::Successor(successor.silent_for);
+        }
+        if record.instance != self.instance {
             return Owner::Other { has_same_name: record.host == self.config.host, preference: record.preference };
         }
         match self.last_term {
             Some((term, interruption, at)) if term == record.term => Owner::ThisProcess(interruption, now.since(at)),
-            _ if self.claim_unresolved && !record.released => {
+            _ if self.is_claim_unresolved && !record.released => {
                 Owner::ThisProcess(Interruption::ClaimUnanswered, Duration::ZERO)
             }
             _ => Owner::ThisProcess(Interruption::SteppedDown(ReleaseCause::Failure), Duration::MAX),
         }
     }
 
-    /// Takes the identity again if the store still names this machine and the policy wants that.
-    pub(super) fn resume(&mut self, now: Tick, record: Option<&OwnerRecord>, out: &mut Vec<Effect>) {
-        let is_ours = record.is_some_and(|record| self.is_me(record) || self.is_dead_run_of_ours(record));
+    /// Takes the identity again if this machine had it last and the policy wants that.
+    pub(super) fn resume(&mut self, record: Option<&OwnerRecord>) {
+        let is_ours = record.is_some_and(|record| record.instance == self.instance || self.is_earlier_run(record));
         let is_secondary = self.config.role == ConfiguredRole::Secondary;
         self.is_starting &= is_ours || !is_secondary;
-        let (Decision::Claim(reason), Some(identity)) = (self.decide(now, record, None), self.identity) else { return };
+        let (Decision::Claim(reason), Some(identity)) = (self.decide(self.now, record, None), self.identity) else {
+            return;
+        };
         // A primary that starts does not wait for a poll; see `standby_chain`.
         if !self.has_identity_key || reason == Reason::Restart && !is_secondary {
             return;
         }
-        match self.admissible(&identity, &self.chain.candidate) {
-            Ok(()) => self.pursue(now, identity, None, false, Why::Policy(reason, None), out),
-            Err(objection) => self.object(&objection, out),
+        match self.node_objection(&identity, &self.chain.candidate) {
+            None => self.begin_attempt(identity, Trigger::Policy(reason, None), None),
+            Some(objection) => self.log_objection(&objection),
         }
     }
 
-    /// Starts an automatic failover. The policy decides again when the store has been read.
-    pub(super) fn promote(&mut self, now: Tick, why: Why, candidate: &Candidate, out: &mut Vec<Effect>) {
-        self.chain.candidate = *candidate;
-        let (State::Standby(None), Some(identity)) = (&self.state, self.identity) else { return };
-        match self.admissible(&identity, candidate) {
-            Ok(()) => self.pursue(now, identity, None, false, why, out),
-            Err(objection) => {
-                let why = format!("no automatic failover: {}; {}", objection.reason, objection.remedy);
-                self.enter(State::Standby(None), &why, out);
-            }
+    /// Starts an automatic failover.
+    pub(super) fn promote(&mut self, trigger: Trigger, candidate: Candidate) {
+        self.chain.candidate = candidate;
+        let (State::Standby, Some(identity)) = (&self.state, self.identity) else { return };
+        match self.node_objection(&identity, &candidate) {
+            None => self.begin_attempt(identity, trigger, None),
+            Some(objection) => self.enter(State::Standby, &format!("no automatic failover: {objection}")),
         }
-    }
-
-    /// Hands the identity over to the machine that asks for it.
-    pub(super) fn active_intent(&mut self, now: Tick, intent: &IntentRecord, out: &mut Vec<Effect>) {
-        let State::Active(active) = &self.state else { return };
-        if intent.term_seen != active.term || intent.instance == self.instance {
-            return;
-        }
-        let budget = Duration::from_millis(intent.deadline_ms);
-        let reason = format!("{} asked for the identity ({})", intent.to, intent.reason);
-        let cause = cause_of(intent);
-        // An unhealthy primary that exited would be restarted, and would take the identity back.
-        let end = if cause == ReleaseCause::Failure {
-            End::Standby(None)
-        } else {
-            self.end_after_loss(self.config.on_identity_loss, ExitStatus::Fenced, &reason)
-        };
-        self.leave_politely(now, budget, end, &reason, out);
-        self.set_release_cause(cause, out);
-    }
-
-    /// Ends the process on an operator's command.
-    pub(super) fn shut_down(&mut self, now: Tick, out: &mut Vec<Effect>) {
-        // An owner that was already leaving keeps the cause for which it did.
-        let was_leaving = matches!(self.state, State::HaltLead(_) | State::HaltVote(_) | State::Locked(_));
-        self.end(now, ExitStatus::Done, "asked to stop", out);
-        if !was_leaving {
-            self.set_release_cause(ReleaseCause::Exit, out);
-        }
-    }
-
-    /// Sets the cause of the step-down that has just begun. Without this call the cause is a failure.
-    pub(super) fn set_release_cause(&mut self, cause: ReleaseCause, out: &mut [Effect]) {
-        let (State::HaltLead(down) | State::Locked(down)) = &mut self.state else { return };
-        down.cause = cause;
-        // An owner that could not sign yet has nothing to finish, so its release is among the effects already.
-        for effect in out {
-            if let Effect::Release { term, reason } = effect
-                && *term == down.term
-            {
-                *reason = cause.label(&down.reason);
-            }
-        }
-    }
-}
-
-/// Returns the cause of a release that answers this request.
-pub(super) fn cause_of(intent: &IntentRecord) -> ReleaseCause {
-    match intent.reason.as_str() {
-        reason if reason == Reason::Restart.text() => ReleaseCause::Failback,
-        reason if reason == Reason::OwnerUnhealthy.text() => ReleaseCause::Failure,
-        _ => ReleaseCause::Handover,
     }
 }

@@ -3,6 +3,7 @@
 mod account;
 mod automatic;
 mod fitness;
+mod handover;
 mod leaving;
 mod order;
 mod promote;

@@ -1,45 +1,49 @@
-//! What a handover now would do, and what is known about the newest vote: looking only, nothing changes.
+//! Describes what a takeover would do, and what is known about the identity's newest vote. Nothing here changes state.
 
 use {
-    super::{Machine, RoleState, State, standby::Objection},
+    super::{
+        Machine, State,
+        objections::{Objection, RECOVER},
+    },
     crate::event::{Candidate, RefusedKind, StoreFacts},
+    std::time::Duration,
     tandem_types::{Pubkey, Slot},
 };
 
-/// A handover that was thought through and not begun.
+/// The result of `failover plan`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
     pub steps: Vec<PlanStep>,
-    /// Empty: it would go through, as far as can be told from here.
+    /// Lists each refusal with its reason and remedy. It is empty if the takeover would succeed.
     pub refused: Vec<(RefusedKind, String, &'static str)>,
 }
 
+/// One step of a takeover, with its time limit if it has one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlanStep {
     pub what: String,
-    /// The most it may take, where there is a limit.
     pub at_most_ms: Option<u64>,
 }
 
-/// The newest vote of the identity by source, and from where on voting is safe whatever was voted before.
+/// The identity's newest vote by source, and the slot from which voting is safe whatever was lost.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recovery {
-    /// The newest the store has ever shown to this process.
+    /// The newest vote that the store has ever shown to this process.
     pub seen_in_store: Option<Slot>,
     pub chain: Option<Slot>,
     pub gossip: Option<Slot>,
     pub tip: Slot,
-    /// Why nothing is signed on the store's word, if so.
+    /// Says why the store is not trusted.
     pub quarantine: Option<String>,
-    /// Nothing while nothing was ever voted and the store is believed.
+    /// Is `None` if the identity has never voted and the store is trusted.
     pub safe_from: Option<Slot>,
-    /// Why this identity says nothing where the store has no record of what it has said.
+    /// Says why the identity could not vote without a vote history.
     pub unrecorded: Option<&'static str>,
-    /// Under Alpenglow, and nothing becomes final: the cluster may be waiting for this identity.
+    /// Is true if an Alpenglow cluster finalizes nothing, and so may be waiting for this identity.
     pub stands_still: bool,
-    /// Under Alpenglow, and nothing ever becomes final without this identity.
+    /// Is true if an Alpenglow cluster cannot finalize without this identity.
     pub is_indispensable: bool,
-    /// The newest vote that the cluster shows, if it was cast after this node began to doubt the store: somebody owns the identity again.
+    /// A vote that was cast after the quarantine began, which shows that the identity has an owner again.
     pub voted_since: Option<Slot>,
 }
 
@@ -49,8 +53,8 @@ impl Recovery {
         self.seen_in_store.max(self.chain).max(self.gossip)
     }
 
-    /// Whether the votes of a store that cannot be trusted may be forgotten, given that a person says `slot`. `Ok`: up to where there may have been any.
-    /// A tower's bind no more by then; Alpenglow votes bind in their slot for ever, and an owner before us may have cast them as far as the cluster had come.
+    /// Checks `--accept-slot`, and returns the last slot in which a lost vote may exist. Tower lockouts have ended by
+    /// then. An Alpenglow vote binds its slot for ever, and an earlier owner may have voted up to the cluster's tip.
     pub fn accepts(&self, slot: Slot) -> Result<Slot, String> {
         if self.is_indispensable {
             return Err("the cluster makes no block final without this identity: it would wait for ever in the slots that are given up; say the last slot it has voted for \
@@ -72,8 +76,7 @@ impl Recovery {
         Ok(self.tip.saturating_add(VOTED_AHEAD_MAX))
     }
 
-    /// Whether a person may say that the identity has spoken of no slot after this one. Where the cluster waits for it, it waits in the very slots that
-    /// `accepts` would close.
+    /// Checks `--last-vote`. A cluster that waits for this identity waits in the slots that `accepts` would close.
     pub fn believes_last_vote(&self, slot: Slot) -> Result<(), String> {
         if !self.stands_still {
             return Err("only a cluster of Alpenglow that stands still needs a word for the last vote, and this one goes on, or is none, or this node has not watched it for long enough (15 s)".into());
@@ -89,133 +92,114 @@ impl Recovery {
     }
 }
 
-/// Two leader windows: a voter skips all that is left of one at once, and another may have begun that is not known here.
+/// A voter skips the rest of a window at once, and another window may have begun that this node has not seen.
 const VOTED_AHEAD_MAX: Slot = 8;
 
 /// While a cluster stands still, its voters skip the slots that would have passed; this node may know of fewer blocks than there are.
 const STATED_AHEAD_MAX: Slot = 4_096;
 
 impl Machine {
-    /// What `set-identity` would refuse this node for without asking the store.
+    /// Returns why `set-identity` would be refused here, without reading the store.
     pub fn objection_to_itself(&self, candidate: &Candidate) -> Option<String> {
         let Some(identity) = self.identity else {
             return Some("this node does not know the identity: it has no vote account of this cluster".into());
         };
-        let objection = self.admissible(&identity, candidate).err().or_else(|| self.distrust())?;
-        Some(format!("{}; {}", objection.reason, objection.remedy))
-    }
-
-    /// In STANDBY, with nothing under way.
-    pub fn is_standing_by(&self) -> bool {
-        matches!(self.state, State::Standby(None))
+        self.node_objection(&identity, candidate).or_else(|| self.quarantine_objection()).map(|it| it.to_string())
     }
 
     /// Returns what a takeover of `identity` would do. `known_vote` is the newest vote that this node knew of before
     /// `facts` were read. A vote that the owner has cast since then does not make the store look outdated.
     pub fn plan(&self, identity: &Pubkey, candidate: &Candidate, facts: &StoreFacts, known_vote: Option<Slot>) -> Plan {
-        let in_store = self.objection_in_store(facts, candidate, self.config.require_tower, known_vote);
-        let is_told = in_store.as_ref().is_some_and(|objection| objection.kind == RefusedKind::Quarantined);
-        let refused = self
-            .not_now()
-            .into_iter()
-            .chain(self.admissible(identity, candidate).err())
-            .chain(self.distrust().filter(|_| !is_told))
-            .chain(in_store)
-            .map(|objection| (objection.kind, objection.reason, objection.remedy))
-            .collect();
+        let in_store = self.store_objection(facts, candidate, self.config.require_tower, known_vote);
+        let is_listed = in_store.as_ref().is_some_and(|objection| objection.kind == RefusedKind::Quarantined);
+        let quarantine = self.quarantine_objection().filter(|_| !is_listed);
+        let objections = [self.busy_objection(), self.node_objection(identity, candidate), quarantine, in_store];
+        let refused = objections.into_iter().flatten().map(|it| (it.kind, it.reason, it.remedy)).collect();
         Plan { steps: self.steps(facts), refused }
     }
 
-    /// The store is not believed, whatever a fresh look at it shows.
-    pub(super) fn distrust(&self) -> Option<Objection> {
-        let reason = self.quarantine.clone()?;
-        Some(Objection { kind: RefusedKind::Quarantined, reason, remedy: super::standby::RECOVER })
+    fn quarantine_objection(&self) -> Option<Objection> {
+        self.quarantine.as_ref().map(|reason| Objection::new(RefusedKind::Quarantined, reason, RECOVER))
     }
 
-    fn not_now(&self) -> Option<Objection> {
-        let (kind, reason) = match (&self.state, self.role()) {
-            (State::Standby(None), _) => return None,
-            (State::Standby(Some(_)), _) => {
-                (RefusedKind::Busy, "a takeover is under way on this node already".to_owned())
-            }
-            (_, RoleState::Active) => (RefusedKind::Busy, "this node is ACTIVE: it owns the identity already".into()),
-            (_, role) => (RefusedKind::Busy, format!("this node is in the middle of a change of role ({role})")),
+    fn busy_objection(&self) -> Option<Objection> {
+        let reason = match self.state {
+            State::Standby => return None,
+            State::Attempt(_) => "a takeover is under way on this node already".to_owned(),
+            State::Active(_) => "this node is ACTIVE: it owns the identity already".to_owned(),
+            _ => format!("this node is in the middle of a change of role ({})", self.role()),
         };
-        Some(Objection { kind, reason, remedy: "run it on the machine that stands by" })
+        Some(Objection::new(RefusedKind::Busy, reason, "run it on the machine that stands by"))
     }
 
     fn steps(&self, facts: &StoreFacts) -> Vec<PlanStep> {
-        let step = |what: String, at_most_ms| PlanStep { what, at_most_ms };
-        let millis = |span: std::time::Duration| Some(u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
-        let mut steps = Vec::new();
-        match facts.owner.as_ref() {
-            None => steps.push(step("nobody owns the identity: nobody is asked".into(), None)),
-            Some(owner) if owner.released => {
-                steps.push(step(
-                    format!("{} gave the identity back at term {}: nobody is asked", owner.host, owner.term),
-                    None,
-                ));
+        let (tip, is_alpenglow, has_voted) =
+            (self.chain.tip, self.chain.under_alpenglow, self.newest_known_vote().is_some());
+        let first = match facts.owner.as_ref().map(|owner| (owner, &owner.host, owner.term)) {
+            None => ("nobody owns the identity: nobody is asked".into(), None),
+            Some((owner, host, term)) if owner.released => {
+                (format!("{host} gave the identity back at term {term}: nobody is asked"), None)
             }
-            Some(owner) => {
-                steps.push(step(
-                    format!(
-                        "ask {} (term {}) to finish its slot, record its last vote, and let go; go on without it if it is silent",
-                        owner.host, owner.term
-                    ),
-                    millis(self.config.intent_deadline),
-                ));
-            }
-        }
+            Some((owner, host, term)) if owner.accepts_handover_claim() => (
+                format!(
+                    "let {host} (term {term}) vote until the claim, and finish the leader slots that it has claimed"
+                ),
+                Some(self.config.intent_deadline),
+            ),
+            Some((_, host, term)) => (
+                format!("ask {host} (term {term}) to finish its slot and release the identity; go on if it is silent"),
+                Some(self.config.intent_deadline),
+            ),
+        };
         let term = facts.owner.as_ref().map_or(1, |owner| owner.term.0 + 1);
-        steps.push(step(format!("claim term {term} in one transaction that nobody else can win too"), None));
-        steps.push(match (facts.has_record, facts.last_vote) {
-            (true, Some(slot)) if slot > self.chain.tip && !self.chain.under_alpenglow => step(
-                format!("adopt the tower up to the vote for slot {slot}, and replay to it from {}", self.chain.tip),
-                millis(self.config.replay_deadline),
+        let claim = (format!("claim term {term} in one transaction that nobody else can win too"), None);
+        let hold = self.hold_slots();
+        let adopt = match (facts.has_record, facts.last_vote) {
+            (true, Some(slot)) if slot > tip && !is_alpenglow => (
+                format!("adopt the tower up to the vote for slot {slot}, and replay to it from {tip}"),
+                Some(self.config.replay_deadline),
             ),
-            (true, Some(slot)) => step(format!("adopt what was recorded, up to the vote for slot {slot}"), None),
-            (true, None) => step("adopt the record, which has no vote".into(), None),
-            (false, _) if self.newest_known_vote().is_some() && self.chain.under_alpenglow => step(
+            (true, Some(slot)) => (format!("adopt what was recorded, up to the vote for slot {slot}"), None),
+            (true, None) => ("adopt the record, which has no vote".into(), None),
+            (false, _) if has_voted && is_alpenglow => (
                 format!(
-                    "the store has no record: begin one behind all that can have been voted for, and listen for {} slots before voting",
-                    self.hold_slots()
+                    "the store has no record: begin one after every slot that may have a vote, and listen for {hold} slots"
                 ),
                 None,
             ),
-            (false, _) if self.newest_known_vote().is_some() => step(
+            (false, _) if has_voted => (
                 format!(
-                    "the store has no tower: take the vote account's from the chain, and wait {} slots before voting",
-                    self.config.chain_tower_hold_slots
+                    "the store has no tower: take the vote account's from the chain, and wait {hold} slots before voting"
                 ),
                 None,
             ),
-            (false, _) => step("begin a new record: this identity has never voted".into(), None),
-        });
-        steps.push(step("show this node in gossip under the identity, unlock its keys, vote and lead".into(), None));
-        steps
+            (false, _) => ("begin a new record: this identity has never voted".into(), None),
+        };
+        let vote = ("show this node in gossip under the identity, unlock its keys, vote and lead".into(), None);
+        let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+        [first, claim, adopt, vote].map(|(what, limit)| PlanStep { what, at_most_ms: limit.map(millis) }).into()
     }
 
-    /// What is known from where. The chain's own tower has every vote that landed; what did not is not older than
-    /// the newest vote seen anywhere, and `chain_tower_hold_slots` outlast the lockouts of those few.
+    /// Returns what `failover recover` shows. A vote that never landed is no older than the newest one seen anywhere,
+    /// and `chain_tower_hold_slots` outlast its lockout.
     pub fn recovery(&self) -> Recovery {
-        let newest = self.newest_known_vote();
-        // Later votes are those of an owner after the loss, and in the store.
-        let lost = newest.map(|slot| self.doubted_at.map_or(slot, |doubted_at| slot.min(doubted_at)));
-        let shown = self.chain.own_vote_on_chain.max(self.chain.own_vote_in_gossip);
+        // Votes after the quarantine began belong to a later owner, which has a store.
+        let lost = self.newest_known_vote().map(|slot| self.quarantined_at.map_or(slot, |began| slot.min(began)));
+        let safe_from = lost.map(|slot| slot.saturating_add(self.config.chain_tower_hold_slots));
         Recovery {
-            seen_in_store: self.tower_seen,
+            seen_in_store: self.seen.last_vote,
             chain: self.chain.own_vote_on_chain,
             gossip: self.chain.own_vote_in_gossip,
             tip: self.chain.tip,
             quarantine: self.quarantine.clone(),
-            unrecorded: self.blindness(),
+            unrecorded: self.unknown_history(),
             is_indispensable: self.chain.is_indispensable,
             stands_still: self.chain.under_alpenglow && self.chain.stands_still,
-            // Votes that nobody here has heard of are what the next owner's own hold is for.
-            safe_from: lost
-                .map(|slot| slot.saturating_add(self.config.chain_tower_hold_slots))
-                .or(self.quarantine.as_ref().map(|_| 0)),
-            voted_since: shown.filter(|shown| self.doubted_at.is_some_and(|doubted_at| *shown > doubted_at)),
+            // The next owner's own hold covers votes that this node has not heard of.
+            safe_from: safe_from.or(self.quarantine.as_ref().map(|_| 0)),
+            voted_since: self
+                .newest_public_vote()
+                .filter(|slot| self.quarantined_at.is_some_and(|began| *slot > began)),
         }
     }
 }

@@ -25,6 +25,7 @@ impl Observation {
             condition,
             lasted: Duration::ZERO,
             release: None,
+            last_heartbeat: None,
             failed_terms: 0,
             promotions_left: 3,
             turn: Duration::ZERO,

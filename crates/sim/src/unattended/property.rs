@@ -8,6 +8,7 @@ use {
     super::VoteLoss,
     crate::world::{SECOND, Time, World},
     tandem_role::{ConfiguredRole, Failback, event::RoleState},
+    tandem_types::Slot,
 };
 
 pub(super) struct Property {
@@ -115,6 +116,19 @@ impl World {
             return;
         };
         self.oracle.violate("stable owner", format!("node {node} takes the identity unasked {what}"));
+    }
+
+    /// Checks that the pair has begun a block in each of its slots around a planned handover.
+    pub(super) fn check_blocks(&mut self, after: Slot) {
+        // A machine that stands for 0.2.0 releases the identity, and may lose a window.
+        if self.hosts.iter().any(|host| !host.spec.has_machine_id) {
+            return;
+        }
+        let own = (after + 1..self.tip_slot()).filter(|slot| self.profile.leads(*slot));
+        let lost: Vec<Slot> = own.filter(|slot| !self.oracle.slots_led.contains(slot)).collect();
+        if !lost.is_empty() {
+            self.oracle.violate("handover", format!("a planned handover has lost the leader slots {lost:?}"));
+        }
     }
 
     /// Returns true if the identity votes and every machine could take over.

@@ -2,7 +2,10 @@
 
 use {
     super::{Event, MS, SECOND, What, World},
-    crate::{etcd, node::Cut},
+    crate::{
+        etcd,
+        node::{Cut, RECORDS},
+    },
     std::time::Duration,
     tandem_fence::kv::{KvError, Txn, TxnReply, WatchEvent},
 };
@@ -10,6 +13,9 @@ use {
 impl World {
     pub(super) fn call(&mut self, node: usize, lane: usize, store: Option<u64>, txn: Txn, deadline: Duration) {
         let call = self.wait(node, lane);
+        if let Some(life) = self.life(node).filter(|_| lane == RECORDS) {
+            life.seen.is_reading = etcd::is_read(&txn);
+        }
         let life = self.hosts[node].lives;
         let deadline = u64::try_from(deadline.as_nanos()).unwrap_or(u64::MAX);
         let unknown = KvError::Unknown { endpoint: "etcd".into(), reason: "deadline".into() };

@@ -24,13 +24,16 @@ pub struct Wishes {
     pub seals: u8,
     /// Each claim of leader slots covers one more slot than is begun, and a release may give that slot back.
     pub claims_ahead: bool,
+    /// Each claim of the identity is a planned handover.
+    pub hands_over: bool,
 }
 
 impl Wishes {
     /// What a node may do next that owns the identity, or does not.
     pub fn possible(self, owns: bool) -> Vec<Deed> {
         let all = [
-            (Deed::TakeOver, self.claims, !owns),
+            (Deed::TakeOver, self.claims, !owns && !self.hands_over),
+            (Deed::HandOver, self.claims, !owns && self.hands_over),
             (Deed::Vote, self.votes, owns),
             (Deed::Lead, self.slots, owns && !self.claims_ahead),
             (Deed::LeadAndClaimAhead, self.slots, owns && self.claims_ahead),
@@ -43,7 +46,7 @@ impl Wishes {
 
     pub fn less(mut self, deed: Deed) -> Self {
         match deed {
-            Deed::TakeOver => self.claims -= 1,
+            Deed::TakeOver | Deed::HandOver => self.claims -= 1,
             Deed::Vote => self.votes -= 1,
             Deed::Seal => self.seals -= 1,
             Deed::Lead | Deed::LeadAndClaimAhead => self.slots -= 1,

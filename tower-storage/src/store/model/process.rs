@@ -9,7 +9,7 @@ use {
         error::{ClaimError, RecordError, StoreError},
         known::Known,
         pace::Pace,
-        store::{Batch, LeaderSlotClaim, Limits, Opening, PromisedAt, RecordedBatch},
+        store::{Batch, ClaimRequest, LeaderSlotClaim, Limits, Opening, PromisedAt, RecordedBatch},
         testing::{TestSigner, request, vote, vote_account},
         tower::TowerSigner,
     },
@@ -21,6 +21,7 @@ use {
     },
     tandem_fence::{
         kv::{Kv, KvError, Txn, TxnReply},
+        protocol::ClaimOptions,
         records::Nonce,
     },
     tandem_types::{Hash as BankHash, InstanceId, Keypair, Slot, Term, UnixMillis},
@@ -37,6 +38,8 @@ pub struct Runs(Mutex<HashMap<u64, Progress>>);
 pub enum Deed {
     /// Looks at the store and claims on the strength of that look, however old it is by then.
     TakeOver,
+    /// Takes over by a planned handover, so that the old owner's release completes its audit entry.
+    HandOver,
     Vote,
     Lead,
     /// Claims two slots, begins the first, and keeps the claim of the second.
@@ -195,9 +198,10 @@ fn perform(
     deed: Deed,
 ) -> Outcome {
     match deed {
-        Deed::TakeOver => {
+        Deed::TakeOver | Deed::HandOver => {
+            let options = ClaimOptions { handover: (deed == Deed::HandOver).then(String::new), ..Default::default() };
             let claimed = match store.read() {
-                Ok(snapshot) => store.claim(request(&snapshot)),
+                Ok(snapshot) => store.claim(ClaimRequest { options, ..request(&snapshot) }),
                 Err(StoreError::Quarantined { reason, .. }) => return Outcome::Doubts(reason),
                 Err(_no_answer) => return Outcome::Nothing,
             };
@@ -291,6 +295,8 @@ fn copy(store: &PromiseStore, kv: Box<dyn Kv>, pace: Box<dyn Pace>) -> PromiseSt
         // Only a claim goes by it, and each deed that claims looks first.
         seen: None,
         tenure,
+        // A process that knows of the fence releases nothing in this model.
+        handed_over: None,
         // Each deed has a clock of its own.
         gave_up_at: None,
     }

@@ -275,7 +275,7 @@ impl Model for Protocol {
                 // The first transaction of a takeover is a look; so is each that writes nothing.
                 let writes = match &node.doing {
                     Some(doing) => writes(&doing.asks),
-                    None => !matches!(deed, Deed::TakeOver | Deed::Seal),
+                    None => !matches!(deed, Deed::TakeOver | Deed::HandOver | Deed::Seal),
                 };
                 let fates = fates(world.faults, writes);
                 actions.extend(fates.iter().map(|fate| Action::Step { node: at, deed, fate: *fate }));

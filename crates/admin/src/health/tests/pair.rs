@@ -123,6 +123,8 @@ impl Pair {
             vote_account: None,
             moved_to: None,
             ended: None,
+            machine: None,
+            handover: None,
         };
         let machines = records.filter(|record| record.at.0 + 3_000 > self.ms).collect();
         Pulse { owner: Some(Versioned { value, mod_revision: 1 }), machines, ..Pulse::default() }

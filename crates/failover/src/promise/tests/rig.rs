@@ -68,15 +68,20 @@ fn voter() -> Keypair {
 impl Rig {
     /// Returns the first owner of a new store.
     pub fn owner() -> Self {
-        Self::claim(Store(Arc::new(Mutex::new(Memory::new(1)))), 1)
+        Self::claim(Store(Arc::new(Mutex::new(Memory::new(1)))), 1, None)
     }
 
     /// Returns another machine that has taken the identity over.
     pub fn successor(&self) -> Self {
-        Self::claim(self.store.clone(), self.number + 1)
+        Self::claim(self.store.clone(), self.number + 1, None)
     }
 
-    fn claim(store: Store, number: u8) -> Self {
+    /// Returns another machine that has taken the identity over by a planned handover.
+    pub fn successor_by_handover(&self) -> Self {
+        Self::claim(self.store.clone(), self.number + 1, Some(String::new()))
+    }
+
+    fn claim(store: Store, number: u8, handover: Option<String>) -> Self {
         let vault = Arc::new(Vault::new(Keypair::new_from_array([1; 32])));
         let identity = vault.hold_identity(Keypair::new_from_array([3; 32]));
         vault.add_voter(voter());
@@ -106,6 +111,7 @@ impl Rig {
         let (owner_revision, term_seen) = rig.shell.port.owner_seen;
         let (previous_host, reason, term) = (None, String::new(), term_seen.next());
         rig.tell(PromiseInput::Store(StoreCommand::Claim {
+            options: tandem_fence::protocol::ClaimOptions { handover, ..Default::default() },
             owner_revision,
             term_seen,
             previous_host,
@@ -200,7 +206,7 @@ impl PromisePort for Port {
         match event {
             RoleEvent::VoteReleased => self.note("released"),
             RoleEvent::VoteUnreleased { .. } => self.note("unreleased"),
-            RoleEvent::VotesSettled => self.note("settled"),
+            RoleEvent::VotesSettled { .. } => self.note("settled"),
             RoleEvent::RecordFenced { .. } => self.note("fenced"),
             RoleEvent::StoreRead { facts, .. } => {
                 self.owner_seen = (facts.owner_revision, facts.owner.map_or(Term(0), |owner| owner.term));

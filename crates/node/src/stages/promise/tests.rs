@@ -86,6 +86,7 @@ impl Case {
         let RoleEvent::StoreRead { facts, .. } = case.role_event() else { panic!("the store was read") };
         assert_eq!(facts.owner, None);
         case.store(StoreCommand::Claim {
+            options: Default::default(),
             owner_revision: facts.owner_revision,
             term_seen: Term(0),
             previous_host: None,
@@ -314,7 +315,7 @@ fn a_lost_reply_is_resolved_and_the_vote_released_once() {
 fn while_halted_decisions_and_slots_are_refused() {
     let mut case = Case::active();
     case.store(StoreCommand::HaltVotes);
-    assert!(matches!(case.role_event(), RoleEvent::VotesSettled));
+    assert!(matches!(case.role_event(), RoleEvent::VotesSettled { .. }));
     let writes = case.kv.writes();
     case.decide(1);
     assert!(!case.answer());

@@ -40,26 +40,27 @@ const BEAT_THREADS: usize = 6;
 impl Errands {
     /// `vote_keys` are the keys that also name the record of the vote account's votes.
     fn start(met: &Met, vote_keys: &Keys, role: &Waits<RoleInput>) -> io::Result<Self> {
-        let spawn = |name: &str, keys: &Keys, threads: usize, capacity: usize| -> io::Result<Sender<Errand>> {
-            let (queue, inbox) = bounded::<Errand>(capacity);
-            for _ in 0..threads {
-                let (inbox, role) = (inbox.clone(), role.clone());
-                let (mut kv, keys, instance) = (met.kv.clone(), keys.clone(), met.instance);
-                thread::Builder::new().name(name.into()).spawn(move || {
-                    for errand in inbox {
-                        let answer = errand.run(&mut kv, &keys, instance, wall_clock());
-                        if answer.is_some_and(|answer| role.send(RoleInput::Failover(answer)).is_err()) {
-                            return;
+        let spawn =
+            |name: &str, kv: &EtcdKv, keys: &Keys, threads: usize, capacity: usize| -> io::Result<Sender<Errand>> {
+                let (queue, inbox) = bounded::<Errand>(capacity);
+                for _ in 0..threads {
+                    let (inbox, role) = (inbox.clone(), role.clone());
+                    let (mut kv, keys, instance) = (kv.clone(), keys.clone(), met.instance);
+                    thread::Builder::new().name(name.into()).spawn(move || {
+                        for errand in inbox {
+                            let answer = errand.run(&mut kv, &keys, instance, wall_clock());
+                            if answer.is_some_and(|answer| role.send(RoleInput::Failover(answer)).is_err()) {
+                                return;
+                            }
                         }
-                    }
-                })?;
-            }
-            Ok(queue)
-        };
+                    })?;
+                }
+                Ok(queue)
+            };
         Ok(Self {
-            beats: spawn("heartbeat", &met.keys, BEAT_THREADS, 1)?,
-            probes: spawn("store-probe", vote_keys, usize::from(met.config.is_some()), 1)?,
-            presence: spawn("presence", &met.keys, 1, 2)?,
+            beats: spawn("heartbeat", &met.kv, &met.keys, BEAT_THREADS, 1)?,
+            probes: spawn("store-probe", &met.kv.repeating(), vote_keys, usize::from(met.config.is_some()), 1)?,
+            presence: spawn("presence", &met.kv, &met.keys, 1, 2)?,
         })
     }
 

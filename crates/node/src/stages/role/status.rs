@@ -85,7 +85,13 @@ impl RoleStage {
     pub(super) fn tell(&mut self, now: Tick) -> Result<(), Failure> {
         for news in std::mem::take(&mut self.wires.news) {
             match news {
-                News::Transition(transition) => self.note(transition),
+                News::Transition(transition) => {
+                    // The successor's command returns about now, and a script may read this node's role next.
+                    if transition.from == RoleState::Active {
+                        self.status_at = now;
+                    }
+                    self.note(transition);
+                }
                 News::Answer(request, outcome) => {
                     let Some(reply) = self.wires.replies.remove(&request) else { continue };
                     self.answer(now, reply, outcome)?;

@@ -187,8 +187,8 @@ impl RolePort for Wires {
         self.out.voter.send(input)
     }
 
-    fn allow_lead(&mut self, identity: Pubkey, permit: Permit) -> Result<(), Failure> {
-        self.out.producer.send(ProducerInput::Allow { identity, permit })
+    fn allow_lead(&mut self, identity: Pubkey, permit: Permit, after: Option<Slot>) -> Result<(), Failure> {
+        self.out.producer.send(ProducerInput::Allow { identity, permit, after })
     }
 
     fn halt_lead(&mut self, abandon: bool) -> Result<(), Failure> {

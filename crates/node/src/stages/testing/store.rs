@@ -121,6 +121,7 @@ impl TestKv {
             reason: "test".into(),
             claimed_at: UnixMillis(1),
             require_tower: false,
+            options: Default::default(),
         };
         let claim = store.claim(request).expect("nobody else claims");
         (store, claim)

@@ -6,7 +6,7 @@ const ACTIVE: &str = "chain tip=100                           => read
      store owner=none tower=98               => claim over term=0 rev=0
      claimed term=1 tower=98                 => STANDBY->ACQUIRED; adopt Store
      adopted vote=98 replayed                => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-     speaking identity                       => CAUGHT_UP->ACTIVE; unlock 1 w=none";
+     speaking identity                       => CAUGHT_UP->ACTIVE; unlock 1";
 
 const LEAVES: &str = "leader-slot-done                        => HALT_LEAD->HALT_VOTE; halt-vote
      votes-settled                           => HALT_VOTE->LOCKED; lock; release 1";
@@ -47,7 +47,7 @@ fn an_identity_that_the_account_is_about_to_name_is_refused_until_it_does() {
         "node secondary knows
          chain tip=100 tip-of=standby
          set-identity own-standby tip-of=standby => refuse 1 WrongVoteAccount
-         set-identity own-standby                => reply 2 STANDBY term=0 vote=none missed=0 in 0ms",
+         set-identity own-standby                => reply 2 STANDBY term=0 vote=none missed=0",
     );
 }
 
@@ -97,8 +97,8 @@ fn the_key_to_stand_by_under_may_become_the_vote_accounts_identity() {
          set-identity junk                       => ACTIVE->HALT_LEAD; halt-lead
          {LEAVES}
          released                                => speak-as junk
-         speaking junk                           => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=98 missed=0 in 0ms
-         set-identity junk                       => reply 2 STANDBY term=1 vote=98 missed=0 in 0ms
+         speaking junk                           => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=98 missed=0
+         set-identity junk                       => reply 2 STANDBY term=1 vote=98 missed=0
          chain tip=140 account-of=another tip-of=another
          set-identity junk account-of=another    => read"
     ));

@@ -150,7 +150,7 @@ fn an_owner_whose_votes_do_not_go_out_gives_the_identity_back() {
          store owner=none tower=98               => claim over term=0 rev=0
          claimed term=1 tower=98                 => STANDBY->ACQUIRED; adopt Store
          adopted vote=98 replayed                => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                       => CAUGHT_UP->ACTIVE; unlock 1 w=none";
+         speaking identity                       => CAUGHT_UP->ACTIVE; unlock 1";
     let seven = "vote-not-out\n".repeat(7);
     check(&format!(
         "{active}
@@ -220,7 +220,7 @@ fn a_node_that_cannot_follow_the_cluster_gives_the_identity_back_and_ends() {
          store owner=none                        => claim over term=0 rev=0
          claimed term=1 w=none                   => STANDBY->ACQUIRED; adopt Fresh
          adopted                                 => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                       => CAUGHT_UP->ACTIVE; unlock 1 w=none
+         speaking identity                       => CAUGHT_UP->ACTIVE; unlock 1
          cannot-follow                           => ACTIVE->HALT_LEAD; halt-lead
          cannot-follow
          leader-slot-done                        => HALT_LEAD->HALT_VOTE; halt-vote

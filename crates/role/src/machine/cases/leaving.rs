@@ -91,7 +91,7 @@ fn on_identity_loss_standby_it_stays_as_a_hot_standby_and_does_not_claim_back() 
          store owner=beta:secondary:released term=2 rev=11 tower=201 => claim over term=2 rev=11
          claimed term=3 tower=201     => STANDBY->ACQUIRED; adopt Store
          adopted vote=201 replayed    => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity            => CAUGHT_UP->ACTIVE; unlock 3 w=none; reply 1 ACTIVE term=3 vote=201 missed=0 in 0ms
+         speaking identity            => CAUGHT_UP->ACTIVE; unlock 3; reply 1 ACTIVE term=3 vote=201 missed=0
          intent term=3                => ACTIVE->HALT_LEAD; halt-lead
          leader-slot-done             => HALT_LEAD->HALT_VOTE; halt-vote
          votes-settled                => HALT_VOTE->LOCKED; lock; release 3
@@ -155,7 +155,7 @@ fn store_loss_ends_the_process_or_the_role() {
          store owner=me term=1 rev=5 tower=101 => claim over term=1 rev=5
          claimed term=2 tower=101     => STANDBY->ACQUIRED; adopt Store
          adopted vote=101 replayed    => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity            => CAUGHT_UP->ACTIVE; unlock 2 w=none",
+         speaking identity            => CAUGHT_UP->ACTIVE; unlock 2",
     );
     let lost = "record-timeout               => lock; abandon-lead; halt-vote; ACTIVE->LOCKED
          leader-slot-done
@@ -194,7 +194,7 @@ fn store_loss_ends_the_process_or_the_role() {
          leader-slot-done             => HALT_LEAD->HALT_VOTE; halt-vote
          record-timeout               => lock; halt-vote; HALT_VOTE->LOCKED
          votes-settled                => speak-as junk
-         speaking junk                => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=none missed=0 in 0ms
+         speaking junk                => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=none missed=0
          at 5000                      => read
          store owner=me term=1 rev=5 tower=101",
     );
@@ -213,13 +213,13 @@ fn stepping_down_with_another_key_does_not_kill_the_process() {
          recorded slot=101
          votes-settled                => HALT_VOTE->LOCKED; lock; release 1
          released                     => speak-as junk
-         speaking junk                => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=101 missed=0 in 0ms
+         speaking junk                => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=101 missed=0
          # Asked again, nothing happens twice.
-         set-identity junk            => reply 2 STANDBY term=1 vote=101 missed=0 in 0ms
+         set-identity junk            => reply 2 STANDBY term=1 vote=101 missed=0
          chain tip=200",
     );
     active_primary("", "set-identity own-standby => ACTIVE->HALT_LEAD; halt-lead");
-    secondary("set-identity own-standby => reply 1 STANDBY term=0 vote=none missed=0 in 0ms");
+    secondary("set-identity own-standby => reply 1 STANDBY term=0 vote=none missed=0");
 }
 
 #[test]

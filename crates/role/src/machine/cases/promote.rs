@@ -11,7 +11,7 @@ fn a_silent_owner_is_claimed_over_without_being_asked() {
          store owner=alpha term=1 rev=5 tower=98   => claim over term=1 rev=5
          claimed term=2 tower=99 w=96              => STANDBY->ACQUIRED; adopt Store
          adopted vote=99 replayed                  => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2 w=96
+         speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2
          promote term=1",
     );
 }
@@ -43,9 +43,9 @@ fn a_failed_automatic_failover_can_be_tried_again() {
          promote term=1                            => read
          store owner=alpha term=1 rev=5 tower=98   => claim over term=1 rev=5
          claim-unavailable                         => STANDBY->STANDBY
-         promote term=1                            => read
+         promote term=1                            => claim over term=1 rev=5
          # The owner woke up meanwhile, and an operator ran `validator exit`.
-         store owner=alpha:exit term=1 rev=6 tower=99 => STANDBY->STANDBY
+         claim-refused owner=alpha:exit term=1 rev=6 tower=99 => STANDBY->STANDBY
          promote term=1                            => read
          store owner=alpha:failure term=1 rev=6 tower=99 => claim over term=1 rev=6
          claim-refused owner=gamma term=2 rev=7    => STANDBY->STANDBY",
@@ -58,8 +58,7 @@ fn a_sticky_primary_may_promote_itself_too() {
         "node primary sticky
          chain tip=100                                        => read
          store owner=beta:secondary term=4 rev=70 tower=99    => STANDBY->STANDBY
-         promote term=4                                       => read
-         store owner=beta:secondary term=4 rev=70 tower=99    => claim over term=4 rev=70",
+         promote term=4                                       => claim over term=4 rev=70",
     );
 }
 

@@ -13,7 +13,7 @@ fn a_primary_catches_up_claims_and_becomes_active() {
          store owner=none            => claim over term=0 rev=0
          claimed term=1 w=none       => STANDBY->ACQUIRED; adopt Fresh
          adopted                     => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity           => CAUGHT_UP->ACTIVE; unlock 1 w=none",
+         speaking identity           => CAUGHT_UP->ACTIVE; unlock 1",
     );
 }
 
@@ -29,7 +29,7 @@ fn in_a_restart_of_the_cluster_an_owner_is_seen_and_silent_until_the_others_are_
          speaking identity
          at 3600000
          chain tip=100 awaits-others
-         chain tip=100               => CAUGHT_UP->ACTIVE; unlock 1 w=none",
+         chain tip=100               => CAUGHT_UP->ACTIVE; unlock 1",
     );
 }
 
@@ -53,7 +53,7 @@ fn a_restarted_primary_reclaims_by_a_planned_hand_over() {
          store owner=beta:secondary:released term=4 rev=75 tower=100 => claim over term=4 rev=75
          claimed term=5 tower=100 w=88                        => STANDBY->ACQUIRED; adopt Store
          adopted vote=100 replayed                            => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                                    => CAUGHT_UP->ACTIVE; unlock 5 w=88",
+         speaking identity                                    => CAUGHT_UP->ACTIVE; unlock 5",
     );
 }
 
@@ -161,9 +161,9 @@ fn the_report_counts_what_was_missed_whoever_asked() {
          at 2000                                  => claim over term=4 rev=70
          claimed term=5 tower=99                  => STANDBY->ACQUIRED; adopt Store
          adopted vote=99 replayed                 => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                        => CAUGHT_UP->ACTIVE; unlock 5 w=none
+         speaking identity                        => CAUGHT_UP->ACTIVE; unlock 5
          # 100 to 103; 104 can still be voted for.
-         report                                   => ACTIVE term=5 vote=99 missed=4 in 2000ms",
+         report                                   => ACTIVE term=5 vote=99 missed=4",
     );
 }
 

@@ -14,7 +14,7 @@ pub(super) const SECONDARY_ACTIVE: &str = "
     at 2000                                   => claim over term=1 rev=5
     claimed term=2 tower=99 w=96              => STANDBY->ACQUIRED; adopt Store
     adopted vote=99 replayed                  => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-    speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2 w=96; reply 1 ACTIVE term=2 vote=99 missed=0 in 2000ms
+    speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2; reply 1 ACTIVE term=2 vote=99 missed=0
     ";
 
 pub(super) fn secondary(rest: &str) {
@@ -33,7 +33,7 @@ pub(super) fn active_primary(flags: &str, rest: &str) {
          store owner=none            => claim over term=0 rev=0
          claimed term=1 w=none       => STANDBY->ACQUIRED; adopt Fresh
          adopted                     => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity           => CAUGHT_UP->ACTIVE; unlock 1 w=none
+         speaking identity           => CAUGHT_UP->ACTIVE; unlock 1
          {rest}"
     ));
 }

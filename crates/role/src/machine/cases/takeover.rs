@@ -20,7 +20,7 @@ fn set_identity_planned_with_the_owner_alive() {
          adopted vote=99 replayed                            => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
          at 20
          # Hole 9: the command returns after the voter has switched, not before.
-         speaking identity                                   => CAUGHT_UP->ACTIVE; unlock 2 w=96; reply 1 ACTIVE term=2 vote=99 missed=0 in 20ms",
+         speaking identity                                   => CAUGHT_UP->ACTIVE; unlock 2; reply 1 ACTIVE term=2 vote=99 missed=0",
     );
 }
 
@@ -226,9 +226,9 @@ fn set_identity_asked_again_joins_the_takeover_under_way() {
          claimed term=1                  => STANDBY->ACQUIRED; adopt Fresh
          set-identity
          adopted                         => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity               => CAUGHT_UP->ACTIVE; unlock 1 w=none; reply 1 ACTIVE term=1 vote=none missed=0 in 0ms; reply 2 ACTIVE term=1 vote=none missed=0 in 0ms
+         speaking identity               => CAUGHT_UP->ACTIVE; unlock 1; reply 1 ACTIVE term=1 vote=none missed=0; reply 2 ACTIVE term=1 vote=none missed=0
          set-identity                    => read
-         store owner=me term=1           => reply 3 ACTIVE term=1 vote=none missed=0 in 0ms",
+         store owner=me term=1           => reply 3 ACTIVE term=1 vote=none missed=0",
     );
 }
 
@@ -324,7 +324,7 @@ fn the_last_vote_is_replayed_first_or_outwaited() {
     secondary(&format!(
         "{until_recovered}
          chain tip=103 replayed                    => RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2 w=none; reply 1 ACTIVE term=2 vote=103 missed=0 in 0ms"
+         speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2; reply 1 ACTIVE term=2 vote=103 missed=0"
     ));
     // Its block never comes: after the deadline, and only when the lockouts have passed.
     secondary(&format!(

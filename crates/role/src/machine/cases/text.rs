@@ -8,8 +8,8 @@ use {
     crate::{
         auto::{Condition, Observation},
         event::{
-            Candidate, ChainStatus, ClaimFacts, Effect, Event, NodeIdentity, OwnerSign, ReadId, RefusedKind, RequestId,
-            SetIdentity, StoreCall,
+            Candidate, ChainStatus, ClaimFacts, Effect, Event, LeaderSchedule, NodeIdentity, OwnerSign, ReadId,
+            RefusedKind, RequestId, SetIdentity, StoreCall,
         },
         machine::Machine,
         policy::Reason,
@@ -229,7 +229,7 @@ impl Harness {
                 Event::Timer
             }
             "chain" => Event::Chain(ChainStatus {
-                schedule: Default::default(),
+                schedule: LeaderSchedule { own_slots: 0, slot_time: Duration::from_millis(200) },
                 tip: words.number("tip").unwrap_or(0),
                 slots_behind: if words.has("silent") { u64::MAX } else { words.number("behind").unwrap_or(0) },
                 is_silent: words.has("silent"),
@@ -299,8 +299,10 @@ impl Harness {
             "promote" => {
                 let term = Term(words.number("term").expect("a term"));
                 let condition = if words.has("unhealthy") { Condition::LosesVotes } else { Condition::Dead };
-                let observed = Observation::example(term, condition);
-                Event::Promote { reason: Reason::OwnerSilent, observed, candidate: candidate(words) }
+                let observed =
+                    Observation { last_heartbeat: words.number("beat"), ..Observation::example(term, condition) };
+                let reason = if words.has("unhealthy") { Reason::OwnerUnhealthy } else { Reason::OwnerSilent };
+                Event::Promote { reason, observed, candidate: candidate(words) }
             }
             "claimed" => Event::ClaimDone(Box::new(ClaimFacts {
                 term: Term(words.number("term").expect("a term")),
@@ -327,7 +329,7 @@ impl Harness {
             "fenced" => Event::RecordFenced { by: "term 9 belongs to beta".into() },
             "record-timeout" => Event::RecordTimeout { reason: "5 s".into() },
             "leader-slot-done" => Event::LeaderSlotDone,
-            "votes-settled" => Event::VotesSettled,
+            "votes-settled" => Event::VotesSettled { last_claimed: words.number("claimed") },
             "released" => Event::Released,
             "release-failed" => Event::ReleaseFailed { reason: "refused".into() },
             "seen-elsewhere" => Event::SeenElsewhere { alive: words.has("alive") },

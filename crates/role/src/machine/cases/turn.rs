@@ -87,7 +87,7 @@ fn an_owner_does_not_leave_its_store() {
          store owner=none                       => claim over term=0 rev=0
          claimed term=1 w=none                  => STANDBY->ACQUIRED; adopt Fresh
          adopted                                => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                      => CAUGHT_UP->ACTIVE; unlock 1 w=none
+         speaking identity                      => CAUGHT_UP->ACTIVE; unlock 1
          # Whose key it is, is looked at once this owner has let go.
          set-identity junk                      => ACTIVE->HALT_LEAD; halt-lead",
     );
@@ -101,7 +101,7 @@ fn the_vote_accounts_next_identity_is_no_name_to_stand_by_under() {
          store owner=none                       => claim over term=0 rev=0
          claimed term=1 w=none                  => STANDBY->ACQUIRED; adopt Fresh
          adopted                                => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                      => CAUGHT_UP->ACTIVE; unlock 1 w=none
+         speaking identity                      => CAUGHT_UP->ACTIVE; unlock 1
          set-identity junk tip-of=another       => refuse 1 WrongVoteAccount
          chain tip=140 account-of=another tip-of=another => ACTIVE->HALT_LEAD; halt-lead
          leader-slot-done                       => HALT_LEAD->HALT_VOTE; halt-vote

@@ -103,7 +103,7 @@ fn a_vote_that_never_lands_is_outlived_and_not_waited_for() {
          chain tip=102 vote=98 gossip=103
          chain tip={} vote=98 gossip=103
          chain tip={} vote=98 gossip=103        => RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                      => CAUGHT_UP->ACTIVE; unlock 1 w=none
+         speaking identity                      => CAUGHT_UP->ACTIVE; unlock 1
          # It is one of those that were there before us, also when somebody sends it again, or one that was not heard of before.
          vote-elsewhere slot=103
          vote-elsewhere slot=108
@@ -164,7 +164,7 @@ fn owner(flags: &str, rest: &str) {
          store owner=none tower=99           => claim over term=0 rev=0
          claimed term=1 tower=99             => STANDBY->ACQUIRED; adopt Store
          adopted vote=99 replayed            => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
-         speaking identity                   => CAUGHT_UP->ACTIVE; unlock 1 w=none
+         speaking identity                   => CAUGHT_UP->ACTIVE; unlock 1
          recorded slot=101
          {rest}"
     ));
@@ -257,7 +257,7 @@ fn a_name_in_gossip_ends_a_node_with_a_folder_once_it_is_alive() {
 
 #[test]
 fn what_is_said_of_a_twin_names_the_remedy() {
-    let text = twin::reason(&twin::voted(7));
+    let text = twin::with_remedy(&twin::voted(7));
     assert!(text.contains("slot 7") && text.contains("--tower-storage etcd") && text.contains("stop it"), "{text}");
     assert!(!text.contains('\n') && !text.contains("  "), "one line: {text}");
 }

@@ -177,7 +177,7 @@ fn a_claim_of_another_term_makes_no_block() {
     case.allow(Term(1));
     case.ready(1, case.root());
     let permit = case.world.vault.unlock(Term(2));
-    case.tell(ProducerInput::Allow { identity: leader().pubkey(), permit });
+    case.tell(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
     assert_eq!(case.claim(true), Some(1));
     case.pass(case.slot_ms() / 2);
     assert!(case.is_quiet());

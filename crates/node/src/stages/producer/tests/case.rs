@@ -79,7 +79,7 @@ impl Case {
 
     pub(super) fn allow(&mut self, term: Term) {
         let permit = self.world.vault.unlock(term);
-        self.tell(ProducerInput::Allow { identity: leader().pubkey(), permit });
+        self.tell(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
     }
 
     pub(super) fn tell(&mut self, input: ProducerInput) {

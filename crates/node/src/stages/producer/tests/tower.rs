@@ -123,7 +123,7 @@ fn a_claim_of_another_term_makes_no_block() {
     case.tell(ProducerInput::Reset { bank: case.world.root.clone(), propagated: true });
     // Claimed under term 1, but by now the permit is of term 2.
     let permit = case.world.vault.unlock(Term(2));
-    case.tell(ProducerInput::Allow { identity: leader().pubkey(), permit });
+    case.tell(ProducerInput::Allow { identity: leader().pubkey(), permit, after: None });
     assert_eq!(case.claim(true), Some(1));
     case.pass(case.slot_ms() / 2);
     assert!(case.told().is_empty() && case.sent.is_empty());

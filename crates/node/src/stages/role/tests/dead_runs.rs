@@ -12,19 +12,18 @@ use {
     },
     tandem_failover::orders::{PromiseInput, StoreCommand},
     tandem_fence::records::{Nonce, OwnerRecord, Preference},
-    tandem_role::{
-        Config, ConfiguredRole, Failback, OnLoss, OnRestart, Phases, StoreFacts, config::CHAIN_TOWER_HOLD_SLOTS,
-    },
+    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, StoreFacts, config::CHAIN_TOWER_HOLD_SLOTS},
     tandem_types::{InstanceId, Signer, Term, UnixMillis},
 };
 
 const HOST: &str = "alpha";
 
 fn stage(world: &World, inbox: Rx<RoleInput>, run: InstanceId) -> RoleStage {
-    let dead_runs = runs::record(world.folder.path(), run).expect("recorded");
+    let history = runs::record(world.folder.path(), HOST, run).expect("recorded");
     let identity = leader().pubkey();
     world.vault.hold_identity(leader());
-    let machine = Machine::new(config(), run, Some(identity), Keypair::new().pubkey()).with_dead_runs(dead_runs);
+    let machine =
+        Machine::new(config(), run, Some(identity), Keypair::new().pubkey()).on_machine(None, history.dead_runs);
     let setup = RoleSetup {
         consensus: tandem_failover::Consensus::TowerBft,
         machine,
@@ -86,6 +85,8 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
         vote_account: None,
         moved_to: None,
         ended: None,
+        machine: None,
+        handover: None,
     };
     Box::new(StoreFacts {
         owner: Some(owner),
@@ -106,7 +107,7 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
 /// What a primary on a ledger that run 1 was recorded in does about an owner.
 fn approach(owner: InstanceId) -> Vec<StoreCommand> {
     let (world, readers, _ledger) = world();
-    runs::record(world.folder.path(), InstanceId([1; 16])).expect("recorded");
+    runs::record(world.folder.path(), HOST, InstanceId([1; 16])).expect("recorded");
     let Readers { role, mut promise, .. } = readers;
     let mut stage = stage(&world, role, InstanceId([2; 16]));
     settle(&mut stage);
@@ -138,7 +139,6 @@ fn a_report_tells_the_slots_missed_also_where_nobody_asked_for_it() {
         role: tandem_role::RoleState::Active,
         term: Term(5),
         last_vote_slot: Some(99),
-        phases: Phases::default(),
         slots_missed: 4,
     };
     let shown = stopwatch.report(&report, leader().pubkey());

@@ -148,7 +148,7 @@ impl Case {
         while let Some(input) = self.producer.pop() {
             heard = true;
             match input {
-                ProducerInput::Allow { identity, permit } => {
+                ProducerInput::Allow { identity, permit, .. } => {
                     assert!(identity == leader().pubkey() && permit.valid());
                     self.told.push("lead".into());
                 }

@@ -154,7 +154,7 @@ impl Bench {
                 _other => None,
             })
             .collect();
-        let Some(ProducerInput::Allow { identity, permit }) = self.readers.producer.pop() else {
+        let Some(ProducerInput::Allow { identity, permit, .. }) = self.readers.producer.pop() else {
             panic!("the producer may not lead");
         };
         assert_eq!((identity, permit.term()), (leader().pubkey(), Term(term)));
@@ -181,7 +181,7 @@ impl Bench {
         self.tell(RoleInput::ProducerHalted);
         assert!(matches!(self.readers.voter.pop(), Some(VoterInput::StandDown)));
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::HaltVotes]));
-        self.tell(RoleInput::Event(Event::VotesSettled));
+        self.tell(RoleInput::Event(Event::VotesSettled { last_claimed: None }));
         assert!(!self.world.vault.is_unlocked(), "locked before it is given back");
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::Release { .. }]));
         assert_eq!(self.world.vault.node().pubkey(), leader().pubkey());
@@ -230,7 +230,7 @@ fn taken_without_being_asked_it_locks_first_and_another_key_speaks_last() {
     assert!(matches!(bench.readers.producer.pop(), Some(ProducerInput::Halt { abandon: true })));
     assert!(matches!(bench.readers.voter.pop(), Some(VoterInput::StandDown)));
     bench.tell(RoleInput::ProducerHalted);
-    bench.tell(RoleInput::Event(Event::VotesSettled));
+    bench.tell(RoleInput::Event(Event::VotesSettled { last_claimed: None }));
     bench.is(bench.standby);
     bench.status("STANDBY");
     assert!(matches!(bench.wanted().as_slice(), [StoreCommand::HaltVotes]), "there is nothing to give back");

@@ -33,9 +33,8 @@ pub(super) fn machine(words: &Words) -> Machine {
         release_poll: Duration::from_millis(100),
     };
     let machine = Machine::new(config, ME, (primary || words.has("knows")).then(identity), standby());
-    // The runs of the owners `alpha` and `gamma` in these cases.
-    if words.has("recorded-runs") {
-        return machine.with_dead_runs(vec![InstanceId([2; 16]), InstanceId([3; 16])]);
-    }
-    machine
+    // These are the runs of the owners `alpha` and `gamma` in the cases.
+    let dead_runs =
+        if words.has("recorded-runs") { vec![InstanceId([2; 16]), InstanceId([3; 16])] } else { Vec::new() };
+    machine.on_machine(Some("this".into()), dead_runs)
 }

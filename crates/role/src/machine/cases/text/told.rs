@@ -7,14 +7,7 @@ use {
 };
 
 pub(super) fn report_text(report: &HandoverReport) -> String {
-    format!(
-        "{} term={} vote={} missed={} in {}ms",
-        report.role,
-        report.term,
-        slot(report.last_vote_slot),
-        report.slots_missed,
-        report.phases.total_ms
-    )
+    format!("{} term={} vote={} missed={}", report.role, report.term, slot(report.last_vote_slot), report.slots_missed)
 }
 
 pub(super) fn slot(slot: Option<Slot>) -> String {
@@ -29,9 +22,14 @@ pub(super) fn text(effect: &Effect) -> String {
         Effect::WriteIntent { owner_revision, term_seen, from, deadline_ms, .. } => {
             format!("intent {from} term={term_seen} rev={owner_revision} {deadline_ms}ms")
         }
-        Effect::Claim { owner_revision, term_seen, .. } => format!("claim over term={term_seen} rev={owner_revision}"),
+        Effect::Claim { owner_revision, term_seen, options, .. } => {
+            let handover = if options.handover.is_some() { " as handover" } else { "" };
+            let condition = options.last_heartbeat.map_or(String::new(), |beat| format!(" if beat={beat}"));
+            format!("claim over term={term_seen} rev={owner_revision}{handover}{condition}")
+        }
         Effect::Adopt { source, .. } => format!("adopt {source:?}"),
-        Effect::Unlock { term, watermark } => format!("unlock {term} w={}", slot(*watermark)),
+        Effect::Unlock { term, leads_after: None } => format!("unlock {term}"),
+        Effect::Unlock { term, leads_after: Some(slot) } => format!("unlock {term} after slot {slot}"),
         Effect::HaltLead { abandon: false } => "halt-lead".into(),
         Effect::HaltLead { abandon: true } => "abandon-lead".into(),
         Effect::HaltVote => "halt-vote".into(),

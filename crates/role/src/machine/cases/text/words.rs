@@ -73,6 +73,8 @@ impl<'a> Words<'a> {
             vote_account: None,
             moved_to: None,
             ended: CAUSES.iter().find(|(word, _)| rest.contains(word)).map(|(_, cause)| cause.label("why")),
+            machine: self.values.get("machine").map(|id| (*id).to_owned()),
+            handover: self.has("planned").then(|| "set-identity".to_owned()),
         })
     }
 

@@ -1,0 +1,126 @@
+//! Describes the chain and the store to the role machine, which alone draws conclusions from them.
+
+use {
+    crate::file_facts::FileFacts,
+    std::time::Duration,
+    tandem_fence::{
+        kv::Revision,
+        records::{IntentRecord, OwnerRecord},
+    },
+    tandem_types::{Pubkey, Slot, Term},
+};
+
+/// This node's view of the chain. `joining.rs` works out the facts about the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ChainStatus {
+    /// The highest replayed slot.
+    pub tip: Slot,
+    /// The distance to the cluster's tip, or `u64::MAX` while that is unknown.
+    pub slots_behind: u64,
+    /// No peer has said where the cluster is. A node with a vote history may claim all the same.
+    pub is_silent: bool,
+    /// Nothing has arrived for a while, so `slots_behind` is outdated. Only the status shows this.
+    pub is_deaf: bool,
+    /// Nothing was ever finalized, and no peer has more, so the cluster is about to begin.
+    pub begins: bool,
+    /// The cluster is being restarted, and has not reached its supermajority.
+    pub awaits_others: bool,
+    /// The node has just started, and is still closing in on the tip.
+    pub arrives: bool,
+    pub under_alpenglow: bool,
+    /// Under Alpenglow, the identity has more than two fifths of the stake, so nothing is finalized without it.
+    pub is_indispensable: bool,
+    /// The root or the confirmed block has moved lately.
+    pub root_advancing: bool,
+    /// Neither has moved for a while, although this node was watching.
+    pub stands_still: bool,
+    /// An Alpenglow cluster stands still although this node has peers, so it needs every voter, however small.
+    pub is_halted: bool,
+    /// The identity has a third of the stake, so the root waits for its votes, and this node is near enough to cast them.
+    pub root_needs_us: bool,
+    /// The identity's newest vote in any replayed block.
+    pub own_vote_on_chain: Option<Slot>,
+    /// The identity's newest vote in gossip.
+    pub own_vote_in_gossip: Option<Slot>,
+    /// While the cluster `begins`, the newest slot for which this node has a shred of the identity.
+    pub own_block: Option<Slot>,
+    /// The block of the adopted tower's last vote has been replayed.
+    pub last_vote_replayed: bool,
+    pub candidate: Candidate,
+    /// The content of the owner's heartbeat, if there is a recent one.
+    pub owner: Option<OwnerSign>,
+    pub schedule: LeaderSchedule,
+}
+
+/// The identity's leader slots after the tip.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LeaderSchedule {
+    /// Has bit `n` set if the identity leads slot `tip + 1 + n`.
+    pub own_slots: u64,
+    pub slot_time: Duration,
+}
+
+/// The owner's own account of its position. It can prevent a claim, and never causes one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OwnerSign {
+    pub term: Term,
+    pub tip: Slot,
+    /// The owner sees blocks being finalized.
+    pub finalizes: bool,
+}
+
+/// The result of a read of the store.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoreFacts {
+    pub owner: Option<OwnerRecord>,
+    /// The revision that a claim compares.
+    pub owner_revision: Revision,
+    /// The store has a tower, or an Alpenglow vote history.
+    pub has_record: bool,
+    /// The vote account used this store before the cluster's last restart, so an empty history is expected.
+    pub has_earlier_chain: bool,
+    pub last_vote: Option<Slot>,
+    /// The last vote, if the next one must build on its block. That is never so under Alpenglow.
+    pub builds_on: Option<Slot>,
+    /// The highest leader slot that was ever claimed.
+    pub watermark: Option<Slot>,
+    pub intent: Option<IntentRecord>,
+    /// The revision of the owner's newest heartbeat, or 0 if it has expired.
+    pub beat: Revision,
+    /// An operator has accepted with `failover recover` that the store has lost its votes.
+    pub accepted: bool,
+    /// The votes were exported with `--seal`, so every claim is refused.
+    pub is_sealed: bool,
+    pub file: FileFacts,
+}
+
+/// What a successful claim has read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClaimFacts {
+    pub term: Term,
+    pub has_record: bool,
+    pub last_vote: Option<Slot>,
+    pub watermark: Option<Slot>,
+}
+
+/// Says whether this node could vote for its vote account.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Candidate {
+    pub vote_account: Option<Pubkey>,
+    pub root: Slot,
+    /// The identity that the vote account names at the root, if the account exists there.
+    pub vote_account_node: Option<Pubkey>,
+    /// The identity that the vote account names at the tip.
+    pub node_at_tip: Option<Pubkey>,
+    /// This node has the key of the current authorized voter.
+    pub authorized_voter_held: bool,
+    /// The last slot of the tip's epoch, if this node lacks the authorized voter of the next epoch.
+    pub voter_held_until: Option<Slot>,
+}
+
+impl Candidate {
+    /// Returns true if the vote account names this identity, or is about to.
+    pub fn names(&self, identity: &Pubkey) -> bool {
+        [self.vote_account_node, self.node_at_tip].contains(&Some(*identity))
+    }
+}

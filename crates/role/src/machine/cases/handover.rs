@@ -1,0 +1,136 @@
+//! A planned handover is the new owner's claim, and a dead owner is replaced by a claim that compares its heartbeat.
+
+use super::{
+    states::{active_primary, secondary},
+    text::check,
+};
+
+/// The primary hands over while it has no leader slot to finish.
+const HANDED_OVER: &str = "recorded slot=100
+    owner-changed owner=beta term=2 planned => ACTIVE->HALT_LEAD; halt-vote
+    votes-settled                           => halt-lead
+    leader-slot-done                        => HALT_LEAD->HALT_VOTE; HALT_VOTE->LOCKED; lock; release 1
+    cause                                   => Handover";
+
+/// The successor writes nothing after its claim.
+fn silence_until(end_ms: u64) -> String {
+    let poll = |ms| format!("at {ms} => read\n store owner=beta term=2 rev=9 tower=100 beat=8 planned");
+    (400..=end_ms).step_by(400).map(poll).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn the_new_owner_claims_without_asking_and_leaves_the_claimed_slots_to_the_old_one() {
+    secondary(
+        "set-identity                                          => read
+         store owner=alpha term=1 rev=5 tower=98 machine=other => claim over term=1 rev=5 as handover
+         claimed term=2 tower=99 w=103                         => STANDBY->ACQUIRED; adopt Store
+         adopted vote=99 replayed => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
+         speaking identity        => CAUGHT_UP->ACTIVE; unlock 2 after slot 103; reply 1 ACTIVE term=2 vote=99 missed=0",
+    );
+}
+
+#[test]
+fn the_old_owner_finishes_the_window_that_it_has_claimed() {
+    active_primary(
+        "",
+        "owner-changed owner=beta term=2 planned => ACTIVE->HALT_LEAD; halt-vote
+         fenced
+         votes-settled claimed=103
+         owner-changed owner=beta term=2 planned
+         chain tip=102
+         chain tip=103                           => halt-lead
+         leader-slot-done                        => HALT_LEAD->HALT_VOTE; HALT_VOTE->LOCKED; lock; release 1",
+    );
+}
+
+#[test]
+fn finishing_ends_at_a_deadline_or_at_any_further_change_of_owner() {
+    let finishing = "owner-changed owner=beta term=2 planned => ACTIVE->HALT_LEAD; halt-vote
+                     votes-settled claimed=103";
+    active_primary("", &format!("{finishing}\n at 1399 => read\n at 1400 => halt-lead"));
+    active_primary(
+        "loss-standby",
+        &format!("{finishing}\n owner-changed owner=gamma term=3 planned => lock; abandon-lead; HALT_LEAD->LOCKED"),
+    );
+}
+
+#[test]
+fn the_old_owner_exits_only_after_its_successor_has_voted() {
+    active_primary(
+        "",
+        &format!(
+            "{HANDED_OVER}
+             released
+             at 400 => read
+             store owner=beta term=2 rev=9 tower=100 beat=10 planned
+             at 800 => read
+             store owner=beta term=2 rev=9 tower=101 beat=12 planned => exit 7"
+        ),
+    );
+    // In a halted cluster nobody votes, and a successor that does not fail is not waited for.
+    active_primary("", &format!("{HANDED_OVER}\n released\n at 3799 => read\n at 3800 => exit 7"));
+    active_primary("", &format!("{HANDED_OVER}\n released\n shutdown => exit 7"));
+}
+
+#[test]
+fn the_old_owner_resumes_if_its_successor_dies_before_its_first_vote() {
+    let silence = silence_until(2_000);
+    let take_back = "store owner=beta term=2 rev=9 tower=100 beat=8 planned => claim over term=2 rev=9 if beat=8";
+    active_primary(
+        "",
+        &format!(
+            "{HANDED_OVER}
+             released
+             {silence} => speak-as standby
+             speaking standby => LOCKED->STANDBY
+             at 2400          => read
+             store owner=beta term=2 rev=9 tower=100 beat=8 planned => read
+             {take_back}"
+        ),
+    );
+    let standing_by = format!("{HANDED_OVER}\n released => speak-as standby\n speaking standby => LOCKED->STANDBY");
+    active_primary("loss-standby", &format!("{standing_by}\n {silence} => read\n {take_back}"));
+    // A successor that gives up is not waited for, and one that has voted is never replaced without a command.
+    let first_poll = format!("{standing_by}\n at 400 => read");
+    active_primary("loss-standby", &format!("{first_poll}\n store owner=beta:failure term=2 rev=11 tower=100 => read"));
+    let voted = "store owner=beta term=2 rev=9 tower=101 beat=8 planned";
+    active_primary("loss-standby", &format!("{first_poll}\n {voted}\n at 5000 => read\n {voted}"));
+    // A slow read shows that the store has stalled, which also stalls the successor.
+    active_primary(
+        "loss-standby",
+        &format!("{first_poll}\n at 4000\n store owner=beta term=2 rev=9 tower=100 beat=8 planned"),
+    );
+}
+
+#[test]
+fn set_identity_on_the_old_owner_waits_for_its_step_down() {
+    active_primary(
+        "loss-standby",
+        &format!(
+            "{HANDED_OVER}
+             set-identity
+             released         => speak-as standby
+             speaking standby => LOCKED->STANDBY; read
+             store owner=beta term=2 rev=9 tower=100 machine=other => claim over term=2 rev=9 as handover"
+        ),
+    );
+}
+
+#[test]
+fn a_dead_owner_is_replaced_without_a_read_unless_it_writes_a_heartbeat_first() {
+    let promote = "node secondary knows
+                   chain tip=100
+                   at 5000                                        => read
+                   store owner=alpha term=1 rev=5 tower=98 beat=7
+                   promote term=1 beat=20                         => claim over term=1 rev=5 if beat=20";
+    check(&format!("{promote}\n claim-refused owner=alpha term=1 rev=5 tower=99 beat=21 => STANDBY->STANDBY"));
+    check(&format!("{promote}\n claim-refused owner=alpha:silence term=1 rev=21 tower=99 => STANDBY->STANDBY"));
+    check(&format!("{promote}\n claim-refused owner=alpha:failure term=1 rev=21 tower=99 => claim over term=1 rev=21"));
+}
+
+#[test]
+fn a_machine_knows_its_earlier_process_by_its_id_and_not_by_its_name() {
+    let start = "node secondary knows resumes recorded-runs\n chain tip=100\n at 5000 => read";
+    check(&format!("{start}\n store owner=renamed term=2 rev=7 tower=99 machine=this => read"));
+    check(&format!("{start}\n store owner=beta term=2 rev=7 tower=99 machine=copy"));
+}
