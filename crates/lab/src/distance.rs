@@ -3,6 +3,8 @@
 
 mod failover;
 mod handovers;
+mod machines;
+mod pauses;
 mod report;
 mod steady;
 mod testbed;
@@ -11,6 +13,7 @@ pub(crate) use testbed::STAKES;
 use {
     crate::{interrupt, program},
     clap::{Args, builder::PossibleValuesParser},
+    pauses::Incident,
     report::{Measurement, Report, Row},
     std::{path::PathBuf, time::Instant},
     steady::EtcdLeader,
@@ -21,7 +24,7 @@ use {
 /// The flags of the benchmark.
 #[derive(Args, Debug)]
 #[command(after_help = "Runs real validators with slots of 200 ms and a three-member etcd. Use a release build on a \
-                        quiet machine; all rows take tens of minutes. The row `loss` needs root, and `handover-agave` \
+                        quiet machine; all rows take tens of minutes. The row `loss` and the rows from `noise` on need root, and `handover-agave` \
                         needs the agave binaries; without them these rows are skipped. The exit status is 1 when a row \
                         could not be measured or the audit found a conflict, but not when an aim was missed.")]
 pub struct DistanceArgs {
@@ -35,7 +38,7 @@ pub struct DistanceArgs {
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
     pub windows: u16,
 
-    /// Handovers, kills or disturbances in each row [default: 20 handovers, 10 kills, 50 disturbances, 8 for `mixed`]
+    /// Handovers, kills or disturbances in each row [default: 20, but 50 disturbances, 10 cuts of the link, 30 power cuts, and 8 for `mixed`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: Option<u32>,
 
@@ -58,7 +61,11 @@ enum Case {
     Steady(u64, EtcdLeader),
     VotePath,
     Handovers(u64),
-    Kills(u64),
+    /// These incidents happen in turn, and the pause should be at most this many milliseconds.
+    Pauses(u64, &'static [Incident], u32),
+    /// The owner and the third machine lose power in turn, while etcd's leader is on the third.
+    LeaderAway(u64, u32),
+    BrokenLinks(u64),
     Disturbances,
     Loss,
     AgaveHandovers,
@@ -66,7 +73,7 @@ enum Case {
 }
 
 /// Neighbouring rows with the same setup share one cluster.
-const ROWS: [(&str, Case); 16] = [
+const ROWS: [(&str, Case); 27] = [
     ("0-owner", Case::Steady(0, EtcdLeader::Owner)),
     ("0-standby", Case::Steady(0, EtcdLeader::Standby)),
     ("vote-path", Case::VotePath),
@@ -77,13 +84,32 @@ const ROWS: [(&str, Case); 16] = [
     ("160-owner", Case::Steady(160, EtcdLeader::Owner)),
     ("160-standby", Case::Steady(160, EtcdLeader::Standby)),
     ("handover-80", Case::Handovers(80)),
-    ("kill-0", Case::Kills(0)),
-    ("kill-80", Case::Kills(80)),
     ("disturbances", Case::Disturbances),
     ("loss", Case::Loss),
     ("handover-agave", Case::AgaveHandovers),
     ("mixed", Case::Mixed),
+    ("noise", Case::Pauses(0, &[Incident::Nothing], 20)),
+    ("set-identity-0", Case::Pauses(0, HANDOVERS, 20)),
+    ("kill-0", Case::Pauses(0, KILLS, 250)),
+    ("power-0", Case::Pauses(0, POWER_CUTS, 1_000)),
+    ("firewall-0", Case::Pauses(0, &[Incident::VotesDropped], 4_000)),
+    ("link-0", Case::BrokenLinks(0)),
+    ("set-identity-80", Case::Pauses(80, HANDOVERS, 400)),
+    ("kill-80", Case::Pauses(80, KILLS, 900)),
+    ("power-80", Case::Pauses(80, POWER_CUTS, 2_000)),
+    ("firewall-80", Case::Pauses(80, &[Incident::VotesDropped], 5_000)),
+    ("link-80", Case::BrokenLinks(80)),
+    ("leader-away-0", Case::LeaderAway(0, 1_000)),
+    ("leader-away-80", Case::LeaderAway(80, 2_000)),
 ];
+
+const HANDOVERS: &[Incident] = &[Incident::Handover, Incident::HandoverInOwnWindow];
+const KILLS: &[Incident] = &[Incident::Kill, Incident::Kill, Incident::KillAfterHandover];
+/// Of 30 rounds, 20 hit the owner, whose machine also has etcd's leader.
+const POWER_CUTS: &[Incident] = {
+    use Incident::{OwnerLosesPower as Owner, StandbyLosesPower as Standby, ThirdLosesPower as Third};
+    &[Owner, Owner, Standby, Owner, Owner, Third]
+};
 
 /// Runs the chosen rows and prints the table. A row that fails does not stop the others.
 pub fn run(args: &DistanceArgs) -> Result<(), Failure> {
@@ -137,7 +163,13 @@ fn measure(name: &str, case: Case, args: &DistanceArgs, testbed: &mut Option<Tes
         Case::Steady(round_trip_ms, leader) => steady::at_distance(bed, round_trip_ms, leader, windows),
         Case::VotePath => steady::vote_path(bed, windows),
         Case::Handovers(round_trip_ms) => handovers::planned(bed, round_trip_ms, rounds(20)),
-        Case::Kills(round_trip_ms) => failover::kills(bed, round_trip_ms, rounds(10)),
+        Case::Pauses(_, incidents, aim_ms) => {
+            pauses::measure(bed, incidents, rounds(if incidents == POWER_CUTS { 30 } else { 20 }), aim_ms.into())
+        }
+        Case::LeaderAway(_, aim_ms) => {
+            pauses::measure(bed, &[Incident::OwnerLosesPower, Incident::ThirdLosesPower], rounds(20), aim_ms.into())
+        }
+        Case::BrokenLinks(_) => failover::broken_links(bed, rounds(10)),
         Case::Disturbances => failover::disturbances(bed, rounds(50)),
         Case::Loss => steady::with_loss(bed, windows),
         Case::AgaveHandovers => handovers::planned(bed, 0, rounds(20)),
@@ -156,7 +188,11 @@ impl Case {
     fn setup(self) -> Setup {
         match self {
             Self::Steady(..) | Self::VotePath | Self::Handovers(_) => Setup::Manual,
-            Self::Kills(_) | Self::Disturbances => Setup::Automatic,
+            Self::Disturbances => Setup::Automatic,
+            Self::Pauses(round_trip_ms, ..) | Self::BrokenLinks(round_trip_ms) => {
+                Setup::Machines { round_trip_ms, leader_follows_owner: true }
+            }
+            Self::LeaderAway(round_trip_ms, _) => Setup::Machines { round_trip_ms, leader_follows_owner: false },
             Self::Loss => Setup::Namespaces,
             Self::AgaveHandovers => Setup::Agave,
             Self::Mixed => Setup::Mixed,
@@ -169,8 +205,8 @@ impl Case {
             Self::Loss => format!("{} % of leader slots and rewards", steady::AIM_PERCENT_WITH_LOSS),
             Self::VotePath => format!("p50 {} us, p99 {} us", steady::AIM_P50_US, steady::AIM_P99_US),
             Self::Handovers(_) | Self::AgaveHandovers => "0 leader slots, 1 reward on average".to_owned(),
-            Self::Kills(round_trip_ms) => format!("voting again within {} ms", failover::aim_ms(round_trip_ms)),
-            Self::Disturbances => "0 promotions".to_owned(),
+            Self::Pauses(.., aim_ms) | Self::LeaderAway(_, aim_ms) => format!("a pause of {aim_ms} ms at p90"),
+            Self::Disturbances | Self::BrokenLinks(_) => "0 promotions".to_owned(),
             Self::Mixed => "rewarded after every handover".to_owned(),
         }
     }

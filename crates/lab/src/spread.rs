@@ -7,6 +7,7 @@ use serde::Serialize;
 pub struct Spread {
     pub count: usize,
     pub p50: f64,
+    pub p90: f64,
     pub p99: f64,
     pub max: f64,
 }
@@ -20,7 +21,7 @@ impl Spread {
             let rank = (values.len() * percent).div_ceil(100).saturating_sub(1);
             values.get(rank).copied().unwrap_or_default()
         };
-        Self { count: values.len(), p50: at(50), p99: at(99), max: at(100) }
+        Self { count: values.len(), p50: at(50), p90: at(90), p99: at(99), max: at(100) }
     }
 
     /// One line, with how many there were.

@@ -1,4 +1,4 @@
-//! The rows with `--failover auto`: the standby must replace a dead owner quickly, and leave a healthy one alone.
+//! The rows in which a standby with `--failover auto` must leave a healthy owner alone.
 
 use {
     super::{
@@ -6,26 +6,21 @@ use {
         testbed::{STEP_TIME_MAX, Testbed, city_of},
     },
     crate::{
-        harness::{Signal, active, finalized::ChainCounts, standing_by, until},
+        harness::{
+            Signal, active,
+            cluster::{PRIMARY, SECONDARY},
+            network::Firewall,
+            standing_by, until,
+        },
         interrupt::pause,
-        spread::Spread,
     },
     serde::Serialize,
     serde_json::json,
     std::time::Duration,
     tandem_admin::status::NodeStatus,
-    tandem_env::{exit::Failure, unix_nanos},
+    tandem_env::exit::Failure,
     tandem_types::Slot,
-    tandem_witness::{RecordKind, read_log, slot_of_ballot},
 };
-
-#[derive(Serialize)]
-struct Kill {
-    killed: String,
-    /// The time from the kill until the other machine sent a vote for a slot that the dead one had not voted for.
-    voting_again_ms: f64,
-    chain: ChainCounts,
-}
 
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -37,55 +32,26 @@ enum Disturbance {
     CutOffStandbysMember,
 }
 
-/// Returns the time within which the identity should vote again after a kill.
-pub fn aim_ms(round_trip_ms: u64) -> f64 {
-    if round_trip_ms == 0 { 1_000.0 } else { 2_000.0 }
-}
-
-/// Kills the owner and restarts it as the standby, again and again.
-pub fn kills(bed: &mut Testbed, round_trip_ms: u64, rounds: u32) -> Result<Measurement, Failure> {
-    bed.set_distance(round_trip_ms, city_of(bed.standby()))?;
-    let mut kills = Vec::new();
-    for round in 1..=rounds {
-        wait_until_armed(bed)?;
-        // The kills fall on different moments of a leader window.
-        pause(Duration::from_millis(u64::from(round) * 337 % 800))?;
-        let kill = kill_owner(bed)?;
-        println!(
-            "  {round} of {rounds}: killed the {}; voting again after {:.0} ms, {} rewards lost",
-            kill.killed,
-            kill.voting_again_ms,
-            kill.chain.rewards_lost.len()
-        );
-        kills.push(kill);
+/// Drops all packets of the pair's link under a healthy owner, and counts the standby's promotions.
+pub fn broken_links(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failure> {
+    let (mut promotions, connections) = (0, bed.cluster.nodes[bed.standby()].counter("relay_connections")?);
+    for round in 0..rounds {
+        let ms = 500 * (u64::from(round) % 8 + 1);
+        let budget = wait_until_armed(bed)?.failover.promotions_left;
+        let network = bed.cluster.network();
+        for node in [PRIMARY, SECONDARY] {
+            let ports = bed.cluster.nodes[node].ports;
+            network.firewall(node, Firewall::Drop { udp: Vec::new(), tcp: vec![ports.last_dynamic] })?;
+        }
+        pause(Duration::from_millis(ms))?;
+        [PRIMARY, SECONDARY].into_iter().try_for_each(|node| network.firewall(node, Firewall::Open))?;
+        promotions += u32::from(has_promoted(bed, budget)?);
+        println!("  {} of {rounds}: the link was cut for {ms} ms; {promotions} promotions so far", round + 1);
     }
-    let spread = Spread::of(kills.iter().map(|kill| kill.voting_again_ms));
-    let figures = json!({ "voting_again_ms": spread, "kills": kills });
-    Ok(Measurement::new(spread.max <= aim_ms(round_trip_ms), format!("voting again: {}", spread.text()), figures))
-}
-
-fn kill_owner(bed: &mut Testbed) -> Result<Kill, Failure> {
-    let (dead, heir, tip) = (bed.owner, bed.standby(), bed.tip()?);
-    let killed_at = unix_nanos();
-    bed.cluster.kill(dead);
-    let is_voting = |status: &NodeStatus| active(status) && status.last_vote > Some(tip + SLOTS_AROUND_KILL);
-    let resumed = bed.cluster.wait_for(heir, "taken over and voted", STEP_TIME_MAX, is_voting)?.tip;
-    bed.owner = heir;
-    let last_slot = sent_votes(bed, dead)?.into_iter().map(|(_, slot)| slot).max();
-    bed.restart(dead)?;
-    let chain = bed.observer.count(tip - SLOTS_AROUND_KILL..resumed + SLOTS_AROUND_KILL)?;
-    let new_votes = sent_votes(bed, heir)?.into_iter().filter(|(at, slot)| *at > killed_at && Some(*slot) > last_slot);
-    let voted_at = new_votes.map(|(at, _)| at).min();
-    let voted_at = voted_at.ok_or_else(|| Failure::failed("the new owner's release log has no vote after the kill"))?;
-    let killed = bed.cluster.nodes[dead].name.clone();
-    Ok(Kill { killed, voting_again_ms: (voted_at - killed_at) as f64 / 1e6, chain })
-}
-
-/// Returns the Unix time in nanoseconds and the slot of each vote in a node's release log.
-fn sent_votes(bed: &Testbed, node: usize) -> Result<Vec<(u64, Slot)>, Failure> {
-    let records = read_log(&bed.cluster.nodes[node].release_log).map_err(Failure::failed)?;
-    let votes = records.iter().filter(|record| matches!(record.kind, RecordKind::Ballot));
-    Ok(votes.filter_map(|record| Some((record.unix_nanos, slot_of_ballot(&record.bytes)?))).collect())
+    // A cut of more than three seconds closes the link, which proves that the right port was cut.
+    let closed = bed.cluster.nodes[bed.standby()].counter("relay_connections")?.saturating_sub(connections);
+    let summary = format!("{promotions} promotions in {rounds} cuts of the link, of which {closed} closed it");
+    Ok(Measurement::new(promotions == 0 && closed > 0, summary, json!({ "promotions": promotions, "closed": closed })))
 }
 
 /// Disturbs etcd under a healthy owner and counts the standby's promotions. The first half of the rounds runs at a
@@ -145,7 +111,7 @@ fn has_promoted(bed: &mut Testbed, budget: Option<usize>) -> Result<bool, Failur
 }
 
 /// Waits until the standby is caught up and has heard from the owner, and returns its status.
-fn wait_until_armed(bed: &mut Testbed) -> Result<NodeStatus, Failure> {
+pub fn wait_until_armed(bed: &mut Testbed) -> Result<NodeStatus, Failure> {
     bed.cluster.wait_for(bed.standby(), "become ready to promote itself", STEP_TIME_MAX, |status| {
         let failover = &status.failover;
         standing_by(status) && failover.outlook.as_ref().is_some_and(|outlook| outlook.contains("the owner speaks"))
@@ -159,5 +125,4 @@ const DISTURBANCES: [Disturbance; 5] = [
     Disturbance::CutOffOwnersMember,
     Disturbance::CutOffStandbysMember,
 ];
-const SLOTS_AROUND_KILL: Slot = 4;
 const SLOTS_AFTER_DISTURBANCE: Slot = 8;

@@ -1,7 +1,7 @@
 //! The clusters that the benchmark runs on: two other validators, the pair, and an etcd in three cities.
 
 use {
-    super::DistanceArgs,
+    super::{DistanceArgs, machines},
     crate::{
         Folder,
         harness::{
@@ -29,8 +29,11 @@ use {
 pub enum Setup {
     /// The pair has a third of the stake, and hands over only on command.
     Manual,
-    /// The pair runs with `--failover auto`.
+    /// The pair has the settings of `pair init --failover auto --round-trip 80`.
     Automatic,
+    /// The pair has 19 % of the stake, a supervisor, and the files of `pair init --failover auto`. Its three machines
+    /// are network namespaces.
+    Machines { round_trip_ms: u64, leader_follows_owner: bool },
     /// The cities are network namespaces, and the lines between them lose 5 % of their packets.
     Namespaces,
     /// An agave validator has 81 % of the stake, and the observer has none.
@@ -54,6 +57,8 @@ pub struct Testbed {
 enum Store {
     Relayed(Cities),
     Namespaces(Etcd, Network),
+    /// The cluster owns etcd and the network.
+    OfCluster,
 }
 
 impl Setup {
@@ -61,7 +66,9 @@ impl Setup {
     pub fn missing_requirement(self, args: &DistanceArgs) -> Option<&'static str> {
         match self {
             Self::Manual | Self::Automatic => None,
-            Self::Namespaces => (!Network::is_available()).then_some("network namespaces need root"),
+            Self::Namespaces | Self::Machines { .. } => {
+                (!Network::is_available()).then_some("network namespaces need root")
+            }
             Self::Agave => Agave::find().is_err().then_some("$TANDEM_PEER names no agave"),
             Self::Mixed => args.old_validator.is_none().then_some("no --old-validator was given"),
         }
@@ -74,21 +81,36 @@ impl Testbed {
         let folder = Folder::open(args.dir.as_ref().map(|dir| dir.join(row)).as_deref())?;
         println!("  starting etcd and four validators in {}", folder.path.display());
         let ports = Ports::take(5)?;
-        let store = Store::start(setup, &folder.path, ports.first())?;
+        let mut store = Store::start(setup, &folder.path, ports.first())?;
         let spec = ClusterSpec::new(program::path()?);
         let spec = match setup {
-            Setup::Manual | Setup::Namespaces => spec.two_voters_and_a_pair(STAKES),
-            Setup::Automatic => spec.two_voters_and_a_pair(STAKES).pair_flags("--failover auto --failback sticky"),
+            Setup::Manual | Setup::Namespaces | Setup::Automatic => spec.two_voters_and_a_pair(STAKES),
+            Setup::Machines { .. } => spec.two_voters_and_a_pair([44, 37, 19].map(Stake::percent)).machines(),
             Setup::Mixed => spec.two_voters_and_a_pair(STAKES).gates_of_agave_4_4(),
             Setup::Agave => {
                 spec.agave("voter-a", Stake::percent(81)).node(NodeSpec::follower("voter-b")).pair(Stake::percent(19))
             }
         };
-        let spec =
-            spec.pair_flags("--on-identity-loss standby --on-store-loss standby").store(crate::harness::Store::None);
+        let spec = match setup {
+            Setup::Machines { .. } => spec,
+            Setup::Automatic => spec.store(crate::harness::Store::None),
+            _ => {
+                spec.pair_flags("--on-identity-loss standby --on-store-loss standby").store(crate::harness::Store::None)
+            }
+        };
         let mut cluster = spec.hosts(store.hosts()).in_folder(&folder.path).base_port(ports.first()).prepare()?;
         for node in [PRIMARY, SECONDARY] {
             cluster.nodes[node].store_flags = store.flags(city_of(node));
+        }
+        match (setup, &mut store) {
+            (Setup::Machines { round_trip_ms, leader_follows_owner }, _) => {
+                machines::configure(&mut cluster, round_trip_ms, leader_follows_owner)?;
+            }
+            (Setup::Automatic, Store::Relayed(cities)) => {
+                let hosts = "--primary 127.0.0.1 --secondary 127.0.0.2 --third 127.0.0.3 --round-trip 80";
+                cities.etcd.restart_with(&machines::pair_init(&mut cluster, hosts)?)?;
+            }
+            _ => {}
         }
         if let Some(older) = args.old_validator.as_ref().filter(|_| setup == Setup::Mixed) {
             // A bare file name would be looked up in PATH.
@@ -144,6 +166,7 @@ impl Testbed {
         let round_trip = Duration::from_millis(round_trip_ms);
         match &self.store {
             Store::Relayed(cities) => cities.set_round_trip(round_trip),
+            Store::OfCluster => return Err(Failure::failed("the distance between machines is fixed at their start")),
             Store::Namespaces(_, network) => {
                 let line = Line { delay: round_trip / 2, jitter: Duration::ZERO, loss: PACKET_LOSS };
                 for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
@@ -159,6 +182,7 @@ impl Testbed {
         match &self.store {
             Store::Relayed(cities) => &cities.etcd,
             Store::Namespaces(etcd, _) => etcd,
+            Store::OfCluster => self.cluster.etcd.as_ref().expect("the spec has machines"),
         }
     }
 
@@ -166,7 +190,9 @@ impl Testbed {
     pub fn cities(&mut self) -> Result<&mut Cities, Failure> {
         match &mut self.store {
             Store::Relayed(cities) => Ok(cities),
-            Store::Namespaces(..) => Err(Failure::failed("an etcd in network namespaces has no relays")),
+            Store::Namespaces(..) | Store::OfCluster => {
+                Err(Failure::failed("an etcd in network namespaces has no relays"))
+            }
         }
     }
 
@@ -208,6 +234,9 @@ impl Testbed {
 impl Store {
     fn start(setup: Setup, folder: &Path, port: u16) -> Result<Self, Failure> {
         let certificates = folder.join("certs");
+        if let Setup::Machines { .. } = setup {
+            return Ok(Self::OfCluster);
+        }
         if setup != Setup::Namespaces {
             let plan = etcd::Plan::new(folder, port, Some(Arc::new(Pki::create(&certificates)?)));
             return Cities::start(plan, Duration::ZERO).map(Self::Relayed);
@@ -225,6 +254,7 @@ impl Store {
         let hosts = [VOTERS_HOST, VOTERS_HOST, city_of(PRIMARY), city_of(SECONDARY)];
         match self {
             Self::Relayed(_) => Hosts::Loopback,
+            Self::OfCluster => Hosts::Namespaces,
             Self::Namespaces(_, network) => Hosts::Places(hosts.map(|host| network.place(host)).to_vec()),
         }
     }
@@ -232,6 +262,7 @@ impl Store {
     fn flags(&self, city: usize) -> Vec<String> {
         match self {
             Self::Relayed(cities) => cities.store_flags(city),
+            Self::OfCluster => Vec::new(),
             Self::Namespaces(etcd, _) => {
                 let mut endpoints = etcd.endpoints.clone();
                 endpoints.swap(0, city);

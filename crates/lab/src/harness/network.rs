@@ -148,6 +148,13 @@ impl Network {
 
     /// Plugs or unplugs the cable of a host.
     pub fn set_link(&self, host: usize, is_up: bool) -> Result<(), Failure> {
+        // Packets on a line with a delay do not use the cable, so a filter stops them.
+        let drop_all = "add chain inet unplugged out { type filter hook output priority 0; }; \
+                        add rule inet unplugged out oif != lo drop";
+        self.nft(
+            host,
+            &format!("add table inet unplugged; {}", if is_up { "delete table inet unplugged" } else { drop_all }),
+        )?;
         ip(&format!("link set {} {}", self.veth(host), if is_up { "up" } else { "down" }))
     }
 

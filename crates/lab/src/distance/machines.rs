@@ -1,0 +1,55 @@
+//! Configures a pair and its etcd with the files that `pair init` writes.
+
+use {
+    super::testbed::city_of,
+    crate::harness::{
+        Cluster,
+        cluster::{PRIMARY, SECONDARY, VOTER_A},
+        network::Line,
+    },
+    std::{fs, time::Duration},
+    tandem_env::exit::Failure,
+};
+
+/// The number of the third machine in the cluster's network, and of its etcd member.
+pub const THIRD_HOST: usize = 4;
+pub const THIRD_MEMBER: usize = 2;
+
+/// Separates the three machines, and lets `pair init` measure them. The other validators stay near all three.
+pub fn configure(cluster: &mut Cluster, round_trip_ms: u64, leader_follows_owner: bool) -> Result<(), Failure> {
+    let hosts = [PRIMARY, SECONDARY, THIRD_HOST];
+    let line = Line { delay: Duration::from_millis(round_trip_ms) / 2, ..Line::default() };
+    for (from, to) in hosts.into_iter().flat_map(|from| hosts.map(|to| (from, to))).filter(|(from, to)| from != to) {
+        cluster.network().set_line(from, to, line)?;
+    }
+    let [primary, secondary, third] = hosts.map(|host| cluster.network().place(host).ip);
+    let etcd_flags = pair_init(cluster, &format!("--primary {primary} --secondary {secondary} --third {third}"))?;
+    // At this level etcd logs each step of an election.
+    cluster.etcd().restart_with(&[etcd_flags, vec!["--log-level=info".to_owned()]].concat())?;
+    for node in [PRIMARY, SECONDARY] {
+        let mut endpoints = cluster.etcd().endpoints.clone();
+        endpoints.swap(0, city_of(node));
+        cluster.nodes[node].store_flags = cluster.etcd().flags_with(&endpoints);
+        cluster.nodes[node].flags.extend(leader_follows_owner.then(|| "--etcd-leader-follows-owner".to_owned()));
+    }
+    Ok(())
+}
+
+/// Runs `pair init --failover auto` on the primary, and gives both validators its section `[takeover]`. Returns the
+/// flags for etcd's elections.
+pub fn pair_init(cluster: &mut Cluster, machines: &str) -> Result<Vec<String>, Failure> {
+    let (vote_account, entrypoint) = (cluster.vote_account, cluster.nodes[VOTER_A].gossip());
+    let keys = format!("--identity @validator-keypair.json --vote-account {vote_account} --entrypoint {entrypoint}");
+    let report = cluster.text(PRIMARY, &format!("pair init --dir pair-files --failover auto {keys} {machines}"))?;
+    report.lines().filter(|line| line.contains("election timeout")).for_each(|line| println!("  {line}"));
+    let read =
+        |file: &str| fs::read_to_string(cluster.dir.join("pair-files/primary").join(file)).map_err(Failure::failed);
+    let (config, etcd) = (read("tandem/validator.toml")?, read("etcd/default")?);
+    let takeover = config.lines().skip_while(|line| *line != "[takeover]").take_while(|line| *line != "[store]");
+    let flag = |line: &str| line.split_once(" = ").map(|(name, value)| format!("--{name}={}", value.trim_matches('"')));
+    let flags: Vec<String> = takeover.filter_map(flag).collect();
+    [PRIMARY, SECONDARY].into_iter().for_each(|node| cluster.nodes[node].flags.extend(flags.clone()));
+    let is_election = |setting: &&str| ["PRE_VOTE", "HEARTBEAT", "ELECTION"].iter().any(|it| setting.starts_with(it));
+    let settings = etcd.lines().filter_map(|line| line.strip_prefix("ETCD_")).filter(is_election);
+    Ok(settings.map(|setting| format!("--{}", setting.to_lowercase().replace('_', "-"))).collect())
+}

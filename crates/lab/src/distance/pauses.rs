@@ -1,0 +1,218 @@
+//! The rows that measure how long the identity does not vote after a handover or a failure.
+//!
+//! The pause is the longest time between two new votes that leave the pair, less that of an undisturbed voter.
+
+use {
+    super::{
+        failover::wait_until_armed,
+        machines::{THIRD_HOST, THIRD_MEMBER},
+        report::Measurement,
+        testbed::{STEP_TIME_MAX, Setup, Testbed, city_of},
+    },
+    crate::{
+        harness::{
+            active,
+            cluster::{VOTER_A, VOTER_B},
+            finalized::ChainCounts,
+            until,
+        },
+        interrupt::pause,
+        spread::Spread,
+    },
+    serde::Serialize,
+    serde_json::json,
+    std::{collections::HashSet, ops::Range, time::Duration},
+    tandem_env::{exit::Failure, unix_nanos},
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
+    tandem_witness::{RecordKind, read_log},
+};
+
+/// The thing that happens in one round.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Incident {
+    /// Measures the noise of the method.
+    Nothing,
+    Handover,
+    HandoverInOwnWindow,
+    Kill,
+    KillAfterHandover,
+    OwnerLosesPower,
+    StandbyLosesPower,
+    ThirdLosesPower,
+    VotesDropped,
+}
+
+#[derive(Serialize)]
+struct Round {
+    incident: Incident,
+    /// The owner when the incident began.
+    #[serde(skip)]
+    owner: usize,
+    /// The Unix times in nanoseconds from the incident until the identity votes steadily again.
+    times: Range<u64>,
+    /// Is true if the pair was leading at the incident, or lost a window that was about to begin.
+    in_own_window: bool,
+    pause_ms: f64,
+    chain: ChainCounts,
+}
+
+/// Runs the incidents in turn. The aim holds for each of them, apart from deaths inside an own leader window.
+pub fn measure(bed: &mut Testbed, incidents: &[Incident], rounds: u32, aim_ms: f64) -> Result<Measurement, Failure> {
+    let mut done = Vec::new();
+    for (number, &incident) in (1..=rounds).zip(incidents.iter().cycle()) {
+        println!("  {number} of {rounds}: {incident:?}");
+        wait_until_steady(bed)?;
+        // The incidents fall on different moments of a leader window.
+        pause(Duration::from_millis(u64::from(number) * 337 % 800))?;
+        done.push(run_round(bed, incident)?);
+    }
+    let [owner, standby, voter] = [bed.owner, bed.standby(), VOTER_A].map(|node| sent_votes(bed, node));
+    let (pair, voter) = ([owner?, standby?].concat(), voter?);
+    for round in &mut done {
+        let is_dropped = |vote: &&Vote| {
+            round.incident == Incident::VotesDropped && vote.node == round.owner && round.times.contains(&vote.at)
+        };
+        let gap = longest_gap(pair.iter().filter(|vote| !is_dropped(vote)), &round.times);
+        round.pause_ms = (gap - longest_gap(voter.iter(), &round.times)).max(0.0);
+        round.chain = bed.observer.count(round.chain.slots.clone())?;
+        // A lost window also delays the undisturbed voter, which would make the pause look shorter.
+        round.in_own_window |= !round.chain.leader_slots_lost.is_empty();
+    }
+    Ok(summarize(&done, incidents, aim_ms))
+}
+
+fn summarize(rounds: &[Round], incidents: &[Incident], aim_ms: f64) -> Measurement {
+    let is_planned = matches!(incidents[0], Incident::Handover | Incident::Nothing);
+    let is_apart = |round: &Round| round.in_own_window && !is_planned;
+    let spread =
+        |wanted: &dyn Fn(&Round) -> bool| Spread::of(rounds.iter().filter(|it| wanted(it)).map(|it| it.pause_ms));
+    let (usual, apart) = (spread(&|round| !is_apart(round)), spread(&is_apart));
+    let total = |of: fn(&ChainCounts) -> usize| rounds.iter().map(|round| of(&round.chain)).sum::<usize>();
+    let (slots, slots_lost) = (total(|it| it.leader_slots), total(|it| it.leader_slots_lost.len()));
+    let rewards_lost = total(|it| it.rewards_lost.len());
+    let text = |it: Spread| format!("p50 {:.0}, p90 {:.0}, max {:.0} ms ({})", it.p50, it.p90, it.max, it.count);
+    let mut summary = format!("pause: {}", text(usual));
+    let mut worst = usual.p90;
+    for machine in [Incident::OwnerLosesPower, Incident::StandbyLosesPower, Incident::ThirdLosesPower] {
+        let own = spread(&|round| round.incident == machine && !is_apart(round));
+        summary.extend((own.count > 0).then(|| format!("; {machine:?}: {}", text(own))));
+        worst = worst.max(own.p90);
+    }
+    summary.extend((apart.count > 0).then(|| format!("; in an own window: {}", text(apart))));
+    summary += &format!("; lost {slots_lost} of {slots} leader slots and {rewards_lost} rewards");
+    let meets_aim = usual.count > 0 && worst <= aim_ms && !(is_planned && slots_lost + rewards_lost > 0);
+    Measurement::new(meets_aim, summary, json!({ "pause_ms": usual, "in_own_window_ms": apart, "rounds": rounds }))
+}
+
+/// Waits until the owner's votes count, the standby is ready, and etcd's leader is where the setup wants it.
+fn wait_until_steady(bed: &mut Testbed) -> Result<(), Failure> {
+    wait_until_armed(bed)?;
+    bed.cluster.wait_for_counted_vote(bed.owner, crate::harness::Slots(200))?;
+    if matches!(bed.setup, Setup::Machines { leader_follows_owner: false, .. }) {
+        return bed.etcd().move_leader(THIRD_MEMBER);
+    }
+    until("etcd's leader has moved to the owner", 2 * STEP_TIME_MAX, &mut [], || {
+        // Each look starts three processes, which would disturb the cluster.
+        pause(Duration::from_millis(500)).map_err(|failure| failure.what)?;
+        let leader = bed.etcd().leader().map_err(|failure| failure.what)?;
+        (leader == city_of(bed.owner)).then_some(()).ok_or_else(|| format!("member {leader} leads"))
+    })?;
+    pause(SETTLE)
+}
+
+fn run_round(bed: &mut Testbed, incident: Incident) -> Result<Round, Failure> {
+    match incident {
+        Incident::HandoverInOwnWindow => wait_for_own_window(bed)?,
+        Incident::KillAfterHandover => {
+            bed.take_over(bed.standby())?;
+            pause(Duration::from_secs(1))?;
+        }
+        _ => {}
+    }
+    let (owner, standby, tip, began) = (bed.owner, bed.standby(), bed.tip()?, unix_nanos());
+    match incident {
+        Incident::Nothing => {}
+        Incident::Handover | Incident::HandoverInOwnWindow => drop(bed.cluster.take_over(standby)?),
+        Incident::Kill | Incident::KillAfterHandover => bed.cluster.kill(owner),
+        Incident::OwnerLosesPower => bed.cluster.cut_power(owner)?,
+        Incident::StandbyLosesPower => bed.cluster.cut_power(standby)?,
+        Incident::ThirdLosesPower => {
+            bed.cluster.network().set_link(THIRD_HOST, false)?;
+            bed.cluster.etcd().kill(THIRD_MEMBER);
+        }
+        Incident::VotesDropped => [VOTER_A, VOTER_B].into_iter().try_for_each(|voter| {
+            bed.cluster.network().drop_udp_from(owner, voter, bed.cluster.nodes[voter].ports.gossip + VOTE_PORT)
+        })?,
+    }
+    let stays = matches!(incident, Incident::Nothing | Incident::StandbyLosesPower | Incident::ThirdLosesPower);
+    bed.owner = if stays { owner } else { standby };
+    pause(SETTLE)?;
+    let resumed = bed.cluster.wait_for(bed.owner, "taken over", STEP_TIME_MAX, active)?.tip;
+    let has_voted = |status: &_| active(status) && status.last_vote > Some(resumed + NUM_CONSECUTIVE_LEADER_SLOTS);
+    let end = bed.cluster.wait_for(bed.owner, "voted", STEP_TIME_MAX, has_voted)?.tip;
+    let times = began..unix_nanos();
+    match incident {
+        Incident::OwnerLosesPower | Incident::StandbyLosesPower => bed.cluster.restore_power(bed.standby())?,
+        Incident::ThirdLosesPower => {
+            bed.cluster.network().set_link(THIRD_HOST, true)?;
+            bed.cluster.etcd().start_member(THIRD_MEMBER)?;
+        }
+        _ => bed.cluster.network().heal()?,
+    }
+    bed.cluster.etcd().revive()?;
+    let in_own_window = !bed.observer.leader_slots(tip + 1..tip + 3)?.is_empty();
+    let chain = ChainCounts { slots: tip - 2..end + NUM_CONSECUTIVE_LEADER_SLOTS, ..ChainCounts::default() };
+    Ok(Round { incident, owner, times, in_own_window, pause_ms: 0.0, chain })
+}
+
+/// Returns at a moment from two slots before one of the pair's leader windows until its end.
+fn wait_for_own_window(bed: &Testbed) -> Result<(), Failure> {
+    let next = bed.tip()? + NUM_CONSECUTIVE_LEADER_SLOTS;
+    let own = bed.observer.leader_slots(next..next + 500)?;
+    let first: Slot = *own.first().ok_or_else(|| Failure::failed("the pair has no leader slot soon"))?;
+    let wanted = first - 3 + unix_nanos() / 1_000 % 6;
+    until("the pair's leader window has come", 2 * STEP_TIME_MAX, &mut [], || {
+        bed.tip().ok().filter(|tip| *tip >= wanted).map(drop).ok_or_else(String::new)
+    })
+}
+
+#[derive(Clone)]
+struct Vote {
+    at: u64,
+    node: usize,
+    bytes: Vec<u8>,
+}
+
+fn sent_votes(bed: &Testbed, node: usize) -> Result<Vec<Vote>, Failure> {
+    let records = read_log(&bed.cluster.nodes[node].release_log).map_err(Failure::failed)?;
+    let votes = records.into_iter().filter(|record| matches!(record.kind, RecordKind::Ballot));
+    Ok(votes.map(|record| Vote { at: record.unix_nanos, node, bytes: record.bytes }).collect())
+}
+
+/// Returns the longest time in milliseconds between two new votes that overlaps `times`.
+fn longest_gap<'a>(votes: impl Iterator<Item = &'a Vote>, times: &Range<u64>) -> f64 {
+    let (mut votes, mut seen): (Vec<&Vote>, HashSet<&[u8]>) = (votes.collect(), HashSet::new());
+    votes.sort_by_key(|vote| vote.at);
+    // A BLS signature is deterministic, so a vote that is sent again has the same bytes.
+    votes.retain(|vote| seen.insert(&vote.bytes));
+    let gaps = votes.windows(2).filter(|two| two[1].at > times.start && two[0].at < times.end);
+    gaps.map(|two| (two[1].at - two[0].at) as f64 / 1e6).reduce(f64::max).unwrap_or(f64::INFINITY)
+}
+
+const SETTLE: Duration = Duration::from_secs(1);
+/// In an empty network namespace, Alpenglow's port is this far above the gossip port.
+const VOTE_PORT: u16 = 9;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_vote_does_not_end_a_pause() {
+        let votes = [(0, 1), (5_000, 2), (5_200, 3), (5_300, 3), (5_900, 4), (6_100, 5)];
+        let votes = votes.map(|(ms, vote): (u64, u8)| Vote { at: ms * 1_000_000, node: 0, bytes: vec![vote] });
+        assert_eq!(longest_gap(votes.iter(), &(5_250_000_000..6_000_000_000)), 700.0);
+        assert_eq!(longest_gap(votes.iter(), &(7_000_000_000..8_000_000_000)), f64::INFINITY);
+    }
+}
