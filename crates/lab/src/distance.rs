@@ -105,7 +105,7 @@ const ROWS: [(&str, Case); 27] = [
 
 const HANDOVERS: &[Incident] = &[Incident::Handover, Incident::HandoverInOwnWindow];
 const KILLS: &[Incident] = &[Incident::Kill, Incident::Kill, Incident::KillAfterHandover];
-/// Of 30 rounds, 20 hit the owner, whose machine also has etcd's leader.
+/// Lists the order of the power cuts. Two of three hit the owner's machine, which also runs etcd's leader.
 const POWER_CUTS: &[Incident] = {
     use Incident::{OwnerLosesPower as Owner, StandbyLosesPower as Standby, ThirdLosesPower as Third};
     &[Owner, Owner, Standby, Owner, Owner, Third]

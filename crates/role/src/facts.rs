@@ -19,9 +19,9 @@ pub struct ChainStatus {
     pub slots_behind: u64,
     /// No peer has said where the cluster is. A node with a vote history may claim all the same.
     pub is_silent: bool,
-    /// Nothing has arrived for a while, so `slots_behind` is outdated. Only the status shows this.
+    /// Is true if this node has not heard from the cluster lately, so `slots_behind` is outdated. No decision uses it.
     pub is_deaf: bool,
-    /// Nothing was ever finalized, and no peer has more, so the cluster is about to begin.
+    /// Is true if the cluster is still at genesis: no block was ever finalized, and no peer is further ahead.
     pub begins: bool,
     /// The cluster is being restarted, and has not reached its supermajority.
     pub awaits_others: bool,
@@ -32,7 +32,7 @@ pub struct ChainStatus {
     pub is_indispensable: bool,
     /// The root or the confirmed block has moved lately.
     pub root_advancing: bool,
-    /// Neither has moved for a while, although this node was watching.
+    /// Is true if the chain has made no progress for a while, although this node was watching it.
     pub stands_still: bool,
     /// An Alpenglow cluster stands still although this node has peers, so it needs every voter, however small.
     pub is_halted: bool,
@@ -94,7 +94,7 @@ pub struct StoreFacts {
     pub file: FileFacts,
 }
 
-/// What a successful claim has read.
+/// Holds the state of the vote store that a successful claim of the identity has read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClaimFacts {
     pub term: Term,

@@ -13,7 +13,7 @@ use {
     tandem_types::InstanceId,
 };
 
-/// What the ledger's file `runs` says about this machine.
+/// Holds this machine's id and its earlier validator processes, as recorded in the ledger's file `runs`.
 #[derive(Debug)]
 pub struct History {
     pub machine_id: String,
