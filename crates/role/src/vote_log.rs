@@ -79,18 +79,21 @@ impl VoteLog {
     /// Sums up the blocks. The current owner became active at slot `owner_since`, and is not blamed for earlier ones.
     pub fn summary(&self, owner_since: Slot) -> Votes {
         let Some(newest) = self.newest else { return Votes::default() };
-        let gap_max = if newest.is_alpenglow { ALPENGLOW_GAP_MAX } else { TOWER_GAP_MAX };
+        let (gap_max, gap_blocks_min) =
+            if newest.is_alpenglow { (ALPENGLOW_GAP_MAX, TWO_LEADERS) } else { (TOWER_GAP_MAX, TOWER_GAP_MAX) };
         let latest = self.blocks.iter().rev();
         let is_recent = latest.clone().take(gap_max).any(|block| block.has_vote);
         let judged_after = owner_since.max(self.uncounted_slot).saturating_add(FIRST_VOTE_SLOTS);
         let judged = latest.take_while(|block| block.slot > judged_after);
         let missing_in = |count| judged.clone().take(count).filter(|block| !block.has_vote).count();
+        let last_counted = judged.clone().find(|block| block.has_vote).map_or(judged_after, |block| block.slot);
+        let is_gap_long = newest.slot.saturating_sub(last_counted) >= gap_max as Slot;
         Votes {
             recent: newest.last_vote.filter(|_| is_recent),
             judged: judged.clone().count(),
             missing: missing_in(BLOCKS_KEPT),
             // The later conditions find an owner that lands only a stray vote, or one leader window, now and then.
-            are_lost: missing_in(gap_max) == gap_max
+            are_lost: is_gap_long && missing_in(gap_blocks_min) == gap_blocks_min
                 || missing_in(2 * gap_max) >= 2 * gap_max - 3
                 || missing_in(BLOCKS_KEPT) >= MISSING_FOR_HANDOVER,
         }
@@ -102,9 +105,11 @@ const BLOCKS_KEPT: usize = 32;
 const MISSING_FOR_WARNING: usize = 11;
 /// Votes are lost when this many of the kept blocks, which is three quarters, have no vote.
 const MISSING_FOR_HANDOVER: usize = 24;
-/// Votes are lost when this many blocks in a row have none, which is two leader windows. An Alpenglow vote is rewarded
-/// 8 slots after it was cast, so the loss shows after 16 slots.
+/// Votes are lost when no other leader has included one for this many slots, which is two leader windows. An Alpenglow
+/// vote is rewarded 8 slots after it was cast, so the loss shows after 16 slots.
 const ALPENGLOW_GAP_MAX: usize = 8;
+/// Such a gap must have this many blocks of other leaders, so that one window without the vote is never enough.
+const TWO_LEADERS: usize = 5;
 /// A vote transaction lands sooner, but a leader that leaves it out is more common.
 const TOWER_GAP_MAX: usize = 12;
 /// A new owner has this many slots to get its first vote into a block.
@@ -141,6 +146,10 @@ mod tests {
             ("+++-------", 0, true, false),
             ("+++--------", 0, false, true),
             ("+++----OOOO----OOOO", 0, false, true),
+            ("+++----OOOOOOOO", 0, true, false),
+            ("+++----OOOO-", 0, true, true),
+            ("+++OOOO-----", 0, true, true),
+            ("+++OOOO----+", 0, true, false),
             ("-----+-----+-----+", 0, true, true),
             ("----------------++++", 0, true, false),
             ("OOOO", 0, true, false),

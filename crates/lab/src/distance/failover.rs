@@ -34,7 +34,9 @@ enum Disturbance {
 
 /// Drops all packets of the pair's link under a healthy owner, and counts the standby's promotions.
 pub fn broken_links(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failure> {
-    let (mut promotions, connections) = (0, bed.cluster.nodes[bed.standby()].counter("relay_connections")?);
+    let count_connections = |bed: &Testbed| bed.cluster.nodes[bed.standby()].counter("tandem_relay_connections_total");
+    wait_until_armed(bed)?;
+    let (mut promotions, connections) = (0, count_connections(bed)?);
     for round in 0..rounds {
         let ms = 500 * (u64::from(round) % 8 + 1);
         let budget = wait_until_armed(bed)?.failover.promotions_left;
@@ -49,7 +51,7 @@ pub fn broken_links(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failu
         println!("  {} of {rounds}: the link was cut for {ms} ms; {promotions} promotions so far", round + 1);
     }
     // A cut of more than three seconds closes the link, which proves that the right port was cut.
-    let closed = bed.cluster.nodes[bed.standby()].counter("relay_connections")?.saturating_sub(connections);
+    let closed = count_connections(bed)?.saturating_sub(connections);
     let summary = format!("{promotions} promotions in {rounds} cuts of the link, of which {closed} closed it");
     Ok(Measurement::new(promotions == 0 && closed > 0, summary, json!({ "promotions": promotions, "closed": closed })))
 }
