@@ -17,13 +17,13 @@ use {
 impl World {
     /// The last slot at which a vote in the store keeps its voter from the cluster's fork.
     pub fn bound_until(&self) -> Slot {
-        let towers = self.oracle.towers().filter_map(|(identity, key)| {
+        let towers = self.oracle.towers().zip(&self.towers).filter_map(|((identity, key), memo)| {
             let (bytes, _) = self.etcd.memory.entries.get(key)?;
             // One that was taken over has the signature of the identity before.
             let signers = [*identity, node::identity()];
-            signers.iter().find_map(|by| StoredTower::decode(bytes.clone(), by).ok())
+            memo.decode(bytes, || signers.iter().find_map(|by| StoredTower::decode(bytes.clone(), by).ok()))
         });
-        let stored = towers.max_by_key(StoredTower::last_slot);
+        let stored = towers.max_by_key(|tower| tower.last_slot());
         let Some((stored, last)) = stored.as_ref().and_then(|stored| Some((stored, stored.last_vote()?))) else {
             return 0;
         };

@@ -17,6 +17,7 @@ mod faults;
 mod fiber;
 mod lead;
 mod loner;
+mod memo;
 mod mutants;
 mod node;
 mod operators;

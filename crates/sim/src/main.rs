@@ -31,6 +31,9 @@ use {
     },
 };
 
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// Runs simulated failovers, or clusters, and looks for what must never happen.
 #[derive(Parser)]
 struct Args {

@@ -7,6 +7,7 @@ mod slot_claims;
 use {
     crate::{alpenglow::Votes, node::Life, world::Time},
     std::collections::{BTreeMap, BTreeSet},
+    tandem_failover::Watched,
     tandem_fence::{
         keys::Keys,
         kv::{KeyValue, Revision},
@@ -47,6 +48,7 @@ struct Cast {
 struct Records {
     identity: Pubkey,
     keys: Keys,
+    watched: Watched,
     owner: String,
     tower: String,
     window: String,
@@ -102,6 +104,7 @@ impl Oracle {
             let (identity, owned, last_window) = (*identity, false, None);
             Records {
                 identity,
+                watched: Watched::new(&keys),
                 keys,
                 owner,
                 tower,
@@ -140,6 +143,11 @@ impl Oracle {
     /// What the records of an identity are called.
     pub fn keys(&self, identity: &Pubkey) -> Option<&Keys> {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.keys)
+    }
+
+    /// Returns the keys of an identity that a machine watches.
+    pub fn watched(&self, identity: &Pubkey) -> Option<&Watched> {
+        Some(&self.records.iter().find(|records| records.identity == *identity)?.watched)
     }
 
     /// The identities, and under which key the tower of each is.

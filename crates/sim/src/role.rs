@@ -13,7 +13,7 @@ use {
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_failover::{
-        AutoSetup, Errand, Hint, RolePort, RoleShell, VoterInput, Watched,
+        AutoSetup, Errand, Hint, RolePort, RoleShell, VoterInput,
         orders::{PromiseInput, StoreCommand},
     },
     tandem_fence::kv::WatchEvent,
@@ -318,7 +318,7 @@ impl World {
     pub fn watch_event(&mut self, node: usize, event: WatchEvent) {
         // A secondary that was not told yet whom it stands by for watches nothing.
         let Some(identity) = self.life(node).and_then(|life| life.met) else { return };
-        let Some(watched) = self.oracle.keys(&identity).map(Watched::new) else { return };
+        let Some(watched) = self.oracle.watched(&identity) else { return };
         for hint in watched.hints(event) {
             match hint {
                 Hint::Failover(input) => self.role(node, |shell, now, port| shell.hint(now, input, port)),

@@ -10,6 +10,7 @@ use {
         world::{Event, MS, SECOND, Time, What, World},
     },
     property::Property,
+    std::rc::Rc,
     tandem_failover::orders::FailoverInput,
     tandem_fence::records::{OwnerRecord, Record},
     tandem_role::event::Event as RoleEvent,
@@ -157,9 +158,9 @@ impl World {
     }
 
     /// Returns the store's owner record and the machine that it names.
-    fn stored_owner(&self) -> Option<(usize, OwnerRecord)> {
+    fn stored_owner(&self) -> Option<(usize, Rc<OwnerRecord>)> {
         let (bytes, _) = self.etcd.memory.entries.get(&self.oracle.keys(&node::identity())?.owner())?;
-        let record = OwnerRecord::decode(bytes).ok()?;
+        let record = self.owner_record.decode(bytes, || OwnerRecord::decode(bytes).ok())?;
         Some((self.hosts.iter().position(|host| host.spec.config.host == record.host)?, record))
     }
 

@@ -15,6 +15,7 @@ use {
         etcd::{Etcd, Space},
         fiber::{Answer, Ask, Out},
         loner::{LONER, Loner},
+        memo::Memo,
         node::{self, FiberState, Host, Lane, Life, RECORDS},
         oracle::Oracle,
         profile::Profile,
@@ -23,7 +24,8 @@ use {
         wire::{ProducerInput, TowerInput},
     },
     std::collections::{BTreeMap, BinaryHeap},
-    tandem_fence::kv::KvError,
+    tandem_fence::{kv::KvError, records::OwnerRecord},
+    tandem_tower_storage::StoredTower,
     tandem_types::Slot,
 };
 
@@ -52,6 +54,9 @@ pub struct World {
     /// Is present in a run in which no operator helps.
     pub unattended: Option<Unattended>,
     pub oracle: Oracle,
+    pub owner_record: Memo<OwnerRecord>,
+    /// Has one entry for the identity and one for its heir.
+    pub towers: [Memo<StoredTower>; 2],
     pub counts: BTreeMap<&'static str, u64>,
     /// Faults are over.
     pub healed_at: Option<Time>,
@@ -76,7 +81,7 @@ impl World {
         while !self.done && self.oracle.found.is_empty() {
             let Some(Queued { at, event, .. }) = self.queue.pop() else { break };
             self.now = self.now.max(at);
-            self.take(event);
+            self.take(*event);
         }
         self.oracle.judge(&self.chain);
         let blocks = self.oracle.slots_led.len() as u64;
@@ -109,7 +114,7 @@ impl World {
 
     pub fn at(&mut self, at: Time, event: Event) {
         self.order += 1;
-        self.queue.push(Queued { at, order: self.order, event });
+        self.queue.push(Queued { at, order: self.order, event: Box::new(event) });
     }
 
     pub fn after(&mut self, span: Time, event: Event) {

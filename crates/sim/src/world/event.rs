@@ -112,7 +112,8 @@ pub enum What {
 pub(super) struct Queued {
     pub at: Time,
     pub order: u64,
-    pub event: Event,
+    /// Is boxed because events are large, and the heap moves its entries often.
+    pub event: Box<Event>,
 }
 
 impl PartialEq for Queued {
