@@ -43,7 +43,7 @@ pub enum Owner {
     ThisProcess(Interruption, Duration),
     /// A process that ran on this machine's ledger and has ended.
     EarlierRun,
-    /// The process that this one has handed the identity to. It has not voted yet, and is silent for the given time.
+    /// The process that this one is handing the identity to, which is silent for the given time.
     Successor(Duration),
     /// Another process. It may still run even if it has this machine's name.
     Other {
@@ -77,7 +77,7 @@ pub enum Reason {
     Restart,
     ClaimFound,
     StoreBack,
-    /// This process gave up the identity for a machine that has not begun to vote.
+    /// This process gave up the identity for a machine that has failed before the handover was complete.
     HandoverFailed,
     OwnerSilent,
     OwnerGaveUp,

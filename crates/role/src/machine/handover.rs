@@ -2,7 +2,8 @@
 //!
 //! The new owner's claim is the whole handover, so the identity always has an owner. The old owner votes until that
 //! claim fences it. Its claimed leader slots lie below the watermark, where nobody else can make a block, so it finishes
-//! them. It then watches the successor until that has voted, and takes the identity back if it dies before.
+//! them. It watches the successor until those blocks are made and the successor has voted, and takes the identity back
+//! if the successor dies before.
 
 use {
     super::{
@@ -23,7 +24,7 @@ use {
     tandem_types::{Slot, Term, Tick},
 };
 
-/// The process that has taken the identity from this one and has not voted yet.
+/// The process that has taken the identity from this one, until the handover is complete.
 #[derive(Debug)]
 pub(super) struct Successor {
     pub term: Term,
@@ -129,6 +130,9 @@ impl Machine {
         let (now, poll) = (self.now, self.successor_poll());
         // Time in which the store did not answer is not held against the successor.
         let was_store_slow = facts.is_none() || now.since(self.read.sent_at) > 3 * self.store_latency + SLOW_READ;
+        // A machine that still makes blocks is no standby, so nothing else here would notice the successor's death.
+        let is_finishing =
+            matches!(&self.state, State::StepDown(down) if matches!(down.production, Production::Finishing(_)));
         let Some(successor) = &mut self.successor else { return };
         successor.poll_at = Some(now + poll);
         let heartbeat = facts.filter(|it| it.beat > it.owner_revision).map_or(successor.heartbeat.0, |it| it.beat);
@@ -137,8 +141,8 @@ impl Machine {
         }
         successor.silent_for = now.since(successor.heartbeat.1);
         let Some((facts, owner)) = facts.and_then(|facts| Some((facts, facts.owner.as_ref()?))) else { return };
-        let is_complete = facts.last_vote > successor.last_vote || owner.term > successor.term;
-        let is_over = is_complete || now >= successor.watched_until;
+        let is_complete = facts.last_vote > successor.last_vote && !is_finishing && !successor.has_failed;
+        let is_over = is_complete || owner.term > successor.term || now >= successor.watched_until;
         let has_failed = self.decide(now, Some(owner), None) == Decision::Claim(Reason::HandoverFailed);
         self.successor = self.successor.take().filter(|_| !is_over).map(|it| Successor { has_failed, ..it });
         if self.role() == RoleState::Locked {

@@ -13,7 +13,7 @@ impl Reason {
             Self::Restart => "restart",
             Self::ClaimFound => "claim found done",
             Self::StoreBack => "the store is back and still names this machine",
-            Self::HandoverFailed => "the machine that asked for the identity has not begun to vote",
+            Self::HandoverFailed => "the machine that asked for the identity has failed during the handover",
             Self::OwnerSilent => "automatic: the owner is silent",
             Self::OwnerGaveUp => "automatic: the owner gave up",
             Self::OwnerUnhealthy => "automatic: the owner's votes or blocks do not reach the chain",

@@ -103,6 +103,26 @@ fn the_old_owner_resumes_if_its_successor_dies_before_its_first_vote() {
 }
 
 #[test]
+fn the_old_owner_resumes_if_its_successor_votes_and_dies_while_blocks_are_left_to_make() {
+    let silence = silence_until(2_000).replace("tower=100", "tower=101");
+    active_primary(
+        "",
+        &format!(
+            "recorded slot=100
+             owner-changed owner=beta term=2 planned => ACTIVE->HALT_LEAD; halt-vote
+             votes-settled claimed=115
+             {silence} => halt-lead
+             leader-slot-done => HALT_LEAD->HALT_VOTE; HALT_VOTE->LOCKED; lock; release 1
+             released         => speak-as standby
+             speaking standby => LOCKED->STANDBY
+             at 2400          => read
+             store owner=beta term=2 rev=9 tower=101 beat=8 planned => read
+             store owner=beta term=2 rev=9 tower=101 beat=8 planned => claim over term=2 rev=9 if beat=8"
+        ),
+    );
+}
+
+#[test]
 fn set_identity_on_the_old_owner_waits_for_its_step_down() {
     active_primary(
         "loss-standby",
@@ -140,7 +160,7 @@ fn set_identity_without_a_quorum_fails_within_seconds_and_claims_nothing_later()
     secondary(
         "set-identity      => read
          at 3900
-         at 6000           => refuse 1 StoreUnavailable; read
+         at 6000           => refuse 1 StoreUnavailable
          store owner=none",
     );
 }
