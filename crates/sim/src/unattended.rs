@@ -99,6 +99,7 @@ impl World {
         if !matches!(action, Action::Check) {
             self.note(0, &format!("{action:?}"), 0);
         }
+        let owner = self.stored_owner().map(|(owner, _)| owner);
         let Some(run) = &mut self.unattended else { return };
         match action {
             Action::Check => {
@@ -116,7 +117,7 @@ impl World {
                 self.role_event(node, RoleEvent::GiveUp { reason: "asked to stop by SIGTERM".into() });
             }
             Action::Exit(node) => {
-                run.property.note_exit(node);
+                owner.filter(|owner| *owner == node).into_iter().for_each(|owner| run.property.note_exit(owner));
                 self.node_after(0, node, What::Shutdown);
             }
             Action::TakeOver(node) | Action::Silence(node) => {

@@ -43,7 +43,7 @@ impl Property {
         }
     }
 
-    /// Notes that an operator has run `validator exit` on a machine.
+    /// Notes that an operator has run `validator exit` on the owner.
     pub fn note_exit(&mut self, node: usize) {
         self.exited = Some(node);
     }
