@@ -3,7 +3,6 @@
 use {
     super::{Machine, State, attempt::Trigger, step_down::End},
     crate::event::{Effect, HandoverReport, NodeIdentity, Refused, RefusedKind, RequestId, RoleState, SetIdentity},
-    std::time::Duration,
     tandem_fence::hints::ReleaseCause,
     tandem_types::{Pubkey, Slot, Term},
 };
@@ -86,8 +85,6 @@ impl Machine {
         if let State::Attempt(attempt) = &mut self.state {
             (attempt.request, attempt.trigger, attempt.may_adopt) = (id, Trigger::Operator, request.may_adopt);
             attempt.require_tower |= request.require_tower;
-            let answer_by = self.now + ETCD_ANSWERS_WITHIN + 4 * self.store_latency;
-            attempt.answer_by = (!self.config.store_is_exclusive).then_some(answer_by);
             self.shared_request.begin(request, attempt.require_tower);
         }
     }
@@ -144,7 +141,5 @@ impl Machine {
 
 pub(super) const STOPPING: &str = "this node is stopping";
 const WAIT: &str = "wait for it to end, then ask again";
-/// This outlasts an election in etcd with a split vote. The read may queue behind calls that are retried for longer.
-const ETCD_ANSWERS_WITHIN: Duration = Duration::from_secs(4);
 /// More requests at once come from a runaway script, and are refused.
 const REPEATS_MAX: usize = 64;

@@ -154,13 +154,3 @@ fn a_machine_knows_its_earlier_process_by_its_id_and_not_by_its_name() {
     check(&format!("{start}\n store owner=renamed term=2 rev=7 tower=99 machine=this => read"));
     check(&format!("{start}\n store owner=beta term=2 rev=7 tower=99 machine=copy"));
 }
-
-#[test]
-fn set_identity_without_a_quorum_fails_within_seconds_and_claims_nothing_later() {
-    secondary(
-        "set-identity      => read
-         at 3900
-         at 6000           => refuse 1 StoreUnavailable
-         store owner=none",
-    );
-}
