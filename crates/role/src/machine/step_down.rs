@@ -29,7 +29,7 @@ pub(super) struct StepDown {
     pub is_production_halted: bool,
     pub are_votes_settled: bool,
     /// Is true once nothing is left to release.
-    is_released: bool,
+    pub is_released: bool,
     is_store_lost: bool,
     /// Is true if another machine has taken the identity by a planned handover.
     pub is_handed_over: bool,

@@ -64,13 +64,15 @@ impl Takeover {
 }
 
 impl Machine {
-    /// Returns true if this owner votes, waits for a reason of safety, or has used less than half of its time.
+    /// Returns true if this owner votes, waits for a reason of safety, or has used less than half of its time. An owner
+    /// that steps down counts until its release, which tells the standby whether it may take over.
     pub fn may_vote(&self, now: Tick) -> bool {
         match &self.state {
             State::Takeover(takeover) => {
                 takeover.waits_for_safety(self.chain.tip)
                     || now + self.config.takeover_deadline / 2 < takeover.give_up_at
             }
+            State::StepDown(down) => !down.is_released,
             state => matches!(state, State::Active(_)),
         }
     }

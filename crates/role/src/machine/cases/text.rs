@@ -173,6 +173,8 @@ impl Harness {
             self.read = *read;
         }
         self.oracle.judge(&effects);
+        let seems_dead = self.oracle.unlocked && self.machine.as_ref().is_some_and(|it| !it.may_vote(self.now));
+        assert!(!seems_dead, "ORACLE an owner that can still sign tells the standby that it cannot");
         effects.iter().map(text).collect::<Vec<_>>().join("; ")
     }
 
