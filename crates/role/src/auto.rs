@@ -196,7 +196,7 @@ impl Monitor {
 
     /// Takes in the chain and the latency of the store, and judges the owner's condition. It must be called often.
     pub fn update(&mut self, now: Tick, chain: &ChainStatus, votes: &VoteLog, latency: Duration) {
-        let was_halted = now.since(self.tip_moved_at) >= HALTED_AFTER;
+        let was_halted = now.since(self.tip_moved_at) >= HALTED_AFTER.max(HALT_SLOTS * chain.schedule.slot_time);
         if chain.tip != self.tip {
             (self.tip, self.tip_moved_at) = (chain.tip, now);
         }
@@ -353,6 +353,8 @@ pub const BEAT_EVERY: Duration = Duration::from_millis(150);
 const HOLD_DOWN: Duration = Duration::from_secs(10);
 /// A tip that has not moved for this long counts as a halt. An owner of 0.2.0 stops its heartbeat a second later.
 const HALTED_AFTER: Duration = Duration::from_secs(3);
+/// A shorter gap is only a few skipped leader windows, and leaves the evidence of lost votes valid.
+const HALT_SLOTS: u32 = 15;
 /// An owner that needs this many heartbeats to reach a slot votes too late for its reward.
 const LAG_BEATS: u64 = 16;
 const LAG_MIN: Duration = Duration::from_secs(2);

@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::vote_log::BlockSample,
+    crate::{event::LeaderSchedule, vote_log::BlockSample},
     std::ops::Range,
     tandem_fence::{
         hints::{LEADER_SLOTS_LOST, PresenceRecord},
@@ -32,6 +32,10 @@ struct Model {
     /// No vote of this time is rewarded.
     lost_votes: Range<u64>,
     halts_at: u64,
+    /// The tip stands still during this time.
+    gap: Range<u64>,
+    /// The monitor is told that a slot takes this long.
+    slot_time: Duration,
     /// The owner replays no block after this time.
     stuck_at: u64,
     is_indispensable: bool,
@@ -57,6 +61,8 @@ impl Model {
             silent: 0..0,
             lost_votes: 0..0,
             halts_at: NEVER,
+            gap: 0..0,
+            slot_time: Duration::from_millis(SLOT_MS),
             stuck_at: NEVER,
             is_indispensable: false,
             slots_behind: 0,
@@ -132,7 +138,7 @@ impl Model {
         if is_up && ms.is_multiple_of(1_000) {
             self.monitor.note_read(now, &self.pulse());
         }
-        let tip = ms.min(self.halts_at) / SLOT_MS;
+        let tip = if self.gap.contains(&ms) { self.gap.start } else { ms.min(self.halts_at) } / SLOT_MS;
         let is_rewarded = |slot: &Slot| !self.lost_votes.contains(&(slot * SLOT_MS));
         let last_vote = (0..=tip.saturating_sub(8)).rev().find(is_rewarded);
         if ms == tip * SLOT_MS {
@@ -153,6 +159,7 @@ impl Model {
             stands_still,
             is_indispensable: self.is_indispensable,
             slots_behind: self.slots_behind,
+            schedule: LeaderSchedule { own_slots: 0, slot_time: self.slot_time },
             ..Default::default()
         };
         let served_from = if ms >= self.outage.start { self.outage.end } else { 0 };
@@ -285,6 +292,16 @@ fn lost_votes_and_a_stuck_owner_are_found_within_four_seconds() {
         let mut model = Model::new(10);
         model.stuck_at = START + phase;
         assert_eq!(model.finds(phase + 3_800), Some(Condition::Behind));
+    }
+}
+
+#[test]
+fn two_skipped_windows_of_long_slots_are_no_halt_that_excuses_lost_votes() {
+    for (slot_ms, expected) in [(200, None), (400, Some(Condition::LosesVotes))] {
+        let mut model = Model::new(10);
+        (model.lost_votes, model.gap) = (START..NEVER, START + 2_000..START + 5_400);
+        model.slot_time = Duration::from_millis(slot_ms);
+        assert_eq!(model.finds(7_000), expected);
     }
 }
 
