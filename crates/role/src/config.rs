@@ -59,6 +59,8 @@ pub struct Config {
     pub adopt_chain_tower: bool,
     /// The store is a locked folder of this process: an owner that was not released is a dead run of our own.
     pub store_is_exclusive: bool,
+    /// The value of `--etcd-write-timeout`. `set-identity` fails if etcd does not answer for this long.
+    pub store_timeout: Duration,
     /// How long an owner may take to let go before the claim goes through anyway.
     pub intent_deadline: Duration,
     /// Replay this close to the cluster's tip counts as caught up.

@@ -263,6 +263,7 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         require_tower: false,
         adopt_chain_tower: true,
         store_is_exclusive: false,
+        store_timeout: crate::promise::LIMITS.write_timeout,
         intent_deadline: Duration::from_millis(rng.pick(&[300, 1000, 2000])),
         caught_up_slots_max: CAUGHT_UP_SLOTS_MAX,
         replay_deadline: Duration::from_secs(2),

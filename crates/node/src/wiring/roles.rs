@@ -87,6 +87,7 @@ pub fn role_config_of(config: &Config, role: Role) -> role_config::Config {
         require_tower: config.roles.require_tower,
         adopt_chain_tower: config.roles.adopt_chain_tower || config.roles.is_history_optional,
         store_is_exclusive: matches!(config.tower_storage, TowerStorage::File { .. }),
+        store_timeout: config.roles.write_timeout,
         intent_deadline: config.roles.intent_deadline,
         caught_up_slots_max: CAUGHT_UP_SLOTS_MAX,
         replay_deadline: Duration::from_secs(2),

@@ -29,6 +29,8 @@ pub(super) struct Attempt {
     /// See [`SetIdentity::may_adopt`].
     pub may_adopt: bool,
     pub trigger: Trigger,
+    /// An operator's request fails at this time if the store has not answered the first read.
+    pub answer_by: Option<Tick>,
     step: Step,
     /// The newest vote that was known when the store was last called. The answer must not be older.
     pub known_vote: Option<Slot>,
@@ -73,6 +75,7 @@ impl Attempt {
         match self.step {
             Step::AwaitingRelease { until, poll_at, read: None, .. } => Some(until.min(poll_at)),
             Step::AwaitingRelease { until, .. } | Step::CatchingUp { until, .. } => Some(until),
+            Step::Opening | Step::Reading(_) => self.answer_by,
             _ => None,
         }
     }
@@ -110,6 +113,7 @@ impl Machine {
             require_tower: self.config.require_tower,
             may_adopt: false,
             trigger,
+            answer_by: None,
             step: Step::Opening,
             known_vote: None,
             is_handover: false,
@@ -215,6 +219,11 @@ impl Machine {
             }
             Step::AwaitingRelease { facts, until, .. } if self.now >= *until => self.claim(&facts.clone(), None),
             Step::AwaitingRelease { poll_at, read: None, .. } if self.now >= *poll_at => self.read_for_attempt(),
+            Step::Opening | Step::Reading(_) if attempt.answer_by.is_some_and(|at| self.now >= at) => {
+                let (reason, remedy) =
+                    ("etcd does not answer", "`validator doctor` names the members to start; nothing was claimed");
+                self.fail_attempt(Objection::new(RefusedKind::StoreUnavailable, reason, remedy));
+            }
             _ => {}
         }
     }

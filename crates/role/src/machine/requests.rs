@@ -85,6 +85,8 @@ impl Machine {
         if let State::Attempt(attempt) = &mut self.state {
             (attempt.request, attempt.trigger, attempt.may_adopt) = (id, Trigger::Operator, request.may_adopt);
             attempt.require_tower |= request.require_tower;
+            let answer_by = self.now + self.config.store_timeout + 4 * self.store_latency;
+            attempt.answer_by = (!self.config.store_is_exclusive).then_some(answer_by);
             self.shared_request.begin(request, attempt.require_tower);
         }
     }

@@ -47,6 +47,7 @@ fn config(role: ConfiguredRole, on_restart: OnRestart) -> Config {
         require_tower: false,
         adopt_chain_tower: false,
         store_is_exclusive: false,
+        store_timeout: Duration::from_secs(5),
         intent_deadline: Duration::ZERO,
         caught_up_slots_max: 8,
         replay_deadline: Duration::ZERO,

@@ -154,3 +154,21 @@ fn a_machine_knows_its_earlier_process_by_its_id_and_not_by_its_name() {
     check(&format!("{start}\n store owner=renamed term=2 rev=7 tower=99 machine=this => read"));
     check(&format!("{start}\n store owner=beta term=2 rev=7 tower=99 machine=copy"));
 }
+
+#[test]
+fn set_identity_without_a_quorum_fails_after_the_write_timeout_and_claims_nothing_later() {
+    secondary(
+        "set-identity      => read
+         at 4900
+         at 6000           => refuse 1 StoreUnavailable
+         store owner=none",
+    );
+    // A longer `--etcd-write-timeout` lets the command outlast a longer outage.
+    check(
+        "node secondary patient
+         chain tip=100
+         set-identity      => read
+         at 29000
+         store owner=none  => claim over term=0 rev=0",
+    );
+}

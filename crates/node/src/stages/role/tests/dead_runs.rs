@@ -50,6 +50,7 @@ fn config() -> Config {
         require_tower: false,
         adopt_chain_tower: false,
         store_is_exclusive: false,
+        store_timeout: Duration::from_secs(5),
         intent_deadline: Duration::from_secs(2),
         caught_up_slots_max: CAUGHT_UP_SLOTS_MAX,
         replay_deadline: Duration::from_secs(2),

@@ -45,6 +45,7 @@ impl Bench {
             require_tower: false,
             adopt_chain_tower: false,
             store_is_exclusive: false,
+            store_timeout: Duration::from_secs(5),
             intent_deadline: Duration::from_secs(2),
             caught_up_slots_max: 8,
             replay_deadline: Duration::from_secs(2),
