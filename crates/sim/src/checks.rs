@@ -81,7 +81,12 @@ impl World {
                 self.count("set-identity done");
             }
             Ok(_) => self.count("stepped down on request"),
-            Err(_) => self.count("set-identity refused"),
+            Err(refused) => {
+                self.count("set-identity refused");
+                if refused.kind == RefusedKind::NotCaughtUp {
+                    self.repeat_set_identity(node);
+                }
+            }
         }
     }
 

@@ -27,7 +27,7 @@ use {
         vote_log::BlockSample,
     },
     tandem_tower_storage::{StoredTower, Tower},
-    tandem_types::{Keypair, Pubkey, Signer, Slot, Tick, UnixMillis},
+    tandem_types::{Keypair, Pubkey, Signer, Slot, Term, Tick, UnixMillis},
     tandem_vote::Adopted,
 };
 
@@ -49,8 +49,9 @@ const ERRANDS_WAITING_MAX: usize = 4;
 enum Said {
     Post(What),
     Adopted(TowerSource),
-    Claims,
-    Asks,
+    /// These two have the term of the owner record that the write compares.
+    Claims(Term),
+    Asks(Term),
     Unlocked(Permit),
     SpeaksAs(Pubkey),
     Transition(Transition),
@@ -101,8 +102,8 @@ impl RolePort for Wires<'_> {
 
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure> {
         match &command {
-            StoreCommand::Claim { .. } => self.said.push(Said::Claims),
-            StoreCommand::WriteIntent { .. } => self.said.push(Said::Asks),
+            StoreCommand::Claim { term_seen, .. } => self.said.push(Said::Claims(*term_seen)),
+            StoreCommand::WriteIntent { term_seen, .. } => self.said.push(Said::Asks(*term_seen)),
             StoreCommand::AdoptChainTower { .. } => self.said.push(Said::Adopted(TowerSource::Chain)),
             _other => {}
         }
@@ -343,9 +344,9 @@ impl World {
                     life.seen.source = Some(source);
                 }
             }
-            Said::Asks => self.check_takeover(node),
-            Said::Claims => {
-                self.check_takeover(node);
+            Said::Asks(term) => self.check_takeover(node, term),
+            Said::Claims(term) => {
+                self.check_takeover(node, term);
                 // What the machine was told; what the node learns later is looked at again, before the keys are unlocked.
                 let Some(life) = self.life(node) else { return };
                 let look = life.role.chain_status();

@@ -69,8 +69,8 @@ pub enum Action {
     LoseLink(usize),
     StoreOutage(Time),
     Halt(Time),
-    /// Checks that a planned handover after this slot has cost no leader slot.
-    CheckBlocks(Slot),
+    /// Checks that a planned handover has cost no leader slot.
+    CheckBlocks,
 }
 
 impl Unattended {
@@ -99,7 +99,7 @@ impl World {
         if !matches!(action, Action::Check) {
             self.note(0, &format!("{action:?}"), 0);
         }
-        let owner = self.stored_owner().map(|(owner, _)| owner);
+        let (owner, tip) = (self.stored_owner().map(|(owner, _)| owner), self.tip_slot());
         let Some(run) = &mut self.unattended else { return };
         match action {
             Action::Check => {
@@ -117,11 +117,12 @@ impl World {
                 self.role_event(node, RoleEvent::GiveUp { reason: "asked to stop by SIGTERM".into() });
             }
             Action::Exit(node) => {
-                owner.filter(|owner| *owner == node).into_iter().for_each(|owner| run.property.note_exit(owner));
+                owner.filter(|owner| *owner == node).into_iter().for_each(|owner| run.property.note_exit(owner, now));
                 self.node_after(0, node, What::Shutdown);
             }
             Action::TakeOver(node) | Action::Silence(node) => {
                 run.wants_silence = matches!(action, Action::Silence(_));
+                run.property.note_handover(tip);
                 let contested = !run.wants_silence;
                 self.node_after(0, node, What::SetIdentity { contested, require_tower: false });
             }
@@ -133,7 +134,14 @@ impl World {
             Action::LoseLink(node) => self.lose_link(node),
             Action::StoreOutage(span) => self.etcd.no_leader_until = now + span,
             Action::Halt(span) => run.halted_until = now + span,
-            Action::CheckBlocks(after) => self.check_blocks(after),
+            Action::CheckBlocks => self.check_blocks(),
+        }
+    }
+
+    /// Repeats a `set-identity` that was refused because the machine was behind for a moment, as the refusal advises.
+    pub fn repeat_set_identity(&mut self, node: usize) {
+        if self.unattended.is_some() {
+            self.after(SECOND, Event::Act(Action::TakeOver(node)));
         }
     }
 
@@ -221,10 +229,7 @@ impl World {
             15 => ("halts", vec![(0, Halt(long))]),
             16 | 17 => {
                 let at = self.rng.below(4 * SECOND);
-                (
-                    "planned handovers",
-                    vec![(at, TakeOver(standby)), (12 * SECOND, Action::CheckBlocks(self.tip_slot()))],
-                )
+                ("planned handovers", vec![(at, TakeOver(standby)), (12 * SECOND, Action::CheckBlocks)])
             }
             _ => ("cluster restarts", vec![(0, Halt(2 * long)), (pause, Kill(owner, 0)), (SECOND, Kill(standby, 0))]),
         }

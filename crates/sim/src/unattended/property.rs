@@ -8,7 +8,7 @@ use {
     super::VoteLoss,
     crate::world::{SECOND, Time, World},
     tandem_role::{ConfiguredRole, Failback, event::RoleState},
-    tandem_types::Slot,
+    tandem_types::{Slot, Term},
 };
 
 pub(super) struct Property {
@@ -24,8 +24,10 @@ pub(super) struct Property {
     all_failed_at: Option<Time>,
     /// When each machine last lost its votes or was cut off.
     faulty_at: Vec<Option<Time>>,
-    /// The machine on which an operator has run `validator exit`, until the identity votes again.
-    exited: Option<usize>,
+    /// The machine on which an operator has run `validator exit`, and when, until it owns the identity again.
+    exited: Option<(usize, Time)>,
+    /// The cluster's newest block when an operator last asked for a planned handover.
+    handover_after: Slot,
 }
 
 impl Property {
@@ -40,12 +42,22 @@ impl Property {
             all_failed_at: None,
             faulty_at,
             exited: None,
+            handover_after: 0,
         }
     }
 
     /// Notes that an operator has run `validator exit` on the owner.
-    pub fn note_exit(&mut self, node: usize) {
-        self.exited = Some(node);
+    pub fn note_exit(&mut self, node: usize, now: Time) {
+        self.exited = Some((node, now));
+    }
+
+    /// Notes that an operator asks for a planned handover while this slot is the cluster's newest.
+    pub fn note_handover(&mut self, tip: Slot) {
+        self.handover_after = tip;
+    }
+
+    fn has_exited(&self, node: usize) -> bool {
+        self.exited.is_some_and(|(exited, _)| exited == node)
     }
 }
 
@@ -57,7 +69,7 @@ impl World {
         let Some(run) = &self.unattended else { return };
         let last_owner = owner.as_ref().map_or(0, |(node, _)| *node);
         // Without automatic failover, and after `validator exit`, the identity stays on its machine.
-        let may_move = self.hosts[0].spec.auto.is_some() && run.property.exited != Some(last_owner);
+        let may_move = self.hosts[0].spec.auto.is_some() && !run.property.has_exited(last_owner);
         let could_vote = (0..self.hosts.len()).any(|node| self.is_able(node) && (may_move || node == last_owner));
         let is_owed = could_vote
             && now >= self.etcd.no_leader_until
@@ -84,18 +96,18 @@ impl World {
     /// Notes that a machine sends a vote.
     pub(super) fn note_vote(&mut self, node: usize) {
         let (now, is_faulty) = (self.now, self.is_faulty(node));
-        let has_restarted = self.hosts[node].life.as_ref().is_some_and(|life| now - life.boot < WARM_UP);
         let Some(run) = self.unattended.as_mut().filter(|_| !is_faulty) else { return };
         run.property.voted_at = now;
-        run.property.exited.take_if(|exited| *exited == node && has_restarted);
     }
 
-    /// Checks a machine that asks the owner for the identity, or claims it.
-    pub fn check_takeover(&mut self, node: usize) {
+    /// Checks a machine that asks the owner for the identity, or claims it from the owner of this term.
+    pub fn check_takeover(&mut self, node: usize, term: Term) {
         let (Some(run), Some(life)) = (&self.unattended, &self.hosts[node].life) else { return };
         let config = &self.hosts[node].spec.config;
         let reclaims = config.role == ConfiguredRole::Primary && config.failback == Failback::Preferred;
-        if !life.requests.is_empty() {
+        // Two machines can decide to replace an owner at once. The store refuses the second, so it changes nothing.
+        let is_too_late = self.stored_owner().is_some_and(|(_, record)| record.term > term);
+        if !life.requests.is_empty() || is_too_late {
             return;
         }
         let is_recent = |at: Time| self.now - at < EVIDENCE_LASTS;
@@ -108,7 +120,7 @@ impl World {
             "although an operator has asked for silence"
         } else if reclaims && life.seen.claimed.is_none() {
             return;
-        } else if run.property.exited.is_some_and(|exited| exited != node && Some(exited) == last_owner) {
+        } else if last_owner.is_some_and(|owner| owner != node && run.property.has_exited(owner)) {
             "after `validator exit` on the owner"
         } else if self.running_owner().filter(has_no_fault).is_some_and(|owner| owner != node) {
             "from an owner without a fault"
@@ -118,12 +130,13 @@ impl World {
         self.oracle.violate("stable owner", format!("node {node} takes the identity unasked {what}"));
     }
 
-    /// Checks that the pair has begun a block in each of its slots around a planned handover.
-    pub(super) fn check_blocks(&mut self, after: Slot) {
+    /// Checks that the pair has begun a block in each of its slots since a planned handover was asked for.
+    pub(super) fn check_blocks(&mut self) {
         // A machine that stands for 0.2.0 releases the identity, and may lose a window.
         if self.hosts.iter().any(|host| !host.spec.has_machine_id) {
             return;
         }
+        let Some(after) = self.unattended.as_ref().map(|run| run.property.handover_after) else { return };
         let own = (after + 1..self.tip_slot()).filter(|slot| self.profile.leads(*slot));
         let lost: Vec<Slot> = own.filter(|slot| !self.oracle.slots_led.contains(slot)).collect();
         if !lost.is_empty() {
@@ -144,7 +157,9 @@ impl World {
     fn note_faults(&mut self) {
         let faulty: Vec<usize> = (0..self.hosts.len()).filter(|node| self.is_faulty(*node)).collect();
         let is_locked_out = self.alpenglow.is_none() && self.bound_until() >= self.tip_slot();
+        let owner_boot = self.running_owner().and_then(|node| Some(self.hosts[node].life.as_ref()?.boot));
         let Some(run) = &mut self.unattended else { return };
+        run.property.exited.take_if(|(_, at)| owner_boot > Some(*at));
         faulty.iter().for_each(|node| run.property.faulty_at[*node] = Some(self.now));
         if faulty.len() > 1 {
             run.property.all_failed_at = Some(self.now);
