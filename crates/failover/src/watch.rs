@@ -56,7 +56,7 @@ impl Watched {
 
     /// An owner that may vote, by its own word. One that cannot holds nobody off.
     fn beat(&self, entry: &KeyValue) -> Option<BeatRecord> {
-        BeatRecord::decode(&entry.value).ok().filter(|beat| entry.key == self.alive && beat.may_vote)
+        (entry.key == self.alive).then(|| BeatRecord::decode(&entry.value).ok())?.filter(|beat| beat.may_vote)
     }
 
     fn sign(&self, entry: &KeyValue) -> Option<FailoverInput> {

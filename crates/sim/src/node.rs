@@ -66,10 +66,10 @@ pub struct Host {
     pub cluster_cut: bool,
 }
 
-impl Host {
+impl Spec {
     /// What the role shell needs to watch over a store that machines share.
     pub fn auto_setup(&self) -> AutoSetup {
-        AutoSetup { host: self.spec.config.host.clone(), version: "sim".into(), config: self.spec.auto.clone() }
+        AutoSetup { host: self.config.host.clone(), version: "sim".into(), config: self.auto.clone() }
     }
 }
 
@@ -264,7 +264,7 @@ impl Life {
             boot: now,
             clock_ppm: spec.clock_ppm,
             sight: Sight::new(vault.clone(), root, key),
-            role: RoleShell::new(vault.clone(), machine, host.consensus, known.map(|_| host.auto_setup())),
+            role: RoleShell::new(vault.clone(), machine, host.consensus, known.map(|_| host.spec.auto_setup())),
             lead: LeadShell::new(vault.block_keys(), Leader::tower(WINDOW)),
             vote: TowerShell::new(config, block, Some(chain::vote_account())),
             votes: None,
@@ -292,8 +292,7 @@ impl Life {
     }
 
     pub fn tick(&self, now: Time) -> Tick {
-        let age = i128::from(now.saturating_sub(self.boot));
-        Tick((age * i128::from(1_000_000 + self.clock_ppm) / 1_000_000) as u64)
+        Tick(now.saturating_sub(self.boot) * (1_000_000 + self.clock_ppm) as u64 / 1_000_000)
     }
 
     /// The true time of a moment of this process's clock.

@@ -3,7 +3,7 @@
 use {
     crate::{
         chain::{self, Chain},
-        node::{ERRANDS, wall},
+        node::{ERRANDS, Host, Spec, wall},
         profile::Weight,
         promise::{Inbox, lane_of},
         sight::Sight,
@@ -36,7 +36,7 @@ pub struct Wires<'a> {
     chain: &'a Chain,
     sight: &'a Sight,
     wall: UnixMillis,
-    auto: Option<AutoSetup>,
+    spec: &'a Spec,
     met: &'a mut Option<Pubkey>,
     /// How many errands wait in each lane.
     waiting: [usize; 5],
@@ -93,11 +93,11 @@ impl RolePort for Wires<'_> {
     /// As the node's (`wiring/failover.rs` in `crates/node`).
     fn meet(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure> {
         let vault = &self.sight.vault;
-        if self.auto.as_ref().is_some_and(|auto| auto.config.is_some()) {
+        if self.spec.auto.is_some() {
             vault.take_up_identity(&identity);
         }
         *self.met = Some(identity);
-        Ok(self.auto.take())
+        Ok(Some(self.spec.auto_setup()))
     }
 
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure> {
@@ -170,14 +170,13 @@ impl World {
     /// Gives the role shell of a node something to do, and carries out what it says.
     pub fn role(&mut self, node: usize, act: impl FnOnce(&mut RoleShell, Tick, &mut Wires<'_>) -> Result<(), Failure>) {
         let (now, skew) = (self.now, self.hosts[node].wall_skew_ms);
-        let auto = self.hosts[node].auto_setup();
-        let Some(life) = self.hosts[node].life.as_mut() else { return };
+        let Host { life: Some(life), spec, .. } = &mut self.hosts[node] else { return };
         let tick = life.tick(now);
         let mut wires = Wires {
             chain: &self.chain,
             sight: &life.sight,
             wall: wall(now, skew),
-            auto: Some(auto),
+            spec,
             met: &mut life.met,
             waiting: life.lanes.each_ref().map(|lane| lane.inbox.len()),
             said: Vec::new(),
@@ -280,7 +279,7 @@ impl World {
                 }
             }
         };
-        let own_block = life.sight.newest_block(|slot| status.begins && self.profile.leads(slot));
+        let own_block = status.begins.then(|| life.sight.newest_block(|slot| self.profile.leads(slot))).flatten();
         let own_slots = (0..64).filter(|bit| self.profile.leads(status.tip + 1 + bit)).map(|bit| 1 << bit).sum();
         let schedule = LeaderSchedule { own_slots, slot_time: Duration::from_nanos(SLOT) };
         let status = ChainStatus { own_block, schedule, ..status };
