@@ -3,7 +3,7 @@
 groups:
   - name: tandem
     rules:
-      # The health verdict is already filtered for noise, so these three fire at once. Each fires once for a pair.
+      # The health verdict is already filtered for noise, so its red checks fire at once. Each fires once for a pair.
       - alert: TandemNotVoting
         expr: |
           max by (vote_account) (tandem_health_check{check="voting"}
@@ -27,6 +27,24 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "No standby could take over for {{ $labels.vote_account }} now"
+          remedy: "validator doctor on either machine gives the cause and the fix"
+      - alert: TandemCheckFailed
+        expr: |
+          max by (vote_account, check) (tandem_health_check{check!~"voting|blocks|standby"}
+            * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 2
+        labels: { severity: critical }
+        annotations:
+          summary: "The check {{ $labels.check }} of {{ $labels.vote_account }} is red"
+          remedy: "validator doctor on either machine gives the cause and the fix"
+      # A check is also yellow while a validator starts. A single node is always yellow in the standby check.
+      - alert: TandemCheckWarns
+        expr: |
+          max by (vote_account, check) (tandem_health_check{check!~"voting|blocks|standby"}
+            * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The check {{ $labels.check }} of {{ $labels.vote_account }} is yellow"
           remedy: "validator doctor on either machine gives the cause and the fix"
       - alert: TandemNobodyVotes
         expr: sum by (vote_account) (tandem_role{state="ACTIVE"} * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 0

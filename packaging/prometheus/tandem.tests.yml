@@ -31,6 +31,20 @@ tests:
             exp_annotations:
               summary: "No standby could take over for V now"
               remedy: "validator doctor on either machine gives the cause and the fix"
+  - name: each other check fires when it is red, or yellow for half an hour
+    interval: 1m
+    input_series:
+      - { series: 'tandem_node_info{instance="a", vote_account="V"}', values: '1x40' }
+      - { series: 'tandem_health_check{instance="a", check="certificates"}', values: '0 2x39' }
+      - { series: 'tandem_health_check{instance="a", check="link"}', values: '1x40' }
+      - { series: 'tandem_health_check{instance="a", check="standby"}', values: '1x40' }
+    promql_expr_test:
+      - expr: count by (alertname, check) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="TandemCheckFailed", check="certificates"}', value: 1 }]
+      - expr: count by (check) (ALERTS{alertstate="firing", alertname="TandemCheckWarns"})
+        eval_time: 31m
+        exp_samples: [{ labels: '{check="link"}', value: 1 }]
   - name: a handover is no alarm, two machines that stand by are one
     interval: 15s
     input_series:

@@ -91,6 +91,8 @@ pub struct Context {
     /// The highest slot of which a shred is here.
     pub highest_shred: Box<dyn Fn() -> Slot + Send + Sync>,
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,
+    /// Returns the word for `GET /verdict`, and whether the health verdict is red.
+    pub verdict: Arc<dyn Fn() -> (&'static str, bool) + Send + Sync>,
     /// The text of `GET /metrics`.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
     /// Sees to it that a leader gets the transaction.

@@ -61,6 +61,10 @@ impl Site {
         if path == "/metrics" {
             return written(StatusCode::OK, OPENMETRICS, (self.context.metrics)());
         }
+        if path == "/verdict" {
+            let (word, is_red) = (self.context.verdict)();
+            return plain(if is_red { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK }, word.to_owned());
+        }
         if let Some(text) = self.page(path).await {
             return plain(StatusCode::OK, text);
         }

@@ -12,6 +12,7 @@ mod genesis;
 mod index;
 mod leading;
 mod ledger;
+mod notify;
 mod operate;
 mod pair;
 mod run;
@@ -48,6 +49,7 @@ pub use {
         CheckAccountsArgs, CheckSnapshotArgs, CreateSnapshotArgs, GenesisHashArgs, LedgerCommand, PurgeArgs,
         ReplayArgs, SlotArgs, SlotsArgs, VerifyArgs,
     },
+    notify::{NotifyArgs, NotifyCommand, SECRET_FLAGS},
     operate::{AuthorizedVoterCommand, ExitArgs, MonitorArgs, Monitoring, OutputFormat, SetIdentityArgs, WaitArgs},
     pair::{PairCommand, PairInitArgs},
     run::{Failback, FailoverMode, FetchArgs, OnLoss, OnRestart, PublicArgs, RunArgs, UseArchives},
@@ -246,6 +248,11 @@ pub enum Command {
     },
     /// Watch the pair: a full screen in a terminal, otherwise one line per second
     Monitor(MonitorArgs),
+    /// Test the notifications to Telegram, Slack, Discord, PagerDuty, a webhook or a command
+    Notify {
+        #[command(subcommand)]
+        command: Box<NotifyCommand>,
+    },
     /// Print the Prometheus alert rules or the Grafana dashboard
     Monitoring {
         #[arg(value_enum)]

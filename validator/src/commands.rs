@@ -23,6 +23,7 @@ mod ledger;
 mod manual;
 mod monitor;
 mod monitoring;
+mod notify;
 mod on_chain;
 mod pair;
 mod place;
@@ -62,6 +63,7 @@ pub use {
     manual::{completions, manual},
     monitor::monitor,
     monitoring::monitoring,
+    notify::notify,
     pair::pair,
     restart_window::wait_for_restart_window,
     set_identity::set_identity,

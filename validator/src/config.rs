@@ -110,6 +110,7 @@ fn read_with_keys(
         influx: Target::from_environment().map_err(|error| {
             Failure::usage(error).remedy("write it as host=https://HOST:8086,db=NAME,u=USER,p=PASSWORD, or unset it")
         })?,
+        notify: args.notify.receivers(),
         warnings: warnings(args, vote_account)
             .into_iter()
             .chain(of_network)
@@ -227,9 +228,13 @@ fn on_loss(wanted: OnLoss) -> tandem_role::OnLoss {
 /// `machine:ledger`. The ledger folder belongs to one process at a time, so no two running nodes share this name unless
 /// two machines share both their names and their folder layout; the store's random instance ids tell even those apart.
 fn host_name(ledger: &Path) -> String {
+    format!("{}:{}", machine_name(), ledger.display())
+}
+
+/// Returns this machine's host name.
+pub fn machine_name() -> String {
     let machine = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let machine = machine.trim();
-    format!("{}:{}", if machine.is_empty() { "localhost" } else { machine }, ledger.display())
+    Some(machine.trim()).filter(|name| !name.is_empty()).unwrap_or("localhost").to_owned()
 }
 
 fn warnings(args: &RunArgs, vote_account: Option<Pubkey>) -> Vec<String> {

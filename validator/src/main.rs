@@ -94,6 +94,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         }
         Some(Command::StakedNodesOverrides { file }) => commands::set_stake_overrides(ledger, file),
         Some(Command::Monitor(args)) => commands::monitor(ledger, args),
+        Some(Command::Notify { command }) => commands::notify(command),
         Some(Command::Monitoring { print }) => {
             commands::monitoring(*print);
             Ok(())

@@ -225,7 +225,7 @@ impl PairReport {
         };
         if !machines.iter().any(|machine| machine.is_here) {
             let here = line("this machine", true, &node.role, &node.identity, Some(node.tip), node.version.clone());
-            machines.push(MachineLine { commit: node.commit.clone(), ..here });
+            machines.push(MachineLine { commit: node.commit.clone(), auto: node.failover.outlook.clone(), ..here });
         }
         for absent in &node.absent_machines {
             if !machines.iter().any(|machine| machine.host == absent.host) {

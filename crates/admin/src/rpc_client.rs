@@ -34,7 +34,7 @@ impl RpcClient {
         let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(10)));
         let config = match (parsed.scheme_str(), parsed.host()) {
             (Some("http"), Some(_)) => config,
-            (Some("https"), Some(_)) => config.tls_config(trusting(&authorities()?)),
+            (Some("https"), Some(_)) => config.tls_config(system_tls()?),
             (Some(_), _) => return Err("only http:// and https:// are spoken here".to_owned()),
             (None, _) => return Err("it has no scheme and host".to_owned()),
         };
@@ -65,11 +65,13 @@ impl RpcClient {
     }
 }
 
-fn trusting(authorities: &[rustls::pki_types::CertificateDer<'_>]) -> TlsConfig {
-    let roots: Vec<_> = authorities.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect();
-    TlsConfig::builder()
+/// Returns ureq's settings for HTTPS with this machine's certificate authorities.
+pub fn system_tls() -> Result<TlsConfig, String> {
+    let roots: Vec<_> =
+        authorities()?.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect();
+    Ok(TlsConfig::builder()
         .provider(TlsProvider::Rustls)
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .root_certs(RootCerts::Specific(Arc::new(roots)))
-        .build()
+        .build())
 }

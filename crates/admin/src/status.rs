@@ -5,7 +5,7 @@ use {
     crate::{
         disks::DiskUsage,
         earnings::EarningsReport,
-        health::{self, AbsentMachine, Evidence, Health},
+        health::{self, AbsentMachine, EtcdReport, Evidence, Health, OwnerReport, PairLink},
         leading::EngineStatus,
         problem::Problem,
     },
@@ -81,12 +81,21 @@ pub struct NodeStatus {
     pub version: Option<String>,
     #[serde(default)]
     pub commit: Option<String>,
-    /// Says whether the identity votes and makes its blocks, and whether the standby could take over.
+    /// Says whether the identity votes and makes its blocks, and whether the pair would survive the next failure.
     #[serde(default)]
     pub health: Health,
     /// Lists the machines of the pair that are down.
     #[serde(default)]
     pub absent_machines: Vec<AbsentMachine>,
+    /// Names the machine that votes, if this one knows it.
+    #[serde(default)]
+    pub owner: Option<OwnerReport>,
+    /// Describes etcd's members and the certificate files, if the vote store is etcd.
+    #[serde(default)]
+    pub etcd: Option<EtcdReport>,
+    /// Describes the link to the other machine. Only a pair with TLS certificates has one, and only under Alpenglow.
+    #[serde(default)]
+    pub pair_link: Option<PairLink>,
 }
 
 impl NodeStatus {
@@ -125,6 +134,9 @@ impl NodeStatus {
             commit: None,
             health: health::judge(&Evidence::default()),
             absent_machines: Vec::new(),
+            owner: None,
+            etcd: None,
+            pair_link: None,
         }
     }
 

@@ -144,6 +144,9 @@ fn status() -> NodeStatus {
         commit: None,
         health: Default::default(),
         absent_machines: Vec::new(),
+        owner: None,
+        etcd: None,
+        pair_link: None,
     }
 }
 

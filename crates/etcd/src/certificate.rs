@@ -39,6 +39,20 @@ impl Certificate {
         (self.not_after - now()).div_euclid(24 * 3600)
     }
 
+    /// Returns the certificate whose expiry ends the use of a file. One valid authority is enough, because an old one
+    /// stays in the file while it is replaced. A chain needs all its certificates.
+    pub fn decisive(path: &Path, is_authority_file: bool) -> Result<Self, FileError> {
+        let (all, expiry) = (Self::read(path)?.into_iter(), |certificate: &Self| certificate.not_after);
+        let found = if is_authority_file { all.max_by_key(expiry) } else { all.min_by_key(expiry) };
+        let (reason, remedy) = ("holds no certificate".to_owned(), "name a PEM file with one".to_owned());
+        found.ok_or_else(|| FileError { path: path.to_owned(), reason, remedy })
+    }
+
+    /// Parses a certificate in DER.
+    pub(crate) fn parse(der: &[u8]) -> Option<Self> {
+        X509Certificate::from_der(der).ok().map(|(_, found)| facts(&found))
+    }
+
     /// All certificates of a PEM file, the leaf first.
     pub fn read(path: &Path) -> Result<Vec<Self>, FileError> {
         let wrong = |reason: String| FileError {

@@ -170,7 +170,7 @@ fn chain(status: &Status) -> String {
 }
 
 const SUPPORTED_KEYS: &str = "an RSA, P-256, P-384 or Ed25519 key";
-const NO_LEADER: &str = "etcdserver: no leader";
+pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 const NOT_CAPABLE: &str = "etcdserver: not capable";
 const LEARNER: &str = "etcdserver: rpc not supported for learner";
 const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";

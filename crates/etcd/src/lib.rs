@@ -24,6 +24,7 @@ mod pem;
 mod quota;
 mod repeat;
 mod scheme;
+mod survey;
 mod tls;
 mod watch;
 mod write;
@@ -39,4 +40,5 @@ pub use {
     pair::PairTls,
     pem::FileError,
     quota::QuotaUsage,
+    survey::{MemberAnswer, MemberOutcome, Surveyor},
 };

@@ -20,7 +20,7 @@ use {
         io,
         pin::Pin,
         sync::{
-            Arc, Mutex, MutexGuard, PoisonError,
+            Arc, Mutex, MutexGuard, OnceLock, PoisonError,
             atomic::{AtomicBool, AtomicU64, Ordering},
         },
         task::{Context, Poll},
@@ -81,6 +81,8 @@ struct Health {
     answered_ms: AtomicU64,
     failed_ms: AtomicU64,
     slow_ms: AtomicU64,
+    /// The certificate that the member has shown on the first connection.
+    certificate: OnceLock<Vec<u8>>,
 }
 
 /// No connection could be made, so nothing was sent.
@@ -194,6 +196,11 @@ impl Member {
         EndpointFigures { endpoint: &self.name, answers: &self.answers, failures }
     }
 
+    /// Returns the certificate that the member has shown on the first connection, in DER.
+    pub(crate) fn server_certificate(&self) -> Option<&[u8]> {
+        self.health.certificate.get().map(Vec::as_slice)
+    }
+
     pub(crate) fn answered(&self) {
         self.health.answered_ms.store(self.now_ms(), Ordering::Relaxed);
         self.health.failed_ms.store(0, Ordering::Relaxed);
@@ -293,6 +300,9 @@ impl Dial {
         let server_name = ServerName::try_from(self.server_name.clone())
             .map_err(|_malformed| ConnectFailure::Name(self.server_name.clone()))?;
         let stream = TlsConnector::from(config).connect(server_name, tcp).await.map_err(ConnectFailure::Tls)?;
+        if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
+            self.health.certificate.get_or_init(|| certificate.to_vec());
+        }
         let mut stream = BufReader::new(stream);
         // In TLS 1.3 our handshake is done before the server has judged our certificate; but an HTTP/2 server speaks
         // first. Its first byte says that we are in, a refusal comes instead of it: then no request was ever sent.

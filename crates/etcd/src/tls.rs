@@ -5,7 +5,7 @@ use {
         options::{EtcdOptions, OpenError},
         pem::{self, FileError, authorities, certificates, does_not_fit, read_one},
     },
-    rustls::{ClientConfig, crypto::ring},
+    rustls::{ClientConfig, client::Resumption, crypto::ring},
     std::{
         hash::{DefaultHasher, Hash, Hasher},
         path::{Path, PathBuf},
@@ -144,6 +144,8 @@ fn build(
         (_, _) => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
+    // A resumed session checks no certificate, and would hide a member's new or expired one.
+    config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 

@@ -106,7 +106,13 @@ pub struct PresenceRecord {
     /// Says why this standby would refuse to take over, as "what; remedy".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objection: Option<String>,
+    /// Holds the machine's own health checks and the state of its notifications. Version 0.2.0 leaves it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<SharedHealth>,
 }
+
+/// Only the health verdict reads this value, so a change of its form cannot make a presence record unreadable.
+pub type SharedHealth = serde_json::Value;
 
 impl PresenceRecord {
     /// Returns true if the machine is the owner and the chain shows that its blocks are lost.

@@ -26,6 +26,7 @@ pub mod process;
 mod relay;
 pub mod small_voter;
 mod spec;
+mod stand_in;
 mod supervisor;
 mod transactions;
 mod wait;
@@ -40,8 +41,9 @@ pub use {
     process::Process,
     rustix::process::Signal,
     spec::{ClusterSpec, Hosts, NodeSpec, PAIR, Stake, Store},
+    stand_in::{Received, StandIn},
     supervisor::Supervisor,
-    transactions::send,
+    transactions::{authorize_voter, send},
     wait::until,
 };
 

@@ -18,6 +18,7 @@ use {
         time::Duration,
     },
     tandem_etcd::EtcdOptions,
+    tandem_notify::Receiver,
     tandem_telemetry::influx::Target,
     tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
 };
@@ -77,6 +78,8 @@ pub struct Config {
     pub release_log: Option<PathBuf>,
     /// Where points go, as agave's do.
     pub influx: Option<Target>,
+    /// The receivers of notifications.
+    pub notify: Vec<Receiver>,
     /// What to tell the operator once there is a log.
     pub warnings: Vec<String>,
 }

@@ -6,11 +6,13 @@ mod connection_limit;
 mod contacts;
 mod dashboard;
 mod disks;
+mod etcd_survey;
 mod failover;
 mod files;
 mod last_store;
 mod memory;
 mod metrics_port;
+mod notify;
 mod pair;
 mod relay;
 mod restart;
@@ -184,6 +186,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
 
     influx::start(config.influx.clone(), genesis.config.cluster_type, &views, &runtime)?;
     disks::watch(&config, &kv, &views)?;
+    etcd_survey::start(&kv, &views.figures.health_inputs)?;
     // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.
     let rpc = rpc::start(&config, files.rpc, &clients, &views, &writers, &kv)?;
     pair::serve(&config, &kv, &shared, (&writers, instance), &runtime)?;
@@ -226,6 +229,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let stages = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
     logging::write_first_line();
     files::tell(&files);
+    notify::start(&config, &views)?;
 
     // The outside, once there is something behind it.
     let receivers = ports.receive(&writers, &views)?;

@@ -10,7 +10,8 @@ use {
         strip::Strip,
     },
     arc_swap::ArcSwap,
-    tandem_admin::disks::DiskUsage,
+    std::sync::Arc,
+    tandem_admin::{disks::DiskUsage, health::HealthInputs},
     tandem_telemetry::{Histogram, Tally},
     tandem_types::{Epoch, Pubkey},
 };
@@ -48,6 +49,7 @@ pub struct Figures {
     pub problems: Problems,
     /// Holds the latest measurement of the disks.
     pub disks: ArcSwap<Vec<DiskUsage>>,
+    pub health_inputs: Arc<HealthInputs>,
     pub scheduler: SchedulerFigures,
     pub earnings: Earnings,
 }
@@ -123,6 +125,7 @@ impl Default for Figures {
             production: Default::default(),
             problems: Problems::default(),
             disks: Default::default(),
+            health_inputs: Arc::default(),
             scheduler: Default::default(),
             earnings: Default::default(),
         }

@@ -9,7 +9,7 @@ use {
     crate::{figures::Figures, views::Views},
     std::sync::atomic::Ordering::Relaxed,
     tandem_admin::{
-        health::Health,
+        health::{EtcdReport, Health},
         pair::Level,
         problem::{Problem, ProblemKind},
         status::NodeStatus,
@@ -61,6 +61,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
         page.counter(name, "Counted since this process started", *value);
     }
     problems(&mut page, &status.problems);
+    status.etcd.iter().for_each(|etcd| etcd_members(&mut page, etcd));
     storage::disks(&mut page, &views.figures.disks.load());
     storage::read_cache(&mut page, &root);
     caches::add(&mut page, &root, &views.history);
@@ -90,6 +91,16 @@ fn health(page: &mut Page, health: &Health) {
     let checks: Vec<_> = health.checks.iter().map(|check| (check.name.as_str(), number(check.level).into())).collect();
     let help = "Level of each health check: 0 green, 1 yellow, 2 red; `validator doctor` gives the reason";
     page.gauges_by("health_check", help, "check", &checks);
+}
+
+/// Adds the state of etcd's members and the expiry of each certificate.
+fn etcd_members(page: &mut Page, etcd: &EtcdReport) {
+    let members: Vec<_> = etcd.members.iter().map(|it| (it.endpoint.as_str(), u64::from(it.is_up()))).collect();
+    page.gauges_by("etcd_member_up", "1 while this etcd member takes writes", "endpoint", &members);
+    let all = etcd.certificates();
+    let known = all.iter().filter_map(|it| Some((it.location.as_str(), u64::try_from(it.expires_unix?).ok()?)));
+    let help = "Unix time at which the certificate in this file, or of this etcd member, expires";
+    page.gauges_by("certificate_expiry_timestamp_seconds", help, "location", &known.collect::<Vec<_>>());
 }
 
 /// Adds one series for each kind of problem, so that an alert can tell an absent problem from an absent node.

@@ -117,6 +117,7 @@ impl Node {
             transaction_history: true,
             highest_shred: Box::new(|| 9),
             metrics: Arc::new(|| "tandem_tip_slot 7\n# EOF\n".to_owned()),
+            verdict: Arc::new(|| ("ok", false)),
             health: Arc::new({
                 let health = health.clone();
                 move || *health.lock().unwrap()

@@ -123,6 +123,10 @@ pub struct MonitorArgs {
     #[arg(long)]
     pub once: bool,
 
+    /// Print one line, and exit with status 1 if the health verdict is red
+    #[arg(long)]
+    pub fail_on_red: bool,
+
     /// Print one line per second, even in a terminal
     #[arg(long)]
     pub lines: bool,

@@ -108,7 +108,7 @@ pub struct PairInitArgs {
     #[arg(long, value_name = "SHREDS", num_args = 0..=1, default_missing_value = "200000000")]
     pub limit_ledger_size: Option<i64>,
 
-    /// Port that serves only /metrics and /health [default: 9899]
+    /// Port that serves only /metrics, /health and /verdict [default: 9899]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub metrics_port: Option<u16>,
 

@@ -1,7 +1,7 @@
 //! Flags of `validator [run]`.
 
 use {
-    super::{AgaveArgs, IndexArgs, LeadingArgs, PublicCluster, SnapshotArgs, StoreArgs, store::VOTE_STORE},
+    super::{AgaveArgs, IndexArgs, LeadingArgs, NotifyArgs, PublicCluster, SnapshotArgs, StoreArgs, store::VOTE_STORE},
     clap::{ArgGroup, Args, ValueEnum},
     std::path::PathBuf,
 };
@@ -87,7 +87,7 @@ pub struct RunArgs {
     #[arg(long, help_heading = JSON_RPC)]
     pub full_rpc_api: bool,
 
-    /// Serve only /metrics (for Prometheus) and /health on this port. It needs no --rpc-port and ignores --private-rpc
+    /// Serve only /metrics, /health and /verdict on this port. It needs no --rpc-port and ignores --private-rpc
     #[arg(long, value_name = "PORT", help_heading = MONITORING)]
     pub metrics_port: Option<u16>,
 
@@ -278,6 +278,9 @@ pub struct RunArgs {
 
     #[command(flatten)]
     pub index: IndexArgs,
+
+    #[command(flatten)]
+    pub notify: NotifyArgs,
 
     #[command(flatten)]
     pub agave: AgaveArgs,

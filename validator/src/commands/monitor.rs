@@ -26,11 +26,12 @@ use {
 };
 
 pub fn monitor(ledger: &Path, args: &MonitorArgs) -> Result<(), Failure> {
-    if !args.once {
+    let is_once = args.once || args.fail_on_red;
+    if !is_once {
         follow_startup(ledger, args.format.json());
     }
     let is_watched = io::stdout().is_terminal() && io::stdin().is_terminal();
-    let is_screen = is_watched && !args.once && !args.lines && !args.format.json();
+    let is_screen = is_watched && !is_once && !args.lines && !args.format.json();
     // A validator of before the screen, as in the middle of an upgrade, is watched as it was.
     if is_screen && env::var_os("TERM").is_some_and(|kind| kind != "dumb") && screen::can_show(ledger) {
         return screen::show(ledger);
@@ -43,11 +44,22 @@ pub fn monitor(ledger: &Path, args: &MonitorArgs) -> Result<(), Failure> {
         } else {
             println!("{}", line(&status));
         }
-        if args.once || out::is_closed() {
+        if args.fail_on_red {
+            return require_not_red(&status.health);
+        }
+        if is_once || out::is_closed() {
             return Ok(());
         }
         thread::sleep(Duration::from_secs(1));
     }
+}
+
+fn require_not_red(health: &Health) -> Result<(), Failure> {
+    if health.checks.is_empty() {
+        return Err(Failure::failed("this validator's version has no health verdict").remedy("upgrade it"));
+    }
+    let Some(check) = health.checks.iter().find(|check| check.level == Level::Bad) else { return Ok(()) };
+    Err(Failure::failed(format!("the check {} is red", check.name)).remedy(check.remedy.clone().unwrap_or_default()))
 }
 
 /// Prints a line a second while the validator starts. Beside JSON, these lines go to standard error.
@@ -119,7 +131,7 @@ fn verdict(health: &Health) -> String {
         Level::Warn => "WARNING",
         Level::Bad => "CRITICAL",
     };
-    let worst = health.checks.iter().find(|check| check.level == health.level);
+    let worst = health.checks.iter().filter(|check| check.level == health.level).min_by_key(|check| check.is_unknown);
     let remedy = worst.and_then(|check| check.remedy.as_ref()).map_or(String::new(), |fix| format!(" | fix: {fix}"));
     format!(" | HEALTH {level}: {}{remedy}", health.headline().text)
 }

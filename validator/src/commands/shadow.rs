@@ -65,8 +65,8 @@ pub fn shadow(ledger: &Path, args: &ShadowArgs) -> Result<ExitCode, Failure> {
 
 fn node_config(args: &ShadowArgs, folder: &Path) -> Result<Config, Failure> {
     let config = config::read_with_throwaway_key(&folder.join(folder::LEDGER), &args.node_args())?;
-    // SOLANA_METRICS_CONFIG in the environment is meant for the operator's real validator.
-    Ok(Config { log: Some(folder.join(folder::LOG)), influx: None, ..config })
+    // The metrics server and the receivers in the environment are meant for the operator's real validator.
+    Ok(Config { log: Some(folder.join(folder::LOG)), influx: None, notify: Vec::new(), ..config })
 }
 
 type NodeThread = JoinHandle<Result<(), Failure>>;

@@ -2,10 +2,14 @@
 
 use {
     super::{Machine, expand_on, innermost},
-    crate::args::Cli,
+    crate::args::{Cli, SECRET_FLAGS},
     clap::{ArgAction, CommandFactory, parser::ValueSource},
     serde::Serialize,
-    std::{env, ffi::OsString, path::PathBuf},
+    std::{
+        env,
+        ffi::{OsStr, OsString},
+        path::PathBuf,
+    },
     tandem_env::exit::Failure,
 };
 
@@ -47,7 +51,10 @@ pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
             _other => Origin::CommandLine,
         };
         let values = if is_switch { None } else { matches.get_raw(id) };
-        let values = values.into_iter().flatten().map(|value| value.to_string_lossy().into_owned()).collect();
+        let show = |value: &OsStr| {
+            if SECRET_FLAGS.contains(&long) { "(hidden)".into() } else { value.to_string_lossy().into_owned() }
+        };
+        let values = values.into_iter().flatten().map(show).collect();
         Some(Given { flag: long.to_owned(), values, from })
     });
     Ok(given.collect())

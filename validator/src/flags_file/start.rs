@@ -122,8 +122,9 @@ impl Start {
 
     /// Returns a note for each variable that Tandem reads and `is_set` denies, and one note for all other variables.
     pub fn variable_notes(&self, is_set: impl Fn(&str) -> bool) -> Vec<String> {
-        let (shared, others): (Vec<_>, Vec<_>) =
-            self.variables.iter().partition(|(name, _)| SHARED_VARIABLES.contains(&name.as_str()));
+        let (shared, others): (Vec<_>, Vec<_>) = self.variables.iter().partition(|(name, _)| {
+            SHARED_VARIABLES.iter().chain(&tandem_notify::VARIABLES).any(|shared| shared == name)
+        });
         let advice = "is no flag and is not carried over; to keep it, set it in /etc/tandem/flags";
         let missing = shared.into_iter().filter(|(name, _)| !is_set(name));
         let mut notes: Vec<String> = missing.map(|(name, place)| place.message(format!("{name} {advice}"))).collect();

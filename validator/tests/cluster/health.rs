@@ -6,7 +6,7 @@ use {
     serde_json::Value,
     std::{net::SocketAddr, thread, time::Instant},
     tandem_admin::{pair::Level, status::NodeStatus},
-    tandem_lab::harness::{Cluster, Hosts, LIMIT, http_get, network::Firewall, until},
+    tandem_lab::harness::{Cluster, Hosts, LIMIT, Store, http_get, network::Firewall, until},
 };
 
 /// The verdict is red within 10 s, which is this many slots. Slots are counted because a busy machine stretches them.
@@ -14,6 +14,8 @@ const RED_WITHIN_SLOTS: u64 = 50;
 
 struct Pair {
     cluster: Cluster,
+    /// The best level that the verdict can have here. It is yellow on a machine whose disk is nearly full.
+    best: Level,
 }
 
 struct Fault {
@@ -77,15 +79,22 @@ const TRANSACTION_PORT: u16 = 6;
 #[test]
 fn each_fault_turns_every_surface_red_within_ten_seconds_needs_root() {
     // The long timeout keeps a pause of etcd on a busy machine from ending the owner.
-    let mut cluster =
-        voter_and_pair().pair_flags("--etcd-write-timeout 20000").hosts(Hosts::Namespaces).prepare().unwrap();
+    let mut cluster = voter_and_pair()
+        .pair_flags("--etcd-write-timeout 20000")
+        .store(Store::Etcd(3))
+        .hosts(Hosts::Namespaces)
+        .prepare()
+        .unwrap();
     for machine in BOTH {
         let node = cluster.node_mut(machine);
         node.changes.insert("--dashboard-port", Some(node.ports.dashboard.to_string()));
         node.changes.insert("--dashboard-bind-address", Some(node.place.ip.to_string()));
     }
     cluster.start_all().unwrap();
-    let mut pair = Pair { cluster };
+    let disks =
+        cluster.wait_for(PRIMARY, "measured its disks", LIMIT, |status| !status.disks.is_empty()).unwrap().disks;
+    let best = if disks.iter().any(|disk| disk.warning().is_some()) { Level::Warn } else { Level::Fine };
+    let mut pair = Pair { cluster, best };
     pair.wait_for_green();
     pair.both_machines_show_versions_and_a_plan();
     FAULTS.iter().for_each(|fault| pair.try_fault(fault));
@@ -125,7 +134,10 @@ impl Pair {
         for machine in BOTH {
             until("the verdict is green", LIMIT, &mut [], || {
                 let health = self.cluster.status(machine).map_err(|failure| failure.to_string())?.health;
-                (health.level == Level::Fine).then_some(()).ok_or_else(|| health.headline().text)
+                let mut checks = health.checks.iter().filter(|check| check.name != "disks");
+                (health.level == self.best && checks.all(|check| check.level == Level::Fine))
+                    .then_some(())
+                    .ok_or_else(|| health.headline().text)
             })
             .unwrap();
         }
@@ -134,16 +146,17 @@ impl Pair {
 
     /// Waits until each surface shows `level` for the whole verdict and for `check`, with `phrase` in its text.
     fn wait_for_surfaces(&self, machines: &[&str], check: &str, level: Level, phrase: &str) {
-        let (name, word, number, verdict) = match level {
+        let words = |level| match level {
             Level::Fine => ("fine", "ok", 0, "ok"),
             Level::Warn => ("warn", "WARNING", 1, "warn"),
             Level::Bad => ("bad", "CRITICAL", 2, "fail"),
         };
+        let ((name, _, number, verdict), (all_name, word, all_number, _)) = (words(level), words(level.max(self.best)));
         let has_check = |text: &str| {
             let health = &serde_json::from_str::<Value>(text).unwrap_or_default()["health"];
             let mut checks = health["checks"].as_array().into_iter().flatten();
             let is_it = |it: &Value| it["name"] == check && it["level"] == name && it.to_string().contains(phrase);
-            health["level"] == name && checks.any(is_it)
+            health["level"] == all_name && checks.any(is_it)
         };
         let has_finding = |status: i32, text: &str| {
             let report = serde_json::from_str::<Value>(text).unwrap_or_default();
@@ -160,11 +173,12 @@ impl Pair {
                 command => self.run(machine, command),
             };
             let is_shown = match surface {
-                "/metrics" => {
-                    [format!("tandem_health {number}"), format!("tandem_health_check{{check=\"{check}\"}} {number}")]
-                        .iter()
-                        .all(|series| text.lines().any(|line| line == series))
-                }
+                "/metrics" => [
+                    format!("tandem_health {all_number}"),
+                    format!("tandem_health_check{{check=\"{check}\"}} {number}"),
+                ]
+                .iter()
+                .all(|series| text.lines().any(|line| line == series)),
                 "monitor --once" => status == 0 && text.contains(&format!("HEALTH {word}: ")) && text.contains(phrase),
                 "/pair.json" | "monitor --once --output json" => has_check(&text),
                 _ => has_finding(status, &text),

@@ -11,6 +11,7 @@ mod hard_fork;
 mod health;
 mod machines;
 mod new_gates;
+mod notify;
 mod operator;
 mod partition;
 mod ports;

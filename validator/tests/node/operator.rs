@@ -4,6 +4,7 @@
 mod influx;
 mod logrotate;
 mod monitoring;
+mod notify;
 mod promises;
 mod standing;
 mod waits;

@@ -4,7 +4,7 @@ use {
     super::{
         Check, bad,
         evidence::{Chain, Evidence, Owner},
-        fine, warn,
+        fine, unknown, warn,
     },
     crate::{pair::Level, problem::ProblemKind},
     tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
@@ -16,13 +16,13 @@ pub(super) fn check(evidence: &Evidence, voting: Level) -> Check {
     match (&evidence.owner, voting) {
         (Owner::Active { .. }, _) | (Owner::Unknown, Level::Fine) => {}
         (_, Level::Bad) => return bad("no machine is ready to make the next block", SEE_VOTING),
-        (_, Level::Fine | Level::Warn) => return warn("no machine is known to make blocks yet", SEE_VOTING),
+        (_, Level::Fine | Level::Warn) => return unknown("no machine is known to make blocks yet", SEE_VOTING),
     }
     if let Some(problem) = evidence.owner.problem(&[ProblemKind::PortUnreachable, ProblemKind::WrongAddress]) {
         return bad(format!("{host} will lose blocks or transactions: {}", problem.what), &problem.remedy);
     }
     if evidence.chain != Chain::Current {
-        return warn("this machine sees no current blocks, so it cannot tell whether ours are made", SEE_VOTING);
+        return unknown("this machine sees no current blocks, so it cannot tell whether ours are made", SEE_VOTING);
     }
     let slots = &evidence.leader_slots;
     let skipped = slots.iter().rev().take_while(|slot| !slot.has_block).count();
@@ -47,7 +47,7 @@ pub(super) fn check(evidence: &Evidence, voting: Level) -> Check {
         (None, None) if slots.is_empty() => fine("the identity has no leader slot left in this epoch"),
         (None, next) => {
             let next = next.map_or(String::new(), |slot| format!("; the next leader slot is {slot}"));
-            warn(format!("no recent block of the identity is finalized yet{next}"), "wait for the next leader slot")
+            unknown(format!("no recent block of the identity is finalized yet{next}"), "wait for the next leader slot")
         }
     }
 }

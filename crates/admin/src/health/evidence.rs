@@ -1,6 +1,7 @@
 //! The facts from which the health verdict is computed.
 
 use {
+    super::{Check, etcd::EtcdReport},
     crate::{
         problem::{Problem, ProblemKind},
         status::StandingReport,
@@ -32,6 +33,10 @@ pub struct Evidence {
     pub(super) duplicate: Option<String>,
     /// Says why this machine does not trust the vote store.
     pub(super) quarantine: Option<String>,
+    /// Has no members until the first survey, or if the vote store is a local file.
+    pub(super) etcd: EtcdReport,
+    /// The checks that each machine makes of itself, each with its worst result.
+    pub(super) machine_checks: Vec<Check>,
 }
 
 /// The machine that should be voting.
@@ -146,6 +151,8 @@ impl Default for Evidence {
             hold: None,
             duplicate: None,
             quarantine: None,
+            etcd: EtcdReport::default(),
+            machine_checks: Vec::new(),
         }
     }
 }

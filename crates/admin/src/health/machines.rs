@@ -2,7 +2,10 @@
 //! machine must stay on show.
 
 use {
-    super::evidence::{Candidate, Obstacle, Since, Standby},
+    super::{
+        evidence::{Candidate, Obstacle, Since, Standby},
+        own::MachineReport,
+    },
     crate::problem::{Problem, ProblemKind},
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, time::Duration},
@@ -26,8 +29,10 @@ pub(super) struct Machines(BTreeMap<String, Machine>);
 
 pub(super) struct Machine {
     pub record: PresenceRecord,
+    /// Is `None` for a version that does not publish its own checks.
+    pub report: Option<MachineReport>,
     /// The time at which the machine's presence record last changed, by our monotonic and wall clocks.
-    heard_at: (Tick, UnixMillis),
+    pub heard_at: (Tick, UnixMillis),
     /// The time of the first read of etcd that lacked its record.
     missing_since: Option<Tick>,
     pub is_down: bool,
@@ -46,6 +51,7 @@ impl Machines {
         let is_ready = record.role == "ACTIVE" || obstacle(record).is_none();
         let machine = Machine {
             record: record.clone(),
+            report: record.health.as_ref().and_then(|health| MachineReport::deserialize(health).ok()),
             heard_at: known.filter(|known| known.record.at == record.at).map_or((now, wall), |known| known.heard_at),
             missing_since: None,
             is_down: false,
@@ -86,6 +92,11 @@ impl Machines {
     /// Returns the machine of this name, whether it runs or is down.
     pub fn get(&self, name: &str) -> Option<&Machine> {
         self.0.get(name)
+    }
+
+    /// Returns the known machines except the one of this name.
+    pub fn except<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a String, &'a Machine)> {
+        self.0.iter().filter(move |(other, _)| *other != name)
     }
 
     /// Returns the names of all known machines.

@@ -1,23 +1,39 @@
-//! Answers the third question of the health verdict: could the standby take over now?
+//! Answers the third question of the health verdict: could the standby take over if the owner's machine failed now?
+//! That needs a ready standby, and an etcd that keeps its quorum without the owner's member.
 
 use {
     super::{
         Check, bad,
         evidence::{Candidate, Evidence, Obstacle, Standby},
-        fine, warn,
+        fine, unknown, warn,
     },
     crate::pair::Level,
-    std::time::Duration,
+    std::{cmp::Ordering, time::Duration},
 };
 
 pub(super) fn check(evidence: &Evidence) -> Check {
     let machine = check_machine(&evidence.standby);
-    match &evidence.hold {
-        None => machine,
-        Some(hold) if machine.level == Level::Bad => {
-            Check { text: format!("{}; {}", machine.text, hold.what), ..machine }
+    let etcd = evidence.etcd.check_members();
+    let parts = match evidence.standby {
+        Standby::NoPair => vec![machine],
+        // The members say more than the silence does.
+        Standby::StoreSilent(_) if etcd.level == Level::Bad => vec![etcd],
+        _ => vec![machine, etcd],
+    };
+    let hold = evidence.hold.as_ref().map(|hold| bad(&hold.what, &hold.remedy));
+    parts.into_iter().chain(hold).reduce(combine).expect("invariant: there is always one part")
+}
+
+/// Returns the worse of two results. Two faults of the same level are both named.
+fn combine(first: Check, second: Check) -> Check {
+    let rank = |check: &Check| (check.level, !check.is_unknown);
+    match rank(&first).cmp(&rank(&second)) {
+        Ordering::Less => second,
+        Ordering::Equal if first.level != Level::Fine && !first.is_unknown => {
+            let remedy = first.remedy.iter().chain(&second.remedy).cloned().collect::<Vec<_>>().join("; ");
+            Check { text: format!("{}; {}", first.text, second.text), remedy: Some(remedy), ..first }
         }
-        Some(hold) => bad(&hold.what, &hold.remedy),
+        Ordering::Equal | Ordering::Greater => first,
     }
 }
 
@@ -27,18 +43,21 @@ fn check_machine(standby: &Standby) -> Check {
             "the vote store is a local file, so there is no pair",
             "for failover, set up two machines with `validator pair init`",
         ),
-        Standby::Unknown => warn("this validator has not read the pair's state from etcd yet", "wait for it to start"),
+        Standby::Unknown => {
+            unknown("this validator has not read the pair's state from etcd yet", "wait for it to start")
+        }
         Standby::StoreSilent(elapsed) => bad(
             format!("etcd has not answered this machine for {} s, and a takeover needs it", elapsed.as_secs()),
             "run `validator doctor`, which checks each etcd member",
         ),
-        Standby::NeverSeen { since, is_expected } => escalate(
-            warn(
+        Standby::NeverSeen { since, is_expected } => {
+            let check = warn(
                 format!("no standby has been seen since this validator started at {since}"),
                 "start the validator on the other machine, with the same etcd and vote account",
-            ),
-            *is_expected && since.elapsed >= START_MAX,
-        ),
+            );
+            let check = Check { is_unknown: since.elapsed < RESTART_MAX, ..check };
+            escalate(check, *is_expected && since.elapsed >= START_MAX)
+        }
         Standby::Gone { host, since, has_handed_over } => {
             let why = if *has_handed_over { "has exited after giving up the identity" } else { "is down" };
             escalate(

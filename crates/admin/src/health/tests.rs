@@ -1,5 +1,6 @@
 //! Checks the verdict for a table of situations. `pair.rs` plays whole stories on two machines.
 
+mod next_failure;
 mod pair;
 
 use {
@@ -26,6 +27,7 @@ fn healthy() -> Evidence {
         leader_slots: leader_slots("########"),
         next_leader_slot: Some(600),
         standby: Standby::Running(Candidate { host: "b".into(), was_ready: true, ..Candidate::default() }),
+        etcd: next_failure::etcd("+++"),
         ..Evidence::default()
     }
 }

@@ -3,10 +3,10 @@
 use {
     super::{
         Check, TAKE_OVER, bad,
-        evidence::{Chain, Evidence, Owner},
-        fine, warn,
+        evidence::{Chain, Evidence, Owner, Standby},
+        fine, unknown, warn,
     },
-    crate::problem::ProblemKind,
+    crate::{pair::Level, problem::ProblemKind},
     std::time::Duration,
     tandem_role::vote_log::Votes,
 };
@@ -18,7 +18,13 @@ pub(super) fn check(evidence: &Evidence) -> Check {
             "stop the other process, because the two can cast conflicting votes",
         );
     }
-    check_owner(evidence).or_else(|| check_chain(evidence)).unwrap_or_else(|| check_votes(evidence))
+    let check = check_owner(evidence).or_else(|| check_chain(evidence)).unwrap_or_else(|| check_votes(evidence));
+    // Without a quorum no machine can take over, so that advice would be wrong.
+    let is_store_silent = matches!(evidence.standby, Standby::StoreSilent(_) | Standby::Unknown);
+    match evidence.etcd.check_quorum().filter(|_| is_store_silent && check.level == Level::Bad) {
+        Some(quorum) => Check { text: format!("NOT VOTING: {}", quorum.text), ..quorum },
+        None => check,
+    }
 }
 
 /// Returns a result if no machine is in a position to vote.
@@ -39,7 +45,7 @@ fn check_owner(evidence: &Evidence) -> Option<Check> {
             } else if evidence.chain == Chain::AwaitsSupermajority {
                 None
             } else if evidence.is_starting {
-                Some(warn("this validator is starting and has seen no vote yet", "wait until it has caught up"))
+                Some(unknown("this validator is starting and has seen no vote yet", "wait until it has caught up"))
             } else {
                 let is_vacant = matches!(evidence.owner, Owner::Vacant);
                 is_vacant.then(|| bad("NOT VOTING: no machine owns the identity", TAKE_OVER))
@@ -64,7 +70,7 @@ fn check_chain(evidence: &Evidence) -> Option<Check> {
         Chain::Behind(Some(slots)) if is_owner => {
             bad(format!("NOT VOTING: {host} is {slots} slots behind the cluster"), TAKE_OVER)
         }
-        Chain::Behind(_) => warn(
+        Chain::Behind(_) => unknown(
             format!("this machine has not caught up, so it cannot tell whether {host} is voting"),
             "wait, or ask the other machine",
         ),
@@ -100,7 +106,7 @@ fn check_votes(evidence: &Evidence) -> Check {
         return bad(format!("{host} votes too late: {}", problem.what), &problem.remedy);
     }
     let Some(slot) = recent else {
-        return warn(format!("no recent vote of {host} is on chain yet"), "wait a few seconds for its first votes");
+        return unknown(format!("no recent vote of {host} is on chain yet"), "wait a few seconds for its first votes");
     };
     let voting = format!("{host} votes, last for slot {slot}");
     if evidence.votes.deserve_warning() {

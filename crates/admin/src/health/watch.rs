@@ -2,15 +2,20 @@
 
 use {
     super::{
-        AbsentMachine, Health, ShortNames,
+        AbsentMachine, Check, Delivery, Health, OtherDeliveries, OwnerReport, ShortNames,
         evidence::{Chain, Evidence, LeaderSlot, Owner, Since, Standby},
         judge,
         machines::{Machines, NAMESAKE, is_stepping_down},
+        own::{self, MachineReport, VoterKeys},
         standby::START_MAX,
     },
     crate::{problem::ProblemKind, status::NodeStatus},
     std::{collections::VecDeque, time::Duration},
-    tandem_fence::{hints::PresenceRecord, protocol::Pulse, records::OwnerRecord},
+    tandem_fence::{
+        hints::{PresenceRecord, SharedHealth},
+        protocol::Pulse,
+        records::OwnerRecord,
+    },
     tandem_role::vote_log::VoteLog,
     tandem_types::{Slot, Tick},
 };
@@ -25,6 +30,9 @@ pub struct Observation<'a> {
     /// Is true if the vote account has stake in this epoch.
     pub has_stake: bool,
     pub votes: &'a VoteLog,
+    pub voter_keys: VoterKeys,
+    /// The state of this machine's receivers of notifications.
+    pub deliveries: Vec<Delivery>,
 }
 
 #[derive(Clone, Copy)]
@@ -50,6 +58,10 @@ pub struct HealthWatch {
     /// The last active owner, and when it was last seen active.
     last_active: Option<(Owner, Tick)>,
     preparing_since: Option<Tick>,
+    link_missing_since: Option<Tick>,
+    report: MachineReport,
+    owner: Option<OwnerReport>,
+    other_deliveries: Option<OtherDeliveries>,
 }
 
 /// The verdict needs no more than this many of the identity's latest leader slots.
@@ -82,7 +94,23 @@ impl HealthWatch {
             names.apply(&mut check.text);
             check.remedy.iter_mut().for_each(|remedy| names.apply(remedy));
         }
+        self.owner.iter_mut().for_each(|owner| names.apply(&mut owner.host));
         health
+    }
+
+    /// Returns the machine that was active at the last observation.
+    pub fn owner(&self) -> Option<OwnerReport> {
+        self.owner.clone()
+    }
+
+    /// Returns what this machine publishes in its presence record for the others.
+    pub fn shared(&self) -> Option<SharedHealth> {
+        serde_json::to_value(&self.report).ok()
+    }
+
+    /// Returns the receivers of the other running machines, or `None` until it is known whether there are any.
+    pub fn other_deliveries(&self) -> Option<OtherDeliveries> {
+        self.other_deliveries.clone()
     }
 
     /// Returns the machines that were part of the pair and are down.
@@ -124,12 +152,16 @@ impl HealthWatch {
             Owner::Vacant | Owner::Down { .. } | Owner::Preparing { .. } => false,
         };
         let is_early = self.caught_up_at.map_or(uptime < START_MAX, |at| now.since(at) < FIRST_CLAIM_MAX);
+        let standby = self.standby(&seen, name.filter(|_| !matches!(owner, Owner::Vacant)), uptime);
+        self.other_deliveries = self.find_other_deliveries(&seen, &standby, uptime);
         let owner_since = self.owner_since;
+        let machine_checks = self.check_machines(&seen, pulse.is_some());
         let counted = |slot: &&LeaderSlot| slot.has_block || slot.slot > owner_since;
         Evidence {
             has_vote_account: node.vote_account.is_some(),
             is_starting: is_early && !self.has_seen_voting,
-            standby: self.standby(&seen, name.filter(|_| !matches!(owner, Owner::Vacant)), uptime),
+            standby,
+            etcd: node.etcd.clone().unwrap_or_default(),
             owner: self.bridge_handover(owner, now),
             chain,
             votes,
@@ -140,7 +172,37 @@ impl HealthWatch {
             hold: node.problems.iter().find(|problem| problem.kind == ProblemKind::FailoverHeld.name()).cloned(),
             duplicate: node.twin.as_ref().map(|twin| twin.reason.clone()),
             quarantine: node.quarantine.clone(),
+            machine_checks,
         }
+    }
+
+    /// Makes this machine's own checks, and merges them with those of the others.
+    fn check_machines(&mut self, seen: &Observation<'_>, store_answers: bool) -> Vec<Check> {
+        let host = &seen.here.host;
+        let running = self.machines.except(host).filter(|(_, machine)| store_answers && !machine.is_down);
+        let heard_at = running.map(|(_, machine)| machine.heard_at.0).max().filter(|_| !is_linked(seen.node));
+        self.link_missing_since = heard_at.map(|_| self.link_missing_since.unwrap_or(seen.now));
+        // The record of a dead machine stays for seconds, so only a new record proves that the link should work.
+        let missing_for = heard_at.zip(self.link_missing_since).filter(|(at, since)| at > since);
+        let checks = own::checks(seen, missing_for.map_or(Duration::ZERO, |(at, since)| at.since(since)));
+        self.report = MachineReport::new(&checks, &seen.deliveries);
+        own::merge(checks, self.machines.except(host))
+    }
+
+    fn find_other_deliveries(
+        &self,
+        seen: &Observation<'_>,
+        standby: &Standby,
+        uptime: Duration,
+    ) -> Option<OtherDeliveries> {
+        let is_outdated = matches!(standby, Standby::StoreSilent(_) | Standby::Unknown);
+        // Without etcd, only the pair's link shows that the other machine still runs.
+        let is_trusted = !is_outdated || is_linked(seen.node);
+        let running = self.machines.except(&seen.here.host).filter(|(_, machine)| is_trusted && !machine.is_down);
+        let reports = running.filter_map(|(_, machine)| machine.report.as_ref());
+        let deliveries = reports.flat_map(|report| report.deliveries.clone()).collect();
+        let is_early = matches!(standby, Standby::Unknown) && uptime < FIRST_CLAIM_MAX;
+        (!is_early).then_some(OtherDeliveries { deliveries, is_outdated })
     }
 
     /// Returns the machine that has claimed the identity. A claim of an earlier process on this machine does not count.
@@ -172,8 +234,13 @@ impl HealthWatch {
         let (now, node) = (seen.now, seen.node);
         let is_preparing = matches!(owner, Owner::Preparing { .. });
         self.preparing_since = is_preparing.then(|| self.preparing_since.unwrap_or(now));
-        let term = node.term.or(claim.map(|claim| claim.term.0));
+        // The silence of etcd begins no new term, so the votes that are already missing still count.
+        let is_store_silent = matches!((owner, seen.store), (Owner::Unknown, StoreView::Etcd(_)));
+        let term = node.term.or(claim.map(|claim| claim.term.0)).or(self.term.filter(|_| is_store_silent));
         let is_new_term = std::mem::replace(&mut self.term, term) != term;
+        let handover = claim.filter(|claim| Some(claim.term.0) == term).and_then(|claim| claim.handover.clone());
+        let active = term.filter(|_| matches!(owner, Owner::Active { .. }));
+        self.owner = active.map(|term| OwnerReport { host: owner.name().to_owned(), term, handover });
         let is_between_owners = is_preparing || matches!(owner, Owner::Vacant);
         if is_between_owners {
             self.owner_since = node.tip;
@@ -229,6 +296,10 @@ impl HealthWatch {
             }),
         }
     }
+}
+
+fn is_linked(node: &NodeStatus) -> bool {
+    node.pair_link.as_ref().is_some_and(|link| link.is_connected)
 }
 
 /// A node reads etcd every second, and at least every 2.5 s when it is slow. A read may take 2 s.

@@ -7,7 +7,7 @@ use {
     std::{fmt::Display, time::Duration},
     tandem_env::exit::Failure,
     tandem_fence::{
-        hints::{HoldRecord, PresenceRecord, ReleaseCause},
+        hints::{HoldRecord, PresenceRecord, ReleaseCause, SharedHealth},
         protocol::Pulse,
     },
     tandem_role::{
@@ -56,6 +56,7 @@ pub struct Fitness {
     /// Identify the binary and the process.
     pub commit: Option<String>,
     pub started_at: UnixMillis,
+    pub health: Option<SharedHealth>,
 }
 
 #[derive(Default)]
@@ -333,6 +334,7 @@ impl RoleShell {
             objection: self.auto.fitness.objection.clone(),
             commit: self.auto.fitness.commit.clone(),
             started_at: self.auto.fitness.started_at,
+            health: self.auto.fitness.health.clone(),
             store_latency_ms: u64::try_from(self.auto.own_latency.usual().as_millis()).unwrap_or(u64::MAX),
         }
     }

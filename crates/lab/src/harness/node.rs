@@ -132,7 +132,10 @@ impl Node {
     /// Returns the node's program without arguments, in the node's network namespace and environment.
     pub(super) fn program_in_place(&self) -> Command {
         let mut command = self.place.command(&self.program);
-        // A test cluster must not report to the metrics server of whoever runs the test.
+        // A test cluster must not report to the metrics server of whoever runs the test, and must not page them.
+        for name in tandem_notify::VARIABLES {
+            command.env_remove(name);
+        }
         command.env_remove("SOLANA_METRICS_CONFIG").envs(self.environment.iter().cloned());
         command
     }

@@ -1,14 +1,18 @@
 //! A transaction, sent as a wallet does it and followed until it has landed.
 
 use {
-    super::until,
+    super::{Cluster, until},
     base64::{Engine, prelude::BASE64_STANDARD},
     serde_json::{Value, json},
     solana_transaction::Transaction,
+    solana_vote_interface::{
+        instruction::authorize,
+        state::{VoteAuthorize, VoterWithBLSArgs},
+    },
     std::time::Duration,
     tandem_admin::rpc_client::RpcClient,
     tandem_env::exit::Failure,
-    tandem_types::Hash,
+    tandem_types::{Hash, Keypair, Pubkey, Signer},
 };
 
 /// `signed` gets a recent blockhash. Fails if the transaction does.
@@ -28,4 +32,25 @@ pub fn send(rpc: &RpcClient, signed: impl FnOnce(Hash) -> Transaction) -> Result
         Value::Null => Ok(()),
         error => Err(Failure::failed(format!("the transaction failed: {error}"))),
     }
+}
+
+/// Gives the pair's vote account a new authorized voter, as `solana vote-authorize-voter-checked` does. The change takes
+/// effect two epochs later.
+pub fn authorize_voter(cluster: &Cluster, new_voter: &Keypair) -> Result<(), Failure> {
+    let (voter, account) = (cluster.keypair("validator-keypair")?, cluster.vote_account);
+    let kind = if cluster.spec.is_alpenglow() { with_bls_key(new_voter, &account)? } else { VoteAuthorize::Voter };
+    send(&cluster.reference().rpc(), |hash| {
+        let change = authorize(&account, &voter.pubkey(), &new_voter.pubkey(), kind);
+        Transaction::new_signed_with_payer(&[change], Some(&voter.pubkey()), &[&voter], hash)
+    })
+}
+
+/// Derives the voter's BLS key, and adds the proof of its possession (SIMD-0387).
+fn with_bls_key(voter: &Keypair, account: &Pubkey) -> Result<VoteAuthorize, Failure> {
+    let key = solana_bls_signatures::Keypair::derive_from_signer(voter, b"alpenglow").map_err(Failure::failed)?;
+    let proof = key.proof_of_possession(Some(&[b"ALPENGLOW".as_slice(), account.as_ref()].concat()));
+    Ok(VoteAuthorize::VoterWithBLS(VoterWithBLSArgs {
+        bls_pubkey: key.public.to_bytes_compressed(),
+        bls_proof_of_possession: proof.to_bytes_compressed(),
+    }))
 }

@@ -1,4 +1,4 @@
-//! Measures the node's disks and etcd's quota once a minute, for the status, the metrics and the log.
+//! Measures the node's disks and etcd's quota once a minute, for the health verdict and the metrics.
 
 use {
     super::store::Store,
@@ -55,15 +55,8 @@ fn run(folders: &Folders, etcd: Option<&EtcdKv>, views: &Weak<Views>) {
         };
         let disks: Vec<DiskUsage> = measure(folders, etcd).into_iter().map(record).collect();
         let Some(views) = views.upgrade() else { return };
-        let before = views.figures.disks.swap(Arc::new(disks.clone()));
+        views.figures.disks.store(Arc::new(disks));
         drop(views);
-        for disk in &disks {
-            let is_known = before.iter().any(|old| old.name == disk.name && old.warning() == disk.warning());
-            if let Some(warning) = disk.warning().filter(|_| !is_known) {
-                let (name, free) = (&disk.name, format_size(disk.free_bytes));
-                tracing::warn!("{name} ({}) has {free} left: {warning}; {}", disk.location, disk.remedy());
-            }
-        }
         thread::sleep(MEASURE_EVERY);
     }
 }

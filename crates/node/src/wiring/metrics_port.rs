@@ -1,4 +1,4 @@
-//! Serves /metrics and /health on `--metrics-port`, so that monitoring needs no access to JSON-RPC.
+//! Serves /metrics, /health and /verdict on `--metrics-port`, so that monitoring needs no access to JSON-RPC.
 
 use {
     super::connection_limit::ConnectionLimit,
@@ -10,10 +10,11 @@ use {
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},
 };
 
-/// Holds the sources of the two pages.
+/// Holds the sources of the pages.
 #[derive(Clone)]
 pub struct Pages {
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,
+    pub verdict: Arc<dyn Fn() -> (&'static str, bool) + Send + Sync>,
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
@@ -48,12 +49,20 @@ async fn accept(listener: TcpListener, pages: Pages) {
 }
 
 impl Pages {
-    /// Answers both pages exactly as the JSON-RPC port does.
+    /// Answers the pages exactly as the JSON-RPC port does.
     fn answer(&self, path: &str) -> Response<String> {
         let (status, content_type, body) = match path {
             "/metrics" => (StatusCode::OK, OPENMETRICS, (self.metrics)()),
             "/health" => (StatusCode::OK, PLAIN_TEXT, (self.health)().word().to_owned()),
-            _ => (StatusCode::NOT_FOUND, PLAIN_TEXT, "This port serves only /metrics and /health.\n".to_owned()),
+            "/verdict" => match (self.verdict)() {
+                (word, true) => (StatusCode::SERVICE_UNAVAILABLE, PLAIN_TEXT, word.to_owned()),
+                (word, false) => (StatusCode::OK, PLAIN_TEXT, word.to_owned()),
+            },
+            _ => (
+                StatusCode::NOT_FOUND,
+                PLAIN_TEXT,
+                "This port serves only /metrics, /health and /verdict.\n".to_owned(),
+            ),
         };
         let response = Response::builder().status(status).header(header::CONTENT_TYPE, content_type);
         response.body(body).expect("invariant: the headers are constants")

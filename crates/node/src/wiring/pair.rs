@@ -124,7 +124,11 @@ pub fn serve(
     let archives = Files { ledger: config.ledger.clone(), archives: config.archives.clone() };
     let relay = views.chain.load().finalized.is_alpenglow().then(|| {
         let hello = Hello { genesis_hash: views.genesis_hash, vote_account, instance };
-        Connections::new(RelayLink::new(shared, RelayOut::of(writers), hello), tls.clone())
+        Connections::new(
+            RelayLink::new(shared, RelayOut::of(writers), hello),
+            tls.clone(),
+            views.figures.health_inputs.clone(),
+        )
     });
     runtime.spawn(accept(listener, tls, archives, relay.clone()));
 

@@ -17,6 +17,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_admin::health::{HealthInputs, PairLink},
     tandem_etcd::PairTls,
     tandem_types::InstanceId,
     tokio::{
@@ -38,12 +39,23 @@ pub struct Connections {
     subscribed: AtomicUsize,
     /// Notified when a machine subscribes here: it has just started, perhaps on a new port.
     peer_seen: Notify,
+    health: Arc<HealthInputs>,
 }
 
 impl Connections {
     /// Connects to nobody until [`Self::keep_subscribed`] runs.
-    pub fn new(link: RelayLink, tls: PairTls) -> Arc<Self> {
-        Arc::new(Self { link, tls, subscribed: AtomicUsize::new(0), peer_seen: Notify::new() })
+    pub fn new(link: RelayLink, tls: PairTls, health: Arc<HealthInputs>) -> Arc<Self> {
+        let connections = Self { link, tls, subscribed: AtomicUsize::new(0), peer_seen: Notify::new(), health };
+        connections.publish(None);
+        Arc::new(connections)
+    }
+
+    /// Tells the health verdict whether a subscription stands, and why the last attempt has failed.
+    fn publish(&self, error: Option<String>) {
+        self.health.link.rcu(|_| {
+            let is_connected = self.subscribed.load(Relaxed) > 0;
+            Some(Arc::new(PairLink { is_connected, error: error.clone().filter(|_| !is_connected) }))
+        });
     }
 
     /// Greets a machine that has connected and selected [`ALPN`], and serves it on a task of its own until the
@@ -87,12 +99,17 @@ impl Connections {
             let connected = timeout(CONNECT_WITHIN, self.connect(address)).await;
             let (peer, stream) = match connected.unwrap_or_else(|late| Err(late.into())) {
                 Ok(connection) => connection,
-                Err(error) => return tracing::debug!(%address, "cannot subscribe to the pair's relay: {error}"),
+                Err(error) => {
+                    self.publish(Some(format!("{address}: {error}")));
+                    return tracing::debug!(%address, "cannot subscribe to the pair's relay: {error}");
+                }
             };
             tracing::info!(%address, "the relay from the other machine of the pair is connected");
             self.subscribed.fetch_add(1, Relaxed);
+            self.publish(None);
             let (connected_at, error) = (Instant::now(), self.link.subscribe(peer, stream).await);
             self.subscribed.fetch_sub(1, Relaxed);
+            self.publish(Some(format!("{address}: {error}")));
             tracing::info!(%address, "the relay from the other machine of the pair is disconnected: {error}");
             if connected_at.elapsed() < LOOK_UP_EVERY {
                 return;

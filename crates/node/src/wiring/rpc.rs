@@ -54,12 +54,16 @@ pub fn start(
             }
         })
     };
+    let verdict = {
+        let status = views.status.clone();
+        Arc::new(move || status.load().health.summary())
+    };
     let metrics = {
         let (views, writers, store) = (views.clone(), writers.clone(), store.clone());
         Arc::new(move || metrics::page(&views, &writers.links(), &store.endpoints()))
     };
     if let Some(address) = config.network.metrics {
-        let pages = metrics_port::Pages { health: health.clone(), metrics: metrics.clone() };
+        let pages = metrics_port::Pages { health: health.clone(), verdict: verdict.clone(), metrics: metrics.clone() };
         metrics_port::serve(address, pages, runtime)?;
     }
     // A file of an earlier run is out of date. If it cannot be removed, writing the new one reports that.
@@ -88,6 +92,7 @@ pub fn start(
             Box::new(move || ledger.highest_slot().unwrap_or_default())
         },
         health,
+        verdict,
         metrics,
         submit,
         events: views.events.clone(),

@@ -50,13 +50,19 @@ impl LogFilter {
     }
 
     pub(super) fn to_env_filter(&self) -> EnvFilter {
-        let directives = self.levels.iter().filter_map(|(target, level)| match target.as_str() {
+        // At the level `trace` the HTTP client logs whole URLs, and those of notifications contain tokens.
+        let mut levels = self.levels.clone();
+        levels.retain(|target, _| !target.starts_with(HTTP_CLIENT));
+        levels.insert(HTTP_CLIENT.to_owned(), level_of(&self.levels, HTTP_CLIENT).min(LevelFilter::INFO));
+        let directives = levels.iter().filter_map(|(target, level)| match target.as_str() {
             "" => Some((*level).into()),
             target => format!("{target}={level}").parse().ok(),
         });
         directives.chain(self.span_directives.iter().cloned()).fold(EnvFilter::default(), EnvFilter::add_directive)
     }
 }
+
+const HTTP_CLIENT: &str = "ureq";
 
 /// Reads `level`, `target` or `target=level`. A level alone has the empty target.
 fn target_and_level(directive: &str) -> Option<(&str, LevelFilter)> {

@@ -7,6 +7,7 @@ use {
         commands::{place::address, read_keypair},
     },
     std::{collections::HashMap, fs, os::unix::fs::PermissionsExt, path::Path},
+    tandem_admin::{health::certificate_level, pair::Level},
     tandem_bls::BlsSecretKey,
     tandem_etcd::{Certificate, check_client},
     tandem_types::{Keypair, Pubkey, Signer},
@@ -164,24 +165,18 @@ fn certificates(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
 
 fn certificate(flag: &str, path: &Path) -> Finding {
     let subject = format!("certificate {}", path.display());
-    // Of several authorities one is on its way out, and the newest counts.
-    let one = |found: Vec<Certificate>| match flag {
-        "--etcd-cacert-file" => found.into_iter().max_by_key(|found| found.not_after),
-        _client => found.into_iter().next(),
-    };
-    let leaf = match Certificate::read(path).map(one) {
-        Ok(Some(leaf)) => leaf,
-        Ok(None) => return Finding::fail(subject, "empty", "it holds no certificate", format!("name one with {flag}")),
+    let leaf = match Certificate::decisive(path, flag == "--etcd-cacert-file") {
+        Ok(leaf) => leaf,
         Err(error) => return Finding::fail(subject, "cannot be used", error.reason, error.remedy),
     };
     let (left, fact) = (leaf.days_left(), format!("{}, expires {}", leaf.subject, leaf.expires));
     let remedy = "validator certs renew, and copy the certificate and its key to this machine; no restart is needed";
-    match left {
-        left if left < 0 => Finding::fail(subject, fact, format!("it expired {} days ago", -left), remedy),
-        left if left < EXPIRY_WARN_DAYS => Finding::warn(subject, fact, format!("{left} days are left"), remedy),
-        left => Finding::ok(subject, format!("{fact} (in {left} days)")),
+    match certificate_level(left) {
+        Level::Bad if left < 0 => Finding::fail(subject, fact, format!("it expired {} days ago", -left), remedy),
+        Level::Bad => Finding::fail(subject, fact, format!("{left} days are left"), remedy),
+        Level::Warn => Finding::warn(subject, fact, format!("{left} days are left"), remedy),
+        Level::Fine => Finding::ok(subject, format!("{fact} (in {left} days)")),
     }
 }
 
 const CLIENT_CERTIFICATE: &str = "client certificate";
-const EXPIRY_WARN_DAYS: i64 = 30;

@@ -18,7 +18,7 @@ use {
     },
     tandem_admin::{
         client::AdminClient,
-        health::{self, Check},
+        health::Check,
         pair::{Level, describe_build},
         problem::Problem,
         socket_path,
@@ -154,18 +154,13 @@ pub fn problem_subject(kind: &str) -> String {
 
 /// Shows one check of the node's health verdict.
 fn health_check(check: &Check) -> Finding {
-    let Check { name, level, text, remedy } = check;
-    let reason = match name.as_str() {
-        health::VOTING => "the validator earns rewards only while its votes reach the chain",
-        health::BLOCKS => "a leader slot without a block earns no fees and counts as skipped",
-        health::STANDBY => "if the owner fails now, nothing takes over",
-        _ => "it is part of the health verdict",
-    };
+    let (Check { name, level, text, remedy, .. }, reason) = (check, check.consequence());
+    let subject = problem_subject(name);
     let remedy = remedy.as_deref().unwrap_or("see `validator monitor`");
     match level {
-        Level::Fine => Finding::ok(name, text),
-        Level::Warn => Finding::warn(name, text, reason, remedy),
-        Level::Bad => Finding::fail(name, text, reason, remedy),
+        Level::Fine => Finding::ok(subject, text),
+        Level::Warn => Finding::warn(subject, text, reason, remedy),
+        Level::Bad => Finding::fail(subject, text, reason, remedy),
     }
 }
 
@@ -225,7 +220,8 @@ mod tests {
     fn only_a_red_check_fails() {
         for (level, verdict) in [(Level::Fine, Verdict::Ok), (Level::Warn, Verdict::Warn), (Level::Bad, Verdict::Fail)]
         {
-            let check = Check { name: health::STANDBY.into(), level, text: "text".into(), remedy: Some("fix".into()) };
+            let (name, text, remedy) = ("standby".into(), "text".into(), Some("fix".into()));
+            let check = Check { name, level, text, remedy, is_unknown: false };
             let found = health_check(&check);
             assert_eq!((found.verdict, found.subject.as_str(), found.fact.as_str()), (verdict, "standby", "text"));
         }

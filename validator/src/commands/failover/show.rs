@@ -92,6 +92,11 @@ fn print_node(node: &NodeStatus) {
     for machine in &node.absent_machines {
         println!("           DOWN since {}: {}", date(UnixMillis(machine.since_unix_ms)), machine.host);
     }
+    for member in node.etcd.iter().flat_map(|etcd| &etcd.members) {
+        let name = member.name.as_ref().map_or(String::new(), |name| format!("{name} at "));
+        let reason = member.reason.as_ref().map_or(String::new(), |reason| format!(" ({reason})"));
+        println!("           etcd member {name}{}: {}{reason}", member.endpoint, member.state_text());
+    }
     if let Some(reason) = &node.quarantine {
         println!("           QUARANTINED: {reason}; see `validator failover recover`");
     }

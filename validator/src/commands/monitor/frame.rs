@@ -3,7 +3,7 @@
 use {
     crate::commands::date,
     tandem_admin::{
-        health::{self, Check},
+        health::{self, Check, EtcdMember},
         pair::{Level, MachineLine, PairReport, SlotLine, VoteFate, describe_build},
     },
     tandem_types::UnixMillis,
@@ -25,6 +25,7 @@ pub fn lines(report: &PairReport, width: usize, height: usize, notice: &[String]
     lines.truncate(room);
     // A section is shown whole or not at all.
     let mut sections = vec![machines(&report.machines, width)];
+    sections[0].extend(etcd_members(report, width));
     if notice.is_empty() {
         sections.extend([strip(&report.slots, width), wrap(&facts(report))]);
     }
@@ -56,15 +57,30 @@ fn verdict(report: &PairReport, width: usize, is_detailed: bool) -> Vec<String> 
     }
     let indent = " ".repeat(14);
     let mut lines = Vec::new();
-    for check in &report.health.checks {
-        let text = format!("{} {:<8} {}", mark(check.level), check.name, check.text);
+    // The first three checks are always shown, and the others share one line while they are green.
+    let (first, later) = report.health.checks.split_at(report.health.checks.len().min(3));
+    let (green, others): (Vec<&Check>, Vec<&Check>) = later.iter().partition(|check| check.level == Level::Fine);
+    for check in first.iter().chain(others) {
+        let text = match check.is_unknown {
+            true => format!("?    {:<8} unknown: {}", check.name, check.text),
+            false => format!("{} {:<8} {}", mark(check.level), check.name, check.text),
+        };
         let text = if is_detailed { wrapped(&text, width, &indent) } else { vec![fit(&text, width)] };
         lines.extend(text.into_iter().map(|line| if check.level == Level::Bad { bold(&line) } else { line }));
         if let Some(remedy) = remedy(report, check).filter(|_| is_detailed) {
             lines.extend(wrapped(&format!("{indent}Fix: {remedy}"), width, &indent));
         }
     }
+    let green: Vec<&str> = green.iter().map(|check| check.name.as_str()).collect();
+    lines.extend((!green.is_empty()).then(|| fit(&format!("ok   {}", green.join(", ")), width)));
     lines
+}
+
+/// Shows etcd's members in one line. One of them is the only sign of the pair's third machine.
+fn etcd_members(report: &PairReport, width: usize) -> Option<String> {
+    let describe = |member: &EtcdMember| format!("{} {}", member.label(), member.state_text());
+    let members: Vec<String> = report.node.etcd.as_ref()?.members.iter().map(describe).collect();
+    Some(fit(&format!("etcd: {}", members.join(", ")), width))
 }
 
 fn remedy<'a>(report: &PairReport, check: &'a Check) -> Option<&'a str> {

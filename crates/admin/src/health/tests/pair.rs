@@ -3,11 +3,13 @@
 
 use {
     crate::{
-        health::{Health, HealthWatch, LeaderSlot, Observation, StoreView},
+        disks::Trend,
+        health::{Health, HealthWatch, LeaderSlot, Observation, PairLink, StoreView, VoterKeys},
         pair::Level::{self, Bad, Fine, Warn},
         status::NodeStatus,
     },
     serde_json::json,
+    tandem_env::machine::Space,
     tandem_fence::{
         hints::PresenceRecord,
         protocol::{Pulse, Versioned},
@@ -25,6 +27,7 @@ struct Machine {
     votes: VoteLog,
     read: Option<(Tick, Pulse)>,
     health: Health,
+    voter_keys: VoterKeys,
 }
 
 struct Pair {
@@ -33,6 +36,7 @@ struct Pair {
     owner: usize,
     term: u64,
     votes_land: bool,
+    etcd_answers: bool,
     status: NodeStatus,
 }
 
@@ -47,6 +51,7 @@ impl Machine {
             votes: VoteLog::default(),
             read: None,
             health: Health::default(),
+            voter_keys: VoterKeys::Held,
         }
     }
 }
@@ -54,13 +59,16 @@ impl Machine {
 impl Pair {
     fn healthy(hosts: [&str; 2]) -> Self {
         let machines = [Machine::start(hosts[0], "ACTIVE", 1), Machine::start(hosts[1], "STANDBY", 2)];
+        let space = Space { size_bytes: 2, free_bytes: 1 };
         let status = NodeStatus {
             vote_account: Some("V".into()),
             slots_behind: Some(0),
             caught_up: true,
+            disks: vec![Trend::default().record(Default::default(), "ledger", String::new(), space)],
+            etcd: Some(super::next_failure::etcd("+++")),
             ..NodeStatus::starting(&Vault::new(Keypair::new()))
         };
-        let mut pair = Self { ms: 10_000, machines, owner: 0, term: 1, votes_land: true, status };
+        let mut pair = Self { ms: 10_000, machines, owner: 0, term: 1, votes_land: true, etcd_answers: true, status };
         assert_eq!(pair.run(10), [Fine; 3], "{:#?}", pair.machines[0].health);
         pair
     }
@@ -87,7 +95,7 @@ impl Pair {
                 machine.watch.note_progress(now);
                 machine.watch.note_leader_slot(LeaderSlot { slot, has_block: true });
             }
-            if self.ms.is_multiple_of(1_000) {
+            if self.ms.is_multiple_of(1_000) && self.etcd_answers {
                 machine.read = Some((now, pulse.clone()));
             }
             let term = (index == self.owner && machine.record.role != "STANDBY").then_some(self.term);
@@ -101,7 +109,10 @@ impl Pair {
                 store,
                 has_stake: true,
                 votes: &machine.votes,
+                voter_keys: machine.voter_keys.clone(),
+                deliveries: Vec::new(),
             });
+            machine.record.health = machine.watch.shared();
         }
     }
 
@@ -144,7 +155,7 @@ const HOSTS: [&str; 2] = ["alpha:/ledger", "beta:/ledger"];
 #[test]
 fn a_dead_standby_stays_on_show_until_it_is_back() {
     let mut pair = Pair::healthy(HOSTS);
-    assert_eq!(pair.machines[0].health, pair.machines[1].health);
+    assert_eq!(pair.machines[0].health.checks[..3], pair.machines[1].health.checks[..3]);
     pair.machines[1].is_running = false;
     assert_eq!(pair.run(7), [Fine, Fine, Bad]);
     assert_eq!(pair.run(600), [Fine, Fine, Bad]);
@@ -217,7 +228,7 @@ fn both_machines_see_lost_votes_and_each_others_problems() {
         (record.problem_kinds, record.is_unfit) =
             (vec!["small_socket_buffers".into(), "port_unreachable".into()], true);
         assert_eq!(pair.run(2), levels);
-        assert_eq!(pair.machines[0].health, pair.machines[1].health);
+        assert_eq!(pair.machines[0].health.checks[..3], pair.machines[1].health.checks[..3]);
         assert!(pair.headline(0).ends_with("beta is unfit to take over: UDP 8001 is closed"), "{}", pair.headline(0));
     }
 }
@@ -227,4 +238,49 @@ fn a_machine_that_was_cloned_with_its_host_name_is_a_standby() {
     let mut pair = Pair::healthy([HOSTS[0]; 2]);
     pair.machines[1].is_running = false;
     assert_eq!(pair.run(7), [Fine, Fine, Bad]);
+}
+
+impl Pair {
+    /// Returns a check as the owner sees it.
+    fn check(&self, name: &str) -> (Level, bool, &str) {
+        let check = self.machines[self.owner].health.checks.iter().find(|check| check.name == name).unwrap();
+        (check.level, check.is_unknown, &check.text)
+    }
+}
+
+#[test]
+fn a_fault_of_the_standby_is_in_the_owners_verdict_also_while_the_standby_is_down() {
+    let mut pair = Pair::healthy(["a", "b"]);
+    assert_eq!(pair.check("voter_key").0, Fine);
+    pair.machines[1].voter_keys = VoterKeys::Missing { epoch: 9, voter: "V2".into() };
+    for is_running in [true, false] {
+        pair.machines[1].is_running = is_running;
+        pair.run(20);
+        assert_eq!(pair.check("voter_key"), (Warn, false, "b lacks the key of V2, the authorized voter of epoch 9"));
+    }
+}
+
+#[test]
+fn a_missing_link_is_a_fault_only_while_the_other_machine_runs() {
+    for (is_running, is_unknown) in [(true, false), (false, true)] {
+        let mut pair = Pair::healthy(["a", "b"]);
+        pair.status.pair_link = Some(PairLink { is_connected: true, error: None });
+        pair.run(1);
+        pair.status.pair_link = Some(PairLink { is_connected: false, error: Some("10.0.0.2:10000: timed out".into()) });
+        pair.machines[1].is_running = is_running;
+        for _ in 0..20 {
+            pair.run(1);
+            assert!(is_running || pair.check("link").1);
+        }
+        let (level, found, text) = pair.check("link");
+        assert_eq!((level, found, text.contains("10.0.0.2:10000")), (Warn, is_unknown, is_running));
+    }
+}
+
+#[test]
+fn lost_votes_stay_red_when_etcd_falls_silent() {
+    let mut pair = Pair::healthy(HOSTS);
+    (pair.machines[0].is_running, pair.votes_land, pair.etcd_answers) = (false, false, false);
+    pair.run(3);
+    (0..20).for_each(|second| assert_eq!(pair.run(1)[0], Bad, "{second}"));
 }

@@ -8,20 +8,14 @@ use {
             round::Round,
         },
         harness::{
-            active,
-            cluster::{PRIMARY, SECONDARY, VOTER_A},
-            send,
+            active, authorize_voter,
+            cluster::{PRIMARY, SECONDARY},
             small_voter::SmallVoter,
             standing_by,
         },
         interrupt,
     },
     serde_json::{Value, json},
-    solana_transaction::Transaction,
-    solana_vote_interface::{
-        instruction::authorize,
-        state::{VoteAuthorize, VoterWithBLSArgs},
-    },
     std::{
         net::SocketAddr,
         time::{Duration, Instant},
@@ -31,7 +25,7 @@ use {
         exit::{Failure, Status},
         unix_nanos,
     },
-    tandem_types::{Keypair, Pubkey, Signer},
+    tandem_types::{Keypair, Signer},
 };
 
 /// Past anything that a node could take for the tip, and within the epochs whose voters are known.
@@ -74,13 +68,7 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
 pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     let new = lab.cluster.keys.join("new-voter.json");
     tandem_identity::write_keypair_file(&Keypair::new(), &new).map_err(Failure::failed)?;
-    let (voter, new_voter) = (lab.key("validator-keypair")?, lab.key("new-voter")?);
-    let account = lab.cluster.vote_account;
-    let kind = if lab.is_alpenglow { with_bls_key(&new_voter, &account)? } else { VoteAuthorize::Voter };
-    send(&lab.cluster.rpc(VOTER_A), |hash| {
-        let change = authorize(&account, &voter.pubkey(), &new_voter.pubkey(), kind);
-        Transaction::new_signed_with_payer(&[change], Some(&voter.pubkey()), &[&voter], hash)
-    })?;
+    authorize_voter(&lab.cluster, &lab.key("new-voter")?)?;
     // Due two epochs later. The owner has not got the key: it must not keep an identity that it cannot vote for.
     lab.cluster.gone(PRIMARY, &[Status::Refused], 2 * CATCH_UP)?;
     // Neither has the secondary, nor the primary as it was.
@@ -106,16 +94,6 @@ pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     let ms = started.elapsed().as_secs_f64() * 1e3;
     lab.wait_vote(PRIMARY, CATCH_UP)?;
     lab.round(since, PRIMARY, ms)
-}
-
-/// As `solana vote-authorize-voter-checked` does it: the key that follows from the voter's, and the proof that he has it (SIMD-0387).
-fn with_bls_key(voter: &Keypair, account: &Pubkey) -> Result<VoteAuthorize, Failure> {
-    let key = solana_bls_signatures::Keypair::derive_from_signer(voter, b"alpenglow").map_err(Failure::failed)?;
-    let proof = key.proof_of_possession(Some(&[b"ALPENGLOW".as_slice(), account.as_ref()].concat()));
-    Ok(VoteAuthorize::VoterWithBLS(VoterWithBLSArgs {
-        bls_pubkey: key.public.to_bytes_compressed(),
-        bls_proof_of_possession: proof.to_bytes_compressed(),
-    }))
 }
 
 fn contact(lab: &Lab, index: usize) -> Result<Value, Failure> {

@@ -4,6 +4,7 @@ use {
     super::{CAUGHT_UP_SLOTS_MAX, supermajority::Supermajority},
     crate::topology::Shared,
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
+    tandem_admin::health::VoterKeys,
     tandem_bank::Bank,
     tandem_bls::BlsSecretKey,
     tandem_identity::Vault,
@@ -137,7 +138,7 @@ pub fn candidate(shared: &Shared, vault: &Vault, with: Option<Brought<'_>>) -> C
     let chain = views.chain.load();
     let (root, tip) = (&chain.finalized, &chain.processed);
     let account = views.vote_account;
-    let may_vote_in = |slot| account.is_some_and(|account| may_vote(tip, slot, &account, vault, with));
+    let may_vote_in = |slot| account.is_some_and(|it| may_vote(tip, slot, &it, tip.bls_key(&it, slot), vault, with));
     let authorized_voter_held = may_vote_in(tip.slot());
     let epoch_end = tip.epoch_schedule().get_last_slot_in_epoch(tip.epoch());
     Candidate {
@@ -150,15 +151,41 @@ pub fn candidate(shared: &Shared, vault: &Vault, with: Option<Brought<'_>>) -> C
     }
 }
 
-/// In the epoch of `slot`, by what the tip knows of it.
-fn may_vote(tip: &Bank, slot: Slot, account: &Pubkey, vault: &Vault, with: Option<Brought<'_>>) -> bool {
+/// Returns the first epoch in which this node could not vote for `identity`. A new voter takes effect two epochs after
+/// its transaction, so no later epoch can have another one.
+pub fn voter_keys(shared: &Shared, vault: &Vault, identity: &Pubkey) -> VoterKeys {
+    let tip = shared.views.chain.load().processed.clone();
+    let accounts = tip.vote_accounts();
+    let found = shared.views.vote_account.and_then(|account| Some((account, accounts.get(&account)?.state())));
+    let Some((account, state)) = found else { return VoterKeys::Unknown };
+    let is_missing = |epoch: &u64| {
+        let slot = tip.epoch_schedule().get_first_slot_in_epoch(*epoch);
+        // The stakes of a later epoch will be taken with the BLS key that the account has now.
+        let bls_key = tip.bls_key(&account, slot).or(state.bls_pubkey.filter(|_| tip.is_alpenglow()));
+        !may_vote(&tip, slot, &account, bls_key, vault, Some(Brought::Name(identity)))
+    };
+    (tip.epoch()..=tip.epoch() + 2).find(is_missing).map_or(VoterKeys::Held, |epoch| VoterKeys::Missing {
+        epoch,
+        voter: state.authorized_voter(epoch).map(Pubkey::to_string).unwrap_or_default(),
+    })
+}
+
+/// Returns true if this node can sign votes in the epoch of `slot`. Under Alpenglow that epoch counts `bls_key`.
+fn may_vote(
+    tip: &Bank,
+    slot: Slot,
+    account: &Pubkey,
+    bls_key: Option<[u8; 48]>,
+    vault: &Vault,
+    with: Option<Brought<'_>>,
+) -> bool {
     let (accounts, epoch) = (tip.vote_accounts(), tip.epoch_schedule().get_epoch(slot));
     let voter = accounts.get(account).and_then(|account| account.state().authorized_voter(epoch));
     let is_voter = |brought: Brought<'_>| match brought {
         Brought::Key(key) => voter == Some(&key.pubkey()),
         Brought::Name(name) => voter == Some(name),
     };
-    let Some(counted) = tip.bls_key(account, slot) else {
+    let Some(counted) = bls_key else {
         return with.is_some_and(is_voter) || voter.is_some_and(|voter| vault.holds_voter(voter));
     };
     let fits = |brought| match brought {

@@ -1,11 +1,12 @@
 //! Reads from the banks what the health verdict needs, and adds the verdict to the node's status.
 
 use {
-    super::RoleStage,
+    super::{RoleStage, chain},
     solana_account::ReadableAccount,
     solana_slot_history::{Check, SlotHistory},
+    std::sync::Arc,
     tandem_admin::{
-        health::{HealthWatch, LEADER_SLOTS_KEPT, LeaderSlot, Observation, StoreView},
+        health::{HealthWatch, LEADER_SLOTS_KEPT, LeaderSlot, Observation, StoreView, VoterKeys},
         status::NodeStatus,
     },
     tandem_bank::Bank,
@@ -15,7 +16,7 @@ use {
 
 #[derive(Default)]
 pub(super) struct HealthSampler {
-    watch: HealthWatch,
+    pub watch: HealthWatch,
     /// The slot of the newest confirmed block that was sampled, and the vote account's last vote as of that block.
     confirmed: Option<(Slot, Option<Slot>)>,
     /// The leader slots up to this slot have been sampled.
@@ -28,8 +29,16 @@ impl RoleStage {
         let store = if node.store.starts_with("etcd") { StoreView::Etcd(self.shell.pulse()) } else { StoreView::File };
         let (here, has_stake) = (self.shell.presence(now, &self.wires), self.health.has_stake);
         let votes = self.shell.votes();
-        node.health = self.health.watch.observe(Observation { now, node, here, store, has_stake, votes });
-        node.absent_machines = self.health.watch.absent_machines();
+        let (shared, watch) = (&self.wires.shared, &mut self.health.watch);
+        let voter_keys = match self.shell.machine().identity().filter(|_| node.caught_up) {
+            Some(identity) => chain::voter_keys(shared, &self.wires.vault, &identity),
+            None => VoterKeys::Unknown,
+        };
+        let inputs = &shared.views.figures.health_inputs;
+        let deliveries = inputs.deliveries.load().to_vec();
+        node.health = watch.observe(Observation { now, node, here, store, has_stake, votes, voter_keys, deliveries });
+        (node.absent_machines, node.owner) = (watch.absent_machines(), watch.owner());
+        inputs.other_deliveries.store(watch.other_deliveries().map(Arc::new));
     }
 
     /// Returns the outcome of this node's votes as the owner, as the health verdict sees it.

@@ -60,6 +60,7 @@ impl RoleStage {
             objection: self.shell.takeover_objection(&by_hand, &self.wires),
             commit: self.commit.map(str::to_owned),
             started_at: self.started_at,
+            health: self.health.watch.shared(),
         };
         self.shell.set_fitness(fitness);
     }

@@ -59,6 +59,9 @@ impl RoleStage {
             commit: self.commit.map(str::to_owned),
             health: Default::default(),
             absent_machines: Vec::new(),
+            owner: None,
+            etcd: views.figures.health_inputs.etcd.load().as_deref().cloned(),
+            pair_link: views.figures.health_inputs.link.load().as_deref().cloned(),
         };
         self.add_health(now, &mut node);
         self.wires.shared.views.status.store(Arc::new(node));

@@ -82,6 +82,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         log: None,
         release_log: None,
         influx: None,
+        notify: Vec::new(),
         warnings: Vec::new(),
     };
     let role = Role { configured, identity: Some(pubkey) };

@@ -35,12 +35,14 @@ fn report() -> PairReport {
     });
     let check = |name: &str, level, text: &str| {
         let remedy = (level != Level::Fine).then(|| "start it".to_owned());
-        Check { name: name.into(), level, text: text.into(), remedy }
+        Check { name: name.into(), level, text: text.into(), remedy, is_unknown: false }
     };
     let checks = vec![
         check("voting", Level::Fine, "tandem-b votes, last for slot 191"),
         check("blocks", Level::Warn, "it is\x1b[2J early"),
         check("standby", Level::Bad, "no standby since 16:10 UTC: tandem-a is down"),
+        check("link", Level::Fine, "it works"),
+        check("disks", Level::Fine, "they have room"),
     ];
     let health = Health { level: Level::Bad, checks };
     PairReport {
@@ -70,12 +72,13 @@ fn eighty_columns_and_twenty_four_lines_show_everything() {
     for (width, height) in [(80, 24), (60, 24), (200, 60)] {
         let shown = screen(&report(), width, height, &[]);
         assert_eq!(
-            shown[1..5],
+            shown[1..6],
             [
                 "ok   voting   tandem-b votes, last for slot 191",
                 "WARN blocks   it is [2J early",
                 "FAIL standby  no standby since 16:10 UTC: tandem-a is down",
                 "              Fix: start it",
+                "ok   link, disks",
             ]
         );
         assert!(shown.iter().any(|line| line.contains("ACTIVE, term 3") && line.contains("STANDBY")));

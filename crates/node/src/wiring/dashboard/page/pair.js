@@ -7,7 +7,8 @@ const LEVELS = {
   warn: { symbol: '!', word: 'Warning', state: 'warning', colour: '#b87400' },
   bad: { symbol: '✕', word: 'ALARM', state: 'failing', colour: '#c01f2f' }
 }
-const CHECKS = { voting: 'Voting', blocks: 'Block production', standby: 'Standby' }
+const UNKNOWN = { symbol: '?', state: 'unknown' }
+const CHECKS = { blocks: 'Block production', link: 'Link between the machines', notify: 'Notifications' }
 
 // Shows the parts of a text that are in backticks as code.
 const withCode = (text) => text.split('`').map((part, index) => (index % 2 ? html('code', {}, part) : part))
@@ -21,6 +22,11 @@ function setIcon ({ symbol, colour }) {
   byId('icon').href = canvas.toDataURL()
 }
 
+function checkTitle (check) {
+  const { symbol, state } = check.is_unknown ? UNKNOWN : LEVELS[check.level]
+  return `${symbol} ${CHECKS[check.name] ?? sentence(check.name.replaceAll('_', ' '))}: ${state}`
+}
+
 // Shows the verdict on the page, and in the title and the icon of the browser's tab.
 export function showVerdict ({ level, text, word = LEVELS[level].word, checks = [] }) {
   const verdict = byId('verdict')
@@ -30,7 +36,7 @@ export function showVerdict ({ level, text, word = LEVELS[level].word, checks = 
   fill('level', `${LEVELS[level].symbol} ${word}`)
   fill('headline', withCode(text))
   fill('checks', checks.map((check) => html('li', { 'data-level': check.level, 'data-check': check.name },
-    html('h3', {}, `${LEVELS[check.level].symbol} ${CHECKS[check.name] ?? check.name}: ${LEVELS[check.level].state}`),
+    html('h3', {}, checkTitle(check)),
     html('p', {}, withCode(check.text)),
     check.remedy && html('p', { class: 'remedy' }, html('strong', {}, 'What to do: '), withCode(check.remedy)))))
 }
@@ -79,6 +85,18 @@ function machineCard (machine) {
       ['Version', machine.version && machine.version + (machine.commit ? ` (${machine.commit})` : '')],
       ...machine.problems.map((problem) => ['Problem', html('span', { class: machine.is_unfit ? 'bad' : 'warn' }, withCode(problem))])
     ])))
+}
+
+const MEMBER_STATES = { leader: 'leader', follower: 'follower', no_leader: 'no leader', down: 'down' }
+
+// One of etcd's members is the only sign of the pair's third machine.
+function memberCard (member) {
+  const hasFailed = ['no_leader', 'down'].includes(member.state)
+  return html('section', { class: `member ${hasFailed ? 'down' : ''}` },
+    html('h3', {}, `etcd ${member.name ?? 'member'}`,
+      html('span', { class: hasFailed ? 'bad' : 'muted' }, MEMBER_STATES[member.state] ?? 'unknown')),
+    html('p', { class: 'mono muted' }, member.endpoint),
+    member.reason && html('p', { class: 'bad' }, member.reason))
 }
 
 const VOTES = {
@@ -148,6 +166,7 @@ export function showPair (report) {
   const machines = [...report.machines].sort((one, other) => one.host.localeCompare(other.host))
   const absent = report.store ? 'No second machine is reporting to the vote store.' : 'No second machine is known.'
   fill('machines', machines.map(machineCard), machines.length < 2 && html('p', { class: 'absent' }, absent))
+  fill('members', (node.etcd?.members ?? []).map(memberCard))
   showStrip(report)
   showFacts(report)
   showEvents(report.events)

@@ -1,0 +1,69 @@
+//! Judges the expiry of the TLS certificates that a machine uses with etcd and with the other machine.
+
+use {
+    super::{Check, bad, etcd::EtcdReport, fine, unknown, warn},
+    crate::pair::Level,
+    serde::{Deserialize, Serialize},
+    tandem_types::UnixMillis,
+};
+
+/// Says when a certificate expires.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CertificateExpiry {
+    /// The path of a file, or the endpoint of an etcd member.
+    pub location: String,
+    /// Is `None` if the file cannot be read.
+    pub expires_unix: Option<i64>,
+    /// Says why the file cannot be read.
+    pub error: Option<String>,
+}
+
+/// Returns the level for a certificate with this many whole days left.
+pub fn certificate_level(days_left: i64) -> Level {
+    match days_left {
+        ..7 => Level::Bad,
+        7..WARN_DAYS => Level::Warn,
+        WARN_DAYS.. => Level::Fine,
+    }
+}
+
+impl EtcdReport {
+    /// Lists this machine's files, and the certificates that the members have shown.
+    pub fn certificates(&self) -> Vec<CertificateExpiry> {
+        let shown = self.members.iter().filter(|member| member.endpoint.starts_with("https:")).map(|member| {
+            let (location, expires_unix) = (member.endpoint.clone(), member.certificate_expires_unix);
+            CertificateExpiry { location, expires_unix, error: None }
+        });
+        self.certificate_files.iter().cloned().chain(shown).collect()
+    }
+}
+
+/// Returns `None` for an etcd without TLS.
+pub(super) fn check(host: &str, etcd: &EtcdReport, now: UnixMillis) -> Option<Check> {
+    let all = etcd.certificates();
+    let describe = |it: &CertificateExpiry| match it.location.starts_with("https:") {
+        true => format!("the certificate of the etcd member at {}", it.location),
+        false => format!("the certificate {} on {host}", it.location),
+    };
+    if let Some((file, error)) = all.iter().find_map(|it| Some((it, it.error.as_ref()?))) {
+        let text = format!("{} cannot be read, so a restart would fail: {error}", describe(file));
+        return Some(bad(text, "run `pair/install`, or put the file back"));
+    }
+    let (first, expires) = all.iter().filter_map(|it| Some((it, it.expires_unix?))).min_by_key(|(_, at)| *at)?;
+    let days = expires.saturating_sub((now.0 / 1_000).cast_signed()).div_euclid(86_400);
+    let when = match days {
+        ..0 => "has expired".to_owned(),
+        0 => "expires within a day".to_owned(),
+        _ => format!("expires in {days} days"),
+    };
+    let text = format!("{} {when}", describe(first));
+    Some(match (certificate_level(days), all.iter().find(|it| it.expires_unix.is_none())) {
+        (Level::Bad, _) => bad(text, RENEW),
+        (Level::Warn, _) => warn(text, RENEW),
+        (Level::Fine, Some(unseen)) => unknown(format!("{} was not seen", describe(unseen)), "start that member"),
+        (Level::Fine, None) => fine(format!("those that {host} uses are valid for {days} more days")),
+    })
+}
+
+const WARN_DAYS: i64 = 30;
+const RENEW: &str = "run `validator certs renew --dir pair/certs` and `pair/install`; nothing needs a restart";

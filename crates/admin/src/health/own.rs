@@ -1,0 +1,145 @@
+//! The checks that each machine makes of itself. It publishes them in etcd, so the verdict of either machine covers both.
+
+use {
+    super::{
+        CERTIFICATES, Check, DISKS, LINK, NOTIFY, VOTER_KEY, certificates, deliveries::Delivery, fine,
+        machines::Machine, unknown, warn, watch::Observation,
+    },
+    crate::{disks::DiskUsage, pair::Level, status::NodeStatus},
+    serde::{Deserialize, Serialize},
+    std::time::Duration,
+    tandem_env::machine::format_size,
+    tandem_types::Epoch,
+};
+
+/// The part of a presence record that only the health verdict and the notifications read.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct MachineReport {
+    /// The machine's own checks that are not green.
+    pub checks: Vec<Check>,
+    pub deliveries: Vec<Delivery>,
+}
+
+/// Says whether this machine has the keys that may vote in this epoch and in those that the chain has scheduled.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum VoterKeys {
+    /// The node has not caught up, or the vote account does not exist.
+    Unknown,
+    Held,
+    Missing {
+        epoch: Epoch,
+        voter: String,
+    },
+}
+
+/// Describes this machine's subscription to the other machine's port.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct PairLink {
+    pub is_connected: bool,
+    /// Gives the address and the reason of the last attempt that has failed.
+    pub error: Option<String>,
+}
+
+/// Returns the checks that apply to this machine. `link_missing_for` counts only while another machine runs.
+pub(super) fn checks(seen: &Observation<'_>, link_missing_for: Duration) -> Vec<Check> {
+    let (host, node) = (seen.here.host.as_str(), seen.node);
+    let all = [
+        (LINK, node.pair_link.as_ref().map(|link| check_link(host, link, link_missing_for))),
+        (CERTIFICATES, node.etcd.as_ref().and_then(|etcd| certificates::check(host, etcd, seen.here.at))),
+        (VOTER_KEY, node.vote_account.as_ref().map(|_| check_voter_keys(host, &seen.voter_keys, node))),
+        (DISKS, Some(check_disks(host, &node.disks))),
+        (NOTIFY, check_deliveries(host, &seen.deliveries)),
+    ];
+    all.into_iter().filter_map(|(name, check)| Some(Check { name: name.to_owned(), ..check? })).collect()
+}
+
+/// Replaces each check by that of another machine if it is worse there.
+pub(super) fn merge<'a>(mut checks: Vec<Check>, others: impl Iterator<Item = (&'a String, &'a Machine)>) -> Vec<Check> {
+    for (host, machine) in others {
+        let unreported = |name: &str| Check {
+            name: name.to_owned(),
+            ..unknown(format!("{host} runs a version that does not report this"), format!("upgrade {host}"))
+        };
+        let reported = match &machine.report {
+            Some(report) => report.checks.clone(),
+            None if machine.is_down => Vec::new(),
+            None => [CERTIFICATES, VOTER_KEY, DISKS].map(unreported).into(),
+        };
+        // A machine that is down keeps its faults, because it will come back with them.
+        for check in reported.into_iter().filter(|it| !machine.is_down || !it.is_unknown && it.name != LINK) {
+            let rank = |check: &Check| (check.level, !check.is_unknown);
+            match checks.iter_mut().find(|own| own.name == check.name) {
+                Some(own) if rank(&check) > rank(own) => *own = check,
+                Some(_) => {}
+                None => checks.extend((!check.is_unknown).then_some(check)),
+            }
+        }
+    }
+    checks
+}
+
+impl MachineReport {
+    /// Keeps what another machine needs of this machine's checks.
+    pub fn new(checks: &[Check], deliveries: &[Delivery]) -> Self {
+        let checks = checks.iter().filter(|check| check.level != Level::Fine).cloned().collect();
+        Self { checks, deliveries: deliveries.to_vec() }
+    }
+}
+
+fn check_link(host: &str, link: &PairLink, missing_for: Duration) -> Check {
+    if link.is_connected {
+        return fine("the machines relay votes and shreds to each other");
+    }
+    if missing_for < LINK_MISSING_MAX {
+        return unknown(format!("{host} is not connected to another machine"), "see the standby check");
+    }
+    let reason = link.error.as_ref().map_or(String::new(), |error| format!(" ({error})"));
+    warn(
+        format!("{host} cannot reach the pair's port of the other machine{reason}, so a handover can lose blocks"),
+        "open that TCP port between the two machines, or choose another with --pair-address",
+    )
+}
+
+fn check_voter_keys(host: &str, keys: &VoterKeys, node: &NodeStatus) -> Check {
+    match (keys, node.standing.as_ref().and_then(|standing| standing.next_identity.as_ref())) {
+        (VoterKeys::Unknown, _) => {
+            unknown(format!("{host} has not read the current vote account"), "wait until it has caught up")
+        }
+        (VoterKeys::Missing { epoch, voter }, _) => warn(
+            format!("{host} lacks the key of {voter}, the authorized voter of epoch {epoch}"),
+            format!("on {host}, run `validator authorized-voter add KEYPAIR`, and add it to the configuration"),
+        ),
+        (VoterKeys::Held, Some(next)) => warn(
+            format!("votes count as those of {} from epoch {} on", next.identity, next.from_epoch),
+            format!("run `validator set-identity KEYPAIR` with its key when epoch {} has begun", next.from_epoch),
+        ),
+        (VoterKeys::Held, None) => fine("no key is missing for this epoch or a coming one"),
+    }
+}
+
+fn check_disks(host: &str, disks: &[DiskUsage]) -> Check {
+    let Some(fullest) = disks.iter().min_by_key(|disk| (disk.warning().is_none(), disk.free_percent())) else {
+        return unknown(format!("{host} has not measured its disks yet"), "wait a few seconds");
+    };
+    let (name, free) = (&fullest.name, format_size(fullest.free_bytes));
+    match fullest.warning() {
+        Some(why) => warn(format!("{name} of {host} ({}) has {free} left: {why}", fullest.location), fullest.remedy()),
+        None => fine(format!("the fullest of {host}, {name}, has {} % free", fullest.free_percent())),
+    }
+}
+
+fn check_deliveries(host: &str, deliveries: &[Delivery]) -> Option<Check> {
+    let failing = deliveries.iter().filter(|delivery| delivery.failed_rounds() > 0);
+    let failing: Vec<String> =
+        failing.map(|it| format!("{}: {}", it.service, it.error.as_deref().unwrap_or("?"))).collect();
+    if !failing.is_empty() {
+        let text = format!("{host} cannot send to {}", failing.join("; "));
+        return Some(warn(text, format!("correct the setting, and run `validator notify test` on {host}")));
+    }
+    let services: Vec<&str> = deliveries.iter().map(|delivery| delivery.service.as_str()).collect();
+    (!services.is_empty()).then(|| fine(format!("no message to {} has failed", services.join(", "))))
+}
+
+/// A machine looks up the address of the other one this often.
+const LINK_MISSING_MAX: Duration = Duration::from_secs(3);

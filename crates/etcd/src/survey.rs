@@ -1,0 +1,146 @@
+//! Asks each etcd member whether it works, for the health verdict of a running node.
+//!
+//! The survey has its own connections and renews them. An old connection outlives an expired certificate, and would
+//! hide that no new one can be made.
+
+use {
+    crate::{
+        certificate::Certificate,
+        check::explain_first_read,
+        classify::NO_LEADER,
+        kv::{Core, EtcdKv},
+        lineage::PROBE_KEY,
+        member::{Member, Tcp},
+        options::Address,
+    },
+    std::{path::PathBuf, sync::Arc, time::Duration},
+    tokio::{
+        task::JoinSet,
+        time::{Instant, timeout},
+    },
+};
+
+/// Keeps one connection to each endpoint.
+pub struct Surveyor {
+    kv: EtcdKv,
+    connections: Vec<Option<Connection>>,
+}
+
+/// Holds what one survey has found at one endpoint.
+#[derive(Clone, Debug)]
+pub struct MemberAnswer {
+    pub endpoint: String,
+    pub outcome: MemberOutcome,
+    /// The certificate that the member has shown, if a TLS handshake has succeeded.
+    pub certificate: Option<Certificate>,
+}
+
+/// Says whether a member can take writes.
+#[derive(Clone, Debug)]
+pub enum MemberOutcome {
+    /// The member has answered a linearizable read. etcd may keep the other facts from a user that is not root.
+    Works { name: Option<String>, is_leader: bool, cluster_size: Option<usize> },
+    /// The member runs, but is not part of a quorum.
+    NoLeader,
+    /// The member cannot be used for this reason.
+    Unusable(String),
+}
+
+struct Connection {
+    member: Arc<Member>,
+    opened_at: Instant,
+    /// The ids and names of the cluster's members, which are asked for once on each connection.
+    names: Option<Vec<(u64, String)>>,
+}
+
+impl Surveyor {
+    /// Connects only at the first survey.
+    pub fn new(kv: &EtcdKv) -> Self {
+        Self { kv: kv.clone(), connections: Vec::new() }
+    }
+
+    /// Asks all members at once, and blocks for at most three seconds. Returns `None` if this machine is too busy.
+    pub fn survey(&mut self) -> Option<Vec<MemberAnswer>> {
+        let (core, mut connections) = (self.kv.core.clone(), std::mem::take(&mut self.connections).into_iter());
+        let ask_all = async move {
+            let mut asked = JoinSet::new();
+            for (index, member) in core.members.iter().enumerate() {
+                let (core, endpoint, connection) = (core.clone(), member.name.clone(), connections.next().flatten());
+                asked.spawn(async move { (index, ask(&core, endpoint, connection).await) });
+            }
+            let mut answers = asked.join_all().await;
+            answers.sort_by_key(|(index, _)| *index);
+            answers.into_iter().map(|(_, answer)| answer).unzip()
+        };
+        let answers;
+        (answers, self.connections) = self.kv.threads.run(DEADLINE + SLACK, ask_all)?;
+        Some(answers)
+    }
+
+    /// Reads the files of the certificate authority and of this machine's client certificate. For each file it returns
+    /// the certificate whose expiry ends its use, or the reason why the file cannot be read.
+    pub fn certificate_files(&self) -> Vec<(PathBuf, Result<Certificate, String>)> {
+        let Some(tls) = &self.kv.core.tls else { return Vec::new() };
+        let files = [(Some(tls.authority()), true), (tls.certificate(), false)];
+        let read = |(path, is_authority): (Option<&std::path::Path>, bool)| {
+            Some((path?.to_owned(), Certificate::decisive(path?, is_authority).map_err(|error| error.reason)))
+        };
+        files.into_iter().filter_map(read).collect()
+    }
+}
+
+async fn ask(core: &Core, endpoint: String, old: Option<Connection>) -> (MemberAnswer, Option<Connection>) {
+    let connection = match old.filter(|old| old.opened_at.elapsed() < RECONNECT_EVERY) {
+        Some(connection) => Ok(connection),
+        None => connect(core, &endpoint).await,
+    };
+    let mut connection = match connection {
+        Ok(connection) => connection,
+        Err(reason) => {
+            return (MemberAnswer { endpoint, outcome: MemberOutcome::Unusable(reason), certificate: None }, None);
+        }
+    };
+    let silent = |_elapsed| MemberOutcome::Unusable(format!("no answer within {} ms", DEADLINE.as_millis()));
+    let outcome = timeout(DEADLINE, probe(core, &mut connection)).await.unwrap_or_else(silent);
+    let certificate = connection.member.server_certificate().and_then(Certificate::parse);
+    let keeps = !matches!(outcome, MemberOutcome::Unusable(_));
+    (MemberAnswer { endpoint, outcome, certificate }, keeps.then_some(connection))
+}
+
+async fn connect(core: &Core, endpoint: &str) -> Result<Connection, String> {
+    let address = Address::parse(endpoint).map_err(|error| error.to_string())?;
+    let member = Member::new(&address, &core.options, core.tls.clone(), Arc::new(Tcp)).await;
+    let member = Arc::new(member.map_err(|error| error.to_string())?);
+    Ok(Connection { member, opened_at: Instant::now(), names: None })
+}
+
+async fn probe(core: &Core, connection: &mut Connection) -> MemberOutcome {
+    let client = connection.member.client().await;
+    let (mut kv, mut maintenance, mut cluster) =
+        (client.kv_client(), client.maintenance_client(), client.cluster_client());
+    let id = match kv.get(PROBE_KEY, None).await {
+        Ok(read) => read.header().map(|header| header.member_id()),
+        Err(etcd_client::Error::GRpcStatus(status)) if status.message() == NO_LEADER => return MemberOutcome::NoLeader,
+        Err(error) => {
+            return MemberOutcome::Unusable(explain_first_read(core, &connection.member, &error).await.reason);
+        }
+    };
+    let list = async { if connection.names.is_none() { cluster.member_list().await.ok() } else { None } };
+    let (status, list) = tokio::join!(maintenance.status(), list);
+    // These are the alarms NOSPACE and CORRUPT, in etcd's own words.
+    if let Some(alarm) = status.iter().flat_map(|status| status.errors()).find(|error| error.contains("alarm")) {
+        return MemberOutcome::Unusable(format!("etcd reports {}", alarm.trim()));
+    }
+    let members = list.iter().flat_map(|list| list.members()).filter(|member| !member.is_learner());
+    let names = connection.names.get_or_insert_with(|| members.map(|it| (it.id(), it.name().to_owned())).collect());
+    MemberOutcome::Works {
+        name: names.iter().find(|(member, _)| Some(*member) == id).map(|(_, name)| name.clone()),
+        is_leader: status.is_ok_and(|status| Some(status.leader()) == id),
+        cluster_size: Some(names.len()).filter(|size| *size > 0),
+    }
+}
+
+/// A new connection and its requests take six round trips.
+const DEADLINE: Duration = Duration::from_millis(2_500);
+const SLACK: Duration = Duration::from_millis(500);
+const RECONNECT_EVERY: Duration = Duration::from_secs(5);

@@ -1,0 +1,41 @@
+//! Asks etcd's members and reads the certificate files once a second, for the health verdict.
+
+use {
+    super::store::Store,
+    std::{
+        sync::{Arc, Weak},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::health::{CertificateExpiry, EtcdReport, HealthInputs},
+    tandem_env::exit::Failure,
+    tandem_etcd::Surveyor,
+};
+
+/// Starts the thread if the vote store is etcd. The thread ends after `inputs` is dropped.
+pub fn start(store: &Store, inputs: &Arc<HealthInputs>) -> Result<(), Failure> {
+    let Store::Etcd { kv, .. } = store else { return Ok(()) };
+    let (surveyor, inputs) = (Surveyor::new(kv), Arc::downgrade(inputs));
+    let spawned = thread::Builder::new().name("etcd-survey".into()).spawn(move || run(surveyor, &inputs));
+    spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread that watches etcd: {error}")))
+}
+
+fn run(mut surveyor: Surveyor, inputs: &Weak<HealthInputs>) {
+    let (started, mut report) = (Instant::now(), EtcdReport::default());
+    loop {
+        let began = Instant::now();
+        if let Some(answers) = surveyor.survey() {
+            report.note(started.elapsed(), answers);
+        }
+        let files = surveyor.certificate_files().into_iter().map(|(path, read)| CertificateExpiry {
+            location: path.display().to_string(),
+            expires_unix: read.as_ref().ok().map(|certificate| certificate.not_after),
+            error: read.err(),
+        });
+        report.certificate_files = files.collect();
+        let Some(()) = inputs.upgrade().map(|inputs| inputs.etcd.store(Some(Arc::new(report.clone())))) else { return };
+        thread::sleep(SURVEY_EVERY.saturating_sub(began.elapsed()));
+    }
+}
+
+const SURVEY_EVERY: Duration = Duration::from_secs(1);

@@ -1,0 +1,16 @@
+//! Starts the threads that tell people of changes of the health verdict and of the owner.
+
+use {crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_notify::Node, tandem_views::Views};
+
+/// Without a receiver, changes of the verdict go only to the log.
+pub fn start(config: &Config, views: &Views) -> Result<(), Failure> {
+    let node = Node {
+        status: Arc::downgrade(&views.status),
+        inputs: views.figures.health_inputs.clone(),
+        // The machine's name in the store is `HOSTNAME:LEDGER_PATH`.
+        host: config.roles.host.split(':').next().unwrap_or_default().to_owned(),
+        sent_file: config.ledger.join("notified.json"),
+    };
+    tandem_notify::start(&config.notify, node)
+        .map_err(|error| Failure::failed(format!("starting the threads for notifications: {error}")))
+}

@@ -1,0 +1,53 @@
+//! Sends one request, and finds out from the answer whether and when to send it again.
+
+use {
+    crate::SendError,
+    serde_json::Value,
+    std::{io::Read, time::Duration},
+    tandem_admin::rpc_client::system_tls,
+    ureq::{Agent, http::Uri},
+};
+
+/// A request with a body is a POST of JSON, and one without is a GET.
+pub(crate) struct Request {
+    pub url: String,
+    pub body: Option<Value>,
+}
+
+/// Sends the request. A redirect is an error, because it would take the token to another place.
+pub(crate) fn send(request: &Request) -> Result<(), SendError> {
+    let mut config = Agent::config_builder()
+        .timeout_connect(Some(CONNECT_WITHIN))
+        .timeout_global(Some(ANSWER_WITHIN))
+        .max_redirects(0)
+        .http_status_as_error(false)
+        .user_agent(concat!("tandem/", env!("CARGO_PKG_VERSION")));
+    if request.url.parse::<Uri>().is_ok_and(|uri| uri.scheme_str() == Some("https")) {
+        config = config.tls_config(system_tls().map_err(SendError::temporary)?);
+    }
+    let agent = Agent::from(config.build());
+    let sent = match &request.body {
+        Some(body) => agent.post(&request.url).header("content-type", "application/json").send(body.to_string()),
+        None => agent.get(&request.url).call(),
+    };
+    let mut response = sent.map_err(SendError::temporary)?;
+    let status = response.status().as_u16();
+    if response.status().is_success() {
+        return Ok(());
+    }
+    let header = response.headers().get("retry-after").and_then(|value| value.to_str().ok()?.trim().parse().ok());
+    let mut body = Vec::new();
+    let _partial_body_is_enough = response.body_mut().as_reader().take(ANSWER_BYTES_MAX).read_to_end(&mut body);
+    // Slack uses the header. Discord has the seconds at the top of its answer, and Telegram under `parameters`.
+    let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let seconds = header.or(json["retry_after"].as_f64()).or(json["parameters"]["retry_after"].as_f64());
+    Err(SendError {
+        reason: format!("HTTP {status} {}", String::from_utf8_lossy(&body).trim()).trim_end().to_owned(),
+        is_refused: !matches!(status, 408 | 429 | 500..),
+        retry_after: seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
+    })
+}
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: u64 = 4 << 10;

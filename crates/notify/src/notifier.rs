@@ -1,0 +1,170 @@
+//! Runs one thread for the log and one for each receiver, so that a slow receiver delays only itself.
+
+use {
+    crate::{
+        Message, Receiver, SendError,
+        outbox::{Outbox, View},
+        receiver::Target,
+    },
+    arc_swap::ArcSwap,
+    std::{
+        collections::BTreeMap,
+        io,
+        path::PathBuf,
+        sync::{Arc, Mutex, PoisonError, Weak},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::{
+        health::{self, Check, Delivery, HealthInputs, OtherDeliveries, SentState},
+        status::NodeStatus,
+    },
+    tandem_env::{wall_clock, write_durably},
+};
+
+/// Connects the notifier to a running node. The threads end after the node has dropped its status.
+pub struct Node {
+    pub status: Weak<ArcSwap<NodeStatus>>,
+    pub inputs: Arc<HealthInputs>,
+    pub host: String,
+    /// This file keeps what each receiver was told, so that a restart of both machines repeats and forgets nothing.
+    pub sent_file: PathBuf,
+}
+
+struct Shared {
+    node: Node,
+    /// The content of `sent_file`, by receiver.
+    saved: Mutex<BTreeMap<String, SentState>>,
+}
+
+/// Starts the threads.
+pub fn start(receivers: &[Receiver], node: Node) -> io::Result<()> {
+    let saved = tandem_limits::read_text(&node.sent_file).ok().and_then(|text| serde_json::from_str(&text).ok());
+    let (mut saved, started_unix_ms): (BTreeMap<String, SentState>, _) = (saved.unwrap_or_default(), wall_clock().0);
+    saved.retain(|id, _| receivers.iter().any(|receiver| receiver.id() == *id));
+    let delivery = |receiver: &Receiver| Delivery {
+        receiver: receiver.id(),
+        service: receiver.service.to_owned(),
+        started_unix_ms,
+        failures: if receiver.target.is_err() { u32::MAX } else { 0 },
+        error: receiver.target.as_ref().err().cloned(),
+        sent: saved.get(&receiver.id()).cloned().unwrap_or_default(),
+    };
+    let deliveries: Vec<Delivery> = receivers.iter().map(delivery).collect();
+    node.inputs.deliveries.store(Arc::new(deliveries.clone()));
+    let shared = Arc::new(Shared { node, saved: Mutex::new(saved) });
+    for (receiver, delivery) in receivers.iter().cloned().zip(deliveries) {
+        let (shared, thread) = (shared.clone(), thread::Builder::new().name(format!("notify-{}", receiver.service)));
+        match &receiver.target {
+            Ok(Target::Heartbeat(_)) => drop(thread.spawn(move || shared.ping(&receiver, delivery))?),
+            Ok(_) => drop(thread.spawn(move || shared.deliver(&receiver, Outbox::new(delivery)))?),
+            Err(reason) => tracing::warn!("no notification goes to {}: {reason}", receiver.service),
+        }
+    }
+    thread::Builder::new().name("notify-log".into()).spawn(move || shared.log()).map(drop)
+}
+
+impl Shared {
+    fn deliver(&self, receiver: &Receiver, mut outbox: Outbox) {
+        let started = Instant::now();
+        while let Some(status) = self.next_status(POLL_EVERY) {
+            let (before, others) = (outbox.delivery.clone(), self.node.inputs.other_deliveries.load_full());
+            if let Some(message) = outbox.poll(started.elapsed(), self.view(&status, others.as_deref())) {
+                let result = receiver.send(&message);
+                log_result(receiver, before.failures, &result);
+                outbox.note_result(started.elapsed(), result);
+            }
+            if outbox.delivery != before {
+                self.publish(&outbox.delivery);
+                self.save(&outbox.delivery);
+            }
+        }
+    }
+
+    /// Writes each change of the verdict to this machine's log. The role stage logs changes of the owner.
+    fn log(&self) {
+        let (started, mut outbox, nobody) =
+            (Instant::now(), Outbox::new(Delivery::default()), OtherDeliveries::default());
+        while let Some(status) = self.next_status(POLL_EVERY) {
+            let view = View { owner: None, ..self.view(&status, Some(&nobody)) };
+            let Some(message) = outbox.poll(started.elapsed(), view) else { continue };
+            for change in &message.changes {
+                match change.level > change.previous_level {
+                    true => tracing::warn!("{}", change.sentence()),
+                    false => tracing::info!("{}", change.sentence()),
+                }
+            }
+            outbox.note_result(started.elapsed(), Ok(()));
+        }
+    }
+
+    /// Pings the heartbeat URL as long as the node publishes new statuses.
+    fn ping(&self, receiver: &Receiver, mut delivery: Delivery) {
+        let (mut pause, mut last) = (POLL_EVERY, self.next_status(Duration::ZERO));
+        while let Some(status) = self.next_status(pause) {
+            if last.replace(status.clone()).is_some_and(|last| Arc::ptr_eq(&last, &status)) {
+                continue;
+            }
+            let result = receiver.send(&Message::default());
+            log_result(receiver, delivery.failures, &result);
+            delivery.failures = if result.is_ok() { 0 } else { delivery.failures.saturating_add(1) };
+            pause =
+                if (1..Delivery::ATTEMPTS_PER_ROUND).contains(&delivery.failures) { PING_RETRY } else { PING_EVERY };
+            delivery.error = result.err().map(|error| error.reason);
+            self.publish(&delivery);
+        }
+    }
+
+    fn next_status(&self, pause: Duration) -> Option<Arc<NodeStatus>> {
+        thread::sleep(pause);
+        Some(self.node.status.upgrade()?.load_full())
+    }
+
+    fn view<'a>(&self, status: &'a NodeStatus, others: Option<&'a OtherDeliveries>) -> View<'a> {
+        let identity = status.pair_identity.as_ref().unwrap_or(&status.identity).clone();
+        let header =
+            Message { identity, host: self.node.host.clone(), at_unix_ms: wall_clock().0, ..Message::default() };
+        // A node without a vote account or without a pair is yellow for that reason, which is no news.
+        let applies = |check: &&Check| match check.name.as_str() {
+            health::VOTING | health::BLOCKS => status.vote_account.is_some(),
+            health::STANDBY => status.vote_account.is_some() && status.store.starts_with("etcd"),
+            _ => true,
+        };
+        View {
+            header,
+            checks: status.health.checks.iter().filter(applies).collect(),
+            owner: status.owner.as_ref(),
+            others,
+        }
+    }
+
+    fn publish(&self, delivery: &Delivery) {
+        let newest = |old: &Delivery| if old.receiver == delivery.receiver { delivery.clone() } else { old.clone() };
+        self.node.inputs.deliveries.rcu(|all| all.iter().map(newest).collect::<Vec<_>>());
+    }
+
+    fn save(&self, delivery: &Delivery) {
+        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        if saved.insert(delivery.receiver.clone(), delivery.sent.clone()).as_ref() == Some(&delivery.sent) {
+            return;
+        }
+        if let Err(error) = write_durably(&self.node.sent_file, serde_json::json!(*saved).to_string().as_bytes()) {
+            tracing::warn!("a notification may be repeated after a restart: {error}");
+        }
+    }
+}
+
+/// Logs the first failure of a series, and the success that ends it.
+fn log_result(receiver: &Receiver, failures_before: u32, result: &Result<(), SendError>) {
+    match (result, failures_before) {
+        (Err(error), 0) => {
+            tracing::warn!("sending to {} has failed, and is tried again: {}", receiver.service, error.reason)
+        }
+        (Ok(()), 1..) => tracing::info!("sending to {} works again", receiver.service),
+        _ => {}
+    }
+}
+
+const POLL_EVERY: Duration = Duration::from_millis(250);
+const PING_EVERY: Duration = Duration::from_secs(30);
+const PING_RETRY: Duration = Duration::from_secs(5);

@@ -1,0 +1,97 @@
+//! Decides when a message is due for one receiver, and whether this machine sends it. It does no I/O.
+//!
+//! There is no queue of events. The outbox compares the pair's state with the state that the receiver was last told,
+//! and both machines share that state. Whatever a dead machine has not sent, the other one therefore still finds
+//! different. A machine that dies in the second after a delivery can cause a repeated message, but never a lost one.
+
+#[cfg(test)]
+mod tests;
+
+use {
+    crate::{Message, SendError},
+    std::time::Duration,
+    tandem_admin::health::{Check, Delivery, OtherDeliveries, OwnerReport, SentState},
+};
+
+/// The pair's state as this machine sees it.
+pub(crate) struct View<'a> {
+    /// A message without changes, which names the identity, this machine and the time.
+    pub header: Message,
+    pub checks: Vec<&'a Check>,
+    pub owner: Option<&'a OwnerReport>,
+    /// Is `None` until it is known whether another machine runs.
+    pub others: Option<&'a OtherDeliveries>,
+}
+
+/// All times count from the same arbitrary moment.
+pub(crate) struct Outbox {
+    pub delivery: Delivery,
+    differs_since: Option<Duration>,
+    /// The message that is being sent, and the state that it describes.
+    pending: Option<(Message, SentState)>,
+    retry_at: Duration,
+}
+
+impl Outbox {
+    /// Continues from what `delivery` says was sent.
+    pub fn new(delivery: Delivery) -> Self {
+        Self { delivery, differs_since: None, pending: None, retry_at: Duration::ZERO }
+    }
+
+    /// Returns the message that this machine should send now. [`Self::note_result`] takes the outcome.
+    pub fn poll(&mut self, now: Duration, view: View<'_>) -> Option<Message> {
+        let receiver = self.delivery.receiver.clone();
+        let others = view.others.iter().flat_map(|others| &others.deliveries).filter(|it| it.receiver == receiver);
+        if let Some(newer) =
+            others.clone().filter(|it| it.sent.serial > self.delivery.sent.serial).max_by_key(|it| it.sent.serial)
+        {
+            self.settle(newer.sent.clone());
+        }
+        // The first owner that a receiver could hear of is no change.
+        self.delivery.sent.owner = self.delivery.sent.owner.take().or_else(|| view.owner.cloned());
+        let is_outdated = view.others.is_some_and(|others| others.is_outdated);
+        let rank = |it: &Delivery| (if is_outdated { 0 } else { it.failed_rounds() }, it.started_unix_ms);
+        let is_sender = view.others.is_some() && others.clone().all(|other| rank(&self.delivery) <= rank(other));
+        if self.pending.is_none() || !is_sender {
+            self.pending = self.due_message(now, view).filter(|_| is_sender);
+        }
+        self.pending.as_ref().filter(|_| now >= self.retry_at).map(|(message, _)| message.clone())
+    }
+
+    /// Notes how the message of the last poll has fared.
+    pub fn note_result(&mut self, now: Duration, result: Result<(), SendError>) {
+        let Some((message, state)) = self.pending.take() else { return };
+        let Err(error) = result else {
+            return self.settle(SentState { serial: state.serial.saturating_add(1), ..state });
+        };
+        let backoff = Duration::from_secs(1 << self.delivery.failures.min(6));
+        self.retry_at = now + backoff.max(error.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX));
+        self.delivery.failures = self.delivery.failures.saturating_add(1);
+        self.delivery.error = Some(error.reason);
+        // A fault is told even if it ends before the receiver is back. A message that was refused is made anew.
+        self.pending = (!error.is_refused).then_some((message, state));
+    }
+
+    fn due_message(&mut self, now: Duration, view: View<'_>) -> Option<(Message, SentState)> {
+        let mut message = view.header;
+        let state = message.compare(&self.delivery.sent, &view.checks, view.owner);
+        if message.is_empty() {
+            self.settle(state);
+            return None;
+        }
+        let is_news = message.has_worse_check() || message.owner_change.is_some();
+        let lasted = now.saturating_sub(*self.differs_since.get_or_insert(now));
+        (lasted >= if is_news { GATHER_FOR } else { RECOVERED_AFTER }).then_some((message, state))
+    }
+
+    fn settle(&mut self, sent: SentState) {
+        (self.delivery.sent, self.delivery.failures, self.delivery.error) = (sent, 0, None);
+        (self.differs_since, self.pending) = (None, None);
+    }
+}
+
+/// The effects of one failure appear within this time, and go into one message. A shorter fault gives none.
+const GATHER_FOR: Duration = Duration::from_secs(6);
+/// A recovery waits for this long, so that a check that flaps gives few messages.
+const RECOVERED_AFTER: Duration = Duration::from_secs(15);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);

@@ -1,0 +1,98 @@
+//! Builds the HTTP requests for each service, within its limits and so that no text becomes markup or a mention.
+
+use {
+    crate::{Message, http::Request, message::CheckChange, receiver::Target},
+    serde_json::{Value, json},
+    tandem_admin::pair::Level,
+};
+
+/// Returns the requests that deliver `message`, in their order.
+pub(crate) fn requests(target: &Target, message: &Message) -> Vec<Request> {
+    let text = |limit, escape| fit(&message.text(), limit, escape);
+    let (url, body) = match target {
+        // Without a `parse_mode`, Telegram shows the text as it is.
+        Target::Telegram { url, chat_id } => (
+            url,
+            json!({ "chat_id": chat_id, "text": text(4_096, String::from), "link_preview_options": { "is_disabled": true } }),
+        ),
+        Target::Slack(url) => (url, json!({ "text": text(4_000, escape_for_slack), "mrkdwn": false })),
+        Target::Discord(url) => {
+            let content = text(2_000, escape_for_discord);
+            (url, json!({ "content": content, "allowed_mentions": { "parse": [] }, "flags": DISCORD_NO_EMBEDS }))
+        }
+        Target::Webhook(url) => (url, message.to_json()),
+        Target::PagerDuty { url, key } => return pagerduty(url, key, message),
+        Target::Heartbeat(url) => return vec![Request { url: url.clone(), body: None }],
+        Target::Command(_) => return Vec::new(),
+    };
+    vec![Request { url: url.clone(), body: Some(body) }]
+}
+
+/// Each check has one incident for each level, so that a warning that turns red pages again. PagerDuty merges repeated
+/// requests for an incident. A change of owner is a change event, which pages nobody. It is not merged, so it goes
+/// last.
+fn pagerduty(url: &str, key: &str, message: &Message) -> Vec<Request> {
+    let request = |path: &str, mut body: Value| {
+        body["routing_key"] = key.into();
+        Request { url: format!("{url}/v2/{path}"), body: Some(body) }
+    };
+    let payload = |summary: &str| {
+        let summary = fit(format!("{} {summary}", message.identity).trim(), 1_024, String::from);
+        json!({ "summary": summary, "source": message.host, "custom_details": { "text": message.text() } })
+    };
+    let incident = |check: &str, severity: &str| format!("tandem/{}/{check}/{severity}", message.identity);
+    let trigger = |check: &str, severity: &str, summary: &str| {
+        let mut payload = payload(summary);
+        payload["severity"] = severity.into();
+        request(
+            "enqueue",
+            json!({ "event_action": "trigger", "dedup_key": incident(check, severity), "payload": payload }),
+        )
+    };
+    let resolve = |check: &str, severity: &str| {
+        request("enqueue", json!({ "event_action": "resolve", "dedup_key": incident(check, severity) }))
+    };
+    if message.is_test {
+        return vec![trigger("test", "info", "Test of the Tandem validator's notifications"), resolve("test", "info")];
+    }
+    let severity = |level| match level {
+        Level::Fine => None,
+        Level::Warn => Some("warning"),
+        Level::Bad => Some("critical"),
+    };
+    let of_check = |change: &CheckChange| {
+        let opened = severity(change.level).map(|severity| trigger(&change.check, severity, &change.sentence()));
+        opened.into_iter().chain(severity(change.previous_level).map(|severity| resolve(&change.check, severity)))
+    };
+    let of_owner = message.owner_change.as_ref().map(|change| json!({ "payload": payload(&change.sentence()) }));
+    message.changes.iter().flat_map(of_check).chain(of_owner.map(|body| request("change/enqueue", body))).collect()
+}
+
+/// Escapes a text, and cuts it so that the result has at most `limit` UTF-16 code units.
+fn fit(text: &str, limit: usize, escape: fn(char) -> String) -> String {
+    let (mut fitted, mut units) = (String::new(), 0);
+    for piece in text.chars().map(escape) {
+        units += piece.encode_utf16().count();
+        if units >= limit {
+            return fitted + "…";
+        }
+        fitted += &piece;
+    }
+    fitted
+}
+
+fn escape_for_slack(sign: char) -> String {
+    match sign {
+        '&' => "&amp;".to_owned(),
+        '<' => "&lt;".to_owned(),
+        '>' => "&gt;".to_owned(),
+        _ => sign.to_string(),
+    }
+}
+
+fn escape_for_discord(sign: char) -> String {
+    if r"\*_~`|<>[]#@".contains(sign) { format!("\\{sign}") } else { sign.to_string() }
+}
+
+/// Discord's message flag SUPPRESS_EMBEDS.
+const DISCORD_NO_EMBEDS: u32 = 1 << 2;

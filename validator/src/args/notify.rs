@@ -1,0 +1,95 @@
+//! Flags of the notifications, shared by the validator and `validator notify test`.
+
+use {
+    super::OutputFormat,
+    clap::{Args, Subcommand},
+    std::{env, path::PathBuf},
+    tandem_notify::{Receiver, Settings},
+};
+
+const NOTIFY: &str = "Notifications";
+
+/// The flags whose values `config show` hides.
+pub const SECRET_FLAGS: [&str; 6] = [
+    "telegram-bot-token",
+    "slack-webhook",
+    "discord-webhook",
+    "pagerduty-integration-key",
+    "notify-webhook",
+    "heartbeat-url",
+];
+
+#[derive(Args, Debug, Clone, PartialEq)]
+pub struct NotifyArgs {
+    /// Send changes of the health verdict and of the owner through this Telegram bot. Put tokens into the configuration
+    /// file, because other users can read a command line [default: $TELEGRAM_BOT_TOKEN]
+    #[arg(long, value_name = "TOKEN", help_heading = NOTIFY)]
+    pub telegram_bot_token: Option<String>,
+
+    /// The Telegram chat that the bot writes to [default: $TELEGRAM_CHAT_ID]
+    #[arg(long, value_name = "ID", allow_negative_numbers = true, help_heading = NOTIFY)]
+    pub telegram_chat_id: Option<String>,
+
+    /// Your own Bot API server, in place of Telegram's
+    #[arg(long, value_name = "URL", hide_short_help = true, help_heading = NOTIFY)]
+    pub telegram_api_url: Option<String>,
+
+    /// Send them to this incoming webhook of Slack [default: $SLACK_WEBHOOK]
+    #[arg(long, value_name = "URL", help_heading = NOTIFY)]
+    pub slack_webhook: Option<String>,
+
+    /// Send them to this webhook of Discord [default: $DISCORD_WEBHOOK]
+    #[arg(long, value_name = "URL", help_heading = NOTIFY)]
+    pub discord_webhook: Option<String>,
+
+    /// Open and resolve incidents through PagerDuty's Events API v2 [default: $PAGERDUTY_INTEGRATION_KEY]
+    #[arg(long, value_name = "KEY", help_heading = NOTIFY)]
+    pub pagerduty_integration_key: Option<String>,
+
+    /// Another server for PagerDuty's events, such as that of its EU region
+    #[arg(long, value_name = "URL", hide_short_help = true, help_heading = NOTIFY)]
+    pub pagerduty_events_url: Option<String>,
+
+    /// Post each message to this URL as JSON
+    #[arg(long, value_name = "URL", help_heading = NOTIFY)]
+    pub notify_webhook: Option<String>,
+
+    /// Run this program for each message, with JSON on its standard input and the text in $TANDEM_TEXT
+    #[arg(long, value_name = "FILE", help_heading = NOTIFY)]
+    pub notify_command: Option<PathBuf>,
+
+    /// Get this URL every 30 seconds, so that a service can tell you when both machines are dead
+    #[arg(long, value_name = "URL", help_heading = NOTIFY)]
+    pub heartbeat_url: Option<String>,
+}
+
+impl NotifyArgs {
+    /// Returns the receivers that the flags and the environment name.
+    pub fn receivers(&self) -> Vec<Receiver> {
+        let args = self.clone();
+        let settings = Settings {
+            telegram_bot_token: args.telegram_bot_token,
+            telegram_chat_id: args.telegram_chat_id,
+            telegram_api_url: args.telegram_api_url,
+            slack_webhook: args.slack_webhook,
+            discord_webhook: args.discord_webhook,
+            pagerduty_integration_key: args.pagerduty_integration_key,
+            pagerduty_events_url: args.pagerduty_events_url,
+            webhook: args.notify_webhook,
+            command: args.notify_command,
+            heartbeat_url: args.heartbeat_url,
+        };
+        settings.with_environment(|name| env::var(name).ok()).receivers()
+    }
+}
+
+#[derive(Subcommand, Debug)]
+pub enum NotifyCommand {
+    /// Send a test message to each receiver in the configuration, and show which ones have accepted it
+    Test {
+        #[command(flatten)]
+        format: OutputFormat,
+        #[command(flatten)]
+        receivers: NotifyArgs,
+    },
+}
