@@ -32,7 +32,8 @@ pub use {
     store::{
         BATCH_DECISIONS_MAX, Batch, Beater, ChainFork, Claim, ClaimRequest, Comparison, IMPORT_HOST, LeaderSlotClaim,
         Limits, Opening, PromiseStore, PromisedAt, PromisedTowerVote, PromisedVotes, Record, Recorded, RecordedBatch,
-        SignOfLife, Skipped, StoreSnapshot, StoredChain, VoteFile, announce, chain_flags, look,
+        RescueError, SignOfLife, Skipped, StoreSnapshot, StoredChain, VoteFile, announce, chain_flags, copy_for_rescue,
+        look,
     },
     tower::{BadTower, LastVote, StoredTower, TowerSigner},
     votes::{Cast, Contradicts, VoteDecision},

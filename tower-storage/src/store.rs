@@ -27,6 +27,7 @@ mod promise;
 #[cfg(test)]
 mod races;
 mod release;
+mod rescue;
 #[cfg(test)]
 mod resolve_tests;
 mod retry;
@@ -46,6 +47,7 @@ pub use {
     hints::{Beater, SignOfLife, Skipped, announce, look},
     merge::{Comparison, VoteFile},
     promise::{LeaderSlotClaim, PromisedAt, PromisedTowerVote},
+    rescue::{RescueError, copy_for_rescue},
     snapshot::{Record, StoreSnapshot},
     votes::{PromisedVotes, Recorded},
 };

@@ -38,6 +38,7 @@ impl Host {
             deferred: Vec::new(),
             etcd_cut: None,
             cluster_cut: false,
+            membership: Default::default(),
         }
     }
 }
@@ -46,7 +47,7 @@ impl World {
     // Processes.
 
     pub fn boot(&mut self, node: usize) {
-        if self.hosts[node].life.is_some() {
+        if self.hosts[node].life.is_some() || !self.hosts[node].membership.can_boot() {
             return;
         }
         let salt = self.rng.next();
@@ -310,7 +311,7 @@ impl World {
             self.done = true;
             return;
         }
-        if bound >= tip {
+        if bound >= tip || self.is_quorum_lost {
             self.sound_since = self.now;
         }
         let voting = self.oracle.released_votes() >= self.votes_at_heal + 3;

@@ -18,7 +18,8 @@ use {
         thread,
     },
     tandem_sim::{
-        MUTANTS, Violation, run_alpenglow_seed, run_engine_login_seed, run_seed, run_unattended_seed, run_votor_seed,
+        MUTANTS, Violation, run_alpenglow_seed, run_engine_login_seed, run_maintenance_seed, run_seed,
+        run_unattended_seed, run_votor_seed,
     },
     tandem_types::mutant::{plant, reached},
 };
@@ -30,6 +31,7 @@ enum Simulator {
     Votor,
     EngineLogin,
     Unattended,
+    Maintenance,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -88,7 +90,7 @@ fn parse(text: &str) -> Result<BTreeMap<&str, Seed>, String> {
 
 /// Returns the seeds to try for a bug, in order.
 fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item = Seed> {
-    use Simulator::{Alpenglow, EngineLogin, TowerBft, Unattended, Votor};
+    use Simulator::{Alpenglow, EngineLogin, Maintenance, TowerBft, Unattended, Votor};
     let numbers = args.first_seed..args.first_seed.saturating_add(args.seeds);
     // In one search, these simulators take turns.
     let search = move |simulators: &'static [Simulator]| {
@@ -97,10 +99,11 @@ fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item
     let searches: &[&[Simulator]] = match (bug.split_once(": "), known.map(|seed| seed.simulator)) {
         (Some(("engine login", _)), _) => &[&[EngineLogin]],
         (Some(("policy", _)), _) => &[&[Unattended]],
+        (Some(("rescue", _)), _) => &[&[Maintenance]],
         (Some(("votor", _)), _) => &[&[Votor]],
         (_, Some(Alpenglow)) => &[&[Alpenglow], &[TowerBft]],
         (_, Some(TowerBft)) => &[&[TowerBft], &[Alpenglow]],
-        (_, Some(Votor | EngineLogin | Unattended) | None) => &[&[TowerBft, Alpenglow]],
+        (_, Some(Votor | EngineLogin | Unattended | Maintenance) | None) => &[&[TowerBft, Alpenglow]],
     };
     let is_alpenglow_first = searches.concat().contains(&Alpenglow) && (known.is_none() || args.record);
     let first = search(&[Alpenglow]).take(if is_alpenglow_first { ALPENGLOW_FIRST_SEEDS } else { 0 });
@@ -131,6 +134,7 @@ impl Seed {
             Simulator::TowerBft => run_seed(self.number).violation,
             Simulator::Votor => run_votor_seed(self.number).violation,
             Simulator::Unattended => run_unattended_seed(self.number).violation,
+            Simulator::Maintenance => run_maintenance_seed(self.number).violation,
             Simulator::EngineLogin => run_engine_login_seed(self.number),
         }
     }

@@ -17,6 +17,7 @@ mod faults;
 mod fiber;
 mod lead;
 mod loner;
+mod maintenance;
 mod memo;
 mod mutants;
 mod node;
@@ -39,8 +40,8 @@ pub use {
     mutants::MUTANTS,
     oracle::Violation,
     run::{
-        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose, run_unattended_seed,
-        run_unattended_seed_verbose,
+        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_maintenance_seed, run_maintenance_seed_verbose,
+        run_seed, run_seed_verbose, run_unattended_seed, run_unattended_seed_verbose,
     },
     votor::{run_votor_seed, run_votor_seed_verbose},
 };

@@ -26,8 +26,9 @@ use {
         time::{Duration, Instant},
     },
     tandem_sim::{
-        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_seed, run_seed_verbose, run_unattended_seed,
-        run_unattended_seed_verbose, run_votor_seed, run_votor_seed_verbose,
+        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_maintenance_seed, run_maintenance_seed_verbose,
+        run_seed, run_seed_verbose, run_unattended_seed, run_unattended_seed_verbose, run_votor_seed,
+        run_votor_seed_verbose,
     },
 };
 
@@ -67,6 +68,9 @@ struct Args {
     /// A pair that must keep voting without an operator's help. Every sixth seed uses Tower BFT
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft"])]
     unattended: bool,
+    /// A machine is replaced, or the pair is rescued on its last machine, among random faults
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "unattended"])]
+    maintenance: bool,
 }
 
 fn main() -> ExitCode {
@@ -74,6 +78,7 @@ fn main() -> ExitCode {
     if args.trace {
         let run = match (args.votor, !args.tower_bft) {
             _ if args.unattended => run_unattended_seed_verbose,
+            _ if args.maintenance => run_maintenance_seed_verbose,
             (true, _) => run_votor_seed_verbose,
             (false, true) => run_alpenglow_seed_verbose,
             (false, false) => run_seed_verbose,
@@ -90,6 +95,7 @@ fn main() -> ExitCode {
     }
     let run = match (args.votor, !args.tower_bft) {
         _ if args.unattended => run_unattended_seed,
+        _ if args.maintenance => run_maintenance_seed,
         (true, _) => run_votor_seed,
         (false, true) => run_alpenglow_seed,
         (false, false) => run_seed,

@@ -64,6 +64,7 @@ pub struct Host {
     /// Links: to etcd, to the cluster.
     pub etcd_cut: Option<Cut>,
     pub cluster_cut: bool,
+    pub membership: crate::maintenance::Membership,
 }
 
 impl Spec {

@@ -225,6 +225,16 @@ impl Profile {
         }
     }
 
+    /// Leaves out the other ways of losing a store. The last machine becomes a spare for the first one.
+    pub fn for_maintenance(mut self) -> Self {
+        self.faults.retain(|fault| *fault != Fault::Restore);
+        self.specs.truncate(2);
+        self.specs.push(self.specs[0].clone());
+        self.specs[2].config.host = "replacement".into();
+        let (weight, account) = (Weight::Little, Account::default());
+        Self { weight, account, twin: false, stale_reads: false, blank: None, ..self }
+    }
+
     /// When the first of the machines may be started.
     pub fn starts_after(&self) -> Time {
         match self.blank {

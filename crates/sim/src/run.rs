@@ -47,6 +47,16 @@ pub fn run_unattended_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
     run(seed, World::unattended(seed, true))
 }
 
+/// Runs a pair under Alpenglow with random faults, in which a machine is replaced or the pair is rescued.
+pub fn run_maintenance_seed(seed: u64) -> Outcome {
+    run(seed, World::under_maintenance(seed, false)).0
+}
+
+/// Works like [`run_maintenance_seed`], and also returns the log of events.
+pub fn run_maintenance_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
+    run(seed, World::under_maintenance(seed, true))
+}
+
 fn run(seed: u64, mut world: World) -> (Outcome, Vec<String>) {
     let panic = guarded(|| world.run());
     let violation = panic.or_else(|| world.oracle.found.first().cloned());

@@ -63,6 +63,8 @@ pub struct World {
     pub gossip_cut: bool,
     /// Replies are lost, requests late, watches lossy, until `Calm`.
     pub storm: bool,
+    /// Two etcd members are gone for good, and the pair has not been rescued yet.
+    pub is_quorum_lost: bool,
     pub done: bool,
     pub votes_at_heal: usize,
     /// What the cluster had rooted at the last look, and since when it has rooted nothing more.
@@ -158,6 +160,7 @@ impl World {
                 Some(_) | None => self.other(other, news),
             },
             Event::Act(action) => self.act(action),
+            Event::Maintain(job) => self.maintain(job),
             Event::Slot(slot) => self.slot(slot),
             Event::VoteAtCluster(key, tower, by) => {
                 self.chain.take_vote(key, *tower);

@@ -11,7 +11,7 @@ use {
         },
         thread,
     },
-    tandem_sim::{Outcome, run_alpenglow_seed, run_seed, run_unattended_seed, run_votor_seed},
+    tandem_sim::{Outcome, run_alpenglow_seed, run_maintenance_seed, run_seed, run_unattended_seed, run_votor_seed},
 };
 
 const SEEDS: u64 = 1000;
@@ -75,6 +75,13 @@ fn a_thousand_seeds_break_nothing_and_were_not_empty() {
         ("live after the faults", 800),
     ];
     assert_sound(&run_all(run_seed, SEEDS), &happened);
+}
+
+#[test]
+fn a_replacement_or_a_rescue_breaks_nothing_and_the_pair_votes_again() {
+    let happened =
+        [("owners replaced", 5), ("other machines replaced", 5), ("rescues", 30), ("live after the faults", 70)];
+    assert_sound(&run_all(run_maintenance_seed, 80), &happened);
 }
 
 #[test]

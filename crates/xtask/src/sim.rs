@@ -49,6 +49,9 @@ pub struct Args {
     /// A pair that must keep voting without an operator's help. Every sixth seed uses Tower BFT
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "coverage"])]
     unattended: bool,
+    /// A machine is replaced, or the pair is rescued on its last machine, among random faults
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "unattended", "coverage"])]
+    maintenance: bool,
     /// Show how many lines of the failover's code were run
     #[arg(long, conflicts_with_all = ["mutants", "trace", "votor"])]
     coverage: bool,
@@ -85,6 +88,9 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     }
     if args.votor {
         command.arg("--votor");
+    }
+    if args.maintenance {
+        command.arg("--maintenance");
     }
     if args.alpenglow {
         command.arg("--alpenglow");

@@ -60,7 +60,7 @@ impl PromiseStore {
                 return Err(Ended::TimedOut { unresolved: flight.unresolved(), source });
             }
             if pause == RETRY_PAUSE_MIN {
-                tracing::warn!(store = self.kv.describe(), error = %source, "the promise store did not answer, asking again");
+                tracing::warn!(store = self.kv.describe(), error = %source, "the vote store did not answer, asking again");
             }
             self.pace.pause(pause);
             patience.ran(paused_at, pause, self.pace.now());

@@ -228,6 +228,15 @@ impl PromiseStore {
         self.write_history(&held, HistoryUpdate { changed, ..HistoryUpdate::new(revision, book) }, None).map(drop)
     }
 
+    /// Forbids every vote up to `slot`, as the owner. The history then counts as being that new.
+    pub(super) fn close_history(&mut self, slot: Slot) -> Result<(), RecordError> {
+        let held = self.tenure()?.held;
+        let (mut book, revision) =
+            self.read_history(&held)?.map(|votes| (votes.book, votes.revision)).unwrap_or_default();
+        (book.closed, book.newest) = (book.closed.max(slot), book.newest.max(Some(slot)));
+        self.write_history(&held, HistoryUpdate::new(revision, book), None).map(drop)
+    }
+
     /// Whatever was said of slots up to this one, and may be missing here, is never contradicted. Nothing to do where there is no record: the next owner
     /// begins one. `false`: somebody wrote meanwhile.
     pub(super) fn close_votes(&mut self, owners: &[IdleOwner], slot: Slot) -> Result<bool, StoreError> {

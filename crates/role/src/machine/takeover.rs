@@ -162,10 +162,10 @@ impl Machine {
         let mut why = match last_vote {
             Some(slot) if !is_replayed => format!("record adopted; its last vote, for {slot}, is not replayed yet"),
             Some(slot) => format!("record adopted up to the vote for {slot}"),
-            None => "an empty record adopted".into(),
+            None => "there is no vote history".into(),
         };
         if takeover.hold_until > self.chain.tip {
-            why += &format!("; unknown votes may bind it: none before slot {}", takeover.hold_until);
+            why += &format!("; it waits until slot {}, because earlier votes may be unknown", takeover.hold_until);
         }
         self.advance(RoleState::Recovered, &why);
     }

@@ -66,6 +66,11 @@ impl Votes {
         self.released.retain(|_, said| !said.is_empty());
     }
 
+    /// From now on, a vote that the store has lost does not excuse a conflict with it.
+    pub fn excuse_nothing(&mut self) {
+        self.is_strict = true;
+    }
+
     /// A certificate has reached others, and with it what it has of ours.
     pub fn arrived_in(&mut self, proves: Certified, bitmap: &[u8]) {
         let (first, fallback) = votes_in(proves);

@@ -68,6 +68,7 @@ pub enum Event {
     Heal,
     Monitor,
     Act(Action),
+    Maintain(crate::maintenance::Job),
 }
 
 pub enum What {

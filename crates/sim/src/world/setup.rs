@@ -51,6 +51,15 @@ impl World {
         world
     }
 
+    /// Returns a world under Alpenglow with random faults, in which one of the jobs of `maintenance.rs` is done.
+    pub fn under_maintenance(seed: u64, verbose: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        let profile = Profile::draw(&mut rng).under_alpenglow(&mut rng).for_maintenance();
+        let mut world = Self::with_alpenglow(rng, profile, verbose);
+        world.schedule_maintenance();
+        world
+    }
+
     fn with_alpenglow(rng: Rng, profile: Profile, verbose: bool) -> Self {
         let mut world = Self::with(rng, profile, verbose);
         world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
@@ -88,6 +97,7 @@ impl World {
             healed_at: None,
             gossip_cut: false,
             storm: false,
+            is_quorum_lost: false,
             done: false,
             votes_at_heal: 0,
             rooted: (0, 0),

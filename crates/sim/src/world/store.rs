@@ -21,7 +21,7 @@ impl World {
         let unknown = KvError::Unknown { endpoint: "etcd".into(), reason: "deadline".into() };
         self.node_after(deadline, node, What::Answer { call, answer: Err(unknown) });
         let mut delay = self.rng.between(200_000, 3 * MS) + self.profile.store_latency / 2;
-        match self.hosts[node].etcd_cut {
+        match self.is_shut_out(node).then_some(Cut::Refused).or(self.hosts[node].etcd_cut) {
             Some(Cut::Refused) => {
                 let answer = Err(KvError::Unavailable { endpoint: "etcd".into(), reason: "refused".into() });
                 self.node_after(MS, node, What::Answer { call, answer });
@@ -42,6 +42,9 @@ impl World {
     }
 
     pub(super) fn arrives(&mut self, node: usize, life: u64, call: u64, store: Option<u64>, txn: Box<Txn>) {
+        if self.is_shut_out(node) {
+            return;
+        }
         if self.now < self.etcd.no_leader_until {
             if self.rng.permille(400) {
                 // It waits for a leader; by then the client may have given up.
@@ -95,7 +98,7 @@ impl World {
     /// A change of the store goes out to the watches, late or never.
     pub(super) fn watched(&mut self, event: WatchEvent) {
         for node in 0..self.hosts.len() {
-            if self.hosts[node].etcd_cut.is_some() || (self.storm && self.rng.permille(300)) {
+            if self.hosts[node].etcd_cut.is_some() || self.is_shut_out(node) || (self.storm && self.rng.permille(300)) {
                 continue;
             }
             let mut delay = self.rng.between(300_000, 4 * MS) + self.profile.store_latency / 2;

@@ -134,7 +134,7 @@ fn stays_silent(lab: &mut Lab) -> Result<(), Failure> {
         }
         interrupt::pause(Duration::from_millis(50))?;
     }
-    if !lab.says(PRIMARY, "failover recover") && !lab.says(PRIMARY, "unknown votes may bind it") {
+    if !lab.says(PRIMARY, "failover recover") && !lab.says(PRIMARY, "earlier votes may be unknown") {
         return Err(Failure::failed("it does not say why it does not vote, and what to do"));
     }
     Ok(())

@@ -1,0 +1,198 @@
+//! `validator pair replace` and `validator pair rescue`, among the random faults of the other seeds.
+
+use {
+    crate::{
+        chain,
+        fiber::{self, Out},
+        node,
+        promise::{Inbox, LIMITS},
+        world::{Event, MS, SECOND, What, World},
+    },
+    std::{
+        sync::{Arc, Mutex, PoisonError},
+        time::Duration,
+    },
+    tandem_failover::orders::{PromiseInput, StoreCommand, Vouch},
+    tandem_fence::{
+        kv::{Kv, KvError, Op, Txn, TxnReply},
+        memory::Memory,
+        records::Nonce,
+    },
+    tandem_tower_storage::{Opening, Pace, PromiseStore, StoreSnapshot, copy_for_rescue},
+    tandem_types::{Hash, InstanceId, Slot, UnixMillis},
+};
+
+/// Says how a machine relates to the pair.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Membership {
+    #[default]
+    Member,
+    /// The machine has not been set up yet, or is wiped.
+    Absent,
+    /// The machine still runs and has the keys, but etcd refuses its certificate.
+    ShutOut,
+}
+
+pub enum Job {
+    /// The spare joins with an empty ledger, beside the machine that it replaces.
+    Join,
+    ShutOut,
+    /// The last member gets no more writes, while the other two go on.
+    FallBehind,
+    LoseOthers,
+    /// `first_tip` is the survivor's tip at the operator's first look.
+    Rescue {
+        first_tip: Option<Slot>,
+    },
+}
+
+impl Membership {
+    /// Returns true if a validator can start on the machine.
+    pub fn can_boot(self) -> bool {
+        self != Self::Absent
+    }
+}
+
+impl World {
+    /// Schedules a replacement or a rescue for the time of the random faults.
+    pub fn schedule_maintenance(&mut self) {
+        self.hosts[SPARE].membership = Membership::Absent;
+        let at = self.rng.between(4 * SECOND, self.profile.fault_span - 3 * SECOND);
+        let job = if self.rng.permille(400) { Job::Join } else { Job::FallBehind };
+        self.at(at, Event::Maintain(job));
+    }
+
+    /// Returns true if no request of this machine reaches etcd, whatever the network does.
+    pub fn is_shut_out(&self, node: usize) -> bool {
+        self.is_quorum_lost || self.hosts[node].membership != Membership::Member
+    }
+
+    /// Takes one step of a job.
+    pub fn maintain(&mut self, job: Job) {
+        let soon = self.rng.between(100 * MS, 2_500 * MS);
+        match job {
+            Job::Join => {
+                self.hosts[SPARE].membership = Membership::Member;
+                self.boot(SPARE);
+                self.after(soon, Event::Maintain(Job::ShutOut));
+            }
+            Job::ShutOut => {
+                let owns = self.hosts[OLD].life.as_ref().is_some_and(|life| life.role.machine().term().is_some());
+                self.count(if owns { "owners replaced" } else { "other machines replaced" });
+                self.note(OLD, "shut out", 0);
+                self.hosts[OLD].membership = Membership::ShutOut;
+            }
+            Job::FallBehind => {
+                self.etcd.backup = Some(self.etcd.memory.clone());
+                self.oracle.backup_taken();
+                self.after(soon, Event::Maintain(Job::LoseOthers));
+            }
+            Job::LoseOthers => {
+                self.note(OLD, "lost for good", 0);
+                self.kill(OLD);
+                (self.hosts[OLD].membership, self.is_quorum_lost) = (Membership::Absent, true);
+                self.after(soon, Event::Maintain(Job::Rescue { first_tip: None }));
+            }
+            Job::Rescue { first_tip } => self.try_rescue(first_tip),
+        }
+    }
+
+    /// Like the command, this waits until the survivor has followed the cluster for a while.
+    fn try_rescue(&mut self, first_tip: Option<Slot>) {
+        let survivor = &self.hosts[SURVIVOR];
+        let role = survivor.life.as_ref().filter(|_| survivor.stopped_until.is_none()).map(|life| &life.role);
+        let is_ready = role.is_some_and(|role| role.is_caught_up() && role.machine().term().is_none());
+        let tip = role.map(|role| role.chain_status().tip).filter(|_| is_ready);
+        match first_tip.zip(tip).filter(|(first, tip)| *tip >= first + WATCHED_SLOTS) {
+            Some((_, tip)) => self.rescue(tip),
+            None => self.after(500 * MS, Event::Maintain(Job::Rescue { first_tip: first_tip.or(tip) })),
+        }
+    }
+
+    fn rescue(&mut self, tip: Slot) {
+        let Some(mut last_member) = self.etcd.backup.take() else { return };
+        let all = Txn { then: vec![Op::GetPrefix { prefix: String::new(), limit: u32::MAX }], ..Txn::default() };
+        let mut new = Memory::new(9_000);
+        copy_for_rescue(last_member.apply(&all).reads.concat()).iter().for_each(|txn| drop(new.apply(txn)));
+        let new = LocalKv(Arc::new(Mutex::new(new)));
+        if let Err(error) = new.open().rescue(tip, true, UnixMillis(0)) {
+            return self.oracle.violate("rescue", error.to_string());
+        }
+        let lost = LocalKv(Arc::new(Mutex::new(self.etcd.memory.clone())));
+        if let (Ok(before), Ok(after)) = (lost.open().read(), new.open().read()) {
+            self.check_rescued(&before, &after);
+        }
+        self.etcd.restore(self.now, new.0.lock().unwrap_or_else(PoisonError::into_inner).clone(), None);
+        self.oracle.restored(&self.etcd.memory);
+        self.oracle.votes.iter_mut().for_each(|votes| votes.excuse_nothing());
+        (self.is_quorum_lost, self.votes_at_heal) = (false, self.oracle.released_votes());
+        self.count("rescues");
+        self.note(SURVIVOR, "rescued", tip);
+        let reply = Box::new(|done: Result<_, _>| fiber::send(Out::Vouched { done: done.ok(), as_it_is: true }));
+        let command = StoreCommand::Vouch { vouch: Vouch::Store, reply };
+        self.post(SURVIVOR, What::Promise(Inbox::Order(PromiseInput::Store(command))));
+    }
+
+    /// The new store must forbid all that the lost quorum has allowed, although it has not seen the end of that.
+    fn check_rescued(&mut self, lost: &StoreSnapshot, new: &StoreSnapshot) {
+        let term = |store: &StoreSnapshot| store.owner.as_ref().map(|owner| owner.term);
+        let watermark = |store: &StoreSnapshot| store.window.map(|window| window.watermark);
+        let closed = new.votes.map(|votes| votes.closed);
+        if closed < lost.last_vote() {
+            self.oracle
+                .violate("I1", format!("a rescue has closed {closed:?}, after a vote for {:?}", lost.last_vote()));
+        } else if watermark(new) < watermark(lost) {
+            self.oracle.violate("I2", format!("a rescue has left {:?} of {:?}", watermark(new), watermark(lost)));
+        } else if term(new) <= term(lost) {
+            self.oracle.violate("I3", format!("a rescue has taken {:?} after {:?}", term(new), term(lost)));
+        }
+    }
+}
+
+/// A store that no validator can reach yet.
+#[derive(Clone)]
+struct LocalKv(Arc<Mutex<Memory>>);
+
+impl LocalKv {
+    fn open(&self) -> PromiseStore {
+        let opening = Opening {
+            genesis_hash: Hash::default(),
+            identity: node::identity(),
+            vote_account: Some(chain::vote_account()),
+            instance: InstanceId([0xee; 16]),
+            limits: LIMITS,
+        };
+        PromiseStore::open(Box::new(self.clone()), Box::new(CountingPace(0)), opening)
+    }
+}
+
+impl Kv for LocalKv {
+    fn txn(&mut self, txn: &Txn, _: Duration) -> Result<TxnReply, KvError> {
+        Ok(self.0.lock().unwrap_or_else(PoisonError::into_inner).apply(txn))
+    }
+
+    fn describe(&self) -> String {
+        "the rescued store".into()
+    }
+}
+
+struct CountingPace(u64);
+
+impl Pace for CountingPace {
+    fn now(&mut self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn pause(&mut self, _: Duration) {}
+
+    fn nonce(&mut self) -> Nonce {
+        self.0 += 1;
+        Nonce(self.0)
+    }
+}
+
+const OLD: usize = 0;
+const SURVIVOR: usize = 1;
+const SPARE: usize = 2;
+/// The command watches for longer, which is only safer.
+const WATCHED_SLOTS: Slot = 4;
