@@ -140,32 +140,52 @@ pub fn find_highest(folder: &Path) -> Result<Option<(ArchiveName, Option<Archive
     Ok(highest(Kind::Full).map(|full| (full, highest(Kind::Incremental { base: full.slot }))))
 }
 
-/// Returns `path`, or the archive of the same name in the subfolder `remote` if it is only there.
+/// Returns `path`, or the archive of the same name in a subfolder if it is only there.
 pub fn locate(path: &Path) -> PathBuf {
     let name = ArchiveName::of(path).ok().filter(|_| !path.exists());
-    let remote = name.map(|name| path.with_file_name(REMOTE).join(name.to_string()));
-    remote.filter(|remote| remote.exists()).unwrap_or_else(|| path.to_owned())
+    let elsewhere =
+        name.map(|name| [INCREMENTAL, REMOTE].map(|inner| path.with_file_name(inner).join(name.to_string())));
+    elsewhere.into_iter().flatten().find(|other| other.exists()).unwrap_or_else(|| path.to_owned())
+}
+
+/// Makes `target` the place of the incremental archives that belong to `folder`, by a link that every reader follows.
+/// Without a target, or if it is `folder` itself, an earlier link is removed.
+pub fn link_incremental_folder(folder: &Path, target: Option<&Path>) -> io::Result<()> {
+    let link = folder.join(INCREMENTAL);
+    if link.is_symlink() && target.is_none_or(|target| std::path::absolute(target).is_ok_and(|target| target != link)) {
+        fs::remove_file(&link)?;
+    }
+    let Some(target) = target else { return Ok(()) };
+    [folder, target].into_iter().try_for_each(fs::create_dir_all)?;
+    let target = target.canonicalize()?;
+    if [folder, &link].iter().any(|place| place.canonicalize().is_ok_and(|place| place == target)) {
+        return Ok(());
+    }
+    std::os::unix::fs::symlink(target, link)
 }
 
 fn archives(folder: &Path) -> Result<Vec<(ArchiveName, PathBuf)>, SnapshotError> {
     list(folder).map_err(|source| SnapshotError::Read { path: folder.to_owned(), source })
 }
 
-/// Lists the archives in `folder` and in its subfolder `remote`. An archive that is in both is listed once.
+/// Lists the archives in `folder` and in its subfolders. An archive that is in several is listed once.
 pub(crate) fn list(folder: &Path) -> io::Result<Vec<(ArchiveName, PathBuf)>> {
     let named = |path: PathBuf| Some((ArchiveName::of(&path).ok()?, path));
     let mut archives = Vec::new();
     for entry in fs::read_dir(folder)? {
         archives.extend(named(entry?.path()));
     }
-    let remote = fs::read_dir(folder.join(REMOTE)).into_iter().flatten().flatten();
-    let only_remote = remote.filter(|entry| !folder.join(entry.file_name()).exists());
-    archives.extend(only_remote.filter_map(|entry| named(entry.path())));
+    let inner =
+        [INCREMENTAL, REMOTE].into_iter().flat_map(|inner| fs::read_dir(folder.join(inner))).flatten().flatten();
+    let only_there = inner.filter(|entry| locate(&folder.join(entry.file_name())) == entry.path());
+    archives.extend(only_there.filter_map(|entry| named(entry.path())));
     Ok(archives)
 }
 
 /// Agave keeps the archives that it has downloaded in this subfolder.
 const REMOTE: &str = "remote";
+/// Incremental archives are written into this subfolder, if it exists.
+pub(crate) const INCREMENTAL: &str = "incremental";
 
 /// Digits alone: `+5` would parse too, and `05` would be another name for 5.
 fn parse_slot(text: &str) -> Option<Slot> {
@@ -176,6 +196,21 @@ fn parse_slot(text: &str) -> Option<Slot> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn incremental_archives_are_found_in_their_own_folder_while_it_is_linked() {
+        let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let name = format!("incremental-snapshot-10-12-{}.tar.zst", Hash::new_from_array([7; 32]));
+        fs::write(folder.path().join(full(10)), "").unwrap();
+        fs::write(other.path().join(&name), "").unwrap();
+        for (target, slot) in
+            [(Some(other.path()), Some(12)), (Some(other.path()), Some(12)), (Some(folder.path()), None)]
+        {
+            link_incremental_folder(folder.path(), target).unwrap();
+            assert_eq!(find_highest(folder.path()).unwrap().unwrap().1.map(|name| name.slot), slot);
+            assert_eq!(locate(&folder.path().join(&name)).exists(), slot.is_some());
+        }
+    }
 
     fn full(slot: Slot) -> String {
         format!("snapshot-{slot}-{}.tar.zst", Hash::new_from_array([7; 32]))

@@ -60,6 +60,8 @@ pub fn write(
     progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
 ) -> Result<Written, WriteError> {
     let name = name(&snapshot);
+    let own_folder = folder.join(crate::name::INCREMENTAL);
+    let folder = if snapshot.base.is_some() && own_folder.is_dir() { &own_folder } else { folder };
     let beside = folder.join(format!("{LEFTOVER_PREFIX}{}.tar", name.slot));
     let path = folder.join(name.to_string());
     let failed = |source| WriteError::Write { path: path.clone(), source };
@@ -96,7 +98,8 @@ impl From<io::Error> for Failure {
 /// Removes what earlier writers left half done: ours, and agave's, which calls them the same. Nobody may be writing there.
 pub fn remove_leftovers(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut removed = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(folder)?.chain(fs::read_dir(folder.join(crate::name::INCREMENTAL)).into_iter().flatten())
+    {
         let entry = entry?;
         if !entry.file_name().to_string_lossy().starts_with(LEFTOVER_PREFIX) {
             continue;
