@@ -1,19 +1,11 @@
 # shellcheck shell=sh
-# Functions with which the scripts in this folder reach the machines. The file `machines` says how each one is reached,
+# Functions with which `migrate` reaches the machines. The file `machines` says how each one is reached,
 # and SSH="ssh -i KEY" changes the command. A user other than root works through sudo.
 
 fail() { echo "${0##*/}: $*" >&2; exit 1; }
 
 place_of() {
   if [ "$1" = old ]; then echo "${old_place:?}"; else sed -n "s/^$1[[:space:]]\{1,\}//p" machines | tr -d '\r'; fi
-}
-
-# Prints the machines that the arguments name, or all of them.
-select_machines() {
-  for name; do
-    cut -d' ' -f1 machines | grep -qxF -- "$name" || fail "$name is none of: $(cut -d' ' -f1 machines | xargs)"
-  done
-  if [ $# = 0 ]; then cut -d' ' -f1 machines; else printf '%s\n' "$@"; fi
 }
 
 quote() {
@@ -62,14 +54,4 @@ as_root() {
     sudo) as_user "$target" "sudo -n -- $(quote "$@")" ;;
     *) { printf '%s\n' "$password"; cat; } | as_user "$target" "sudo -k -S -p '' -- $(quote "$@")" ;;
   esac
-}
-
-# Replaces ~/tandem-pair on the machine $1 with that machine's folder.
-copy_to() {
-  # The keys are links. A broken link must not end in a partial copy.
-  broken=$(find -L "$1" -type l)
-  [ -z "$broken" ] || fail "the file that this link points to is missing: $broken"
-  tar -chf - -C "$1" . |
-    as_user "$1" 'umask 077 && rm -rf tandem-pair && mkdir tandem-pair && tar -xf - -C tandem-pair' ||
-    fail "cannot copy to $(place_of "$1")"
 }

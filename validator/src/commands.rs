@@ -2,7 +2,6 @@
 
 mod audit;
 mod authorized_voter;
-mod certs;
 mod check_accounts;
 mod check_snapshot;
 mod clock_offset;
@@ -27,6 +26,7 @@ mod notify;
 mod on_chain;
 mod pair;
 mod place;
+mod reload;
 mod replay;
 mod restart_window;
 mod set_identity;
@@ -49,7 +49,6 @@ use {
 pub use {
     audit::audit,
     authorized_voter::authorized_voter,
-    certs::certs,
     config::config,
     contact_info::contact_info,
     doctor::{check_starting_pair, doctor, is_starting},
@@ -65,6 +64,7 @@ pub use {
     monitoring::monitoring,
     notify::notify,
     pair::pair,
+    reload::reload,
     restart_window::wait_for_restart_window,
     set_identity::set_identity,
     set_log_filter::set_log_filter,

@@ -70,7 +70,7 @@ fn read_with_keys(
         intent_deadline: Duration::from_millis(args.intent_deadline),
         write_timeout: Duration::from_millis(args.etcd_write_timeout),
     };
-    let archives = args.snapshots.clone().unwrap_or_else(|| ledger.clone());
+    let archives = args.archives().unwrap_or(&ledger).clone();
     let snapshots = match args.use_snapshot_archives_at_startup {
         UseArchives::Always | UseArchives::WhenNewest => Some(archives.clone()),
         UseArchives::Never => None,
@@ -80,6 +80,8 @@ fn read_with_keys(
     let (leading, of_leading) = leading::read(&args.leading, !args.no_voting && vote_account.is_some())?;
     Ok(Config {
         commit: crate::args::commit(),
+        flags: Default::default(),
+        incremental_archives: args.snapshot.incremental_snapshot_archive_path.clone(),
         leading,
         read_cache_bytes,
         snapshots,
@@ -243,7 +245,7 @@ fn warnings(args: &RunArgs, vote_account: Option<Pubkey>) -> Vec<String> {
     for path in files.filter(|path| tandem_identity::is_readable_by_others(path)) {
         warnings.push(format!("{} can be read by other users: `chmod 600 {0}`", path.display()));
     }
-    if let Some(folder) = args.snapshots.as_ref().filter(|folder| !folder.is_dir()) {
+    if let Some(folder) = args.archives().filter(|folder| !folder.is_dir()) {
         warnings.push(format!(
             "--snapshots {}: there is no such folder, and so no snapshot to start from",
             folder.display()

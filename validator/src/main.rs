@@ -6,17 +6,19 @@
 #[macro_use]
 extern crate tandem_env;
 
-mod args;
 mod commands;
 mod config;
-mod flags_file;
 
 use {
-    args::{Cli, Command, PairCommand},
     clap::Parser,
-    std::process::ExitCode,
+    std::{ffi::OsString, process::ExitCode},
+    tandem_admin::reload::FlagValues,
+    tandem_config::{
+        args::{self, Cli, Command, PairCommand},
+        flags_file,
+    },
     tandem_env::exit::{Failure, Status},
-    tandem_node::signals,
+    tandem_node::{config::Config, signals},
     tandem_telemetry::logging,
 };
 
@@ -26,12 +28,16 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     signals::hold();
+    args::set_commit(env!("TANDEM_COMMIT"));
     // First: what systemd has made of a slip may be no command line at all.
     let words = flags_file::check_environment_file().and_then(|()| flags_file::expand(std::env::args_os().collect()));
-    let ended = words.map(Cli::parse_from).and_then(|cli| match &cli.command {
-        // This command has exit statuses of its own, and handles signals itself.
-        Some(Command::Shadow(args)) => commands::shadow(&cli.ledger, args),
-        _other => dispatch(&cli).map(|()| Status::Done.into()),
+    let ended = words.and_then(|words| {
+        let cli = Cli::parse_from(&words);
+        match &cli.command {
+            // This command has exit statuses of its own, and handles signals itself.
+            Some(Command::Shadow(args)) => commands::shadow(&cli.ledger, args),
+            _other => dispatch(&cli, &words).map(|()| Status::Done.into()),
+        }
     });
     logging::flush();
     match ended {
@@ -43,10 +49,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn dispatch(cli: &Cli) -> Result<(), Failure> {
+fn dispatch(cli: &Cli, words: &[OsString]) -> Result<(), Failure> {
     if let Some(args) = cli.run_args().unwrap_or_else(|error| error.exit()) {
         signals::answer()?;
-        let config = config::read(&cli.ledger, args)?;
+        let config = Config { flags: FlagValues(flags_file::flag_values(words)), ..config::read(&cli.ledger, args)? };
         let folders = config::Folders::from_config(&config);
         let prepared = config::start_log(&config).and_then(|()| commands::inherit_vote_history(&config));
         return prepared.and_then(|()| tandem_node::run(config)).map_err(|failure| folders.explain(failure));
@@ -62,6 +68,7 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Some(Command::Exit(args)) => commands::exit(ledger, args),
         Some(Command::ContactInfo(format)) => commands::contact_info(ledger, *format),
         Some(Command::AuthorizedVoter { command }) => commands::authorized_voter(ledger, command),
+        Some(Command::Reload { check, format }) => commands::reload(ledger, *check, *format),
         Some(Command::SetLogFilter { filter }) => commands::set_log_filter(ledger, filter),
         Some(Command::Audit(args)) => commands::audit(args),
         Some(Command::FaultTests(args)) => commands::lab("fault-tests", args),
@@ -69,8 +76,8 @@ fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Some(Command::Pair { command: PairCommand::Check(args) }) if commands::is_starting(ledger) => {
             commands::check_starting_pair(ledger, args)
         }
-        Some(Command::Pair { command }) => commands::pair(ledger, command),
-        Some(Command::Certs { command }) => commands::certs(command),
+        Some(Command::Pair { command }) => commands::pair(ledger, command, words),
+        Some(Command::Certs { command }) => tandem_pair::certs::certs(command),
         Some(Command::Doctor(args)) => commands::doctor(ledger, args),
         Some(Command::Features(args)) => commands::features(ledger, args),
         Some(Command::VoteHistory { command }) => commands::tower(ledger, command),

@@ -3,6 +3,7 @@
 
 mod rehearse;
 pub mod report;
+pub mod terms;
 
 use {
     arc_swap::ArcSwapOption,
@@ -14,7 +15,7 @@ use {
     },
     tandem_etcd::EtcdKv,
     tandem_failover::orders::{NotVouched, Vouch},
-    tandem_fence::hints::HoldRecord,
+    tandem_fence::hints::{HoldRecord, printable},
     tandem_role::{StoreFacts, machine::Recovery},
     tandem_tower_storage::{ChainFork, Limits, NotForgotten, Opening, PromiseStore, StoreError, SystemPace},
     tandem_types::{Hash, Pubkey, Slot, UnixMillis},
@@ -96,7 +97,9 @@ impl Desk {
     pub fn history(&self) -> Result<HistoryReport, Failure> {
         let mut store = self.store()?;
         let terms = store.history().map_err(failure)?;
-        Ok(HistoryReport::of(&terms, &store.notes().map_err(failure)?))
+        let mut history = HistoryReport::of(&terms, &store.notes().map_err(failure)?);
+        self.add_term_reports(&mut history.entries)?;
+        Ok(history)
     }
 
     pub fn hold(&self) -> Result<Option<HoldRecord>, Failure> {
@@ -107,7 +110,7 @@ impl Desk {
         let at = wall_clock();
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let until = lasts.filter(|_| on).map(|lasts| UnixMillis(at.0.saturating_add(millis(lasts))));
-        let wish = HoldRecord { on, by: self.host.clone(), reason, at, until, count: 0 };
+        let wish = HoldRecord { on, by: self.host.clone(), reason: printable(&reason), at, until, count: 0 };
         self.store()?.set_hold(wish).map_err(failure)
     }
 
@@ -132,9 +135,8 @@ impl Desk {
 /// A store's error as a command ends with it.
 pub fn failure(error: StoreError) -> Failure {
     match &error {
-        StoreError::Unavailable { .. } => Failure::caused(Status::StoreLost, &error).remedy(
-            "see whether etcd has a quorum (`etcdctl endpoint status --cluster`), and the book's page on status 8",
-        ),
+        StoreError::Unavailable { .. } => Failure::caused(Status::StoreLost, &error)
+            .remedy("see with `validator doctor` whether etcd has a quorum, and read the book's page on status 8"),
         StoreError::Quarantined { .. } => Failure::caused(Status::Refused, &error),
         StoreError::NotOwner | StoreError::Fenced { .. } => Failure::caused(Status::Fenced, &error),
     }

@@ -20,6 +20,7 @@ mod methods;
 pub mod pair;
 mod places;
 pub mod problem;
+pub mod reload;
 pub mod rpc_client;
 mod running;
 mod secret;

@@ -74,6 +74,7 @@ pub struct AdminContext {
     /// Nothing when the store is no etcd, or there is no identity to hand over.
     pub failover: Option<Arc<crate::desk::Desk>>,
     pub pair: Arc<crate::pair::PairView>,
+    pub flags: crate::reload::FlagValues,
 }
 
 pub fn methods(context: AdminContext) -> RpcModule<AdminContext> {
@@ -81,6 +82,7 @@ pub fn methods(context: AdminContext) -> RpcModule<AdminContext> {
     let registered = register(&mut module)
         .and_then(|()| super::failover::register(&mut module))
         .and_then(|()| super::leading::register(&mut module))
+        .and_then(|()| super::reload::register(&mut module))
         .and_then(|()| super::unsupported::register(&mut module));
     registered.expect("invariant: every method name is registered once");
     module

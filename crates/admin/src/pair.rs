@@ -113,6 +113,14 @@ pub fn describe_build(version: Option<&str>, commit: Option<&str>) -> String {
     format!("version {}{commit}", version.unwrap_or("unknown"))
 }
 
+/// Rewords the outlook of automatic failover or the end of a term for people. The JSON and the store keep the original
+/// texts, because scripts and older versions read them.
+pub fn in_plain_words(text: &str) -> String {
+    let text = text.strip_prefix("cause=").and_then(|rest| rest.split_once("; ")).map_or(text, |(_, reason)| reason);
+    text.replace("would not promote: the owner speaks", "ready to take over")
+        .replace("asked to stop by SIGTERM", "stopped by systemd or another SIGTERM")
+}
+
 pub struct PairView {
     status: Arc<ArcSwap<NodeStatus>>,
     desk: Option<Arc<Desk>>,
@@ -313,15 +321,10 @@ pub(crate) mod tests {
     fn a_slot_is_the_machines_that_had_claimed_by_then() {
         let mut report = (*view().look()).clone();
         let entry = |term: Option<u64>, host: &str, slot| HistoryEntry {
-            at_unix_ms: 0,
             host: host.into(),
             term,
-            what: String::new(),
-            ended: None,
-            previous_host: None,
             slot_at_claim: slot,
-            released_at_unix_ms: None,
-            last_vote_slot: None,
+            ..HistoryEntry::default()
         };
         report.events = HistoryReport {
             entries: vec![entry(Some(1), "a", Some(10)), entry(None, "c", None), entry(Some(2), "b", Some(20))],

@@ -58,6 +58,7 @@ impl Bench {
             writes_snapshots: true,
             failover: None,
             pair: crate::pair::tests::view(),
+            flags: Default::default(),
         };
         let server = AdminServer::start(ledger.path(), context, 4, runtime.handle()).expect("listens");
         Self { ledger, asked, vault, status, server: Some(server), runtime }
@@ -179,6 +180,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
         writes_snapshots: false,
         failover: None,
         pair: crate::pair::tests::view(),
+        flags: Default::default(),
     };
     let _server = AdminServer::start(ledger.path(), context, 4, bench.runtime.handle()).expect("replaces it");
     let mut client = AdminClient::connect(ledger.path()).expect("connects");

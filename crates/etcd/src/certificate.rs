@@ -48,6 +48,11 @@ impl Certificate {
         found.ok_or_else(|| FileError { path: path.to_owned(), reason, remedy })
     }
 
+    /// Returns the first certificate in the text of a PEM file.
+    pub fn from_pem(text: &[u8]) -> Option<Self> {
+        Self::parse(certificates(Path::new(""), text, "").ok()?.first()?)
+    }
+
     /// Parses a certificate in DER.
     pub(crate) fn parse(der: &[u8]) -> Option<Self> {
         X509Certificate::from_der(der).ok().map(|(_, found)| facts(&found))

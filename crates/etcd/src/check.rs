@@ -92,7 +92,7 @@ pub const STATUS_REFUSED: &str = "this etcd shows its status only to root. Votes
 
 async fn ask_all(core: Arc<Core>, deadline: Duration) -> Vec<(Arc<Member>, Answer)> {
     let mut asked = JoinSet::new();
-    for (index, member) in core.members.iter().cloned().enumerate() {
+    for (index, member) in core.members().iter().cloned().enumerate() {
         let core = core.clone();
         asked.spawn(async move {
             let answer = time::timeout(deadline, ask(&core, &member)).await.unwrap_or_else(|_elapsed| {

@@ -57,7 +57,7 @@ impl EtcdKv {
     /// Asks one endpoint after the other; `deadline` is for each single call.
     pub fn examine(&self, deadline: Duration) -> Vec<Examination> {
         let mut found = Vec::new();
-        for member in self.core.members.clone() {
+        for member in self.core.members().to_vec() {
             let (core, endpoint) = (self.core.clone(), member.name.clone());
             let all = deadline * 4 + Duration::from_secs(10);
             let answer = self.threads.run(all, async move { examine(&core, &member, deadline).await });

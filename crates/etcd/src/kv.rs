@@ -19,7 +19,7 @@ use {
     std::{
         future::Future,
         sync::{
-            Arc,
+            Arc, PoisonError, RwLock,
             atomic::{AtomicUsize, Ordering},
             mpsc,
         },
@@ -45,7 +45,8 @@ pub struct EtcdKv {
 /// What the tasks share.
 pub(crate) struct Core {
     pub options: EtcdOptions,
-    pub members: Vec<Arc<Member>>,
+    members: RwLock<Arc<[Arc<Member>]>>,
+    network: Arc<dyn Network>,
     pub tls: Option<Arc<TlsFiles>>,
     pub lease: Lease,
     pub lineage: Lineage,
@@ -59,11 +60,11 @@ pub(crate) struct Threads(Option<Runtime>);
 impl EtcdKv {
     /// Reads the certificate files and starts the client; connections are made when needed. See `check` for a preflight.
     pub fn open(options: EtcdOptions) -> Result<Self, OpenError> {
-        let addresses: Vec<Address> =
-            options.endpoints.iter().map(|endpoint| Address::parse(endpoint)).collect::<Result<_, _>>()?;
-        if addresses.is_empty() {
-            return Err(OpenError::NoEndpoints);
-        }
+        Self::open_on(options, Arc::new(Tcp))
+    }
+
+    pub(crate) fn open_on(options: EtcdOptions, network: Arc<dyn Network>) -> Result<Self, OpenError> {
+        let addresses = Address::parse_all(&options.endpoints)?;
         if let Some(name) = options.domain_name.as_ref().filter(|name| ServerName::try_from(name.as_str()).is_err()) {
             return Err(OpenError::DomainName { name: name.clone() });
         }
@@ -72,7 +73,7 @@ impl EtcdKv {
         let runtime =
             runtime::Builder::new_multi_thread().worker_threads(2).thread_name("tandem-etcd").enable_all().build()?;
         let threads = Threads(Some(runtime));
-        let core = Core::new(options, addresses, tls, Arc::new(Tcp));
+        let core = Core::new(options, addresses, tls, network);
         let core = threads
             .run(Duration::from_secs(5), core)
             .unwrap_or_else(|| Err(etcd_client::Error::EndpointError("the client did not start".into())))
@@ -80,9 +81,9 @@ impl EtcdKv {
         Ok(Self { core: Arc::new(core), threads: Arc::new(threads), repeats: false })
     }
 
-    /// What was seen of each endpoint.
-    pub fn endpoints(&self) -> Vec<EndpointFigures<'_>> {
-        self.core.members.iter().map(|member| member.figures()).collect()
+    /// Calls `read` with the figures of each endpoint.
+    pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointFigures<'_>]) -> T) -> T {
+        read(&self.core.members().iter().map(|member| member.figures()).collect::<Vec<_>>())
     }
 
     /// Reads the certificate files now, and logs what is wrong with them. Each new connection does so by itself; connections
@@ -108,8 +109,7 @@ impl Kv for EtcdKv {
     }
 
     fn describe(&self) -> String {
-        let names: Vec<&str> = self.core.members.iter().map(|member| member.name.as_str()).collect();
-        format!("etcd {}", names.join(","))
+        format!("etcd {}", self.endpoints().join(","))
     }
 }
 
@@ -173,13 +173,39 @@ impl Core {
         let lease = Lease::new(options.lease_ttl);
         Ok(Self {
             options,
-            members,
+            members: RwLock::new(members.into()),
+            network,
             tls,
             lease,
             lineage: Lineage::default(),
             schedule: Schedule::new(),
             best: AtomicUsize::new(0),
         })
+    }
+
+    /// Returns the members in the order of the endpoints. There is always at least one.
+    pub(crate) fn members(&self) -> Arc<[Arc<Member>]> {
+        self.members.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Replaces the members. One that stays keeps its connection, and calls that have begun are not disturbed.
+    pub(crate) async fn set_members(&self, addresses: &[Address]) -> Result<(), etcd_client::Error> {
+        let (before, mut after) = (self.members(), Vec::new());
+        for address in addresses {
+            after.push(match before.iter().find(|member| member.name == address.to_string()) {
+                Some(kept) => kept.clone(),
+                None => Arc::new(Member::new(address, &self.options, self.tls.clone(), self.network.clone()).await?),
+            });
+        }
+        let preferred = self.preferred();
+        *self.members.write().unwrap_or_else(PoisonError::into_inner) = after.into();
+        self.prefer(&preferred);
+        Ok(())
+    }
+
+    fn preferred(&self) -> Arc<Member> {
+        let members = self.members();
+        members.get(self.best.load(Ordering::Relaxed)).unwrap_or(&members[0]).clone()
     }
 
     /// A transaction without a word to the caller's thread: a read is hedged, a write goes to one member at a time.
@@ -191,8 +217,8 @@ impl Core {
     /// Returns the members in the order to ask them: the preferred one, then the others by speed. Members that were
     /// slow lately come after those, and members that failed come last.
     pub(crate) fn order(&self) -> Vec<Arc<Member>> {
-        let best = &self.members[self.best.load(Ordering::Relaxed)];
-        let mut order = self.members.clone();
+        let best = &self.preferred();
+        let mut order = self.members().to_vec();
         order.sort_by_cached_key(|member| {
             let round_trip = member.round_trips.usual().unwrap_or(Duration::MAX);
             (member.is_suspect(), member.is_slow(), !Arc::ptr_eq(member, best), round_trip)
@@ -203,14 +229,14 @@ impl Core {
     /// Records an answer. The member becomes the preferred one only if that one has failed or is slow.
     pub(crate) fn answered(&self, member: &Arc<Member>) {
         member.answered();
-        let best = &self.members[self.best.load(Ordering::Relaxed)];
+        let best = &self.preferred();
         if best.is_suspect() || best.is_slow() {
             self.prefer(member);
         }
     }
 
     pub(crate) fn prefer(&self, member: &Arc<Member>) {
-        if let Some(index) = self.members.iter().position(|other| Arc::ptr_eq(other, member)) {
+        if let Some(index) = self.members().iter().position(|other| Arc::ptr_eq(other, member)) {
             self.best.store(index, Ordering::Relaxed);
         }
     }

@@ -55,20 +55,21 @@ impl Schedule {
 impl Core {
     /// Starts a measurement of all members in the background, if one is due.
     pub(crate) fn measure_if_due(self: &Arc<Self>) {
-        if self.members.len() > 1 && self.schedule.take_turn() {
+        if self.members().len() > 1 && self.schedule.take_turn() {
             tokio::spawn(self.clone().measure_all());
         }
     }
 
     /// Returns the time within which a healthy store answers. It is zero before the first measurement.
     pub(crate) fn expected_latency(&self) -> Duration {
-        let fastest = self.members.iter().filter_map(|member| member.round_trips.usual()).min();
+        let fastest = self.members().iter().filter_map(|member| member.round_trips.usual()).min();
         fastest.unwrap_or_default() * 3 / 2
     }
 
     /// Returns true if a write took so long at `member` that another member would clearly have been faster.
     pub(crate) fn was_slow(&self, member: &Arc<Member>, took: Duration) -> bool {
-        let others = self.members.iter().filter(|other| !Arc::ptr_eq(other, member));
+        let members = self.members();
+        let others = members.iter().filter(|other| !Arc::ptr_eq(other, member));
         let fastest = others.filter_map(|other| other.round_trips.usual()).min();
         took > self.options.hedge_after && fastest.is_some_and(|fastest| took > fastest * 2)
     }
@@ -76,7 +77,8 @@ impl Core {
     /// Prefers the first endpoint among those that are about as fast as the fastest.
     async fn measure_all(self: Arc<Self>) {
         let mut measurements = JoinSet::new();
-        for member in &self.members {
+        let members = self.members();
+        for member in members.iter() {
             let (core, member) = (self.clone(), member.clone());
             measurements.spawn(async move {
                 let measured = time::timeout(MEASUREMENT_TIMEOUT, core.measure(&member)).await.ok().flatten();
@@ -87,7 +89,7 @@ impl Core {
             });
         }
         measurements.join_all().await;
-        let healthy = self.members.iter().filter(|member| !member.is_suspect() && !member.is_slow());
+        let healthy = members.iter().filter(|member| !member.is_suspect() && !member.is_slow());
         let measured: Vec<_> = healthy.filter_map(|member| Some((member, member.round_trips.usual()?))).collect();
         let Some(fastest) = measured.iter().map(|(_, took)| *took).min() else { return };
         if let Some((member, _)) = measured.iter().find(|(_, took)| *took <= fastest + fastest / 4 + NOISE) {

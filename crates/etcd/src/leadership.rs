@@ -44,7 +44,7 @@ impl EtcdKv {
 }
 
 async fn transfer(core: &Core, is_good_moment: impl FnOnce() -> bool) -> Result<LeadershipMove, String> {
-    let local = core.members.first().ok_or("no etcd endpoint is given")?;
+    let local = core.members()[0].clone();
     let local_error = |error: etcd_client::Error| format!("{}: {error}", local.name);
     let mut client = local.client().await;
     let status = client.status().await.map_err(local_error)?;
@@ -67,7 +67,7 @@ async fn transfer(core: &Core, is_good_moment: impl FnOnce() -> bool) -> Result<
 /// Asks all members at once, so that a dead one causes no delay.
 async fn find_leader(core: &Core, cluster_id: u64) -> Option<Arc<Member>> {
     let mut asked = JoinSet::new();
-    for member in &core.members {
+    for member in core.members().iter() {
         let member = member.clone();
         asked.spawn(async move {
             let status = member.client().await.status().await.ok()?;

@@ -52,7 +52,7 @@ impl Core {
                 return Err(late());
             }
             // Half of the time is kept for the next member, unless the store is too distant to answer in half.
-            let share = if self.members.len() > 1 { (left / 2).max(self.expected_latency()).min(left) } else { left };
+            let share = if self.members().len() > 1 { (left / 2).max(self.expected_latency()).min(left) } else { left };
             let endpoint = || member.name.clone();
             let reason = match time::timeout(share, member.client().await.lease_client().grant(seconds, None)).await {
                 Ok(Ok(granted)) => {

@@ -16,6 +16,7 @@ mod leadership;
 mod lease;
 mod lineage;
 mod member;
+mod membership;
 #[cfg(test)]
 mod model;
 mod options;
@@ -26,6 +27,7 @@ mod repeat;
 mod scheme;
 mod survey;
 mod tls;
+mod tunnel;
 mod watch;
 mod write;
 
@@ -36,6 +38,7 @@ pub use {
     kv::EtcdKv,
     leadership::LeadershipMove,
     member::EndpointFigures,
+    membership::{ClusterMember, MemberChange, MemberView},
     options::{EtcdOptions, OpenError},
     pair::PairTls,
     pem::FileError,

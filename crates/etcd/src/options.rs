@@ -42,6 +42,11 @@ impl EtcdOptions {
             leader_follows_owner: false,
         }
     }
+
+    /// Returns the endpoints in the form that [`crate::EtcdKv::endpoints`] has.
+    pub fn normalized_endpoints(&self) -> Result<Vec<String>, OpenError> {
+        Ok(Address::parse_all(&self.endpoints)?.iter().map(ToString::to_string).collect())
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +78,14 @@ pub(crate) struct Address {
 }
 
 impl Address {
+    /// Parses a list of endpoints, which must not be empty.
+    pub(crate) fn parse_all(endpoints: &[String]) -> Result<Vec<Self>, OpenError> {
+        if endpoints.is_empty() {
+            return Err(OpenError::NoEndpoints);
+        }
+        endpoints.iter().map(|endpoint| Self::parse(endpoint)).collect()
+    }
+
     pub(crate) fn parse(endpoint: &str) -> Result<Self, OpenError> {
         let wrong = |reason| OpenError::Endpoint { endpoint: endpoint.to_owned(), reason };
         let (https, rest) = match endpoint.trim().split_once("://") {

@@ -17,7 +17,7 @@ pub struct QuotaUsage {
 impl EtcdKv {
     /// Returns the usage of the member with the least room, or `None` if no member answers within five seconds.
     pub fn quota_usage(&self) -> Option<QuotaUsage> {
-        let members = self.core.members.clone();
+        let members = self.core.members().to_vec();
         let ask_all = async move {
             let mut asked = JoinSet::new();
             for member in members {

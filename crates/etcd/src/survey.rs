@@ -64,7 +64,7 @@ impl Surveyor {
         let (core, mut connections) = (self.kv.core.clone(), std::mem::take(&mut self.connections).into_iter());
         let ask_all = async move {
             let mut asked = JoinSet::new();
-            for (index, member) in core.members.iter().enumerate() {
+            for (index, member) in core.members().iter().enumerate() {
                 let (core, endpoint, connection) = (core.clone(), member.name.clone(), connections.next().flatten());
                 asked.spawn(async move { (index, ask(&core, endpoint, connection).await) });
             }
@@ -90,7 +90,7 @@ impl Surveyor {
 }
 
 async fn ask(core: &Core, endpoint: String, old: Option<Connection>) -> (MemberAnswer, Option<Connection>) {
-    let connection = match old.filter(|old| old.opened_at.elapsed() < RECONNECT_EVERY) {
+    let connection = match old.filter(|old| old.member.name == endpoint && old.opened_at.elapsed() < RECONNECT_EVERY) {
         Some(connection) => Ok(connection),
         None => connect(core, &endpoint).await,
     };

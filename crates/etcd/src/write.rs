@@ -124,7 +124,7 @@ impl Core {
         if left.is_zero() {
             return Err("no time was left to ask it".to_owned());
         }
-        let share = if self.members.len() > 1 { (left / 2).min(self.options.connect_timeout) } else { left };
+        let share = if self.members().len() > 1 { (left / 2).min(self.options.connect_timeout) } else { left };
         let answer = async {
             if session.origin().is_none() {
                 return session.ask_origin(&self.lineage).await.map(drop);

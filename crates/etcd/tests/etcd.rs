@@ -128,9 +128,11 @@ fn a_hanging_member_costs_no_more_than_the_deadline() {
     assert!(start.elapsed() < GIVES_UP_WITHIN, "{:?}", start.elapsed());
     let read = kv.txn(&Txn { then: vec![get("/k")], ..Txn::default() }, Duration::from_millis(300));
     assert!(matches!(read, Err(KvError::Unavailable { .. })), "{read:?}");
-    let [of] = &kv.endpoints()[..] else { panic!("one endpoint") };
-    assert!(of.endpoint.starts_with("https://") && of.answers.read().count() == 1, "{}", of.endpoint);
-    assert!(of.failures >= 2, "{}: the write that nobody knows of, and the probe", of.failures);
+    kv.with_endpoints(|all| {
+        let [of] = all else { panic!("one endpoint") };
+        assert!(of.endpoint.starts_with("https://") && of.answers.read().count() == 1, "{}", of.endpoint);
+        assert!(of.failures >= 2, "{}: the write that nobody knows of, and the probe", of.failures);
+    });
     cluster.signal(0, Signal::CONT);
     let end = Instant::now() + DEADLINE;
     while try_write(&mut kv, "/back", "1", Duration::from_millis(500)).is_err() {

@@ -3,7 +3,7 @@
 
 use {
     crate::records::{LogRecord, Record},
-    serde::{Deserialize, Serialize},
+    serde::{Deserialize, Deserializer, Serialize},
     tandem_types::{Slot, Term, UnixMillis},
 };
 
@@ -35,6 +35,7 @@ fn yes() -> bool {
 pub struct HoldRecord {
     pub on: bool,
     pub by: String,
+    #[serde(deserialize_with = "one_line")]
     pub reason: String,
     pub at: UnixMillis,
     /// Off by itself from then on, by the wall clock of whoever asks.
@@ -62,7 +63,18 @@ impl HoldRecord {
 pub struct NoteRecord {
     pub at: UnixMillis,
     pub by: String,
+    #[serde(deserialize_with = "one_line")]
     pub what: String,
+}
+
+/// Escapes the control characters in a text, so that it cannot break a line or send codes to a terminal.
+pub fn printable(text: &str) -> String {
+    text.chars().map(|sign| if sign.is_control() { sign.escape_default().to_string() } else { sign.into() }).collect()
+}
+
+/// Reads a text that an operator has typed. Every view and log gets it from here, whichever version has written it.
+fn one_line<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+    String::deserialize(input).map(|text| printable(&text))
 }
 
 /// A machine that has the store open, by its own word, on a lease.
@@ -250,6 +262,12 @@ mod tests {
         let (commit, objection) = (Some("0123456789".into()), Some("no key; add it".into()));
         let ours = PresenceRecord { tip: 5, commit, objection, problem_kinds: vec!["k".into()], ..Default::default() };
         assert_eq!(Released::decode(&ours.encode()).expect("it can be read").tip, 5);
+    }
+
+    #[test]
+    fn control_characters_in_a_reason_are_escaped() {
+        let hold = HoldRecord { reason: "a\nb \x1b[31m é".into(), ..HoldRecord::unreadable() };
+        assert_eq!(HoldRecord::decode(&hold.encode()).unwrap().reason, r"a\nb \u{1b}[31m é");
     }
 
     #[test]

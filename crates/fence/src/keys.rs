@@ -171,6 +171,16 @@ impl Keys {
         format!("{}note/{number:020}", self.prefix)
     }
 
+    /// Returns the prefix of the reports that are added to a term afterwards.
+    pub fn reports(&self) -> String {
+        format!("{}report/", self.prefix)
+    }
+
+    /// Returns the key of one report. The term is padded, so that keys sort by it.
+    pub fn report(&self, term: u64, name: &str) -> String {
+        format!("{}{term:020}/{name}", self.reports())
+    }
+
     pub fn logs(&self) -> String {
         format!("{}log/", self.prefix)
     }

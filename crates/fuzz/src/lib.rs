@@ -10,19 +10,8 @@ mod limits;
 pub mod mutate;
 pub mod targets;
 
-/// The validator is a binary, so the source of its configuration parser is compiled here a second time.
-#[path = "../../../validator/src"]
-#[allow(dead_code, unused_imports, reason = "the validator's commands use the rest")]
-mod validator {
-    pub mod args;
-    pub mod flags_file;
-}
-
 pub use limits::CountingAllocator;
-use {
-    std::{fs, path::Path},
-    validator::{args, flags_file},
-};
+use std::{fs, path::Path};
 
 /// A parser or a piece of SIMD code, with the properties that it must have for any input.
 pub struct Target {

@@ -28,6 +28,10 @@ use {
 pub struct Config {
     /// The commit that this program was built from, or `None` if it was built without git.
     pub commit: Option<&'static str>,
+    /// Holds the flags of this start, which `validator reload` compares with the configuration file.
+    pub flags: tandem_admin::reload::FlagValues,
+    /// The folder of the incremental snapshot archives, if the operator has named one.
+    pub incremental_archives: Option<PathBuf>,
     /// Absolute.
     pub ledger: PathBuf,
     /// Where snapshot archives are; `None`: the node starts from its genesis.

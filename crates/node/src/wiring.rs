@@ -98,6 +98,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let clients = runtime::start_for_clients()?;
     let page = Arc::new(dashboard::Content::new(startup.clone()));
     dashboard::serve(&config, page.clone(), &clients)?;
+    start::link_incremental_archives(&config)?;
     let accounts = start::StartAccounts::open(&config, &startup)?;
     let kv = store::open(&config, &runtime)?;
     let fetch = |wanted, root| {
@@ -255,6 +256,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
             writes_snapshots: config.write_snapshots.is_some(),
             failover: desk,
             pair: pair_view,
+            flags: config.flags.clone(),
         },
         files.admin,
         runtime.handle(),

@@ -53,7 +53,7 @@ fn convert(args: &ConvertArgs) -> Result<(), Failure> {
             let file = Path::new(file);
             let text = tandem_limits::read_text(file)
                 .map_err(|error| Failure::usage(format!("reading {}: {error}", file.display())))?;
-            Conversion::of_file(file, &text)?
+            Conversion::on_this_machine(file, &text)?
         }
         words => Conversion::of_command(&texts(words))?,
     };

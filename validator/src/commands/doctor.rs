@@ -12,7 +12,7 @@ mod promises;
 mod running;
 mod starting;
 
-pub use running::keypair_of_pair;
+pub use running::{command_line_of, keypair_of_pair};
 
 use {
     super::finding::{self, Finding},
@@ -57,16 +57,20 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     let mut findings = Vec::new();
     let starting = starting::process(&ledger);
     let node = if starting.is_some() { None } else { running::look(&ledger, &mut findings) };
+    let (pending, unsaved_voters) = node.as_ref().map(|_| running::pending(&ledger)).unwrap_or_default();
     let identity = args.run.identity.clone().filter(|_| !args.prefer_running_flags);
     let given = RunArgs { identity, ..args.run.clone() };
     let of_starting = || running::of_process(starting.filter(|_| given.identity.is_none())?);
     let run = match running::flags(node.as_ref(), &given).or_else(of_starting) {
         Some(flags) => {
-            findings.push(Finding::ok("flags", "those of the running validator"));
+            let whose = if pending.is_empty() { "the running validator" } else { "the validator's next start" };
+            findings.push(Finding::ok("flags", format!("those of {whose}")));
             flags
         }
         None => args.run.clone(),
     };
+    findings.extend(pending);
+    findings.push(machine::open_files(starting.or(node.as_ref().map(|node| node.pid))));
     let patient = Patient { ledger, run, url: args.url.as_deref() };
     if let Some(pid) = starting {
         findings.insert(0, starting::finding(&patient.ledger, &patient.run, pid));
@@ -78,7 +82,9 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     }
     disks::look(&patient, node.as_ref().map_or(&[], |node| &node.status.disks), &mut findings);
     findings.extend(memory::look(&patient));
-    let keys = files::look(&patient, &mut findings);
+    let mut keys = files::look(&patient, &mut findings);
+    // These keys exist only in the validator, so their BLS keys cannot be compared here. Its own verdict does that.
+    keys.has_unread_key |= !unsaved_voters.is_empty();
     etcd::look(&patient, &mut findings);
     // The vote account is read before the vote history, because the validator may go on voting during this command.
     let vote_account = chain::read_vote_account(&patient, &keys);

@@ -13,7 +13,7 @@ use {
     crate::args::{FailoverCommand, FailoverTarget},
     arc_swap::ArcSwapOption,
     serde::Serialize,
-    std::{path::Path, sync::Arc},
+    std::{io::ErrorKind, path::Path, sync::Arc},
     tandem_admin::{client::AdminClient, desk::Desk, startup::StartupReport},
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions},
@@ -49,6 +49,12 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
         Err(failure) => failure,
     };
     let Some(identity) = target.identity.as_deref().filter(|_| !target.etcd_endpoint.is_empty()) else {
+        let is_denied = |path: &Path| path.metadata().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        if no_node.what.contains("Permission denied") || is_denied(Path::new("/etc/tandem/validator.toml")) {
+            return Err(
+                no_node.remedy("use sudo: only root and the validator's user may read its configuration and socket")
+            );
+        }
         return Err(no_node.remedy(
             "name the validator's configuration with --config FILE, its ledger folder with --ledger DIR, or the store with \
              --etcd-endpoint HOST:PORT --identity ADDRESS (and --etcd-cacert-file, --etcd-cert-file, --etcd-key-file)",

@@ -19,6 +19,7 @@ impl Folders {
     /// Collects them, without those that are inside another one.
     pub fn from_config(config: &Config) -> Self {
         let mut all = vec![&config.ledger, &config.accounts, &config.archives];
+        all.extend(&config.incremental_archives);
         all.extend(config.other_accounts.iter().chain(&config.log).chain(&config.release_log));
         if let TowerStorage::File { dir } = &config.tower_storage {
             all.push(dir);

@@ -60,7 +60,7 @@ fn a_standby_waits_out_pauses_and_operators_and_replaces_an_owner_that_gives_up(
     cluster.stop(PRIMARY)?;
     wait_for_votes(&mut cluster, SECONDARY)?;
     let history = cluster.text(SECONDARY, "failover history")?;
-    for part in ["cause=failure; asked to stop by SIGTERM", "automatic: the owner gave up"] {
+    for part in ["stopped by systemd", "automatic: the owner gave up"] {
         assert!(history.contains(part), "{history} lacks {part}");
     }
     cluster.finish()

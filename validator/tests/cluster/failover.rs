@@ -88,7 +88,7 @@ fn the_commands_describe_a_healthy_pair(cluster: &mut Cluster) -> Result<(), Fai
     assert!(status["store"]["owner"]["host"].as_str().is_some_and(|host| host.ends_with("/primary")), "{status}");
     assert!(status["store"]["heartbeat_age_ms"].as_u64().is_some_and(|age| age < 60_000), "{status}");
     let text = cluster.text(SECONDARY, "failover status")?;
-    for part in ["owner      ", "term 1", "heartbeat  ", "hold       off", "would not promote: "] {
+    for part in ["owner      ", "term 1", "heartbeat  ", "hold       off", "automatic failover: "] {
         assert!(text.contains(part), "{text} lacks {part}");
     }
     // A busy machine may be a few slots behind for a moment, and the plan then says so.

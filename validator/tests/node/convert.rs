@@ -54,9 +54,29 @@ fn only_the_flags_of_agave_get_the_small_rpc_api() {
 }
 
 #[test]
+fn whatever_has_an_equivalent_is_converted() {
+    let script =
+        |flags: &str| format!("#!/bin/bash\nif [[ -d /proc ]]; then S=/a; else S=/b; fi\nagave-validator {flags}\n");
+    let firedancer = |keys: &str| format!("[gossip]\nport = 8001\n{keys}\n");
+    for (text, parts) in [
+        (script("--snapshots /s --incremental-snapshot-archive-path /i"), &["archive-path = \"/i\""][..]),
+        (script("--snapshots $S"), &["snapshots = \"/a\"", "`-d /proc` is true on this machine"]),
+        (script("--rpc-threads=$(nproc)"), &["`nproc` is ", "# rpc-threads: "]),
+        (script("--rpc-threads $(cat /etc/threads)"), &["# rpc-threads: "]),
+        (script("--rpc-bigtable-timeout 180"), &["# rpc-bigtable-timeout: BigTable is not enabled"]),
+        (firedancer("[snapshots]\npath = \"/s\"\nincremental_path = \"/s/\""), &["snapshots = \"/s\"\n"]),
+        (firedancer("[paths]\naccounts = \"/mnt/accounts/accounts.db\""), &["accounts = [\"/mnt/accounts\"]"]),
+        (firedancer("[tiles.gui]\ngui_listen_port = 80"), &["dashboard-port = 18080", "in place of 80"]),
+    ] {
+        let converted = bench_with("old", &text).text("config convert old");
+        assert!(parts.iter().all(|part| converted.contains(part)), "{text}: {converted}");
+    }
+}
+
+#[test]
 fn convert_and_show_refuse_what_no_start_could_use() {
     for (flags, named) in [
-        ("--incremental-snapshot-archive-path /mnt/incremental", "--incremental-snapshot-archive-path"),
+        ("--enable-bigtable-ledger-upload", "--enable-bigtable-ledger-upload"),
         ("--dynamic-port-range 8000-8004", "--dynamic-port-range"),
         ("--known-validator nobody", "--known-validator"),
         ("--entrypoint one.example", "--entrypoint"),

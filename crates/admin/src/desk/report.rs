@@ -1,6 +1,7 @@
 //! What the commands of `validator failover` print, as data: the admin socket carries it, `--output json` shows it.
 
 use {
+    super::terms::SlotCounts,
     crate::problem::Problem,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, iter},
@@ -127,7 +128,7 @@ pub struct HistoryReport {
     pub entries: Vec<HistoryEntry>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct HistoryEntry {
     pub at_unix_ms: u64,
     pub host: String,
@@ -141,6 +142,12 @@ pub struct HistoryEntry {
     pub slot_at_claim: Option<Slot>,
     pub released_at_unix_ms: Option<u64>,
     pub last_vote_slot: Option<Slot>,
+    /// The votes and leader slots around the claim, once they are finalized.
+    #[serde(default)]
+    pub cost: Option<SlotCounts>,
+    /// Says what happened to an owner that did not end its term in order. That machine adds it when it can.
+    #[serde(default)]
+    pub failure: Option<String>,
 }
 
 impl HistoryReport {
@@ -155,17 +162,13 @@ impl HistoryReport {
             slot_at_claim: Some(log.slot_at_claim),
             released_at_unix_ms: log.released_at.map(|at| at.0),
             last_vote_slot: log.last_vote_slot,
+            ..HistoryEntry::default()
         });
         let notes = notes.iter().map(|note| HistoryEntry {
             at_unix_ms: note.at.0,
             host: note.by.clone(),
-            term: None,
             what: note.what.clone(),
-            ended: None,
-            previous_host: None,
-            slot_at_claim: None,
-            released_at_unix_ms: None,
-            last_vote_slot: None,
+            ..HistoryEntry::default()
         });
         let mut entries: Vec<HistoryEntry> = terms.chain(notes).collect();
         // Stable: terms stay in their order should a clock have been wrong by less than their distance.

@@ -47,7 +47,7 @@ pub(super) fn check(host: &str, etcd: &EtcdReport, now: UnixMillis) -> Option<Ch
     };
     if let Some((file, error)) = all.iter().find_map(|it| Some((it, it.error.as_ref()?))) {
         let text = format!("{} cannot be read, so a restart would fail: {error}", describe(file));
-        return Some(bad(text, "run `pair/install`, or put the file back"));
+        return Some(bad(text, "run `validator pair apply` on your workstation, or put the file back"));
     }
     let (first, expires) = all.iter().filter_map(|it| Some((it, it.expires_unix?))).min_by_key(|(_, at)| *at)?;
     let days = expires.saturating_sub((now.0 / 1_000).cast_signed()).div_euclid(86_400);
@@ -66,4 +66,5 @@ pub(super) fn check(host: &str, etcd: &EtcdReport, now: UnixMillis) -> Option<Ch
 }
 
 const WARN_DAYS: i64 = 30;
-const RENEW: &str = "run `validator certs renew --dir pair/certs` and `pair/install`; nothing needs a restart";
+const RENEW: &str = "run `validator pair apply --renew-certificates` on your workstation; without a pair's folder, use \
+                     `validator certs renew`";

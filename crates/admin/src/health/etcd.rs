@@ -84,7 +84,9 @@ impl EtcdReport {
     pub fn note(&mut self, elapsed: Duration, answers: Vec<MemberAnswer>) {
         self.members.resize_with(answers.len(), EtcdMember::default);
         for (member, answer) in self.members.iter_mut().zip(answers) {
-            member.endpoint = answer.endpoint;
+            if member.endpoint != answer.endpoint {
+                *member = EtcdMember { endpoint: answer.endpoint, streak: (elapsed, 0), ..EtcdMember::default() };
+            }
             let expiry = answer.certificate.map(|certificate| certificate.not_after);
             member.certificate_expires_unix = expiry.or(member.certificate_expires_unix);
             let (state, reason) = match answer.outcome {
@@ -167,7 +169,7 @@ fn describe_failures(members: &[&EtcdMember]) -> String {
 
 fn start_remedy(members: &[&EtcdMember]) -> String {
     let names = members.iter().map(|member| member.label()).collect::<Vec<_>>().join(" and ");
-    format!("bring back {names}: start the machine, or see `systemctl status etcd` there")
+    format!("bring back {names}: start the machine, see `systemctl status etcd` there, or use `validator pair replace`")
 }
 
 /// A member counts as failed when it has given no good answer for this long, which outlasts an election.

@@ -108,7 +108,9 @@ fn check_voter_keys(host: &str, keys: &VoterKeys, node: &NodeStatus) -> Check {
         }
         (VoterKeys::Missing { epoch, voter }, _) => warn(
             format!("{host} lacks the key of {voter}, the authorized voter of epoch {epoch}"),
-            format!("on {host}, run `validator authorized-voter add KEYPAIR`, and add it to the configuration"),
+            format!(
+                "run `validator pair add-voter KEYPAIR`, or add the key to the configuration of {host} and run `validator reload` there"
+            ),
         ),
         (VoterKeys::Held, Some(next)) => warn(
             format!("votes count as those of {} from epoch {} on", next.identity, next.from_epoch),

@@ -56,6 +56,7 @@ fn start() -> (AdminServer, TempDir) {
         role: Box::new(|_| Err(Failure::failed("stopped"))),
         contact: Arc::new(ArcSwap::from_pointee(ContactInfo::new(pubkey(2), 0, 0, Version::default()))),
         pair: Arc::new(PairView::new(status.clone(), None, Box::new(Vec::new))),
+        flags: Default::default(),
         status,
         voters: vault.authorized_voters(),
         set_log_filter: Box::new(|_| Ok(())),

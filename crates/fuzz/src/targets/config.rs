@@ -4,7 +4,6 @@ use {
     crate::{
         Target,
         fixtures::{KEYPAIR, pubkey, repository_file},
-        validator::{args::Cli, flags_file},
     },
     clap::Parser,
     std::{
@@ -13,6 +12,7 @@ use {
         sync::atomic::{AtomicBool, Ordering::Relaxed},
     },
     tandem_admin::leading::read_stake_overrides,
+    tandem_config::{args::Cli, flags_file},
     tandem_env::exit::Status,
 };
 

@@ -4,6 +4,7 @@ mod chain;
 mod epoch;
 mod history;
 mod sampler;
+mod terms;
 mod votes;
 
 use {
@@ -46,7 +47,7 @@ impl Content {
         Self { startup, pair: OnceLock::new(), epoch: OnceLock::new() }
     }
 
-    /// Starts to record the epoch's history on `runtime`, if the dashboard is enabled.
+    /// Starts to record the epoch's history on `runtime`, for the dashboard and for the cost of each change of owner.
     pub fn record_epoch(
         &self,
         config: &Config,
@@ -55,10 +56,13 @@ impl Content {
         desk: Option<Arc<Desk>>,
         runtime: &Runtime,
     ) {
-        if config.network.dashboard.is_none() {
+        if config.network.dashboard.is_none() && desk.is_none() {
             return;
         }
         let (views, store, sampler) = (Arc::downgrade(views), store.clone(), Arc::new(Sampler::default()));
+        if let Some(desk) = &desk {
+            runtime.spawn(terms::TermReporter::new(desk.clone(), sampler.clone(), &config.ledger).run(views.clone()));
+        }
         let view = EpochView::new(views.clone(), sampler.clone(), config.ledger.clone(), desk);
         self.epoch.get_or_init(|| Arc::new(Mutex::new(view)));
         runtime.spawn(async move {

@@ -60,7 +60,7 @@ pub fn start(
     };
     let metrics = {
         let (views, writers, store) = (views.clone(), writers.clone(), store.clone());
-        Arc::new(move || metrics::page(&views, &writers.links(), &store.endpoints()))
+        Arc::new(move || store.with_endpoints(|endpoints| metrics::page(&views, &writers.links(), endpoints)))
     };
     if let Some(address) = config.network.metrics {
         let pages = metrics_port::Pages { health: health.clone(), verdict: verdict.clone(), metrics: metrics.clone() };

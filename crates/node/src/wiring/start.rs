@@ -260,3 +260,16 @@ fn newer_bank(
 /// No cluster has shorter slots.
 const SLOT_MIN: Duration = Duration::from_millis(200);
 const INCREMENTS_AFTER_LOAD_MAX: usize = 2;
+
+/// Applies `--incremental-snapshot-archive-path`, before any archive is looked for.
+pub fn link_incremental_archives(config: &Config) -> Result<(), Failure> {
+    tandem_snapshot::link_incremental_folder(&config.archives, config.incremental_archives.as_deref()).map_err(
+        |error| {
+            Failure::failed(format!(
+                "linking the folder of incremental snapshots into {}: {error}",
+                config.archives.display()
+            ))
+            .remedy("let this user write to both folders, and move a folder `incremental` away from there")
+        },
+    )
+}

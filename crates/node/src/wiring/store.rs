@@ -103,11 +103,11 @@ impl Store {
         }
     }
 
-    /// What was seen of each member of etcd.
-    pub fn endpoints(&self) -> Vec<EndpointFigures<'_>> {
+    /// Calls `read` with the figures of each etcd member.
+    pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointFigures<'_>]) -> T) -> T {
         match self {
-            Store::File(_) => Vec::new(),
-            Store::Etcd { kv, .. } => kv.endpoints(),
+            Store::File(_) => read(&[]),
+            Store::Etcd { kv, .. } => kv.with_endpoints(read),
         }
     }
 

@@ -138,7 +138,12 @@ fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -
     if here {
         Finding::ok(subject, format!("{fact}, and its key is here"))
     } else if keys.has_unread_key {
-        Finding::warn(subject, fact, "its key may be one that comes from a pipe", "check that the votes land")
+        Finding::warn(
+            subject,
+            fact,
+            "its key is in no file of the flags, but may be loaded or come from a pipe",
+            "check that the votes land",
+        )
     } else if identity == Some(voter) {
         Finding::warn(
             subject,

@@ -77,7 +77,7 @@ fn folders(patient: &Patient<'_>, reported: &[DiskUsage]) -> Folders {
         ledger: ledger.clone(),
         accounts: used("accounts").or_else(|| run.accounts.first().cloned()).unwrap_or_else(|| ledger.join("accounts")),
         other_accounts: (2..).zip(run.accounts.iter().skip(1)).map(other).collect(),
-        snapshots: used("snapshots").or_else(|| run.snapshots.clone()).unwrap_or_else(|| ledger.clone()),
+        snapshots: used("snapshots").or_else(|| run.archives().cloned()).unwrap_or_else(|| ledger.clone()),
         vote_history: used("vote_history").or(file_store),
         log: used("log").or_else(|| run.log.clone().filter(|path| path != Path::new("-"))),
         release_log: used("release_log").or_else(|| run.release_log.clone()),

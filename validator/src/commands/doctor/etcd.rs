@@ -146,8 +146,8 @@ fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
     });
 }
 
-/// Names the known faults of etcd's versions. 3.5.0 to 3.5.2 can lose data in a crash. Reads can be stale after a pause
-/// before 3.4.42, 3.5.28 and 3.6.9 (github.com/etcd-io/etcd/issues/20418).
+/// Names the known faults of etcd's versions. 3.5.0 to 3.5.2 can lose data in a crash. The stale reads of other versions
+/// are no fault here, because Tandem confirms such a read through etcd's log.
 fn version(subject: &str, version: &str) -> Option<Finding> {
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
     let (major, minor, patch) = (numbers.next()??, numbers.next()??, numbers.next()??);
@@ -157,13 +157,6 @@ fn version(subject: &str, version: &str) -> Option<Finding> {
             subject,
             format!("version {version}"),
             "it can come back from a crash with data that differs from the other members'",
-            remedy,
-        )),
-        (3, 4, ..42) | (3, 5, ..28) | (3, 6, ..9) => Some(Finding::warn(
-            subject,
-            format!("version {version}"),
-            "it can return stale reads after a pause; Tandem confirms such a read through etcd's log, but other programs \
-             may not",
             remedy,
         )),
         (0..=2, _, _) | (3, 0..=3, _) => Some(Finding::fail(
@@ -240,11 +233,8 @@ mod tests {
     fn versions_with_known_faults_are_named() {
         let verdict = |text: &str| version("etcd", text).map(|finding| finding.verdict);
         assert_eq!(verdict("3.5.2"), Some(Verdict::Fail));
-        assert_eq!(verdict("3.5.3"), Some(Verdict::Warn));
-        assert_eq!(verdict("3.4.23"), Some(Verdict::Warn));
         assert_eq!(verdict("3.3.27"), Some(Verdict::Fail));
-        assert_eq!(verdict("3.6.4"), Some(Verdict::Warn));
-        assert_eq!(["3.4.42", "3.5.28", "3.6.9"].map(verdict), [None; 3]);
+        assert_eq!(["3.4.23", "3.5.3", "3.6.9"].map(verdict), [None; 3]);
         assert_eq!(verdict("not a version"), None, "an unknown version is no finding");
     }
 }

@@ -170,7 +170,8 @@ fn certificate(flag: &str, path: &Path) -> Finding {
         Err(error) => return Finding::fail(subject, "cannot be used", error.reason, error.remedy),
     };
     let (left, fact) = (leaf.days_left(), format!("{}, expires {}", leaf.subject, leaf.expires));
-    let remedy = "validator certs renew, and copy the certificate and its key to this machine; no restart is needed";
+    let remedy = "validator pair apply --renew-certificates, on the workstation; or validator certs renew, and copy the \
+                  certificate and its key to this machine. No restart is needed";
     match certificate_level(left) {
         Level::Bad if left < 0 => Finding::fail(subject, fact, format!("it expired {} days ago", -left), remedy),
         Level::Bad => Finding::fail(subject, fact, format!("{left} days are left"), remedy),

@@ -17,7 +17,6 @@ use {
 };
 
 pub fn look(patient: &Patient<'_>, runs: bool, findings: &mut Vec<Finding>) {
-    findings.push(open_files());
     findings.push(socket_buffers());
     if runs {
         findings.push(port_check(Report::read(&patient.ledger)));
@@ -55,9 +54,12 @@ pub fn look(patient: &Patient<'_>, runs: bool, findings: &mut Vec<Finding>) {
     }
 }
 
-fn open_files() -> Finding {
-    let limit = getrlimit(Resource::Nofile);
-    let Some(soft) = limit.current else { return Finding::ok("open files", "no limit") };
+/// Judges the limit of the running validator. Without one, it judges how far a start could raise the limit.
+pub fn open_files(pid: Option<u32>) -> Finding {
+    let limits = pid.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/limits")).ok()).unwrap_or_default();
+    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next());
+    let limit = line.map_or_else(|| getrlimit(Resource::Nofile).maximum, |soft| soft.parse().ok());
+    let Some(soft) = limit else { return Finding::ok("open files", "no limit") };
     if soft < OPEN_FILES_MIN {
         return Finding::warn(
             "open files",

@@ -4,7 +4,7 @@ use {
     super::Finding,
     crate::{
         args::{Cli, RunArgs},
-        commands::read_keypair,
+        commands::{read_keypair, reload},
         flags_file,
     },
     clap::Parser,
@@ -24,6 +24,7 @@ use {
         socket_path,
         status::{NextIdentity, NodeStatus, StandingReport, VoteFates},
     },
+    tandem_env::exit::Failure,
     tandem_types::Signer,
 };
 
@@ -136,15 +137,40 @@ pub fn keypair_of_pair(client: &mut AdminClient) -> Option<PathBuf> {
 
 /// The same for any validator on this machine. Its working folder is ours from then on.
 pub fn of_process(pid: u32) -> Option<RunArgs> {
-    let words = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let cli = Cli::try_parse_from(command_line_of(pid).ok()?).ok()?;
+    Some(cli.run_args().ok()??.clone())
+}
+
+/// Returns the command line of a validator on this machine, with the settings that its files have now.
+pub fn command_line_of(pid: u32) -> Result<Vec<OsString>, Failure> {
+    let hidden = |error| Failure::failed(format!("process {pid} cannot be looked at: {error}")).remedy("use sudo");
+    let words = fs::read(format!("/proc/{pid}/cmdline")).map_err(hidden)?;
     let words = words.strip_suffix(b"\0").unwrap_or(&words).split(|byte| *byte == 0);
     let words = words.map(|word| OsString::from_vec(word.to_vec())).collect();
-    std::env::set_current_dir(format!("/proc/{pid}/cwd")).ok()?;
+    std::env::set_current_dir(format!("/proc/{pid}/cwd")).map_err(hidden)?;
     // Whoever asks is often root, and the validator is not.
     let variables = fs::read_to_string(format!("/proc/{pid}/environ")).unwrap_or_default();
     let home = variables.split('\0').find_map(|variable| variable.strip_prefix("HOME="));
-    let cli = Cli::try_parse_from(flags_file::expand_at(words, home).ok()?).ok()?;
-    Some(cli.run_args().ok()??.clone())
+    flags_file::expand_at(words, home)
+}
+
+/// Says whether the running validator still has the configuration of its file. An older version cannot tell.
+pub fn pending(ledger: &Path) -> (Vec<Finding>, Vec<String>) {
+    let working_folder = std::env::current_dir();
+    let compared = AdminClient::connect(ledger).and_then(|mut client| reload::compare(&mut client));
+    let _it_was_ours_a_moment_ago = working_folder.and_then(std::env::set_current_dir);
+    let Ok(reload::Comparison { changes, .. }) = compared else { return Default::default() };
+    let (apply, keys) = ("validator pair apply, on the workstation; or here:", [changes.restart, changes.reloadable]);
+    let pending = keys.iter().zip([("restart", "restart it while it stands by"), ("reload", "validator reload")]);
+    let pending = pending.filter(|(keys, _)| !keys.is_empty()).map(|(keys, (what, how))| {
+        let why = "the configuration has changed, and the running validator still uses the earlier values";
+        Finding::warn(format!("{what} pending"), keys.join(", "), why, format!("{apply} {how}"))
+    });
+    let unsaved = changes.unsaved_voters.iter().map(|voter| {
+        let remedy = "validator pair add-voter KEYPAIR, on the workstation; or add the file to `authorized-voter`";
+        Finding::warn("authorized voter", format!("{voter} is loaded"), "it will be lost at a restart", remedy)
+    });
+    (pending.chain(unsaved).collect(), changes.unsaved_voters)
 }
 
 /// Returns the subject of the finding for a kind of problem, such as "port unreachable".

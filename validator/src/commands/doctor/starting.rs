@@ -41,7 +41,7 @@ fn is_a_start(pid: u32) -> bool {
 
 /// Reports how far the start has come. If the validator does not say, the files that it has written tell.
 pub fn finding(ledger: &Path, run: &RunArgs, pid: u32) -> Finding {
-    let by_files = || progress(ledger, run.snapshots.as_deref().unwrap_or(ledger));
+    let by_files = || progress(ledger, run.archives().map_or(ledger, |folder| folder));
     let progress = StartupReport::ask(ledger).map_or_else(by_files, |report| report.to_string());
     Finding::warn(
         "validator",

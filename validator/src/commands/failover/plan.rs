@@ -34,7 +34,7 @@ pub fn plan(ledger: &Path, args: &PlanArgs) -> Result<(), Failure> {
         if let Some(verdict) = verdict(&report) {
             // The command is printed so that it can be pasted.
             let keypair = keypair_of_pair(&mut client).map_or(" --identity KEYPAIR".to_owned(), |_| String::new());
-            println!("{verdict}: validator --ledger {} failover run{keypair}", ledger.display());
+            println!("{verdict}: validator --ledger {} failover run --no-wait{keypair}", ledger.display());
         }
     }
     match report.refused.into_iter().next() {

@@ -7,7 +7,7 @@ use {
     std::path::Path,
     tandem_admin::{
         desk::report::{HistoryReport, RecoverReport, StoreReport},
-        pair::describe_build,
+        pair::{describe_build, in_plain_words},
         problem::PeerProblems,
         status::NodeStatus,
     },
@@ -50,7 +50,7 @@ fn print_store(store: &StoreReport) {
         }
     }
     println!("last vote  {}", or_none(store.last_vote));
-    println!("watermark  {} (highest leader slot ever claimed)", or_none(store.watermark));
+    println!("watermark  {} (last claimed leader slot)", or_none(store.watermark));
     match (store.heartbeat_age_ms, store.heartbeat_tip) {
         (Some(age), Some(tip)) => println!("heartbeat  {age} ms ago, at slot {tip}"),
         (_, _) => println!("heartbeat  none"),
@@ -70,7 +70,7 @@ fn print_store(store: &StoreReport) {
         let build = describe_build(Some(&machine.version), machine.commit.as_deref());
         println!("machine    {} is {} at slot {} ({tip}, {build})", machine.host, machine.role, machine.tip);
         match &machine.auto {
-            Some(outlook) => println!("           automatic failover: {outlook}"),
+            Some(outlook) => println!("           automatic failover: {}", in_plain_words(outlook)),
             None => println!("           automatic failover: off"),
         }
         let reported = PeerProblems::from_presence(machine);
@@ -110,7 +110,7 @@ fn print_node(node: &NodeStatus) {
         println!("           {}: {}; {}", problem_label(problem.prevents_duty), problem.what, problem.remedy);
     }
     if let Some(outlook) = &node.failover.outlook {
-        let left = node.failover.promotions_left.unwrap_or_default();
+        let (outlook, left) = (in_plain_words(outlook), node.failover.promotions_left.unwrap_or_default());
         println!(
             "           {outlook} (budget: {left} more promotions within the hour; it protects only an owner that votes)"
         );
@@ -137,10 +137,17 @@ pub fn history(ledger: &Path, args: &HistoryArgs) -> Result<(), Failure> {
             continue;
         };
         let from = entry.previous_host.as_ref().map_or(String::new(), |host| format!(", after {host}"));
-        println!("{at}  term {term:>4}  {}  {} at slot {}{from}", entry.host, entry.what, or_none(entry.slot_at_claim));
+        let what = if entry.what == "restart" { "started" } else { &entry.what };
+        println!("{at}  term {term:>4}  {}  {what} at slot {}{from}", entry.host, or_none(entry.slot_at_claim));
+        if let Some(cost) = &entry.cost {
+            println!("{:33}cost: {cost}", "");
+        }
+        if let Some(failure) = &entry.failure {
+            println!("{:33}ended: {failure}", "");
+        }
         if let Some(released) = entry.released_at_unix_ms {
             let vote = or_none(entry.last_vote_slot);
-            let why = entry.ended.as_ref().map_or(String::new(), |why| format!(": {why}"));
+            let why = entry.ended.as_ref().map_or(String::new(), |why| format!(": {}", in_plain_words(why)));
             println!("{}             given back, last vote {vote}{why}", date(UnixMillis(released)));
         }
     }

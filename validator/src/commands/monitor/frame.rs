@@ -4,7 +4,7 @@ use {
     crate::commands::date,
     tandem_admin::{
         health::{self, Check, EtcdMember},
-        pair::{Level, MachineLine, PairReport, SlotLine, VoteFate, describe_build},
+        pair::{Level, MachineLine, PairReport, SlotLine, VoteFate, describe_build, in_plain_words},
     },
     tandem_types::UnixMillis,
 };
@@ -169,7 +169,8 @@ fn facts(report: &PairReport) -> Vec<String> {
         .map(|total| format!("Earned here in {}", total.summary()));
     let engine = node.block_engine.as_ref().map(|engine| format!("Block engine: {}", engine.summary()));
     let standby = report.machines.iter().find(|machine| machine.role == "STANDBY");
-    let outlook = standby.and_then(|machine| Some(format!("{} {}", machine.host, machine.auto.as_ref()?)));
+    let outlook =
+        standby.and_then(|machine| Some(format!("{} {}", machine.host, in_plain_words(machine.auto.as_ref()?))));
     [Some(chain), votes, earned, engine, outlook].into_iter().flatten().collect()
 }
 
@@ -185,7 +186,7 @@ fn events(report: &PairReport) -> Vec<String> {
     let said = report.events.iter().rev().flat_map(|event| {
         let at = date(UnixMillis(event.at_unix_ms));
         let slot = event.slot_at_claim.map_or(String::new(), |slot| format!(" at slot {slot}"));
-        let ended = event.ended.as_ref().map(|why| format!("    gave up the identity: {why}"));
+        let ended = event.ended.as_ref().map(|why| format!("    gave up the identity: {}", in_plain_words(why)));
         [Some(format!("{at} {}: {}{slot}", event.host, event.what)), ended]
     });
     said.flatten().collect()

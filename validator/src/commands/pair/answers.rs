@@ -6,6 +6,7 @@ use {
     super::{
         asker::{Asker, yes_or_no},
         cluster::Cluster,
+        disks::Disks,
         old_flags::{OldFlags, expand_home},
     },
     crate::{
@@ -17,6 +18,7 @@ use {
         path::{Path, PathBuf},
     },
     tandem_env::exit::Failure,
+    tandem_pair::text::{is_host, is_user},
     tandem_types::{Pubkey, Signer},
 };
 
@@ -39,6 +41,9 @@ pub struct Answers {
     pub old_validator: OldValidator,
     /// `None` if the operator has not chosen.
     pub failover: Option<FailoverMode>,
+    pub disks: Disks,
+    /// Lists the files that the old flags name and that both validators get, by their name in /etc/tandem.
+    pub copied: Vec<(String, PathBuf)>,
     /// Says how old flags were used, and what was filled in.
     pub notes: Vec<String>,
 }
@@ -66,7 +71,12 @@ struct Key {
 
 impl Answers {
     /// Asks for whatever neither `args` nor `old` says.
-    pub fn collect(args: &PairInitArgs, old: &OldFlags, asker: &mut Asker) -> Result<Self, Failure> {
+    pub fn collect(
+        args: &PairInitArgs,
+        ledger: Option<&String>,
+        old: &OldFlags,
+        asker: &mut Asker,
+    ) -> Result<Self, Failure> {
         let given_user = args.user.as_deref().map(|name| asker.required("--user", Some(name), "", user)).transpose()?;
         let question = "Name or address of the machine that votes first";
         let primary = asker.required("--primary", args.primary.as_deref(), question, |text| host(text, &[]))?;
@@ -96,6 +106,8 @@ impl Answers {
         }
         let user = given_user.or_else(|| asker.optional("User for ssh, root or one who may use sudo [root]", user));
         cluster.ask_for_known_validators(asker, &mut notes);
+        let disks = Disks::collect(args, ledger, old, asker);
+        let copied = stake_overrides(old, &mut notes);
         Ok(Self {
             user: user.unwrap_or_else(|| "root".to_owned()),
             identity: identity.path,
@@ -110,6 +122,8 @@ impl Answers {
             cluster,
             old_validator,
             failover,
+            disks,
+            copied,
             notes,
         })
     }
@@ -243,6 +257,16 @@ fn voters(
     Ok((keys.into_iter().map(|voter| voter.path).collect(), missing))
 }
 
+/// Finds the files of `--staked-nodes-overrides`, which a machine other than the old one would lack.
+fn stake_overrides(old: &OldFlags, notes: &mut Vec<String>) -> Vec<(String, PathBuf)> {
+    let named = old.values("staked-nodes-overrides");
+    let found = named.iter().map(|path| absolute(Path::new(&old.locate(path)))).collect::<Result<Vec<_>, _>>();
+    let found = found.inspect_err(|failure| {
+        notes.push(format!("warning: put the file of --staked-nodes-overrides on both validators ({})", failure.what));
+    });
+    (1..).map(|number| format!("staked-nodes-overrides-{number}.yaml")).zip(found.unwrap_or_default()).collect()
+}
+
 fn old_validator(
     args: &PairInitArgs,
     old: &OldFlags,
@@ -296,23 +320,8 @@ fn host(text: &str, others: &[&str]) -> Result<String, Failure> {
     Ok(text.to_owned())
 }
 
-/// Accepts only text that is safe in scripts and in the files of other programs.
-pub fn is_host(host: &str) -> bool {
-    let is_label = |label: &str| {
-        !label.is_empty() && !label.starts_with('-') && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
-    let name = host.strip_suffix('.').unwrap_or(host);
-    // A name never ends in a number, so 10.0.0.256 is a mistyped address.
-    let ends_in_number = name.rsplit('.').next().is_some_and(|last| last.chars().all(|c| c.is_ascii_digit()));
-    host.parse::<IpAddr>().is_ok() || name.split('.').all(is_label) && !ends_in_number
-}
-
-/// Accepts a user name. It goes to ssh as an argument, where a leading dash would make it an option.
 fn user(name: &str) -> Result<String, Failure> {
-    if name.is_empty()
-        || name.starts_with('-')
-        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
-    {
+    if !is_user(name) {
         return Err(Failure::usage(format!("{name:?} is no user name"))
             .remedy("name the user as whom ssh logs in, such as root or ubuntu"));
     }

@@ -1,10 +1,11 @@
 //! Decides which cluster a new pair joins: its entrypoints, genesis hash and known validators.
 
 use {
-    super::{answers::is_host, asker::Asker, old_flags::OldFlags},
+    super::{asker::Asker, old_flags::OldFlags},
     crate::args::{Cli, PairInitArgs, PublicCluster, RunArgs},
     clap::{Parser, ValueEnum},
     tandem_env::exit::Failure,
+    tandem_pair::text::is_host,
     tandem_types::Pubkey,
 };
 

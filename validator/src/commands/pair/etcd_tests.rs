@@ -2,10 +2,7 @@
 
 use {
     super::{machine::etcd_defaults, timing::Timing},
-    crate::{
-        args::{CertsCommand, CertsInitArgs, CertsRenewArgs},
-        commands::certs,
-    },
+    crate::args::{CertsCommand, CertsInitArgs, CertsRenewArgs},
     arc_swap::ArcSwap,
     serde_json::Value,
     std::{path::Path, process::Command, sync::Arc, time::Duration},
@@ -18,6 +15,7 @@ use {
         pki::{Pair, Pki},
         until,
     },
+    tandem_pair::certs,
     tandem_types::Keypair,
 };
 

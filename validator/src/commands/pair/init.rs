@@ -10,10 +10,7 @@ use {
         timing::Timing,
         validate,
     },
-    crate::{
-        args::{CertsInitArgs, PairInitArgs},
-        commands::certs,
-    },
+    crate::args::{CertsInitArgs, PairInitArgs},
     std::{
         fs::{self, Permissions},
         os::unix::fs::{PermissionsExt, symlink},
@@ -23,25 +20,30 @@ use {
         exit::{Failure, Status},
         random_instance_id, write_durably,
     },
+    tandem_pair::{
+        certs,
+        firewall::{self, Hosts},
+        text::quote,
+    },
     tandem_types::Keypair,
 };
 
 /// Writes the pair's folder, and prints what was decided and what to do next.
-pub fn init(args: &PairInitArgs) -> Result<(), Failure> {
-    println!("{}", create(args, &mut Asker::at_terminal())?);
+pub fn init(args: &PairInitArgs, ledger: Option<&String>) -> Result<(), Failure> {
+    println!("{}", create(args, ledger, &mut Asker::at_terminal())?);
     Ok(())
 }
 
 /// Writes the whole folder or nothing, and returns the report for the operator.
-pub fn create(args: &PairInitArgs, asker: &mut Asker) -> Result<String, Failure> {
+pub fn create(args: &PairInitArgs, ledger: Option<&String>, asker: &mut Asker) -> Result<String, Failure> {
     if args.dir.exists() {
-        return Err(Failure::refused(format!("{} exists already", args.dir.display())).remedy(format!(
-            "name another with --dir; for new certificates: validator certs renew --dir {}, then copy and install again",
-            args.dir.join(CERTS).display()
-        )));
+        return Err(Failure::refused(format!("{} exists already", args.dir.display())).remedy(
+            "change that pair with `validator pair apply`, `validator pair apply --renew-certificates` or `validator pair \
+             replace NAME --with HOST`; for other machines, name another folder with --dir",
+        ));
     }
     let old = args.flags.as_deref().map(OldFlags::read).transpose()?.unwrap_or_default();
-    let answers = Answers::collect(args, &old, asker)?;
+    let answers = Answers::collect(args, ledger, &old, asker)?;
     let settings = [true, false].map(|is_primary| Settings::new(args, &answers, &old, is_primary));
 
     let unfinished = args.dir.with_extension("unfinished");
@@ -78,8 +80,12 @@ impl Folder {
         for (name, settings) in VALIDATORS.into_iter().zip(settings) {
             self.validator(name, answers, settings)?;
         }
-        for (name, _) in &machines {
+        let all: Vec<&str> = machines.iter().map(|(_, host)| *host).collect();
+        let hosts = Hosts { validators: &all[..VALIDATORS.len()], members: if timing.is_some() { &all } else { &[] } };
+        for (index, (name, _)) in machines.iter().enumerate() {
             self.script(&format!("{name}/install"), include_str!("../../../../packaging/pair/machine"))?;
+            let toml = settings.get(index).map(|settings| validator_toml(answers, index == 0, settings));
+            self.text(&format!("{name}/nftables.conf"), &firewall::rules(&hosts, toml.as_deref(), "22"))?;
         }
         let places = machines.iter().map(|(name, host)| format!("{name} {}@{host}\n", answers.user));
         self.text("machines", &places.collect::<String>())?;
@@ -93,10 +99,13 @@ impl Folder {
         }
         self.text("remote.sh", include_str!("../../../../packaging/pair/remote.sh"))?;
         self.text("history.sh", include_str!("../../../../packaging/pair/history.sh"))?;
-        self.script("copy", include_str!("../../../../packaging/pair/copy"))?;
-        self.script("install", include_str!("../../../../packaging/pair/install"))?;
-        self.script("migrate", include_str!("../../../../packaging/pair/migrate"))?;
-        self.script("check", include_str!("../../../../packaging/pair/check"))
+        let program = std::env::current_exe().unwrap_or_else(|_| "validator".into());
+        for (name, command) in [("copy", "copy"), ("install", "install"), ("check", "check-machines")] {
+            let script =
+                include_str!("../../../../packaging/pair/call").replace("@NAME@", name).replace("@COMMAND@", command);
+            self.script(name, &script.replace("@PROGRAM@", &quote(&program.to_string_lossy())))?;
+        }
+        self.script("migrate", include_str!("../../../../packaging/pair/migrate"))
     }
 
     fn etcd(&self, machines: &[(&str, &str)], timing: &Timing) -> Result<(), Failure> {
@@ -136,6 +145,9 @@ impl Folder {
         self.link(&file("validator-keypair.json"), &answers.identity)?;
         for (index, voter) in answers.voters.iter().enumerate() {
             self.link(&file(&voter_file(index)), voter)?;
+        }
+        for (installed_name, source) in &answers.copied {
+            self.link(&file(installed_name), source)?;
         }
         if !is_primary {
             self.link(&file(SECONDARY_KEYPAIR), &self.secondary_identity(answers)?)?;
@@ -217,12 +229,11 @@ fn decisions(answers: &Answers, old: &OldFlags, [primary, secondary]: &[Settings
 }
 
 fn next_steps(dir: &Path, answers: &Answers) -> Vec<String> {
-    let dir = dir.display();
+    let dir = quote(&dir.to_string_lossy());
     let mut lines = vec![
         format!("\n{dir}/ has a folder for each machine. It holds keys: keep it private."),
         "Install etcd-server on each machine, and the Tandem package on the two validators. Then run:\n".to_owned(),
-        format!("  {dir}/copy       copy each folder to its machine over ssh"),
-        format!("  {dir}/install    check the files there, install them, and start the services"),
+        format!("  {dir}/install    check the files on each machine over ssh, install them, and start the services"),
     ];
     if let Some(host) = &answers.old_validator.host {
         lines.push(format!("  {dir}/migrate    move the identity from the old validator on {host}"));
@@ -234,12 +245,16 @@ fn next_steps(dir: &Path, answers: &Answers) -> Vec<String> {
              after install."
         ));
     }
-    lines
-        .push(format!("To change a flag, edit {dir}/primary/tandem/validator.toml and the secondary's, then install."));
+    let with_dir = if dir == "pair" { String::new() } else { format!(" --dir {dir}") };
+    lines.push(format!("From then on, `validator pair status{with_dir}` shows the machines."));
+    lines.push(format!(
+        "To change a flag, edit both files {dir}/*/tandem/validator.toml and run `validator pair apply{with_dir}`."
+    ));
+    lines.push(format!(
+        "Each machine has firewall rules in nftables.conf. `validator pair apply --firewall{with_dir}` loads them."
+    ));
     if let Etcd::New { .. } = answers.etcd {
-        lines.push(format!(
-            "Certificates expire in 365 days. Run `validator certs renew --dir {dir}/{CERTS}` and install before that."
-        ));
+        lines.push(format!("Within 365 days, run `validator pair apply --renew-certificates{with_dir}`."));
     }
     lines
 }
@@ -249,14 +264,13 @@ fn left_to_do(dir: &Path, answers: &Answers) -> Vec<String> {
     if answers.missing_voters.is_empty() {
         return Vec::new();
     }
-    let dir = dir.display();
+    let dir = quote(&dir.to_string_lossy());
     let mut lines = vec!["\nLeft to do: add each authorized voter whose key file could not be read here.".to_owned()];
     lines.extend(answers.missing_voters.iter().map(|reason| format!("  {reason}")));
     lines.push(format!(
-        "Unless that key is the identity, the pair CANNOT VOTE without it. Before you install, do one of these:\n  \
+        "Unless that key is the identity, the pair CANNOT VOTE without it. Do one of these:\n  \
          Copy the key file to this machine, remove {dir}/, and run this command again with --authorized-voter FILE.\n  \
-         Or put it on both validators, readable by the user sol, and add its path to `authorized-voter` in\n  \
-         {dir}/primary/tandem/validator.toml and in the secondary's.\n\
+         Or install, and then run `validator pair add-voter FILE` where the key file is.\n\
          {dir}/check compares the keys with the vote account."
     ));
     lines

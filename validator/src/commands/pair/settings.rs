@@ -3,6 +3,7 @@
 use {
     super::{
         answers::{Answers, Etcd},
+        disks::Disks,
         old_flags::{OldFlags, texts},
     },
     crate::args::{FailoverMode, PairInitArgs},
@@ -50,7 +51,12 @@ impl Settings {
                 None => drop(settings.kept.insert(name.clone(), value.clone())),
             }
         }
-        settings.add_ledger(args);
+        if !answers.copied.is_empty() {
+            let paths: Vec<String> = answers.copied.iter().map(|(name, _)| format!("/etc/tandem/{name}")).collect();
+            settings.notes.push(format!("copied --staked-nodes-overrides to {}", paths.join(" ")));
+            settings.kept.insert("staked-nodes-overrides".to_owned(), paths.into());
+        }
+        settings.add_ledger(args, &answers.disks);
         settings.add_takeover(answers);
         settings.add_network(args, answers, old);
         settings
@@ -79,12 +85,18 @@ impl Settings {
         self.kept.insert(name.to_owned(), value);
     }
 
-    fn add_ledger(&mut self, args: &PairInitArgs) {
-        if !self.kept.contains_key("ledger") {
-            self.ledger.insert("ledger".to_owned(), "/var/lib/tandem".into());
+    fn add_ledger(&mut self, args: &PairInitArgs, disks: &Disks) {
+        let accounts = (!disks.accounts.is_empty()).then(|| Value::from(disks.accounts.clone()));
+        let [ledger, snapshots] = [&disks.ledger, &disks.snapshots].map(|folder| folder.clone().map(Value::from));
+        for (name, given) in [("accounts", accounts), ("snapshots", snapshots)] {
+            let chosen = given.and_then(|given| self.choose(name, Some(given.clone()), given, ""));
+            self.ledger.extend(chosen);
         }
+        let ledger =
+            self.choose("ledger", ledger, "/var/lib/tandem".into(), "give --ledger to keep it off the system disk");
+        self.ledger.extend(ledger);
         for name in ["ledger", "accounts", "snapshots", "log"] {
-            let paths = self.kept.get(name).map(texts).unwrap_or_default();
+            let paths = self.kept.get(name).or(self.ledger.get(name)).map(texts).unwrap_or_default();
             for path in paths.iter().filter(|path| !path.starts_with('/') && *path != "-") {
                 let base = if path.starts_with('~') { "the home of the user sol" } else { "/var/lib/tandem" };
                 self.notes.push(format!("--{name} {path} now starts from {base}"));
@@ -136,6 +148,10 @@ impl Settings {
         let (given, default) = (args.metrics_port.map(|port| i64::from(port).into()), self.free_port(METRICS_PORT));
         let metrics = self.choose("metrics-port", given, default.into(), "open it only to your Prometheus");
         self.network.extend(metrics);
+        if let Some(port) = answers.disks.dashboard_port.map(|port| Value::from(i64::from(port))) {
+            let dashboard = self.choose("dashboard-port", Some(port.clone()), port, "");
+            self.network.extend(dashboard);
+        }
     }
 
     /// Returns the setting to add: the given value, or the default unless an old flag is kept.

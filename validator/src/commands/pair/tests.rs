@@ -35,7 +35,12 @@ impl Desk {
 
     /// Runs `pair init` with these piped answers, and returns its report.
     fn init(&self, line: &str, answers: &str) -> Result<String, Failure> {
-        init::create(&self.args(line), &mut Asker::piped(&answers.replace('@', &self.path("").display().to_string())))
+        let ledger = line.split_whitespace().skip_while(|word| *word != "--ledger").nth(1).map(str::to_owned);
+        init::create(
+            &self.args(line),
+            ledger.as_ref(),
+            &mut Asker::piped(&answers.replace('@', &self.path("").display().to_string())),
+        )
     }
 
     fn script(&self, flags: &str) {
@@ -67,7 +72,7 @@ fn each_machine_gets_what_it_needs_and_no_more() {
         "exec agave-validator --identity old.json --ledger /mnt/ledger --log ~/log --entrypoint x:1 --rpc-port 8899 --private-rpc\n",
     )
     .unwrap();
-    init::init(&desk.args(&format!("{ALL} --flags @/start.sh"))).unwrap();
+    init::init(&desk.args(&format!("{ALL} --flags @/start.sh")), None).unwrap();
     let read = |name: &str| fs::read_to_string(desk.path(&format!("pair/{name}"))).unwrap();
     let [primary, secondary] = ["primary", "secondary"].map(|name| read(&format!("{name}/tandem/validator.toml")));
     assert!(primary.contains("https://10.0.0.1:2379,https://b.example:2379,https://10.0.0.3:2379"), "{primary}");
@@ -91,8 +96,8 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     }
     assert!(!desk.path("pair/third/tandem").exists() && !desk.path("pair/primary/etcd/etcd-ca-key.pem").exists());
     assert_eq!(read("machines"), "primary root@10.0.0.1\nsecondary root@b.example\nthird root@10.0.0.3\n");
-    let again = init::init(&desk.args(ALL)).expect_err("it is there");
-    assert!(again.to_string().contains("certs renew --dir"), "{again}");
+    let again = init::init(&desk.args(ALL), None).expect_err("it is there");
+    assert!(again.to_string().contains("pair replace NAME"), "{again}");
 }
 
 #[test]
@@ -102,7 +107,7 @@ fn an_etcd_that_is_there_is_used_as_it_is() {
         fs::write(desk.path(file), file).unwrap();
     }
     let etcd = "--etcd-endpoint e1:2379,e2:2379 --etcd-cacert-file @/ca.pem --etcd-cert-file @/client.pem --etcd-key-file @/client-key.pem";
-    init::init(&desk.args(&format!("{} {etcd}", ALL.replace("--third 10.0.0.3", "")))).unwrap();
+    init::init(&desk.args(&format!("{} {etcd}", ALL.replace("--third 10.0.0.3", ""))), None).unwrap();
     let pair = desk.path("pair");
     assert!(!pair.join("third").exists() && !pair.join("certs").exists() && !pair.join("primary/etcd").exists());
     assert_eq!(fs::read_to_string(pair.join("secondary/tandem/validator-key.pem")).unwrap(), "client-key.pem");
@@ -136,10 +141,10 @@ fn what_cannot_be_is_refused_before_anything_is_written() {
     // Over several lines, and in a table of its own.
     fs::write(desk.path("own.toml"), "[net]\nentrypoint = [\n  \"x:1\",\n]\nrpc-port = 9\n").unwrap();
     let args = desk.args(&format!("{} --flags @/own.toml", ALL.replace("@/pair", "@/other")));
-    init::init(&args).unwrap();
+    init::init(&args, None).unwrap();
     fs::remove_dir_all(desk.path("other")).unwrap();
     fs::write(desk.path("own.toml"), "rpc-prot = 8899\n").unwrap();
-    let refused = init::init(&desk.args(&format!("{ALL} --flags @/own.toml"))).expect_err("a typing error");
+    let refused = init::init(&desk.args(&format!("{ALL} --flags @/own.toml")), None).expect_err("a typing error");
     assert!(refused.to_string().contains("rpc-port"), "{refused}");
     let left: Vec<_> = fs::read_dir(desk.folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left.len(), 4, "{left:?}");
@@ -200,7 +205,7 @@ fn an_authorized_voter_that_is_not_on_this_machine_is_left_to_do() {
 fn a_script_that_cannot_work_is_refused() {
     let desk = Desk::new();
     for (flags, why) in [
-        ("--incremental-snapshot-archive-path /mnt/i", "all snapshot archives share one folder"),
+        ("--geyser-plugin-config geyser.json", "Geyser plugins are not supported"),
         ("--dynamic-port-range 8000-8003", "too small"),
         ("--known-validator nonsense", "nonsense"),
         ("-n entrypoint.devnet.solana.com:8001 --expected-genesis-hash 11111111111111111111111111111111", "devnet"),
@@ -292,6 +297,37 @@ fn a_wrong_answer_is_asked_again() {
     for flags in desk.flags() {
         assert_eq!((flags.failover, flags.fetch.known_validator), (FailoverMode::Auto, vec![known.clone()]));
     }
+}
+
+#[test]
+fn disks_and_the_dashboard_come_from_flags_or_from_the_last_questions() {
+    let flags = "--ledger /mnt/l --accounts /mnt/a --snapshots /mnt/s --dashboard-port 7800";
+    let answers = format!("{SIX_ANSWERS}n\nn\n\n\nl\n/mnt/l\n/mnt/a\n/mnt/s\n80\n7800\n");
+    for (line, answers) in [(format!("{ALL} {flags}"), ""), ("--dir @/pair".to_owned(), &answers)] {
+        let desk = Desk::new();
+        desk.init(&line, answers).unwrap();
+        for name in ["primary", "secondary"] {
+            let toml = fs::read_to_string(desk.path(&format!("pair/{name}/tandem/validator.toml"))).unwrap();
+            for key in
+                ["ledger = \"/mnt/l\"", "accounts = [\"/mnt/a\"]", "snapshots = \"/mnt/s\"", "dashboard-port = 7800"]
+            {
+                assert!(toml.contains(key), "{key}: {toml}");
+            }
+        }
+    }
+}
+
+#[test]
+fn stake_overrides_are_copied_and_printed_commands_can_be_pasted() {
+    let desk = Desk::new();
+    fs::write(desk.path("overrides.yaml"), "staked_map_id: {}\n").unwrap();
+    desk.script(&format!("{KEYS} -n a:1 --staked-nodes-overrides /home/sol/overrides.yaml"));
+    let args = PairInitArgs { dir: desk.path("my pair"), ..desk.args(&format!("{HOSTS} --flags @/start.sh")) };
+    let report = init::create(&args, None, &mut Asker::piped("")).unwrap();
+    assert!(report.contains("/my pair'/install") && !report.contains("pair/install"), "{report}");
+    let read = |name: &str| fs::read_to_string(desk.path(&format!("my pair/secondary/tandem/{name}"))).unwrap();
+    assert!(read("validator.toml").contains("/etc/tandem/staked-nodes-overrides-1.yaml"));
+    assert_eq!(read("staked-nodes-overrides-1.yaml"), "staked_map_id: {}\n");
 }
 
 #[test]

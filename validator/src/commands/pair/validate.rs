@@ -3,7 +3,7 @@
 //! No check asks DNS or connects anywhere: a name that does not resolve at the moment is no reason to refuse a file.
 
 use {
-    super::{answers::is_host, cluster::is_host_and_port, settings::ADDRESSES},
+    super::{cluster::is_host_and_port, settings::ADDRESSES},
     crate::{
         args::{Cli, FailoverMode},
         config,
@@ -16,6 +16,7 @@ use {
         path::Path,
     },
     tandem_env::exit::Failure,
+    tandem_pair::text::is_host,
 };
 
 /// Checks all that can be known on the machine where `pair init` runs.

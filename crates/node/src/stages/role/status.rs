@@ -63,6 +63,11 @@ impl RoleStage {
             etcd: views.figures.health_inputs.etcd.load().as_deref().cloned(),
             pair_link: views.figures.health_inputs.link.load().as_deref().cloned(),
         };
+        // `validator reload` can change the endpoints.
+        if let Some(etcd) = node.etcd.as_ref().filter(|etcd| !etcd.members.is_empty()) {
+            let endpoints: Vec<&str> = etcd.members.iter().map(|member| member.endpoint.as_str()).collect();
+            node.store = format!("etcd {}", endpoints.join(","));
+        }
         self.add_health(now, &mut node);
         self.wires.shared.views.status.store(Arc::new(node));
     }

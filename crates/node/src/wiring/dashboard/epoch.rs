@@ -3,7 +3,7 @@
 use {
     super::{
         chain::{self, Cluster, Validator},
-        history::{Bucket, Handover, SlotCounts, SlotRecords},
+        history::{Bucket, Handover, SlotRecords},
         sampler::{Sample, Sampler},
         votes::SLOTS_MAX,
     },
@@ -17,7 +17,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{
-        desk::{Desk, report::HistoryEntry},
+        desk::{Desk, report::HistoryEntry, terms::SlotCounts},
         earnings::{self, BlockEarnings, EarningsTotal},
     },
     tandem_env::wall_clock,

@@ -4,7 +4,10 @@ use {
     super::votes::{DECIDED_AFTER, VoteOutcome, VoteOutcomes},
     serde::Serialize,
     std::ops::Range,
-    tandem_admin::{desk::report::HistoryEntry, earnings::BlockEarnings},
+    tandem_admin::{
+        desk::{report::HistoryEntry, terms::SlotCounts},
+        earnings::BlockEarnings,
+    },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
@@ -21,19 +24,6 @@ pub struct SlotRecords<'a> {
 pub struct LeaderSlot {
     pub slot: Slot,
     pub has_block: bool,
-}
-
-/// Counts the votes and leader slots in a range of slots.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct SlotCounts {
-    pub first_slot: Slot,
-    pub slots: u64,
-    pub landed: u64,
-    pub missed: u64,
-    /// Counts the slots for which this process does not know the vote's outcome.
-    pub unseen: u64,
-    pub produced: u64,
-    pub skipped: u64,
 }
 
 #[derive(Debug, Serialize)]
@@ -53,7 +43,7 @@ pub struct Handover {
     pub from: Option<String>,
     pub to: String,
     pub reason: String,
-    /// Counts the slots around the claim. The first claim has no cost, and that of a very old one is not known.
+    /// Counts the slots around the claim. A stored cost comes first, because this process may have started later.
     pub cost: Option<SlotCounts>,
     /// This is false while the cost may still grow.
     pub is_cost_final: bool,
@@ -111,8 +101,8 @@ impl SlotRecords<'_> {
                 from: entry.previous_host.clone(),
                 to: entry.host.clone(),
                 reason: entry.what.clone(),
-                is_cost_final: counted_until.saturating_add(DECIDED_AFTER) <= self.votes.end(),
-                cost: slots.map(|slots| self.count(slots)),
+                is_cost_final: entry.cost.is_some() || counted_until.saturating_add(DECIDED_AFTER) <= self.votes.end(),
+                cost: entry.cost.or_else(|| slots.map(|slots| self.count(slots))),
             });
         }
         handovers
@@ -158,11 +148,9 @@ mod tests {
             host: "new".into(),
             term: Some(term),
             what: "set-identity".into(),
-            ended: None,
             previous_host: (term > 1).then(|| "old".into()),
             slot_at_claim: Some(slot),
-            released_at_unix_ms: None,
-            last_vote_slot: None,
+            ..HistoryEntry::default()
         }
     }
 

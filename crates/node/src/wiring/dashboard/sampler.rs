@@ -67,7 +67,8 @@ impl Sampler {
             tip: chain.processed.slot(),
             transactions: chain.finalized.transaction_count(),
             vote_writes: Timings::default().plus(&views.figures.record),
-            etcd_requests: store.endpoints().iter().fold(Timings::default(), |sum, member| sum.plus(member.answers)),
+            etcd_requests: store
+                .with_endpoints(|all| all.iter().fold(Timings::default(), |sum, member| sum.plus(member.answers))),
         };
         let mut recorded = self.lock();
         recorded.votes.record(&lines, views.vote_account.is_some() && !chain.finalized.is_alpenglow());

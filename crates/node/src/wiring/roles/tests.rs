@@ -17,6 +17,8 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
     let pubkey = identity.pubkey();
     let config = Config {
         commit: None,
+        flags: Default::default(),
+        incremental_archives: None,
         leading: Default::default(),
         ledger: "ledger".into(),
         keys: Keys { identity, authorized_voters: Vec::new(), faucet: None },

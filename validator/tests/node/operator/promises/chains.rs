@@ -57,7 +57,7 @@ fn every_command_uses_the_chain_that_the_validator_votes_in() {
     let mut node = bench.start(&format!("-l @moved --tower @empty --require-tower {flags}"));
     let log = || fs::read_to_string(bench.path("log")).unwrap_or_default();
     node.wait_until("it adopts a vote history", || log().contains("record adopted"));
-    assert!(!log().contains("an empty record adopted") && log().contains(&format!("for {skipped}")), "{}", log());
+    assert!(!log().contains("there is no vote history") && log().contains(&format!("for {skipped}")), "{}", log());
 }
 
 /// Runs the validator of a ledger folder until it has rooted a later slot than `slot`.

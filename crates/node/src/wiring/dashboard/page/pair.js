@@ -80,7 +80,8 @@ function machineCard (machine) {
       html('span', { class: 'role' }, machine.role)),
     html('dl', {}, terms([
       ['Slot', slot + (isSet(machine.term) ? `, term ${machine.term}` : '')],
-      ['Automatic failover', machine.auto ?? (machine.role !== 'SILENT' && isSet(machine.version) && 'off')],
+      ['Automatic failover', machine.auto?.replace('would not promote: the owner speaks', 'ready to take over')
+        ?? (machine.role !== 'SILENT' && isSet(machine.version) && 'off')],
       ['Gossip identity', html('span', { class: 'mono' }, machine.identity)],
       ['Version', machine.version && machine.version + (machine.commit ? ` (${machine.commit})` : '')],
       ...machine.problems.map((problem) => ['Problem', html('span', { class: machine.is_unfit ? 'bad' : 'warn' }, withCode(problem))])

@@ -1,0 +1,95 @@
+//! Flags of agave-validator that have no counterpart here. A flag is ignored, with a line in the log, if Tandem behaves
+//! that way anyway or it has no meaning here. A flag that an operator relies on is refused with the reason.
+
+mod table;
+
+#[cfg(test)]
+mod tests;
+
+use clap::{Arg, ArgAction, ArgMatches, Command, parser::ValueSource};
+
+#[derive(Debug)]
+pub struct Group {
+    pub fate: Fate,
+    pub why: &'static str,
+    flags: &'static str,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fate {
+    /// Accepted, and named in the log.
+    Unneeded,
+    Refused {
+        remedy: &'static str,
+    },
+}
+
+#[derive(Clone, Copy)]
+enum Values {
+    None,
+    One,
+    Several,
+}
+
+impl Group {
+    fn flags(&self) -> impl Iterator<Item = (&'static str, Values)> {
+        self.flags.split_whitespace().map(|flag| match flag.split_once('=') {
+            None => (flag, Values::None),
+            Some((name, "")) => (name, Values::One),
+            Some((name, _)) => (name, Values::Several),
+        })
+    }
+}
+
+/// Those that were given.
+#[derive(Clone, Default, PartialEq, Debug)]
+pub struct AgaveArgs(Vec<&'static str>);
+
+impl AgaveArgs {
+    /// By group, as they were given.
+    pub fn given(&self) -> Vec<(&'static Group, Vec<String>)> {
+        let of_group = |group: &'static Group| {
+            let given = group.flags().filter(|(name, _)| self.0.contains(name)).map(|(name, _)| format!("--{name}"));
+            (group, given.collect::<Vec<_>>())
+        };
+        table::GROUPS.iter().map(of_group).filter(|(_, flags)| !flags.is_empty()).collect()
+    }
+}
+
+/// Returns true if `word` is a flag of agave that takes a value and has no effect here.
+pub fn is_ignored_with_value(word: &str) -> bool {
+    let mut ignored = table::GROUPS.iter().filter(|group| group.fate == Fate::Unneeded).flat_map(Group::flags);
+    ignored.any(|(name, values)| word.strip_prefix("--") == Some(name) && !matches!(values, Values::None))
+}
+
+impl clap::Args for AgaveArgs {
+    fn augment_args(command: Command) -> Command {
+        // These flags come last, and the flags of a command that follow them belong under no heading.
+        command.next_help_heading(None::<&str>).args(table::GROUPS.iter().flat_map(Group::flags).map(
+            |(name, values)| {
+                let arg = Arg::new(name).long(name).hide(true);
+                match values {
+                    Values::None => arg.action(ArgAction::SetTrue),
+                    Values::One => arg.action(ArgAction::Append).allow_hyphen_values(true),
+                    Values::Several => arg.action(ArgAction::Append).num_args(1..),
+                }
+            },
+        ))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl clap::FromArgMatches for AgaveArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = |name: &&str| matches.value_source(name) == Some(ValueSource::CommandLine);
+        Ok(Self(table::GROUPS.iter().flat_map(Group::flags).map(|(name, _)| name).filter(given).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! What becomes of each flag of `agave-validator run` that has no counterpart here. The book's page is made from it.
+
+use super::{Fate, Group};
+
+/// A name with `=` takes a value, one with `=+` several.
+pub const GROUPS: &[Group] = &[
+    Group {
+        fate: Fate::Unneeded,
+        why: "thread and queue sizes are automatic",
+        flags: "accounts-db-background-threads= accounts-db-clean-threads= accounts-db-foreground-threads= accounts-db-hash-threads= \
+             accounts-index-flush-threads= accountsdb-repl-threads= block-production-num-workers= experimental-poh-pinned-cpu-core= \
+             experimental-replay-arenas= ip-echo-server-threads= num-quic-endpoints= num-votor-endpoints= poh-hashes-per-batch= \
+             poh-pinned-cpu-core= rayon-global-threads= replay-forks-threads= replay-slots-concurrently \
+             replay-transactions-threads= rocksdb-compaction-threads= rocksdb-flush-threads= rpc-blocking-threads= \
+             rpc-niceness-adjustment= rpc-pubsub-notification-threads= rpc-pubsub-worker-threads= rpc-threads= tpu-coalesce-ms= \
+             tpu-connection-pool-size= tpu-sigverify-threads= tpu-transaction-forward-receive-threads= \
+             tpu-transaction-receive-threads= tpu-vote-transaction-receive-threads= tvu-bls-shred-sigverify-threads= \
+             tvu-receive-threads= tvu-retransmit-threads= tvu-shred-sigverify-threads= unified-scheduler-handler-threads=",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "Tandem has its own accounts database",
+        flags: "account-shrink-path=+ accounts-db-access-storages-method= accounts-db-account-storage-file-format= \
+             accounts-db-ancient-append-vecs= \
+             accounts-db-ancient-storage-ideal-size= accounts-db-cache-limit-mb= accounts-db-hash-calculation-pubkey-bins= \
+             accounts-db-max-ancient-storages= \
+             accounts-db-scan-filter-for-shrinking= accounts-db-snapshots-use-experimental-accumulator-hash \
+             accounts-db-test-hash-calculation accounts-db-verify-experimental-accumulator-hash accounts-db-verify-index \
+             accounts-db-verify-refcounts accounts-db-write-cache-limit= accounts-hash-cache-path= accounts-index-bins= \
+             accounts-index-initial-accounts-count= accounts-index-limit= accounts-index-memory-limit-mb= accounts-index-path=+ \
+             accounts-index-scan-results-limit-mb= accounts-shrink-optimize-total-space= accounts-shrink-ratio= \
+             disable-accounts-disk-index enable-accounts-disk-index no-accounts-db-experimental-accumulator-hash \
+             no-accounts-db-snapshots-direct-io no-skip-initial-accounts-db-clean",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "the blockstore does not use RocksDB",
+        flags: "no-rocksdb-compaction rocksdb-compaction-interval-slots= rocksdb-fifo-shred-storage-size= rocksdb-ledger-compression= \
+             rocksdb-max-compaction-jitter-slots= rocksdb-perf-sample-interval= rocksdb-shred-compaction= rpc-scan-and-fix-roots \
+             wal-recovery-mode=",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "this is not configurable",
+        flags: "block-production-method= block-verification-method= cuda \
+             delay-leader-block-for-pending-fork enable-quic-servers experimental-retransmit-xdp-cpu-cores= \
+             experimental-retransmit-xdp-interface= experimental-retransmit-xdp-zero-copy geyser-plugin-always-enabled \
+             max-genesis-archive-unpacked-size= no-delay-leader-block-for-pending-fork no-xdp no-xdp-zero-copy process-ledger-before-services \
+             snapshot-version= snapshot-zstd-compression-level= tpu-use-quic transaction-structure= use-connection-cache \
+             vote-use-quic= xdp-cpu-cores= xdp-interface= xdp-zero-copy",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "TPU connection limits follow the sender's stake",
+        flags: "tpu-max-connections-per-ipaddr-per-minute= tpu-max-connections-per-peer= \
+             tpu-max-connections-per-staked-peer= tpu-max-connections-per-unstaked-peer= tpu-max-fwd-staked-connections= \
+             tpu-max-fwd-unstaked-connections= tpu-max-staked-connections= tpu-max-streams-per-ms= tpu-max-unstaked-connections=",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "small socket buffers only cause a warning",
+        flags: "no-os-network-limits-test",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "the vote account is checked unless --no-check-vote-account is given",
+        flags: "check-vote-account=",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "these checks are not configurable",
+        flags: "no-poh-speed-test no-wait-for-vote-to-start-leader skip-poh-verify \
+             skip-preflight-health-check skip-seed-phrase-validation skip-startup-ledger-verification",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "these traces and statistics are not collected",
+        flags: "contact-debug-interval= debug-key=+ disable-banking-trace enable-banking-trace= log-messages-bytes-limit= \
+             no-os-cpu-stats-reporting no-os-disk-stats-reporting no-os-memory-stats-reporting no-os-network-stats-reporting",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "JSON-RPC limits are fixed",
+        flags: "health-check-slot-distance= rpc-max-multiple-accounts= rpc-max-request-body-size= \
+             rpc-pubsub-max-active-subscriptions= rpc-pubsub-max-connections= rpc-pubsub-max-fragment-size= \
+             rpc-pubsub-max-in-buffer-capacity= rpc-pubsub-max-out-buffer-capacity= rpc-pubsub-queue-capacity-bytes= \
+             rpc-pubsub-queue-capacity-items=",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "transactions are resent until they land or expire",
+        flags: "rpc-send-batch-ms= rpc-send-batch-size= rpc-send-default-max-retries= rpc-send-leader-count= rpc-send-retry-ms= \
+             rpc-send-service-max-retries= rpc-send-transaction-also-leader rpc-send-transaction-retry-pool-max-size= \
+             rpc-send-transaction-tpu-peer=+",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "transaction history always includes logs and inner instructions",
+        flags: "enable-cpi-and-log-storage enable-extended-tx-metadata-storage",
+    },
+    Group { fate: Fate::Unneeded, why: "transactions are received over QUIC only", flags: "tpu-enable-udp" },
+    Group {
+        fate: Fate::Unneeded,
+        why: "Jito has ended its relayer service",
+        flags: "relayer-expected-heartbeat-interval-ms= relayer-max-failed-heartbeats= relayer-url= trust-relayer-packets",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "packets from a block engine are always verified",
+        flags: "trust-block-engine-packets",
+    },
+    Group { fate: Fate::Unneeded, why: "multicast is not used", flags: "disable-multicast-shred-check" },
+    Group {
+        fate: Fate::Unneeded,
+        why: "all peers are treated alike",
+        flags: "repair-whitelist=+ votor-peer-overrides=+",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "use JSON-RPC and WebSocket, or run agave-validator" },
+        why: "Geyser plugins are not supported",
+        flags: "geyser-plugin-config=+ accountsdb-plugin-config=+",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "remove the flag, or run agave-validator" },
+        why: "BigTable is not supported",
+        flags: "enable-bigtable-ledger-upload enable-rpc-bigtable-ledger-storage",
+    },
+    Group {
+        fate: Fate::Unneeded,
+        why: "BigTable is not enabled",
+        flags: "rpc-bigtable-app-profile-id= rpc-bigtable-instance-name= rpc-bigtable-max-message-size= \
+             rpc-bigtable-timeout=",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "remove the flag" },
+        why: "external schedulers and transaction filters are not supported",
+        flags: "enable-scheduler-bindings filter-keys=",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "restart the cluster with --wait-for-supermajority and a snapshot" },
+        why: "wen-restart is not supported",
+        flags: "wen-restart= wen-restart-coordinator=",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "start from a snapshot made by `validator ledger create-snapshot --hard-fork`" },
+        why: "a hard fork cannot be added at startup",
+        flags: "hard-fork=+",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "remove the flag, and use a firewall" },
+        why: "peers cannot be restricted",
+        flags: "gossip-validator=+ repair-validator=+",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "use --no-voting instead" },
+        why: "ports are always announced",
+        flags: "restricted-repair-only-mode",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "use `validator ledger verify` instead" },
+        why: "the node cannot halt at a slot",
+        flags: "dev-halt-at-slot=",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "use --adopt-chain-tower or `validator failover recover`" },
+        why: "the node itself decides how long to wait after losing its vote history",
+        flags: "wait-to-vote-slot=",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "remove the flag" },
+        why: "accounts replication is not supported",
+        flags: "accountsdb-repl-bind-address= accountsdb-repl-port= enable-accountsdb-repl",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "remove the flag" },
+        why: "QUIC cannot be disabled",
+        flags: "disable-quic-servers tpu-disable-quic",
+    },
+    Group {
+        fate: Fate::Refused { remedy: "give the faucet's keypair with --faucet-keypair" },
+        why: "external faucets are not supported",
+        flags: "rpc-faucet-address=",
+    },
+];

@@ -1,0 +1,144 @@
+//! Flags of the commands of `validator pair` that run on the workstation and reach the machines over ssh.
+
+use {
+    super::OutputFormat,
+    clap::{Args, Subcommand},
+    std::path::PathBuf,
+};
+
+#[derive(Subcommand, Debug)]
+pub enum PairJob {
+    /// Show one row for each machine, and the health verdict
+    #[command(after_help = "Exit status 1: the verdict is red. Changes nothing.")]
+    Status(PairFolderArgs),
+    /// Make the standby the owner, and show what that has cost
+    Handover {
+        /// Machine that should vote. Nothing happens if it does already [default: the standby]
+        #[arg(long, value_name = "NAME")]
+        to: Option<String>,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Bring the machines in line with the pair's folder, and restart what needs it without missing a vote
+    Apply {
+        /// Issue new TLS certificates first, which last a year
+        #[arg(long)]
+        renew_certificates: bool,
+
+        /// Also install each machine's nftables.conf, and keep it current from then on. Check its ssh port first
+        #[arg(long)]
+        firewall: bool,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Install a package on one validator after the other, and go back if its votes do not count
+    Upgrade {
+        /// The Debian package of Tandem
+        #[arg(value_name = "FILE.deb")]
+        package: PathBuf,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Go back to the package that the last upgrade has replaced
+    Rollback(ChangeArgs),
+    /// Load an authorized voter on both validators, and add it to their configuration
+    AddVoter {
+        /// Keypair file of the voter. It is copied into the pair's folder
+        #[arg(value_name = "KEYPAIR")]
+        voter: PathBuf,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Replace a machine, dead or alive, while the pair votes, and shut the old one out
+    #[command(after_help = "The new machine needs etcd-server, and the Tandem package unless it is the third.")]
+    Replace {
+        /// primary, secondary or third
+        name: String,
+
+        /// Name or address of the new machine. The user for ssh stays the same unless you give one
+        #[arg(long, value_name = "[USER@]HOST")]
+        with: String,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Resume voting on the last machine, after the other two are lost for good
+    #[command(after_help = "This command cannot fence the other two machines. If both boot again with their disks, \
+                            they form a second pair and vote twice.")]
+    Rescue {
+        /// The validator machine that is left: primary or secondary
+        #[arg(long, value_name = "NAME")]
+        from: String,
+
+        /// Confirm that the other two machines will be wiped before they boot. At a terminal this is asked
+        #[arg(long)]
+        others_will_be_wiped: bool,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Kill the owner's process between its leader slots, and report the takeover and the notification
+    Drill(ChangeArgs),
+    /// Show why the owner changed, what that has cost, and what both machines logged
+    Explain {
+        /// The term that began with the change, as `validator failover history` lists it [default: the newest]
+        term: Option<u64>,
+
+        #[command(flatten)]
+        folder: PairFolderArgs,
+    },
+    /// Install the folder's files and start the services, without restarting a validator (pair/install)
+    #[command(hide = true)]
+    Install(MachinesArgs),
+    /// Copy each machine's folder to ~/tandem-pair on that machine (pair/copy)
+    #[command(hide = true)]
+    Copy(MachinesArgs),
+    /// Run `validator pair check` on each validator's machine (pair/check)
+    #[command(hide = true)]
+    CheckMachines(MachinesArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct PairFolderArgs {
+    /// The folder that `validator pair init` has written. SSH="ssh -i KEY" changes how its machines are reached
+    #[arg(long, value_name = "DIR", default_value = "pair")]
+    pub dir: PathBuf,
+
+    /// The same as --output json. Progress then goes to standard error
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    format: OutputFormat,
+}
+
+impl PairFolderArgs {
+    /// Returns true if the result is to be printed as JSON.
+    pub fn json(&self) -> bool {
+        self.json || self.format.json()
+    }
+}
+
+#[derive(Args, Debug)]
+pub struct ChangeArgs {
+    /// Print the plan, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+
+    #[command(flatten)]
+    pub folder: PairFolderArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct MachinesArgs {
+    /// primary, secondary or third [default: all]
+    #[arg(value_name = "MACHINE")]
+    pub names: Vec<String>,
+
+    #[command(flatten)]
+    pub folder: PairFolderArgs,
+}

@@ -1,0 +1,75 @@
+//! Takes the settings of `--config` from a start script, a unit or the unit's flags file, without a conversion.
+
+use {
+    super::{
+        Setting,
+        arguments::Arguments,
+        convert::{LOST_LINE, matches_of, printable, skipped_notes, toml_of},
+        parse,
+        start::{Access, Launch, SkippedCommand, Start, start_in},
+    },
+    clap::Command,
+    std::{
+        env,
+        path::{Path, PathBuf},
+    },
+    tandem_env::exit::Failure,
+};
+
+pub(super) struct InPlace {
+    pub settings: Vec<Setting>,
+    /// The file that a `--config` among the flags names.
+    pub config: Option<PathBuf>,
+    /// Warnings about everything in the file that a start leaves out.
+    pub warnings: Vec<String>,
+}
+
+pub(super) fn read(file: &Path, text: &str, home: Option<&str>, command: &Command) -> Result<InPlace, Failure> {
+    let (launch, start) = start_in(file, text, Access::FILES)?;
+    refuse_lost_parts(&launch, &start)?;
+    let arguments = Arguments::new(&launch)?;
+    let (config, flags) = without_config(&arguments.words);
+    let matches = matches_of(&flags).map_err(|failure| arguments.locate(failure, &launch.place))?;
+    let mut settings = parse(file, &toml_of(&matches), home, command)?;
+    for setting in &mut settings {
+        let place = arguments.place_of(&setting.name).unwrap_or(&launch.place);
+        (setting.file, setting.line) = (place.file.as_deref().unwrap_or(file).to_owned(), place.line);
+    }
+    let variables = start.variable_notes(|name| env::var_os(name).is_some());
+    let notes = start.notes.iter().cloned().chain(arguments.notes).chain(variables).chain(skipped_notes(&start));
+    Ok(InPlace { settings, config, warnings: notes.map(|note| format!("warning: {}", printable(&note))).collect() })
+}
+
+/// Refuses what a warning in the log of a service would not make safe: flags that the operator has written down and the
+/// validator would not get, and a key file that the script itself puts in place.
+fn refuse_lost_parts(launch: &Launch, start: &Start) -> Result<(), Failure> {
+    if let Some(place) = start.lost_lines.first() {
+        return Err(Failure::usage(place.message(LOST_LINE))
+            .remedy("end each line of flags but the last in a \\, with no comment between them"));
+    }
+    let name_of = |path: &str| path.rsplit(['/', '=']).next().unwrap_or_default().to_owned();
+    let keys: Vec<String> =
+        launch.words.iter().map(|word| name_of(&word.text)).filter(|name| name.ends_with(".json")).collect();
+    let writes_key = |command: &&SkippedCommand| {
+        ["cp", "install", "ln", "mv"].contains(&command.name.as_str())
+            && command.words.last().is_some_and(|target| keys.contains(&name_of(target)))
+    };
+    let Some(command) = start.skipped.iter().find(writes_key) else { return Ok(()) };
+    let what =
+        format!("the script is read, not run, so `{}` would not put the validator's key file in place", command.name);
+    Err(Failure::usage(command.place.message(what)).remedy("move the command into the unit as ExecStartPre="))
+}
+
+/// Splits flags into the file that their `--config` names and all the others.
+pub fn without_config(flags: &[String]) -> (Option<PathBuf>, Vec<String>) {
+    let (mut file, mut others) = (None, Vec::new());
+    let mut flags = flags.iter();
+    while let Some(flag) = flags.next() {
+        match flag.strip_prefix("--config=") {
+            Some(named) => file = Some(PathBuf::from(named)),
+            None if flag == "--config" => file = flags.next().map(PathBuf::from),
+            None => others.push(flag.clone()),
+        }
+    }
+    (file, others)
+}

@@ -1,0 +1,75 @@
+//! Where each flag of a start comes from.
+
+use {
+    super::{Machine, expand_on, innermost},
+    crate::args::{Cli, SECRET_FLAGS},
+    clap::{ArgAction, CommandFactory, parser::ValueSource},
+    serde::Serialize,
+    std::{
+        collections::BTreeMap,
+        env,
+        ffi::{OsStr, OsString},
+        path::PathBuf,
+    },
+    tandem_env::exit::Failure,
+};
+
+#[derive(Serialize, PartialEq, Debug)]
+pub struct Given {
+    pub flag: String,
+    /// Empty for a switch.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<String>,
+    #[serde(flatten)]
+    pub from: Origin,
+}
+
+#[derive(Serialize, PartialEq, Eq, Clone, Debug)]
+#[serde(tag = "from", rename_all = "camelCase")]
+pub enum Origin {
+    CommandLine,
+    File { file: PathBuf, line: usize },
+    Environment,
+    Default,
+}
+
+/// All flags that a program started with `words` has, in the order of its help.
+pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
+    let expansion = expand_on(&Machine::current(env::var("HOME").ok().as_deref()), words)?;
+    let matches =
+        Cli::command().try_get_matches_from(&expansion.words).map_err(|error| Failure::usage(error.to_string()))?;
+    let (command, matches) = innermost(Cli::command(), &matches);
+    let given = command.get_arguments().filter_map(|arg| {
+        let long = arg.get_long().filter(|long| !["config", "output"].contains(long))?;
+        let id = arg.get_id().as_str();
+        let setting = expansion.taken.iter().find(|setting| setting.name == long);
+        let is_switch = matches!(arg.get_action(), ArgAction::SetTrue);
+        let from = match (matches.value_source(id)?, setting) {
+            (ValueSource::DefaultValue, ..) if is_switch => return None,
+            (ValueSource::DefaultValue, ..) => Origin::Default,
+            (ValueSource::EnvVariable, ..) => Origin::Environment,
+            (_, Some(setting)) => Origin::File { file: setting.file.clone(), line: setting.line },
+            _other => Origin::CommandLine,
+        };
+        let values = if is_switch { None } else { matches.get_raw(id) };
+        let show = |value: &OsStr| {
+            if SECRET_FLAGS.contains(&long) { "(hidden)".into() } else { value.to_string_lossy().into_owned() }
+        };
+        let values = values.into_iter().flatten().map(show).collect();
+        Some(Given { flag: long.to_owned(), values, from })
+    });
+    Ok(given.collect())
+}
+
+/// Returns the values of each flag in a command line that has been expanded. A mistake in it gives no flags.
+pub fn flag_values(words: &[OsString]) -> BTreeMap<String, Vec<String>> {
+    let Ok(matches) = Cli::command().try_get_matches_from(words) else { return BTreeMap::new() };
+    let (command, matches) = innermost(Cli::command(), &matches);
+    let given = command.get_arguments().filter_map(|arg| {
+        let id = arg.get_id().as_str();
+        let long = arg.get_long().filter(|_| matches.value_source(id) == Some(ValueSource::CommandLine))?;
+        let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy().into_owned());
+        Some((long.to_owned(), values.collect()))
+    });
+    given.collect()
+}

@@ -1,0 +1,167 @@
+//! Chooses the settings of a configuration file that a subcommand takes.
+//!
+//! The choice follows clap's description of the subcommand, so a new subcommand needs no entry here. It takes a setting
+//! if it has a flag with the same name and the same kind of value. Switches such as `--require-tower` change what a
+//! command does, so only those of the store are taken.
+
+use {
+    super::{
+        LEDGER, Setting,
+        command_line::{CommandLine, flag_of},
+        machine::is_same_file,
+    },
+    crate::args::{Cli, StoreArgs},
+    clap::{ArgAction, Args, Command, Parser},
+    std::{
+        ffi::OsString,
+        fs::File,
+        io::Read,
+        path::{Path, PathBuf},
+    },
+    tandem_types::{Pubkey, Signer},
+};
+
+/// These settings name files that a start writes, or tell one start what to do.
+const START_ONLY: [&str; 6] =
+    ["log", "release-log", "init-complete-file", "wait-for-supermajority", "expected-bank-hash", "hard-fork"];
+
+/// These settings belong to the file's ledger, and do not hold for another one that `--ledger` names.
+const OF_THE_LEDGER: [&str; 4] = ["accounts", "snapshots", "tower", "genesis-hash"];
+
+/// `shadow` takes these to follow the validator's cluster. It keeps its own ports, folders and limits.
+const OF_THE_CLUSTER: [&str; 8] = [
+    "cluster",
+    "entrypoint",
+    "known-validator",
+    "only-known-rpc",
+    "expected-genesis-hash",
+    "expected-shred-version",
+    "allow-private-addr",
+    "gossip-host",
+];
+
+/// Vote history and tower files name their identity within this many bytes.
+const HEADER_BYTES: u64 = 64 << 10;
+
+/// Returns the settings that mean the same to the command as they do to a start, in the form that it takes them.
+pub(super) fn select(line: &CommandLine, settings: &[Setting]) -> Vec<Setting> {
+    if line.has_all_start_flags() {
+        return settings.to_vec();
+    }
+    if !line.addresses_a_validator() {
+        let needs_cluster = line.name == "shadow" && !line.has_typed("cluster") && !line.has_typed("entrypoint");
+        let is_taken = |name: &str| name == LEDGER || (needs_cluster && OF_THE_CLUSTER.contains(&name));
+        return settings.iter().filter(|setting| is_taken(&setting.name)).cloned().collect();
+    }
+    let store_flags = StoreArgs::augment_args(Command::new("store"));
+    let identity = pair_identity(settings);
+    let is_about_pair = is_about(line, identity.as_ref());
+    let is_taken = |setting: &&Setting| match setting.name.as_str() {
+        "identity" => false,
+        "vote-account" => is_about_pair && has_same_meaning(line, "vote-account"),
+        name if flag_of(&store_flags, name).is_some() => line.flag(name).is_some() && !names_other_store(line, name),
+        name => has_same_meaning(line, name),
+    };
+    let mut taken: Vec<Setting> = settings.iter().filter(is_taken).cloned().collect();
+    // Commands that read the store mean the pair's identity. The others ask the running validator for theirs.
+    let reads_store = line.flag("etcd-endpoint").is_some() && line.flag("identity").is_some();
+    taken.extend(identity.filter(|_| reads_store && is_about_pair));
+    if let Some(full) = settings.iter().find(|setting| setting.name == "full-snapshot-archive-path") {
+        taken.retain(|setting| setting.name != "snapshots");
+        let folder = full.values().pop().filter(|_| has_same_meaning(line, "snapshots"));
+        taken.extend(folder.map(|folder| Setting::implied("snapshots", &full.file, &folder)));
+    }
+    taken.extend(genesis_hash(settings).filter(|_| line.flag("genesis-hash").is_some()));
+
+    let ledgers = line.value(LEDGER).zip(first_value(settings, LEDGER));
+    if ledgers.is_some_and(|(typed, configured)| !is_same_file(Path::new(&typed), Path::new(&configured))) {
+        taken.retain(|setting| !OF_THE_LEDGER.contains(&setting.name.as_str()));
+    }
+    for setting in &mut taken {
+        // A start uses only the first of several `--accounts`, and other commands take only one.
+        if line.flag(&setting.name).is_some_and(|arg| !matches!(arg.get_action(), ArgAction::Append)) {
+            setting.words.truncate(1);
+        }
+    }
+    taken
+}
+
+fn has_same_meaning(line: &CommandLine, name: &str) -> bool {
+    let (Some(own), Some(of_start)) = (line.flag(name), flag_of(&line.program, name)) else { return false };
+    // The hidden flags of a start are agave's, and have no effect.
+    !of_start.is_hide_set()
+        && !START_ONLY.contains(&name)
+        && own.get_action().takes_values()
+        && of_start.get_action().takes_values()
+        && own.get_value_names() == of_start.get_value_names()
+}
+
+/// Returns whether the command line describes a store of its own, which the file's setting `name` would change.
+fn names_other_store(line: &CommandLine, name: &str) -> bool {
+    let is_file_store = line.value("tower-storage").map_or_else(|| line.has_typed("tower"), |kind| kind == "file");
+    let is_whole_etcd = line
+        .value("etcd-endpoint")
+        .is_some_and(|endpoint| endpoint.starts_with("http://") || line.has_typed("etcd-cacert-file"));
+    (is_file_store && name != "tower") || (is_whole_etcd && name.starts_with("etcd-"))
+}
+
+/// Returns the key file of the identity that votes, as an `identity` setting.
+///
+/// A secondary's `identity` is only a standby key, and the pair's identity is one of its authorized voters. Among
+/// several voters it is the one whose store the ledger has seen. If that does not decide it, none is guessed.
+fn pair_identity(settings: &[Setting]) -> Option<Setting> {
+    let find = |name: &str| settings.iter().find(|setting| setting.name == name && !setting.words.is_empty());
+    if find("no-check-vote-account").is_none() {
+        return find("identity").cloned();
+    }
+    let voters = find("authorized-voter")?;
+    let mut keys = voters.values();
+    if keys.len() > 1 {
+        let ledger = PathBuf::from(first_value(settings, LEDGER)?);
+        keys.retain(|key| address_of(key).is_some_and(|address| ledger.join(format!("seen-{address}.json")).exists()));
+    }
+    let [key] = keys.as_slice() else { return None };
+    Some(Setting::implied("identity", &voters.file, key))
+}
+
+/// Returns false if the command line is about another identity, to which the file's vote account does not belong.
+fn is_about(line: &CommandLine, identity: Option<&Setting>) -> bool {
+    let address = || address_of(identity?.values().first()?);
+    if line.has_typed("identity") {
+        let typed = line.value("identity").and_then(|typed| address_of(&typed));
+        return typed.is_some() && typed == address();
+    }
+    if !["vote-history import", "vote-history verify", "vote-history diff"].contains(&line.name.as_str()) {
+        return true;
+    }
+    // Without `--identity`, an input file says whose votes it holds.
+    let inputs = line.command.get_positionals().flat_map(|arg| line.values_of(arg));
+    let mut files = inputs.filter(|input| Path::new(input).is_file());
+    files.all(|file| address().is_some_and(|address| mentions(&file, &address)))
+}
+
+fn mentions(file: &str, address: &Pubkey) -> bool {
+    let mut header = Vec::new();
+    let is_read = File::open(file).and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut header)).is_ok();
+    let contains = |bytes: &[u8]| header.windows(bytes.len()).any(|window| window == bytes);
+    is_read && (contains(&address.to_bytes()) || contains(address.to_string().as_bytes()))
+}
+
+/// Reads only regular files, because standard input or a pipe can be read only once and the command needs it.
+fn address_of(text: &str) -> Option<Pubkey> {
+    let file = Some(Path::new(text)).filter(|path| text != "-" && path.is_file());
+    text.parse().ok().or_else(|| Some(tandem_identity::read_keypair_file(file?).ok()?.pubkey()))
+}
+
+/// Returns the hash that `expected-genesis-hash` or `cluster` gives, as a `genesis-hash` setting.
+fn genesis_hash(settings: &[Setting]) -> Option<Setting> {
+    let names_hash = |setting: &&Setting| ["expected-genesis-hash", "cluster"].contains(&setting.name.as_str());
+    let words = settings.iter().filter(names_hash).flat_map(|setting| setting.words.clone());
+    let cli = Cli::try_parse_from([OsString::from("validator")].into_iter().chain(words)).ok()?;
+    let hash = cli.run.with_cluster_defaults().expected_genesis_hash?;
+    Some(Setting::implied("genesis-hash", &settings.first()?.file, &hash))
+}
+
+pub(super) fn first_value(settings: &[Setting], name: &str) -> Option<String> {
+    settings.iter().find(|setting| setting.name == name)?.values().into_iter().next()
+}

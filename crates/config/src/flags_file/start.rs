@@ -1,0 +1,203 @@
+//! Finds out how a script, a unit or another client's configuration starts the validator.
+
+use {
+    super::{
+        firedancer,
+        format::{Format, format_of, other_interpreter},
+        shell::{Shell, Value},
+        unit,
+        word::{Field, HOME, Place, Word, shortened, with_unix_lines},
+    },
+    std::{
+        collections::BTreeMap,
+        fs, io,
+        path::Path,
+        sync::{Arc, mpsc},
+        thread,
+        time::Duration,
+    },
+    tandem_env::exit::Failure,
+};
+
+/// The parser and the reader recurse. This is many times what their limits on nesting allow them to use.
+const STACK_BYTES: usize = 128 << 20;
+/// Ends the wait for a parser that backtracks in spite of those limits. Real scripts take milliseconds.
+const TIME_MAX: Duration = Duration::from_secs(20);
+/// Limits each list of remarks about one file.
+const REMARKS_MAX: usize = 200;
+
+/// The environment variables that Tandem reads too.
+const SHARED_VARIABLES: [&str; 4] = ["RUST_BACKTRACE", "RUST_LOG", "SOLANA_METRICS_CONFIG", "SSL_CERT_FILE"];
+
+/// Reads a file that another one names.
+pub type Open = fn(&Path) -> io::Result<String>;
+
+/// Says what the reader may find out about the machine that it runs on.
+#[derive(Clone, Copy)]
+pub struct Access {
+    pub open: Open,
+    /// Is true if tests of files and `$(nproc)` get this machine's answer, with a note.
+    pub answers_here: bool,
+}
+
+impl Access {
+    /// Lets the reader open the files that a script names, and nothing else.
+    pub const FILES: Self = Self { open: open_regular_file, answers_here: false };
+}
+
+#[derive(Default)]
+pub struct Start {
+    pub launch: Option<Launch>,
+    /// The assumptions that the reader has made, and the settings that it has left out.
+    pub notes: Vec<String>,
+    /// The lines with flags that the old service never got.
+    pub lost_lines: Vec<Place>,
+    pub skipped: Vec<SkippedCommand>,
+    /// The validator's environment. It has no values, because they may hold passwords.
+    variables: BTreeMap<String, Place>,
+}
+
+/// The command that starts the validator.
+pub struct Launch {
+    pub place: Place,
+    pub is_tandem: bool,
+    /// The words after the program's name.
+    pub words: Vec<Word>,
+    /// The working folder, if the file sets one.
+    pub folder: Option<Field>,
+    /// The value of `TANDEM_LEDGER`.
+    pub default_ledger: Option<Word>,
+}
+
+/// A command that the old service ran besides the validator.
+pub struct SkippedCommand {
+    pub place: Place,
+    pub name: String,
+    pub words: Vec<Arc<str>>,
+}
+
+impl Launch {
+    /// Returns the start of a validator with these arguments, in an unknown folder.
+    pub fn new(place: &Place, is_tandem: bool, words: Vec<Word>) -> Self {
+        Self { place: place.clone(), is_tandem, words, folder: None, default_ledger: None }
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        let folder = |launch: &Self| launch.folder.clone().map(|folder| folder.ok().map(|word| word.text));
+        self.words.iter().map(|word| &word.text).eq(other.words.iter().map(|word| &word.text))
+            && folder(self) == folder(other)
+    }
+}
+
+impl Start {
+    /// Adds a note for the operator, unless it is a repeat or there are too many.
+    pub fn note(&mut self, place: &Place, note: String) {
+        let note = place.message(note);
+        if self.notes.len() < REMARKS_MAX && !self.notes.contains(&note) {
+            self.notes.push(note);
+        }
+    }
+
+    /// Lists a command that Tandem will not run, unless it is a repeat or there are too many.
+    pub fn skip(&mut self, command: SkippedCommand) {
+        let is_listed = |other: &SkippedCommand| other.place == command.place && other.name == command.name;
+        if self.skipped.len() < REMARKS_MAX && !self.skipped.iter().any(is_listed) {
+            self.skipped.push(command);
+        }
+    }
+
+    /// Notes a variable that is set when the validator starts. One that the script does not export counts only if
+    /// Tandem reads it, because the unit may have exported it.
+    pub fn add_variable(&mut self, name: &str, is_exported: bool, place: &Place) {
+        let is_general = ["HOME", "IFS", "LOGNAME", "PATH", "TANDEM_LEDGER", "USER"].contains(&name);
+        let is_listed = is_exported && !is_general && super::word::is_variable_name(name);
+        if SHARED_VARIABLES.contains(&name) || (is_listed && self.variables.len() < REMARKS_MAX) {
+            self.variables.insert(name.to_owned(), place.clone());
+        }
+    }
+
+    /// Records a start of the validator, and refuses a second one with different flags.
+    pub fn add_launch(&mut self, launch: Launch) -> Result<(), Failure> {
+        match &self.launch {
+            None => self.launch = Some(launch),
+            Some(first) if first.is_same(&launch) => {}
+            Some(first) if first.place == launch.place => {
+                return Err(launch.place.refuse("this line can start the validator with different flags"));
+            }
+            Some(first) => {
+                let other = first.place.message("the other one");
+                let what = format!("more than one line starts a validator, with different flags ({other})");
+                return Err(launch.place.refuse(what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a note for each variable that Tandem reads and `is_set` denies, and one note for all other variables.
+    pub fn variable_notes(&self, is_set: impl Fn(&str) -> bool) -> Vec<String> {
+        let (shared, others): (Vec<_>, Vec<_>) = self.variables.iter().partition(|(name, _)| {
+            SHARED_VARIABLES.iter().chain(&tandem_notify::VARIABLES).any(|shared| shared == name)
+        });
+        let advice = "is no flag and is not carried over; to keep it, set it in /etc/tandem/flags";
+        let missing = shared.into_iter().filter(|(name, _)| !is_set(name));
+        let mut notes: Vec<String> = missing.map(|(name, place)| place.message(format!("{name} {advice}"))).collect();
+        if let Some((_, place)) = others.first() {
+            let names: Vec<String> = others.iter().map(|(name, _)| shortened(name)).collect();
+            notes
+                .push(place.message(format!("Tandem does not read these environment variables: {}", names.join(", "))));
+        }
+        notes
+    }
+}
+
+/// Reads only regular files, because opening a pipe would wait for its writer.
+pub fn open_regular_file(path: &Path) -> io::Result<String> {
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    tandem_limits::read_text(path)
+}
+
+/// Reads a file of any format but Tandem's own TOML. Nothing is executed.
+pub fn start_in(file: &Path, text: &str, access: Access) -> Result<(Launch, Start), Failure> {
+    let origin = Place::new(file, 1);
+    let (sender, receiver) = mpsc::channel();
+    let reader = {
+        let (origin, text) = (origin.clone(), with_unix_lines(text));
+        move || _ = sender.send(read(&origin, &text, access))
+    };
+    thread::Builder::new()
+        .name("read-script".to_owned())
+        .stack_size(STACK_BYTES)
+        .spawn(reader)
+        .map_err(|error| Failure::failed(format!("reading {}: {error}", file.display())))?;
+    let mut start =
+        receiver.recv_timeout(TIME_MAX).map_err(|_| origin.refuse("the file is too complex to be read"))??;
+    let launch = start.launch.take().ok_or_else(|| origin.refuse("no line of it starts a validator"))?;
+    start.lost_lines.truncate(REMARKS_MAX);
+    Ok((launch, start))
+}
+
+fn read(origin: &Place, text: &str, access: Access) -> Result<Start, Failure> {
+    if let Some(at) = text.find('\0').or_else(|| text.find(HOME)) {
+        return Err(origin
+            .at(text[..at].matches('\n').count() + 1)
+            .refuse("this line has a character that is not text"));
+    }
+    if let Some(line) = other_interpreter(text) {
+        return Err(origin.refuse(format!("only shell scripts can be read, and this one is for `{}`", shortened(line))));
+    }
+    let mut shell = Shell::new(origin, Value::Inherited, access);
+    match format_of(text) {
+        Format::Unit => return unit::read(origin, text, access),
+        Format::Environment(name) => return unit::read_flags_file(origin, text, name),
+        Format::Firedancer => {
+            let words = firedancer::flags(origin, text, &mut shell.start)?;
+            shell.start.add_launch(Launch::new(origin, false, words))?;
+        }
+        // The elements of an array may stand in several lines, with comments between them.
+        Format::Flags => _ = shell.read_file(origin, &format!("flags=({text}\n\n)\nvalidator \"${{flags[@]}}\""))?,
+        Format::Script | Format::Toml | Format::Unclear => _ = shell.read_file(origin, text)?,
+    }
+    shell.finish()
+}

@@ -1,0 +1,108 @@
+//! Checks the environment file from which the packaged unit takes its flags. systemd reads only the last `FLAGS=`, and
+//! silently drops other lines. A machine could then start without `--tower-storage etcd`, and would not be fenced.
+
+use {
+    super::word::shortened,
+    crate::args::Cli,
+    clap::Parser,
+    std::{collections::BTreeSet, env, fs, io::ErrorKind, path::Path},
+    tandem_env::exit::Failure,
+};
+
+const FILE: &str = "/etc/tandem/flags";
+const UNIT: &str = "/tandem-validator.service";
+
+/// To be called before anything is started. Nothing to do where this process is not the packaged unit's validator.
+pub fn check_environment_file() -> Result<(), Failure> {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let is_other_command = || Cli::try_parse().is_ok_and(|cli| matches!(cli.run_args(), Ok(None)));
+    if !groups.lines().any(|group| group.ends_with(UNIT)) || is_other_command() {
+        return Ok(());
+    }
+    check(Path::new(FILE), &env::var("FLAGS").unwrap_or_default())?;
+    // The words as they have come: a unit that somebody has changed may go through a shell.
+    needs_no_shell(Path::new(FILE), env::args_os().filter_map(|word| word.into_string().ok()))
+}
+
+/// `taken`: what systemd has made of the file.
+pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
+    let text = tandem_limits::read_text(file).unwrap_or_else(|error| {
+        if error.kind() == ErrorKind::PermissionDenied {
+            let file = file.display();
+            eprintln!("warning: {file}: {error}, so lines that systemd has dropped go unnoticed; chgrp sol {file} && chmod g+r {file}");
+        }
+        String::new()
+    });
+    check_text(file, &text, taken)
+}
+
+/// Refuses the first line of `text` with a flag that is not among the words `taken`.
+pub(super) fn check_text(file: &Path, text: &str, taken: &str) -> Result<(), Failure> {
+    let taken: BTreeSet<&str> = words_of(taken).collect();
+    let is_lost = |line: &Doubtful| {
+        // A complete new list may change values. Elsewhere a value counts too: it may be a second --etcd-endpoint.
+        let counts = |word: &&str| word.starts_with("--") || !line.text.starts_with("FLAGS=");
+        words_of(&line.text).filter(counts).any(|word| !taken.contains(word))
+    };
+    let Some(Doubtful { number, text, why }) = doubtful_lines(text).into_iter().find(is_lost) else { return Ok(()) };
+    let what = format!("{}:{number}: systemd does not read `{}`: {why}", file.display(), shortened(&text));
+    Err(Failure::usage(what).remedy(
+        "put all flags behind one FLAGS=, with a \\ at the end of each line but the last; or say --config FILE there, and write them into that file",
+    ))
+}
+
+/// A folder named `~` or `$HOME` would be made. Where there is one it is in use, and stays so.
+pub(super) fn needs_no_shell(file: &Path, mut words: impl Iterator<Item = String>) -> Result<(), Failure> {
+    let is_for_shell = |part: &str| part.starts_with(['~', '$', '#']) && !Path::new(part).exists();
+    let Some(word) = words.find(|word| word.split('=').any(is_for_shell)) else { return Ok(()) };
+    Err(Failure::usage(format!("{}: systemd is no shell, and takes `{word}` as it stands", file.display()))
+        .remedy("write paths and values out, and comments in lines of their own"))
+}
+
+/// From the first flag on.
+fn words_of(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|letter: char| letter.is_whitespace() || ['"', '\'', '=', '\\'].contains(&letter));
+    words.filter(|word| !word.is_empty()).skip_while(|word| !word.starts_with('-'))
+}
+
+struct Doubtful {
+    number: usize,
+    text: String,
+    /// Why systemd drops it, if it does: inside quotes, a line may stand by itself.
+    why: &'static str,
+}
+
+fn doubtful_lines(text: &str) -> Vec<Doubtful> {
+    let mut doubtful = Vec::new();
+    let mut flags: Option<Doubtful> = None;
+    let mut lines = (1..).zip(text.split('\n'));
+    while let Some((number, line)) = lines.next() {
+        let is_comment = |line: &str| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(['#', ';']);
+        let (mut whole, mut has_only_comments) = (line.to_owned(), is_comment(line));
+        // As systemd has it: what follows a backslash at the end belongs to the same line, in a comment too.
+        while whole.ends_with('\\') {
+            let Some((_, next)) = lines.next() else { break };
+            whole.pop();
+            whole.extend([" ", next]);
+            has_only_comments &= is_comment(next);
+        }
+        if has_only_comments {
+            continue;
+        }
+        let text = whole.trim_start().trim_start_matches('\u{feff}').to_owned();
+        let why = match whole.trim_start().split_once('=') {
+            Some(("FLAGS", _)) => {
+                let why = "a later FLAGS= takes its place";
+                doubtful.extend(flags.replace(Doubtful { number, text, why }));
+                continue;
+            }
+            // Another variable, for a unit that somebody has changed.
+            Some((name, _)) if name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_') => continue,
+            Some((name, _)) if name.contains("FLAGS") => "the name before the = is not FLAGS alone",
+            _other if text.starts_with(['#', ';']) => continue,
+            _other => "the line before it does not end in a \\ (with no space or carriage return behind it)",
+        };
+        doubtful.push(Doubtful { number, text, why });
+    }
+    doubtful
+}

@@ -1,0 +1,114 @@
+//! Lists and changes the members of an etcd cluster, and lets a running client follow such a change.
+
+use {
+    crate::{
+        classify::Failure,
+        kv::EtcdKv,
+        lineage::PROBE_KEY,
+        options::{Address, OpenError},
+    },
+    etcd_client::{Client, Error, MemberAddOptions},
+    std::{future::Future, io, time::Duration},
+};
+
+/// The cluster as seen by a member that is part of a quorum.
+#[derive(Clone, Debug)]
+pub struct MemberView {
+    /// The id of the member that has answered.
+    pub own_id: u64,
+    pub leader_id: u64,
+    pub members: Vec<ClusterMember>,
+}
+
+#[derive(Clone, Debug)]
+pub struct ClusterMember {
+    pub id: u64,
+    /// Is empty for a member that was added and has never started.
+    pub name: String,
+    pub peer_url: String,
+    pub is_learner: bool,
+    /// Is true once the member has run. From then on it must not start again without its data.
+    pub has_started: bool,
+}
+
+#[derive(Clone, Debug)]
+pub enum MemberChange {
+    /// Adds a member with this peer URL that receives the log and does not count for the quorum.
+    AddLearner(String),
+    Promote(u64),
+    Remove(u64),
+    /// Gives a member another peer URL.
+    SetPeerUrl(u64, String),
+    /// Only the leader accepts this.
+    MoveLeader(u64),
+}
+
+impl EtcdKv {
+    /// Returns the endpoints that are in use, with scheme and port.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.core.members().iter().map(|member| member.name.clone()).collect()
+    }
+
+    /// Replaces the endpoints of this client and its clones. That cannot redirect a write, because each write names
+    /// its cluster id, and a member must report that id before it gets one.
+    pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), OpenError> {
+        let (core, addresses) = (self.core.clone(), Address::parse_all(endpoints)?);
+        if let Some(address) = addresses.iter().find(|address| address.https && core.tls.is_none()) {
+            return Err(OpenError::NoAuthority { endpoint: address.to_string() });
+        }
+        let done = self.threads.run(DEADLINE, async move { core.set_members(&addresses).await });
+        Ok(done.ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))?.map_err(io::Error::other)?)
+    }
+
+    /// Asks the first endpoint for the members. The read before it fails unless that member is part of a quorum.
+    pub fn member_view(&self) -> Result<MemberView, String> {
+        self.ask_first(|mut client| async move {
+            client.get(PROBE_KEY, None).await?;
+            let (status, list) = (client.status().await?, client.member_list().await?);
+            let members = list.members().iter().map(|member| ClusterMember {
+                id: member.id(),
+                name: member.name().to_owned(),
+                peer_url: member.peer_urls().first().cloned().unwrap_or_default(),
+                is_learner: member.is_learner(),
+                has_started: !member.client_urls().is_empty(),
+            });
+            let own_id = status.header().map_or(0, |header| header.member_id());
+            Ok(MemberView { own_id, leader_id: status.leader(), members: members.collect() })
+        })
+    }
+
+    /// Sends a change to the first endpoint. After an error it may have happened all the same.
+    pub fn change_members(&self, change: MemberChange) -> Result<(), String> {
+        self.ask_first(|mut client| async move {
+            match change {
+                MemberChange::AddLearner(url) => {
+                    client.member_add([url], Some(MemberAddOptions::new().with_is_learner())).await.map(drop)
+                }
+                MemberChange::Promote(id) => client.member_promote(id).await.map(drop),
+                MemberChange::Remove(id) => client.member_remove(id).await.map(drop),
+                MemberChange::SetPeerUrl(id, url) => client.member_update(id, [url]).await.map(drop),
+                MemberChange::MoveLeader(id) => client.move_leader(id).await.map(drop),
+            }
+        })
+    }
+
+    fn ask_first<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send>(
+        &self,
+        ask: impl FnOnce(Client) -> F + Send + 'static,
+    ) -> Result<T, String> {
+        let core = self.core.clone();
+        let asked = async move {
+            let answer = async { ask(core.members()[0].client().await).await };
+            let answer = tokio::time::timeout(DEADLINE, answer).await.ok()?;
+            Some(answer.map_err(|error| match core.classify(&error) {
+                Failure::Refused(reason) | Failure::NotDone(reason) | Failure::Unknown(reason) => reason,
+                Failure::LeaseGone => error.to_string(),
+            }))
+        };
+        let answer = self.threads.run(DEADLINE, asked).flatten();
+        answer.unwrap_or_else(|| Err(format!("no answer within {} s", DEADLINE.as_secs())))
+    }
+}
+
+/// This leaves time for a login over ssh.
+const DEADLINE: Duration = Duration::from_secs(6);

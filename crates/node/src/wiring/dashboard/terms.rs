@@ -1,0 +1,128 @@
+//! Completes the history in etcd: the cost of each change of owner, and what happened to this machine as the owner.
+
+use {
+    super::{chain, history::SlotRecords, sampler::Sampler},
+    std::{
+        fs,
+        path::{Path, PathBuf},
+        sync::{Arc, Weak},
+        time::Duration,
+    },
+    tandem_admin::{
+        desk::{Desk, report::HistoryEntry},
+        status::NodeStatus,
+    },
+    tandem_env::{exit::Failure, write_durably},
+    tandem_views::Views,
+};
+
+pub struct TermReporter {
+    desk: Arc<Desk>,
+    sampler: Arc<Sampler>,
+    /// Holds the term that this machine owns and the id of its boot, so that the next process can tell what happened.
+    file: PathBuf,
+    owned: Option<u64>,
+    /// Lists the terms of this machine that have ended, each with what to store unless it was released in order.
+    ended: Vec<(u64, String)>,
+    /// Costs are stored, or cannot be known here, up to this term.
+    reported: u64,
+}
+
+impl TermReporter {
+    /// Reads what the last process on this ledger has left.
+    pub fn new(desk: Arc<Desk>, sampler: Arc<Sampler>, ledger: &Path) -> Self {
+        let file = ledger.join("owned-term");
+        let ended = fs::read_to_string(&file).ok().and_then(|text| explain_end(&text, &boot_id()));
+        Self { desk, sampler, file, owned: None, ended: ended.into_iter().collect(), reported: 0 }
+    }
+
+    /// Runs until the node stops. etcd is asked only while a report is outstanding.
+    pub async fn run(mut self, views: Weak<Views>) {
+        while let Some(views) = views.upgrade() {
+            let step = tokio::task::spawn_blocking(move || {
+                if let Err(failure) = self.step(&views) {
+                    tracing::debug!("the history of terms cannot be completed now: {failure}");
+                }
+                self
+            });
+            let Ok(reporter) = step.await else { return };
+            self = reporter;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    fn step(&mut self, views: &Views) -> Result<(), Failure> {
+        let status = views.status.load_full();
+        self.note_own_term(&status)?;
+        // The release of a term may still be on its way while the node steps down.
+        let is_unreported = status.owner.as_ref().is_some_and(|owner| owner.term > self.reported && status.caught_up);
+        if status.is_stepping_down() || self.ended.is_empty() && !is_unreported {
+            return Ok(());
+        }
+        let entries = self.desk.history()?.entries;
+        while let Some((term, what)) = self.ended.last() {
+            let is_open = |entry: &HistoryEntry| entry.released_at_unix_ms.is_none() && entry.failure.is_none();
+            if entries.iter().any(|entry| entry.term == Some(*term) && entry.host == self.desk.host && is_open(entry)) {
+                self.desk.store_failure(*term, what)?;
+            }
+            self.ended.pop();
+        }
+        if is_unreported { self.store_costs(views, &entries) } else { Ok(()) }
+    }
+
+    fn note_own_term(&mut self, status: &NodeStatus) -> Result<(), Failure> {
+        let before = std::mem::replace(&mut self.owned, status.term);
+        if before == status.term {
+            return Ok(());
+        }
+        let step_down = status.last_step_down.as_ref().filter(|step_down| step_down.term == before);
+        let why = step_down.map_or("it lost the identity", |step_down| &step_down.why);
+        self.ended.extend(before.map(|term| (term, format!("the validator kept running, and stopped voting: {why}"))));
+        let Some(term) = status.term else { return Ok(()) };
+        write_durably(&self.file, format!("{term} {}\n", boot_id()).as_bytes()).map_err(Failure::failed)
+    }
+
+    fn store_costs(&mut self, views: &Views, entries: &[HistoryEntry]) -> Result<(), Failure> {
+        let (recorded, bank) = (self.sampler.recorded(), views.chain.load().finalized.clone());
+        let identity = views.vote_account.and_then(|account| bank.identity_of(&account));
+        let (leader_slots, leader_slots_from) = chain::past_leader_slots(&bank, identity.as_ref());
+        let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
+        for handover in records.handovers(entries).iter().take_while(|handover| handover.is_cost_final) {
+            let is_stored = entries.iter().any(|entry| entry.term == Some(handover.term) && entry.cost.is_some());
+            // A process that has started after the claim leaves the count to one that has seen it.
+            let is_seen = !matches!(recorded.votes.at(handover.slot), super::votes::VoteOutcome::Unseen);
+            if let Some(cost) = handover.cost.filter(|_| !is_stored && is_seen) {
+                self.desk.store_cost(handover.term, &cost)?;
+            }
+            self.reported = self.reported.max(handover.term);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the term in the text of `owned-term`, and what must have happened to the process that wrote it.
+fn explain_end(text: &str, boot_id: &str) -> Option<(u64, String)> {
+    let (term, earlier_boot) = text.trim().split_once(' ')?;
+    let what = if earlier_boot == boot_id {
+        "the validator's process ended without releasing the identity, and the machine kept running"
+    } else {
+        "the machine went down without releasing the identity, as in a power cut, and has booted again"
+    };
+    Some((term.parse().ok()?, what.to_owned()))
+}
+
+fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_power_cut_is_told_from_the_death_of_a_process() {
+        assert!(matches!(explain_end("7 a\n", "a"), Some((7, what)) if what.contains("kept running")));
+        assert!(matches!(explain_end("7 a\n", "b"), Some((7, what)) if what.contains("power cut")));
+        assert_eq!([explain_end("", "a"), explain_end("x a", "a")], [None, None]);
+    }
+}

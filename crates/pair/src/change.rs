@@ -1,0 +1,295 @@
+//! Carries a change out: checks the machines, prints the plan, and then repeats looking and taking the next step.
+
+mod checks;
+
+use {
+    crate::{
+        folder::{DATA_DIR, FIREWALL, Folder, RESCUE, RETIRED},
+        machines::Machines,
+        output::Output,
+        plan::{Next, Role, Scope, Service, State, Step, Votes, Wait},
+        survey::Survey,
+    },
+    std::{
+        collections::{BTreeMap, BTreeSet, HashMap},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::{Failure, Status},
+};
+
+pub struct Change<'a> {
+    pub folder: Folder,
+    pub machines: Machines,
+    pub survey: Survey,
+    pub out: &'a mut Output,
+    pub package: Option<Package>,
+    /// Is true if firewall rules are installed also on a machine that does not have ours yet.
+    pub installs_firewall: bool,
+    /// Holds the run of each validator that is up to date. Any other run means that it has crashed.
+    pub watched: BTreeMap<usize, String>,
+    /// Lists the starts that were left to the operator, or that wait for `pair/migrate`.
+    pub left_to_others: Vec<Step>,
+    has_history: bool,
+    votes_lost_since: Option<Instant>,
+    /// Holds the last time at which a validator was starting.
+    starting_at: Option<Instant>,
+}
+
+/// Names two of the packages that the agent keeps on a machine.
+#[derive(Clone, Copy)]
+pub struct Package {
+    pub wanted: &'static str,
+    /// The installed package is saved under this name first.
+    pub replaced: &'static str,
+}
+
+impl<'a> Change<'a> {
+    /// Logs in to the named machines, or to all, and locks them. Nothing is changed yet.
+    pub fn begin(mut folder: Folder, names: &[String], scope: Scope, out: &'a mut Output) -> Result<Self, Failure> {
+        if folder.has(RESCUE) {
+            return Err(Failure::refused("a rescue is unfinished").remedy("run `validator pair rescue` again"));
+        }
+        let named: BTreeSet<usize> = names.iter().map(|name| folder.find(name)).collect::<Result<_, _>>()?;
+        if scope != Scope::Apply && folder.has(RETIRED) {
+            return Err(
+                Failure::refused("a replacement is unfinished").remedy("run `validator pair apply` to finish it")
+            );
+        }
+        checks::require_whole_edit(&folder)?;
+        folder.fit_member_certificates()?;
+        folder.update_firewalls(false)?;
+        let mut machines = Machines::connect(&folder, |machine| names.is_empty() || names.contains(&machine.name));
+        machines.require_all()?;
+        machines.lock()?;
+        machines.look();
+        machines.require_all()?;
+        let mut survey = Survey::new(&folder, &machines, scope)?;
+        let retired = folder.machines.iter().filter(|machine| machine.is_retired);
+        survey.to_enable = retired.filter_map(|machine| folder.find(&machine.name).ok()).chain(named).collect();
+        let (watched, left_to_others) = Default::default();
+        let (package, installs_firewall, has_history, votes_lost_since) = (None, false, false, None);
+        Ok(Self {
+            folder,
+            machines,
+            survey,
+            out,
+            package,
+            installs_firewall,
+            watched,
+            left_to_others,
+            has_history,
+            votes_lost_since,
+            starting_at: None,
+        })
+    }
+
+    /// Prints the plan and checks the files on each machine. Unless this is a dry run, it then carries the plan out.
+    pub fn run(&mut self, is_dry_run: bool) -> Result<(), Failure> {
+        self.check_machines()?;
+        self.has_history = self.machines.view().is_none() && self.find_history();
+        let (steps, end) = self.state().plan();
+        let firewalls = self.outdated_firewalls();
+        let mut lines: Vec<String> = steps.iter().map(|(_, line)| line.clone()).collect();
+        let label = |index: &usize| self.machines.0[*index].machine.label();
+        lines.extend(firewalls.iter().map(|index| format!("{}: load the firewall rules", label(index))));
+        let edited = self.show_differences();
+        self.out.say(if lines.is_empty() { "The machines need no change." } else { "Plan:" });
+        (1..).zip(&lines).for_each(|(number, line)| self.out.say(&format!("{number:>3}. {line}")));
+        self.out.set("plan", &lines);
+        self.out.set("done", [""; 0]);
+        if let (Next::Refuse(why), Scope::Apply) = (end, self.survey.scope) {
+            return Err(Failure::refused(format!("nothing was changed, because {why}")));
+        }
+        let touched = steps.iter().filter_map(|(step, _)| step.machine()).chain(firewalls.iter().copied());
+        self.check_files(&touched.collect(), &firewalls)?;
+        if is_dry_run {
+            return Ok(());
+        }
+        self.confirm_edits(&edited)?;
+        self.folder.commit()?;
+        self.admit_new_machines()?;
+        self.converge()?;
+        for index in firewalls {
+            self.call(index, &["staged", "install_firewall"])?;
+        }
+        self.finish_replacement()
+    }
+
+    /// Describes the pair as of the last look, with what only this run knows.
+    pub fn state(&mut self) -> State {
+        let mut state = State { has_history: self.has_history, ..self.survey.state(&self.machines) };
+        // In the moment of a handover, one machine may briefly see no owner.
+        self.votes_lost_since =
+            (state.votes == Votes::Lost).then(|| self.votes_lost_since.unwrap_or_else(Instant::now));
+        if self.votes_lost_since.is_some_and(|since| since.elapsed() < LOST_FOR) {
+            state.votes = Votes::Unproven;
+        }
+        // A validator that has just started may believe for a moment that it has caught up, and then object.
+        for validator in state.machines.iter_mut().filter_map(|machine| machine.validator.as_mut()) {
+            match &validator.role {
+                Role::Starting(_) if validator.service == Service::Running => self.starting_at = Some(Instant::now()),
+                Role::Unfit(why) if self.starting_at.is_some_and(|at| at.elapsed() < SETTLE_TIME) => {
+                    validator.role = Role::Starting(why.clone());
+                }
+                _ => {}
+            }
+        }
+        for step in &self.left_to_others {
+            let machine = &mut state.machines[step.machine().unwrap_or_default()];
+            match step {
+                Step::StartValidator(_) => machine.validator.iter_mut().for_each(|it| it.service = Service::Disabled),
+                _of_etcd => machine.etcd.iter_mut().for_each(|it| it.service = Service::Disabled),
+            }
+        }
+        let is_changing = state.own_validators().any(|(_, validator)| state.is_outdated(validator));
+        let is_current = |it: &crate::plan::Validator| it.service == Service::Running && !state.is_outdated(it);
+        let current: Vec<usize> = state.own_validators().filter(|(_, it)| is_current(it)).map(|(at, _)| at).collect();
+        for (index, remote) in self.machines.0.iter().enumerate().filter(|_| state.scope == Scope::Apply) {
+            let (Some(facts), Some(validator)) = (&remote.facts, &mut state.machines[index].validator) else {
+                continue;
+            };
+            let unit = &facts.validator;
+            if is_changing && current.contains(&index) {
+                self.watched.entry(index).or_insert_with(|| unit.invocation.clone());
+            }
+            validator.has_crashed =
+                self.watched.get(&index).is_some_and(|run| *run != unit.invocation || !unit.is_running);
+        }
+        state
+    }
+
+    fn converge(&mut self) -> Result<(), Failure> {
+        let (mut taken, mut waiting) = (HashMap::<Step, u32>::new(), None::<(Wait, Instant)>);
+        loop {
+            self.machines.look();
+            self.machines.require_all()?;
+            let state = self.state();
+            match state.next() {
+                Next::Done => return self.report_leftovers(&state),
+                Next::Refuse(why) if state.scope != Scope::Apply => {
+                    self.out.warn(&format!("not all is in effect, because {why}"));
+                    return self.report_leftovers(&state);
+                }
+                Next::Refuse(why) => return Err(Failure::refused(format!("the change has stopped, because {why}"))),
+                Next::GiveUp(index) => {
+                    let has_crashed = state.machines[index].validator.as_ref().is_some_and(|it| it.has_crashed);
+                    return Err(self.give_up(index, if has_crashed { "has exited" } else { "lands no votes" }));
+                }
+                Next::Do(step) => {
+                    let times = taken.entry(step).or_default();
+                    match (step, *times) {
+                        (Step::HandOver(index), 1..) => return Err(self.give_up(index, "has lost the identity again")),
+                        (_, REPEATS_MAX..) => {
+                            let what = format!("{}: \"{}\" has no effect", state.place(step), state.describe(step));
+                            return Err(
+                                Failure::failed(what).remedy("see `journalctl -u etcd -u tandem-validator` there")
+                            );
+                        }
+                        _ => *times += 1,
+                    }
+                    self.out.say_of(state.place(step), &state.describe(step));
+                    self.take(step)?;
+                    self.out.push("done", &format!("{}: {}", state.place(step), state.describe(step)));
+                    waiting = None;
+                }
+                Next::Wait(wait) => {
+                    // A validator that starts may download a snapshot for hours, and it reports its progress.
+                    let validator =
+                        if let Wait::Validator(at) = wait { state.machines[at].validator.as_ref() } else { None };
+                    let is_starting = validator.is_some_and(|it| matches!(it.role, Role::Starting(_)));
+                    let since = waiting.filter(|(before, _)| *before == wait && !is_starting).map(|(_, since)| since);
+                    waiting = Some((wait, since.unwrap_or_else(Instant::now)));
+                    if since.is_some_and(|since| since.elapsed() > WAIT_MAX) {
+                        let what = format!("the change has stopped, because {}", state.describe_wait(wait));
+                        return Err(
+                            Failure::new(Status::TimedOut, what).remedy("fix that, and run the same command again")
+                        );
+                    }
+                    self.out.waiting(&state.describe_wait(wait));
+                    thread::sleep(LOOK_EVERY);
+                }
+            }
+        }
+    }
+
+    /// Lets the other machine vote, and puts the earlier package back on the one that has failed.
+    fn give_up(&mut self, failed: usize, how: &str) -> Failure {
+        let name = self.machines.0[failed].machine.label();
+        self.out.say_of(&name, &format!("the validator {how}"));
+        let mut what = format!("after the change, the validator of the {name} {how}");
+        let state = self.state();
+        let other = state.own_validators().find(|(at, it)| *at != failed && it.service == Service::Running);
+        if let Some((other, validator)) = other.filter(|_| state.votes != Votes::NotExpected) {
+            let outcome = if validator.is_owner() { Ok(()) } else { self.hand_over_now(other) };
+            let other = &state.machines[other].name;
+            what += &outcome.map_or_else(
+                |why| format!("; the {other} could not take over: {why}"),
+                |()| format!("; the {other} votes"),
+            );
+        }
+        let _the_log_is_only_a_help = self.call(failed, &["recent_log", "tandem-validator"]);
+        let Some(package) = self.package else {
+            return Failure::failed(what).remedy("correct the pair's folder, and run `validator pair apply`");
+        };
+        match self.restore_package(failed, package) {
+            Ok(()) => Failure::failed(format!("{what}, and the {name} has its earlier package again")),
+            Err(why) => Failure::failed(format!("{what}; the earlier package could not be put back: {why}")),
+        }
+    }
+
+    fn report_leftovers(&mut self, state: &State) -> Result<(), Failure> {
+        for (index, validator) in state.own_validators() {
+            let name = &state.machines[index].name;
+            match (&validator.role, validator.service) {
+                (_, Service::Running) if !validator.pending.is_empty() => self.out.warn(&format!(
+                    "the {name} needs a restart for {}: `validator pair apply` does that without a missed vote",
+                    validator.pending.join(", ")
+                )),
+                (Role::Unfit(why), Service::Running) if state.scope == Scope::Apply => {
+                    self.out.warn(&format!("the {name} could not take over: {why}"));
+                }
+                (_, Service::Disabled) if !self.left_to_others.contains(&Step::StartValidator(index)) => {
+                    self.out.say_of(name, "the validator is disabled, and stays stopped");
+                }
+                _ => {}
+            }
+        }
+        if state.scope == Scope::Apply && self.votes_lost_since.is_some() {
+            self.out.warn("the identity's votes do not count: see `validator pair status`");
+        }
+        self.out.set("owner", self.machines.owner().map(|index| &state.machines[index].name));
+        Ok(())
+    }
+
+    fn find_history(&mut self) -> bool {
+        let mut with_data =
+            self.machines.0.iter_mut().filter(|it| it.facts.as_ref().is_some_and(|it| it.has_etcd_data));
+        with_data.any(|remote| {
+            let data_dir = remote.machine.setting(DATA_DIR).to_owned();
+            remote.run(&["has_history", &data_dir]).is_ok()
+        })
+    }
+
+    fn outdated_firewalls(&self) -> Vec<usize> {
+        let installed =
+            |index: usize| self.machines.0[index].facts.as_ref().map_or("", |it| it.text("/etc/nftables.conf"));
+        let has_ours = |index: usize| installed(index).starts_with(crate::firewall::HEADER);
+        let is_in_use = (0..self.machines.0.len()).any(has_ours);
+        let is_outdated = |&index: &usize| {
+            let wanted = self.survey.files[index].iter().find(|file| file.source == FIREWALL);
+            let name = &self.folder.machines[index].name;
+            let is_replacement = self.folder.machines.iter().any(|old| old.is_retired && old.name == *name);
+            let is_managed = self.installs_firewall || has_ours(index) || is_in_use && is_replacement;
+            is_managed && wanted.is_some_and(|file| file.bytes != installed(index).as_bytes())
+        };
+        (0..self.machines.0.len()).filter(is_outdated).collect()
+    }
+}
+
+const LOOK_EVERY: Duration = Duration::from_millis(800);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
+const LOST_FOR: Duration = Duration::from_millis(1_500);
+/// This limits each wait for etcd, for the chain, or for a standby that has caught up and is unfit.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+const REPEATS_MAX: u32 = 3;

@@ -1,0 +1,154 @@
+//! The checks that stop a change before it has changed anything.
+
+use {
+    super::Change,
+    crate::{
+        facts::Facts,
+        folder::{ETCD_SETTINGS, Folder, Machine, TOKEN},
+        plan::Scope,
+        survey::CONFIGURATION,
+        text,
+    },
+    base64::{Engine, engine::general_purpose::STANDARD},
+    std::collections::BTreeSet,
+    tandem_env::exit::Failure,
+};
+
+/// Refuses a folder in which `replace` was killed between two of its files.
+pub fn require_whole_edit(folder: &Folder) -> Result<(), Failure> {
+    let is_still_listed = |old: &&Machine| folder.current().any(|it| it.name == old.name && it.place == old.place);
+    match folder.machines.iter().filter(|machine| machine.is_retired && !machine.is_lost).find(is_still_listed) {
+        Some(old) => Err(Failure::refused(format!("the replacement of the {} was interrupted", old.name))
+            .remedy("run the same `validator pair replace` again")),
+        None => Ok(()),
+    }
+}
+
+impl Change<'_> {
+    /// Refuses a machine that belongs to another pair, or that has another part in this one.
+    pub(super) fn check_machines(&mut self) -> Result<(), Failure> {
+        for index in 0..self.machines.0.len() {
+            let remote = &self.machines.0[index];
+            let (Some(facts), machine) = (&remote.facts, &remote.machine) else { continue };
+            let (label, place) = (machine.label(), &machine.place);
+            if !facts.has_systemd && self.survey.scope == Scope::Apply {
+                return Err(Failure::refused(format!(
+                    "no systemd runs on the {label}, so its services cannot be restarted"
+                ))
+                .remedy("use pair/install, and restart them by hand"));
+            }
+            let installed = text::variables(facts.text(ETCD_SETTINGS));
+            let differs = |name: &str| installed.get(name).is_some_and(|value| value != machine.setting(name));
+            let is_changed = |path: &str| {
+                facts.digests.contains_key(path) && self.survey.changed(index, facts).any(|(it, _)| it == path)
+            };
+            let has_data = facts.has_etcd_data || facts.etcd.is_running;
+            let is_foreign = match machine.etcd {
+                Some(_) => has_data && differs(TOKEN),
+                None => is_changed("/etc/tandem/validator-keypair.json") && self.has_other_vote_account(index, facts),
+            };
+            let has_other_authority = facts.has_etcd_data && is_changed("/etc/etcd/etcd-ca.pem");
+            let has_other_part = remote.view.is_some() && differs("ETCD_NAME");
+            if machine.is_retired {
+                if is_foreign || differs("ETCD_NAME") {
+                    self.machines.0[index].disconnect();
+                }
+            } else if has_other_part {
+                let name = installed.get("ETCD_NAME").map_or("", String::as_str);
+                return Err(Failure::refused(format!(
+                    "{place} is the {name} of this pair, and cannot be the {label} too"
+                )));
+            } else if is_foreign && (self.survey.scope == Scope::Apply || differs("ETCD_INITIAL_CLUSTER")) {
+                return Err(Failure::refused(format!("{place} belongs to another pair, so nothing was changed")).remedy(
+                    "to replace a machine, run `validator pair replace NAME --with HOST` with that pair's own folder; to \
+                     use this one anew, stop its services, and remove /etc/default/etcd and /var/lib/etcd/tandem there",
+                ));
+            } else if has_other_authority && self.survey.scope == Scope::Apply {
+                return Err(Failure::refused(format!("the {label} has another certificate authority than the folder"))
+                    .remedy(
+                        "all members must restart at once for that, which pauses the votes; pair/install does it",
+                    ));
+            } else if (is_foreign || has_other_authority) && self.survey.scope == Scope::Install {
+                self.survey.scope = Scope::Reinstall;
+                self.out
+                    .warn("these machines were set up from another folder; all etcd members restart, and votes pause");
+            }
+        }
+        Ok(())
+    }
+
+    fn has_other_vote_account(&self, index: usize, facts: &Facts) -> bool {
+        let wanted = self.survey.changed(index, facts).find(|(target, _)| target == CONFIGURATION);
+        let wanted = wanted.map(|(_, file)| String::from_utf8_lossy(&file.bytes).into_owned());
+        let differences = wanted.map(|wanted| text::differences(CONFIGURATION, facts.text(CONFIGURATION), &wanted));
+        differences.into_iter().flatten().any(|(key, _)| key == "vote-account")
+    }
+
+    /// Prints the settings that change, and returns the files that were edited on a machine and would be replaced.
+    pub(super) fn show_differences(&mut self) -> Vec<String> {
+        let mut edited = Vec::new();
+        for (index, remote) in self.machines.0.iter().enumerate() {
+            let Some(facts) = &remote.facts else { continue };
+            let is_text = |target: &str| facts.texts.contains_key(target) && !target.ends_with(".pem");
+            let is_set_up =
+                facts.digests.contains_key(CONFIGURATION) || facts.digests.contains_key("/etc/etcd/member.pem");
+            for (target, file) in self.survey.changed(index, facts).filter(|(target, _)| is_set_up && is_text(target)) {
+                let place = format!("{target} on the {}", remote.machine.name);
+                let is_edited = facts.is_edited(&target);
+                self.out.say(&format!("{place}{}:", if is_edited { ", which was edited there" } else { "" }));
+                let differences =
+                    text::differences(&target, facts.text(&target), &String::from_utf8_lossy(&file.bytes));
+                if differences.is_empty() {
+                    self.out.say("  only comments or the layout differ");
+                }
+                for (_, line) in differences {
+                    self.out.say(&format!("  {line}"));
+                    self.out.push("differences", &format!("{place}: {line}"));
+                }
+                edited.extend(is_edited.then_some(place));
+            }
+        }
+        edited
+    }
+
+    pub(super) fn confirm_edits(&mut self, edited: &[String]) -> Result<(), Failure> {
+        for place in edited {
+            match self.out.ask(&format!("Replace the edited {place}? [y/N]")).as_deref() {
+                Some("y" | "yes") | None => {
+                    self.out.warn(&format!("the edited {place} is replaced, and kept beside it as *.saved-TIME"))
+                }
+                Some(_) => {
+                    return Err(
+                        Failure::refused("nothing was changed").remedy("make the same edit in the pair's folder")
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends each machine its files, and lets it check them as a start would.
+    pub(super) fn check_files(&mut self, touched: &BTreeSet<usize>, firewalls: &[usize]) -> Result<(), Failure> {
+        for index in 0..self.machines.0.len() {
+            self.stage(index)?;
+            let remote = &mut self.machines.0[index];
+            if touched.contains(&index) && !remote.machine.is_retired {
+                let firewall = firewalls.contains(&index).then_some(["staged", "check_firewall"].as_slice());
+                for check in [["staged", "check_machine", "--check"].as_slice()].into_iter().chain(firewall) {
+                    remote.run(check).map_err(|failure| Failure {
+                        what: format!("nothing was installed; {}", failure.what),
+                        ..failure
+                    })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn stage(&mut self, index: usize) -> Result<(), Failure> {
+        let remote = &mut self.machines.0[index];
+        self.survey.files[index]
+            .iter()
+            .try_for_each(|file| remote.run(&["stage_file", &file.source, &STANDARD.encode(&file.bytes)]).map(drop))
+    }
+}

@@ -1,0 +1,119 @@
+//! Parses what the agent's function `facts` says of one machine.
+
+use {
+    crate::text::{self, Settings},
+    base64::{Engine, engine::general_purpose::STANDARD},
+    serde::Deserialize,
+    std::collections::BTreeMap,
+    tandem_admin::{desk::report::StoreReport, status::NodeStatus},
+};
+
+#[derive(Default)]
+pub struct Facts {
+    pub has_systemd: bool,
+    /// Holds the SHA-256 of each installed file, by its path.
+    pub digests: BTreeMap<String, String>,
+    /// Holds each digest that a file had when it was installed from a folder. Versions up to 0.2.0 record none.
+    pub recorded: Vec<(String, String)>,
+    /// Holds the configuration files and the certificates, but no keys.
+    pub texts: BTreeMap<String, String>,
+    pub etcd: Unit,
+    /// Holds the variables that the running etcd has started with.
+    pub etcd_environment: Settings,
+    pub has_etcd_data: bool,
+    pub validator: Unit,
+    /// Identifies the installed package, unless there is none or it is half installed.
+    pub package: Option<String>,
+    pub report: Option<Report>,
+    /// Says why there is no report.
+    pub silence: String,
+}
+
+/// The state of a systemd service.
+#[derive(Default)]
+pub struct Unit {
+    pub is_running: bool,
+    pub is_enabled: bool,
+    /// Is true if it has been installed, and never started.
+    pub is_new: bool,
+    /// Identifies one run of the service.
+    pub invocation: String,
+    /// Lists its files that have changed since that run began.
+    pub newer: Vec<String>,
+}
+
+/// The output of `validator failover status`.
+#[derive(Deserialize)]
+pub struct Report {
+    pub node: NodeStatus,
+    pub store: Option<StoreReport>,
+}
+
+impl Facts {
+    /// Lines that are not understood are skipped.
+    pub fn parse(output: &str) -> Self {
+        let mut facts = Self { silence: "it does not answer yet".to_owned(), ..Self::default() };
+        let digest = |text: &str| text.split_once("  ").map(|(digest, path)| (path.to_owned(), digest.to_owned()));
+        for (name, value) in output.lines().filter_map(|line| line.split_once(' ')) {
+            match name.split_once('.').unwrap_or(("", name)) {
+                ("etcd", property) => facts.etcd.note(property, value),
+                ("tandem-validator", property) => facts.validator.note(property, value),
+                (_, "systemd") => facts.has_systemd = true,
+                (_, "etcd-data") => facts.has_etcd_data = true,
+                (_, "digest") => facts.digests.extend(digest(value)),
+                (_, "recorded") => facts.recorded.extend(digest(value)),
+                (_, "environment") => facts.etcd_environment.extend(text::variables(value)),
+                (_, "package") => facts.package = Some(value.to_owned()).filter(|id| !id.is_empty()),
+                (_, "text") => {
+                    let (path, encoded) = value.split_once(' ').unwrap_or((value, ""));
+                    let bytes = STANDARD.decode(encoded).unwrap_or_default();
+                    facts.texts.insert(path.to_owned(), String::from_utf8_lossy(&bytes).into_owned());
+                }
+                (_, "status") if value.starts_with('{') => facts.report = serde_json::from_str(value).ok(),
+                (_, "status") => {
+                    let reason = value.trim_start_matches("error: ").split(" — ").next().unwrap_or_default();
+                    if reason.contains("starting") {
+                        facts.silence = reason.to_owned();
+                    }
+                }
+                _other => {}
+            }
+        }
+        facts
+    }
+
+    /// Returns the status of the validator, if one answers.
+    pub fn node(&self) -> Option<&NodeStatus> {
+        self.report.as_ref().map(|report| &report.node)
+    }
+
+    /// Returns the store as that validator has read it.
+    pub fn store(&self) -> Option<&StoreReport> {
+        self.report.as_ref()?.store.as_ref()
+    }
+
+    /// Returns the text of an installed file, which is empty if there is none.
+    pub fn text(&self, path: &str) -> &str {
+        self.texts.get(path).map_or("", String::as_str)
+    }
+
+    /// Returns true if a file has been changed on the machine since it was installed from a folder.
+    pub fn is_edited(&self, path: &str) -> bool {
+        let mut recorded = self.recorded.iter().filter(|(file, _)| file == path).peekable();
+        let present = self.digests.get(path).filter(|_| recorded.peek().is_some());
+        present.is_some_and(|present| recorded.all(|(_, digest)| digest != present))
+    }
+}
+
+impl Unit {
+    fn note(&mut self, property: &str, value: &str) {
+        match property {
+            "MainPID" => self.is_running = value != "0",
+            "UnitFileState" => self.is_enabled = value.starts_with("enabled"),
+            "InvocationID" => self.invocation = value.to_owned(),
+            "new" => self.is_new = true,
+            "newer" => self.newer.push(value.to_owned()),
+            _other => {}
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! The folder that `validator pair init` has written, which says how the machines should be.
+//!
+//! A command edits the folder in memory first. The edits are written only when its plan and its checks have passed.
+
+mod certificates;
+
+use {
+    crate::{
+        firewall::{self, Hosts},
+        text::{self, Settings},
+    },
+    std::{
+        collections::BTreeSet,
+        fs::{self, File, TryLockError},
+        path::{Path, PathBuf},
+    },
+    tandem_env::{exit::Failure, write_durably},
+};
+
+pub struct Folder {
+    pub dir: PathBuf,
+    /// Lists the machines of the pair, and then those that `replace` has not finished taking out.
+    pub machines: Vec<Machine>,
+    /// Holds the unwritten edits in their order. `None` removes a file.
+    edits: Vec<(PathBuf, Option<Vec<u8>>)>,
+    lock: Option<File>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Machine {
+    /// `primary`, `secondary` or `third`, which is also the name of its subfolder.
+    pub name: String,
+    /// The argument for ssh.
+    pub place: String,
+    /// Holds the variables of its `etcd/default`, unless the pair uses an etcd of the operator's.
+    pub etcd: Option<Settings>,
+    pub has_validator: bool,
+    pub is_retired: bool,
+    /// Is true after a rescue, until the machine is replaced. It is never contacted.
+    pub is_lost: bool,
+}
+
+/// A file of one machine.
+pub struct MachineFile {
+    /// The path within the machine's subfolder.
+    pub source: String,
+    pub bytes: Vec<u8>,
+}
+
+impl Folder {
+    /// Reads the folder, and changes nothing.
+    pub fn open(dir: &Path) -> Result<Self, Failure> {
+        let dir = dir.canonicalize().ok().filter(|dir| dir.join(MACHINES).exists()).ok_or_else(|| {
+            Failure::usage(format!("{} is not the folder of a pair", dir.display()))
+                .remedy("run this where `validator pair init` has written pair/, or name that folder with --dir")
+        })?;
+        let mut folder = Self { dir, machines: Vec::new(), edits: Vec::new(), lock: None };
+        folder.read_machines()?;
+        Ok(folder)
+    }
+
+    /// Reads the folder for a command that changes the pair. No other such command can run until it is dropped.
+    pub fn lock(dir: &Path) -> Result<Self, Failure> {
+        let mut folder = Self::open(dir)?;
+        let file = File::open(&folder.dir).map_err(|error| folder.failure("", &error))?;
+        // A file system without locks is no obstacle, because each machine is locked too.
+        if let Err(TryLockError::WouldBlock) = file.try_lock() {
+            return Err(Failure::refused(format!("another `validator pair` command is using {}", dir.display()))
+                .remedy("wait until it has ended"));
+        }
+        folder.lock = Some(file);
+        folder.read_machines()?;
+        Ok(folder)
+    }
+
+    /// Reads the list of machines again, with the edits so far.
+    pub fn read_machines(&mut self) -> Result<(), Failure> {
+        self.machines.clear();
+        for (file, is_retired) in [(MACHINES, false), (RETIRED, true)] {
+            let text = if self.has(file) { self.text(file)? } else { String::new() };
+            for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+                let mut words = line.split_whitespace();
+                let (name, place) = (words.next().unwrap_or_default(), words.next().unwrap_or("-"));
+                if place.starts_with('-') || name.contains(['/', '.']) || !self.dir.join(name).is_dir() {
+                    return Err(self.failure(file, &format!("{line:?} is not a machine's subfolder and USER@HOST")));
+                }
+                let settings = format!("{name}/etcd/default");
+                let etcd = self.has(&settings).then(|| self.text(&settings)).transpose()?;
+                self.machines.push(Machine {
+                    name: name.to_owned(),
+                    place: place.to_owned(),
+                    etcd: etcd.as_deref().map(text::variables),
+                    has_validator: self.has(&format!("{name}/tandem")),
+                    is_retired,
+                    is_lost: if is_retired { words.next() == Some(LOST) } else { self.has(&format!("{name}/{LOST}")) },
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the index of the machine with this name.
+    pub fn find(&self, name: &str) -> Result<usize, Failure> {
+        self.machines.iter().position(|machine| machine.name == name).ok_or_else(|| {
+            let names: Vec<&str> = self.current().map(|machine| machine.name.as_str()).collect();
+            Failure::usage(format!("{name} is none of: {}", names.join(" ")))
+        })
+    }
+
+    /// Returns the machines that stay in the pair.
+    pub fn current(&self) -> impl Iterator<Item = &Machine> {
+        self.machines.iter().filter(|machine| !machine.is_retired)
+    }
+
+    /// Returns all files that a machine gets.
+    pub fn files(&self, machine: &Machine) -> Result<Vec<MachineFile>, Failure> {
+        let own = Path::new(&machine.name);
+        let mut sources: BTreeSet<String> = ["sysctl.conf", "wait-for-migration", FIREWALL].map(String::from).into();
+        for part in ["etcd", "tandem"] {
+            let stored = fs::read_dir(self.dir.join(own).join(part)).into_iter().flatten().flatten();
+            let edited = self.edits.iter().filter(|(path, _)| path.parent() == Some(&own.join(part)));
+            let paths = stored.map(|entry| entry.path()).chain(edited.map(|(path, _)| path.clone()));
+            let names = paths.filter_map(|path| path.file_name()?.to_str().map(str::to_owned));
+            let is_installed = |name: &String| !name.starts_with('.') && !name.ends_with(".new");
+            sources.extend(names.filter(is_installed).map(|name| format!("{part}/{name}")));
+        }
+        let sources = sources.into_iter().map(|source| (format!("{}/{source}", machine.name), source));
+        let present = sources.filter(|(path, _)| self.has(path));
+        present.map(|(path, source)| Ok(MachineFile { source, bytes: self.read(&path)? })).collect()
+    }
+
+    /// Returns true if the folder has this file or subfolder, even as a broken link.
+    pub fn has(&self, path: &str) -> bool {
+        self.edit_of(Path::new(path)).map_or_else(|| self.dir.join(path).symlink_metadata().is_ok(), Option::is_some)
+    }
+
+    /// Reads a file, through a link if it is one.
+    pub fn read(&self, path: &str) -> Result<Vec<u8>, Failure> {
+        if let Some(Some(bytes)) = self.edit_of(Path::new(path)).or_else(|| self.edit_of(&self.resolve(path))) {
+            return Ok(bytes.clone());
+        }
+        tandem_limits::read_file(self.dir.join(path), FILE_BYTES_MAX).map_err(|error| {
+            match self.dir.join(path).read_link() {
+                Ok(target) => self.failure(path, &format!("the file that it links to, {}: {error}", target.display())),
+                Err(_) => self.failure(path, &error),
+            }
+        })
+    }
+
+    /// Reads a text file, which an editor may have given a byte order mark.
+    pub fn text(&self, path: &str) -> Result<String, Failure> {
+        let text = String::from_utf8(self.read(path)?).map_err(|_| self.failure(path, &"it is not UTF-8 text"))?;
+        Ok(text.trim_start_matches('\u{feff}').to_owned())
+    }
+
+    /// Sets the content of a file, or of the file that it links to.
+    pub fn write(&mut self, path: &str, bytes: impl Into<Vec<u8>>) {
+        self.edits.push((self.resolve(path), Some(bytes.into())));
+    }
+
+    /// Replaces a file or a link, or removes it. The target of a link stays as it is.
+    pub fn replace(&mut self, path: &str, bytes: Option<Vec<u8>>) {
+        self.edits.push((path.into(), bytes));
+    }
+
+    /// Changes a text file with `change`.
+    pub fn edit(&mut self, path: &str, change: impl FnOnce(&str) -> String) -> Result<(), Failure> {
+        let before = self.text(path)?;
+        Some(change(&before)).filter(|after| *after != before).into_iter().for_each(|after| self.write(path, after));
+        Ok(())
+    }
+
+    /// Writes each machine's firewall rules again, unless the operator has taken that file over.
+    pub fn update_firewalls(&mut self, creates_missing: bool) -> Result<(), Failure> {
+        let machines: Vec<Machine> = self.current().cloned().collect();
+        let present = || machines.iter().filter(|machine| !machine.is_lost);
+        let validators: Vec<&str> = present().filter(|it| it.has_validator).map(Machine::host).collect();
+        let members: Vec<&str> = present().filter(|it| it.etcd.is_some()).map(Machine::host).collect();
+        for machine in &machines {
+            let path = format!("{}/{FIREWALL}", machine.name);
+            let before = self.has(&path).then(|| self.text(&path)).transpose()?;
+            if before.as_ref().map_or(creates_missing, |text| text.starts_with(firewall::HEADER)) {
+                let toml = machine.has_validator.then(|| self.text(&machine.toml())).transpose()?;
+                let port = firewall::ssh_port(before.as_deref().unwrap_or_default());
+                let after =
+                    firewall::rules(&Hosts { validators: &validators, members: &members }, toml.as_deref(), port);
+                if before.as_ref() != Some(&after) {
+                    self.write(&path, after);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the edits in their order, each one durably.
+    pub fn commit(&mut self) -> Result<(), Failure> {
+        for (path, bytes) in std::mem::take(&mut self.edits) {
+            let path = self.dir.join(path);
+            match bytes {
+                Some(bytes) => write_durably(&path, &bytes)
+                    .map_err(|error| Failure::caused(tandem_env::exit::Status::Failed, &error))?,
+                None if path.symlink_metadata().is_err() => {}
+                None => {
+                    fs::remove_file(&path).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn edit_of(&self, path: &Path) -> Option<&Option<Vec<u8>>> {
+        self.edits.iter().rev().find(|(edited, _)| edited == path).map(|(_, bytes)| bytes)
+    }
+
+    /// Follows links. The result is relative if it is within the folder.
+    fn resolve(&self, path: &str) -> PathBuf {
+        let Ok(real) = self.dir.join(path).canonicalize() else { return path.into() };
+        real.strip_prefix(&self.dir).map_or_else(|_| real.clone(), Path::to_owned)
+    }
+
+    fn failure(&self, path: &str, why: &dyn std::fmt::Display) -> Failure {
+        Failure::usage(format!("{}: {why}", self.dir.join(path).display()))
+    }
+}
+
+impl Machine {
+    /// Returns the name for messages.
+    pub fn label(&self) -> String {
+        if self.is_retired { format!("old {}", self.name) } else { self.name.clone() }
+    }
+
+    /// Returns the host at which the other machines reach it, which may differ from that for ssh.
+    pub fn host(&self) -> &str {
+        let for_ssh = || self.place.rsplit('@').next().unwrap_or_default();
+        text::host_and_port(self.peer_url()).filter(|_| !self.is_retired).map_or_else(for_ssh, |(host, _)| host)
+    }
+
+    /// Returns the URL at which the other etcd members reach it.
+    pub fn peer_url(&self) -> &str {
+        self.setting("ETCD_INITIAL_ADVERTISE_PEER_URLS")
+    }
+
+    /// Returns a variable of its etcd, or an empty text.
+    pub fn setting(&self, name: &str) -> &str {
+        self.etcd.as_ref().and_then(|settings| settings.get(name)).map_or("", String::as_str)
+    }
+
+    /// Returns the path of its validator's configuration in the folder.
+    pub fn toml(&self) -> String {
+        format!("{}/tandem/validator.toml", self.name)
+    }
+}
+
+impl MachineFile {
+    /// Returns where the file is installed, if it belongs to etcd or to the validator.
+    pub fn target(&self) -> Option<String> {
+        match self.source.split_once('/')? {
+            ("etcd", "default") => Some(ETCD_SETTINGS.to_owned()),
+            ("etcd", name) => name.ends_with(".pem").then(|| format!("/etc/etcd/{name}")),
+            (_, name) => Some(format!("/etc/tandem/{name}")),
+        }
+    }
+}
+
+/// Each line has a machine's name and its argument for ssh.
+pub const MACHINES: &str = "machines";
+/// Has the same form, for the machines that an unfinished `replace` takes out.
+pub const RETIRED: &str = "retired";
+/// Marks a machine's subfolder after a rescue, and a line of `retired` whose machine must not be contacted.
+pub const LOST: &str = "lost";
+/// Exists while a rescue is unfinished.
+pub const RESCUE: &str = "rescue.json";
+pub const FIREWALL: &str = "nftables.conf";
+pub const ETCD_SETTINGS: &str = "/etc/default/etcd";
+pub const DATA_DIR: &str = "ETCD_DATA_DIR";
+pub const TOKEN: &str = "ETCD_INITIAL_CLUSTER_TOKEN";
+const FILE_BYTES_MAX: u64 = 16 << 20;

@@ -1,0 +1,99 @@
+//! Issues the certificates in the pair's folder.
+
+use {
+    super::{Folder, Machine},
+    crate::{
+        certs::{AUTHORITY, Issuer},
+        text,
+    },
+    tandem_env::{exit::Failure, random_instance_id},
+    tandem_etcd::{Certificate, authority::Authority},
+};
+
+impl Folder {
+    /// Gives every certificate a new key and another year.
+    pub fn renew_certificates(&mut self) -> Result<(), Failure> {
+        self.reissue_all(&self.issuer()?)
+    }
+
+    /// Makes a new authority, so that no earlier certificate is accepted any more.
+    pub fn replace_authority(&mut self) -> Result<(), Failure> {
+        let (authority, key) = Authority::create(AUTHORITY, AUTHORITY_DAYS).map_err(Failure::failed)?;
+        self.write(&format!("certs/{AUTHORITY}-key.pem"), key);
+        self.write(&format!("certs/{AUTHORITY}.pem"), authority.certificate.clone());
+        self.reissue_all(&Issuer { authority, days_left: AUTHORITY_DAYS })
+    }
+
+    /// Issues a new certificate for each member whose certificate lacks its host.
+    pub fn fit_member_certificates(&mut self) -> Result<(), Failure> {
+        let members: Vec<Machine> = self.current().filter(|machine| machine.etcd.is_some()).cloned().collect();
+        for machine in members.iter().filter(|machine| !machine.peer_url().is_empty()) {
+            let (stem, host) = (format!("{}/etcd/member", machine.name), machine.host());
+            let is_host = |name: &String| match (name.parse::<std::net::IpAddr>(), host.parse()) {
+                (Ok(name), Ok(host)) => name == std::net::IpAddr::to_canonical(&host),
+                _ => name.eq_ignore_ascii_case(host.trim_end_matches('.')) || name == host || name.starts_with("*."),
+            };
+            if !self.certificate(&stem)?.names.iter().any(is_host) {
+                let names = [host, "localhost", "127.0.0.1"].map(str::to_owned).to_vec();
+                self.reissue(&self.issuer()?, &stem, |_| names)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Shuts out every client certificate that has been issued so far, once etcd has restarted.
+    ///
+    /// etcd admits a client by one name in its certificate. Both validators get a certificate that also has a new name,
+    /// and etcd then asks for that one. A list of revoked certificates could miss one from before a renewal.
+    pub fn rotate_client_name(&mut self) -> Result<(), Failure> {
+        let (issuer, name) =
+            (self.issuer()?, format!("validator-{:.8}.tandem.invalid", random_instance_id().to_string()));
+        let machines: Vec<Machine> = self.current().cloned().collect();
+        for machine in machines.iter().filter(|machine| machine.has_validator) {
+            let stem = format!("{}/tandem/validator", machine.name);
+            self.reissue(&issuer, &stem, |names| names.into_iter().chain([name.clone()]).collect())?;
+        }
+        machines.iter().try_for_each(|machine| {
+            self.edit(&format!("{}/etcd/default", machine.name), |settings| {
+                text::set_variable(settings, "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", &name)
+            })
+        })
+    }
+
+    fn issuer(&self) -> Result<Issuer, Failure> {
+        if self.current().all(|machine| machine.etcd.is_none()) {
+            return Err(Failure::refused("this pair uses an etcd of your own, whose certificates Tandem cannot issue")
+                .remedy("put the new files into the pair's folder, and run `validator pair apply`"));
+        }
+        Issuer::load(&self.dir.join("certs"))
+    }
+
+    fn reissue_all(&mut self, issuer: &Issuer) -> Result<(), Failure> {
+        let stems =
+            self.current().flat_map(|it| ["etcd/member", "tandem/validator"].map(|stem| format!("{}/{stem}", it.name)));
+        let stems: Vec<String> = stems.filter(|stem| self.has(&format!("{stem}.pem"))).collect();
+        stems.iter().try_for_each(|stem| self.reissue(issuer, stem, |names| names))
+    }
+
+    fn reissue(
+        &mut self,
+        issuer: &Issuer,
+        stem: &str,
+        names: impl FnOnce(Vec<String>) -> Vec<String>,
+    ) -> Result<(), Failure> {
+        let mut old = self.certificate(stem)?;
+        old.names = names(old.names);
+        let issued = issuer.renew(&old, stem, DAYS)?;
+        self.write(&format!("{stem}-key.pem"), issued.key);
+        self.write(&format!("{stem}.pem"), issued.certificate);
+        Ok(())
+    }
+
+    fn certificate(&self, stem: &str) -> Result<Certificate, Failure> {
+        let path = format!("{stem}.pem");
+        Certificate::from_pem(&self.read(&path)?).ok_or_else(|| self.failure(&path, &"it holds no certificate"))
+    }
+}
+
+const DAYS: u32 = 365;
+const AUTHORITY_DAYS: u32 = 3_650;

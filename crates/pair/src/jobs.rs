@@ -1,0 +1,51 @@
+//! The commands of `validator pair` that run on the workstation. Those that change machines edit the folder in memory,
+//! and leave the rest to `change.rs`.
+
+mod apply;
+mod drill;
+mod explain;
+mod handover;
+mod replace;
+mod rescue;
+mod scripts;
+mod status;
+
+use {crate::output::Output, tandem_config::args::PairJob, tandem_env::exit::Failure};
+
+/// Runs one command.
+pub fn run(job: &PairJob) -> Result<(), Failure> {
+    let folder = match job {
+        PairJob::Status(folder) | PairJob::Explain { folder, .. } => folder,
+        PairJob::Handover { change, .. }
+        | PairJob::Apply { change, .. }
+        | PairJob::Upgrade { change, .. }
+        | PairJob::Rollback(change)
+        | PairJob::AddVoter { change, .. }
+        | PairJob::Replace { change, .. }
+        | PairJob::Rescue { change, .. }
+        | PairJob::Drill(change) => &change.folder,
+        PairJob::Install(args) | PairJob::Copy(args) | PairJob::CheckMachines(args) => &args.folder,
+    };
+    let mut output = Output::new(folder.json());
+    let out = &mut output;
+    let outcome = match job {
+        PairJob::Status(args) => status::status(args, out),
+        PairJob::Handover { to, change } => handover::handover(to.as_deref(), change, out),
+        PairJob::Apply { renew_certificates, firewall, change } => {
+            apply::apply(*renew_certificates, *firewall, change, out)
+        }
+        PairJob::Upgrade { package, change } => apply::upgrade(package, change, out),
+        PairJob::Rollback(change) => apply::rollback(change, out),
+        PairJob::AddVoter { voter, change } => apply::add_voter(voter, change, out),
+        PairJob::Replace { name, with, change } => replace::replace(name, with, change, out),
+        PairJob::Rescue { from, others_will_be_wiped, change } => {
+            rescue::rescue(from, *others_will_be_wiped, change, out)
+        }
+        PairJob::Drill(change) => drill::drill(change, out),
+        PairJob::Explain { term, folder } => explain::explain(*term, folder, out),
+        PairJob::Install(args) => scripts::install(args, out),
+        PairJob::Copy(args) => scripts::copy(args, out),
+        PairJob::CheckMachines(args) => scripts::check(args, out),
+    };
+    output.finish(outcome)
+}

@@ -1,0 +1,169 @@
+//! `validator pair apply`, `upgrade`, `rollback` and `add-voter`.
+
+use {
+    crate::{
+        change::{Change, Package},
+        folder::{Folder, Machine},
+        output::Output,
+        plan::Scope,
+        text,
+    },
+    base64::{Engine, engine::general_purpose::STANDARD},
+    std::{fs::File, io::Read, path::Path},
+    tandem_config::args::ChangeArgs,
+    tandem_env::exit::{Failure, Status},
+    tandem_types::Signer,
+    toml::Value,
+};
+
+/// Runs `validator pair apply`.
+pub fn apply(renews: bool, installs_firewall: bool, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let mut folder = Folder::lock(&args.folder.dir)?;
+    if renews {
+        folder.renew_certificates()?;
+    }
+    folder.update_firewalls(installs_firewall)?;
+    let mut change = Change::begin(folder, &[], Scope::Apply, out)?;
+    change.installs_firewall = installs_firewall;
+    change.run(args.dry_run)
+}
+
+/// Runs `validator pair upgrade`.
+pub fn upgrade(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let unreadable = |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", file.display()));
+    let mut magic = [0; 8];
+    File::open(file).and_then(|mut file| file.read_exact(&mut magic)).map_err(|error| unreadable(&error))?;
+    if &magic != b"!<arch>\n" {
+        return Err(unreadable(&"this is not a Debian package").remedy("scripts/package builds one"));
+    }
+    let mut change = Change::begin(Folder::lock(&args.folder.dir)?, &[], Scope::Apply, out)?;
+    for index in validators(&change) {
+        let remote = &mut change.machines.0[index];
+        change.out.say_of(&remote.machine.name, "copy and check the package");
+        remote.run(&["upload"])?;
+        let (mut source, mut part) = (File::open(file).map_err(|error| unreadable(&error))?, Vec::new());
+        while source.by_ref().take(PART_BYTES).read_to_end(&mut part).map_err(|error| unreadable(&error))? > 0 {
+            remote.run(&["upload", &STANDARD.encode(&part)])?;
+            part.clear();
+        }
+        change.survey.package = Some(check_package(&mut change, index, UPLOAD)?);
+    }
+    install(&mut change, Package { wanted: UPLOAD, replaced: PREVIOUS }, args)
+}
+
+/// Runs `validator pair rollback`.
+pub fn rollback(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let mut change = Change::begin(Folder::lock(&args.folder.dir)?, &[], Scope::Apply, out)?;
+    let (indexes, mut packages) = (validators(&change), Vec::new());
+    for index in &indexes {
+        let remote = &mut change.machines.0[*index];
+        let installed = remote.facts.as_ref().and_then(|facts| facts.package.clone()).unwrap_or_default();
+        packages.push((installed, remote.run(&["saved_package", PREVIOUS])?));
+    }
+    let target = rollback_target(&packages).ok_or_else(|| {
+        Failure::refused("the two validators have not saved the same earlier package")
+            .remedy("install the older package with `validator pair upgrade FILE.deb`")
+    })?;
+    for (index, _) in indexes.into_iter().zip(&packages).filter(|(_, (installed, _))| installed != target) {
+        check_package(&mut change, index, PREVIOUS)?;
+    }
+    change.survey.package = Some(target.to_owned());
+    install(&mut change, Package { wanted: PREVIOUS, replaced: "newer" }, args)
+}
+
+/// Returns the package that each machine either has installed or has saved. After half an upgrade or half a rollback,
+/// that is the one which the other machine runs.
+fn rollback_target(packages: &[(String, String)]) -> Option<&str> {
+    let saved = packages.iter().map(|(_, saved)| saved).filter(|saved| !saved.is_empty());
+    let common = saved.filter(|id| packages.iter().all(|(installed, saved)| [installed, saved].contains(id)));
+    common.max_by_key(|id| packages.iter().any(|(installed, _)| installed == *id)).map(String::as_str)
+}
+
+fn check_package(change: &mut Change<'_>, index: usize, name: &str) -> Result<String, Failure> {
+    let output = change.machines.0[index].run(&["check_package", name]);
+    let output = output.map_err(|failure| Failure::refused(format!("nothing was installed; {}", failure.what)))?;
+    Ok(output.lines().last().unwrap_or_default().to_owned())
+}
+
+fn install(change: &mut Change<'_>, package: Package, args: &ChangeArgs) -> Result<(), Failure> {
+    let wanted = change.survey.package.clone().unwrap_or_default();
+    for index in validators(change) {
+        let remote = &change.machines.0[index];
+        let installed = remote.facts.as_ref().and_then(|facts| facts.package.as_deref()).unwrap_or("no package");
+        change.out.say(&format!("The {} has {installed}, and is to have {wanted}.", remote.machine.name));
+    }
+    change.out.set("package", wanted);
+    change.package = Some(package);
+    change.run(args.dry_run)
+}
+
+fn validators(change: &Change<'_>) -> Vec<usize> {
+    let remotes = change.machines.0.iter().enumerate();
+    let own = remotes.filter(|(_, it)| it.machine.has_validator && !it.machine.is_retired && it.facts.is_some());
+    own.map(|(index, _)| index).collect()
+}
+
+/// Runs `validator pair add-voter`.
+pub fn add_voter(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let voter = tandem_identity::read_keypair_file(file).map_err(|error| Failure::caused(Status::Usage, &error))?;
+    let mut folder = Folder::lock(&args.folder.dir)?;
+    let machines: Vec<Machine> = folder.current().filter(|machine| machine.has_validator).cloned().collect();
+    for machine in machines {
+        let toml = folder.text(&machine.toml())?;
+        let invalid =
+            || Failure::usage(format!("{} is not a valid TOML file", folder.dir.join(machine.toml()).display()));
+        let keys = text::keys(&toml).ok_or_else(invalid)?;
+        let mut voters = match keys.get("authorized-voter") {
+            Some(Value::Array(list)) => list.clone(),
+            single => single.cloned().into_iter().collect(),
+        };
+        let in_folder = |name: &str| format!("{}/tandem/{name}", machine.name);
+        let is_voter = |name: &str| {
+            let key = folder
+                .read(&in_folder(name))
+                .ok()
+                .and_then(|it| tandem_identity::read_keypair(&mut &it[..], name).ok());
+            key.is_some_and(|key| key.pubkey() == voter.pubkey())
+        };
+        let named = voters.iter().chain(keys.get("identity"));
+        if named.filter_map(|path| path.as_str()?.strip_prefix("/etc/tandem/")).any(is_voter) {
+            continue;
+        }
+        let mut names = (1..).map(|number| format!("authorized-voter-keypair-{number}.json"));
+        let name = names.find(|name| !folder.has(&in_folder(name)) || is_voter(name)).unwrap_or_default();
+        voters.push(format!("/etc/tandem/{name}").into());
+        let edited = text::set_key(&toml, "authorized-voter", &voters.into()).ok_or_else(invalid)?;
+        folder.replace(&in_folder(&name), Some(serde_json::json!(voter.to_bytes().as_slice()).to_string().into()));
+        folder.write(&machine.toml(), edited);
+    }
+    out.say(&format!("Authorized voter: {}", voter.pubkey()));
+    out.set("voter", voter.pubkey().to_string());
+    Change::begin(folder, &[], Scope::Apply, out)?.run(args.dry_run)
+}
+
+const UPLOAD: &str = "upload";
+const PREVIOUS: &str = "previous";
+const PART_BYTES: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_has_one_target_however_far_an_upgrade_or_a_rollback_has_come() {
+        // Each machine's installed and saved version.
+        for (packages, target) in [
+            ("3 2, 3 2", Some("2")),
+            ("3 2, 2 1", Some("2")),
+            ("2 2, 3 2", Some("2")),
+            ("2 2, 2 2", Some("2")),
+            ("2 2, 2 1", Some("2")),
+            ("3 2, 3 ", None),
+            ("3 2, 3 1", None),
+        ] {
+            let parse =
+                |text: &str| text.split_once(' ').map(|(one, other)| (one.to_owned(), other.to_owned())).unwrap();
+            assert_eq!(rollback_target(&packages.split(", ").map(parse).collect::<Vec<_>>()), target, "{packages}");
+        }
+    }
+}

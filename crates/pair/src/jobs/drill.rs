@@ -1,0 +1,154 @@
+//! `validator pair drill`: proves automatic failover and the notifications on the real pair.
+
+use {
+    super::handover::report_cost,
+    crate::{
+        folder::Folder,
+        machines::{Machines, Remote},
+        output::Output,
+        plan::{Role, Votes},
+        steps::take_over,
+        survey,
+    },
+    std::{
+        collections::BTreeMap,
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::health::Delivery,
+    tandem_config::args::ChangeArgs,
+    tandem_env::exit::{Failure, Status},
+};
+
+/// Runs `validator pair drill`.
+pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let folder = Folder::lock(&args.folder.dir)?;
+    let mut machines =
+        Machines::connect(&folder, |machine| machine.has_validator && !machine.is_retired).without_etcd();
+    machines.require_all()?;
+    machines.lock()?;
+    let (owner, standby) = require_healthy(&mut machines)?;
+    let [old, new] = [owner, standby].map(|index| folder.machines[index].name.clone());
+    let plan = [
+        format!("{old}: kill the validator, outside the identity's leader slots"),
+        format!("{new}: take over by itself"),
+    ];
+    out.say(&format!("Plan:\n  1. {}\n  2. {}", plan[0], plan[1]));
+    out.set("plan", plan);
+    if args.dry_run {
+        return Ok(());
+    }
+    machines.await_gap();
+    let killed_at: u64 = machines.0[owner].run(&["kill_validator"])?.trim().parse().unwrap_or_default();
+    out.say_of(&old, "the validator is killed, and systemd restarts it");
+    let Some(term) = await_takeover(&mut machines.0[standby]) else {
+        take_over(&mut machines.0[standby])?;
+        let what =
+            format!("the {new} did not take over by itself within {} s, and was made to", TAKEOVER_MAX.as_secs());
+        return Err(Failure::new(Status::TimedOut, what).remedy("see `validator pair explain`"));
+    };
+    let claim = machines.history()?.entries.into_iter().find(|entry| entry.term == Some(term));
+    let took_ms = claim.map(|claim| claim.at_unix_ms.saturating_sub(killed_at));
+    out.say_of(
+        &new,
+        &format!("took over in term {term}, {} ms later by the machines' clocks", took_ms.unwrap_or_default()),
+    );
+    out.set("owner", new);
+    out.set("term", term);
+    out.set("takeover_ms", took_ms);
+    report_cost(&mut machines, term, out);
+    await_recovery(&mut machines, (owner, &old), term, out)
+}
+
+/// Returns the owner and the standby.
+fn require_healthy(machines: &mut Machines) -> Result<(usize, usize), Failure> {
+    let began = Instant::now();
+    machines.look();
+    while survey::votes(machines) == Votes::Unproven && began.elapsed() < RECOVERY_MAX {
+        thread::sleep(Duration::from_secs(1));
+        machines.look();
+    }
+    let is_ready =
+        |remote: &Remote| remote.facts.as_ref().is_some_and(|it| it.has_systemd && survey::role(it) == Role::Ready);
+    let found =
+        machines.owner().zip(machines.0.iter().position(is_ready)).filter(|_| survey::votes(machines) == Votes::Count);
+    let (owner, standby) = found.ok_or_else(|| {
+        Failure::refused("a drill needs an owner whose votes count, a standby that is ready, and systemd on both")
+            .remedy("see `validator pair status`")
+    })?;
+    let facts = machines.0[standby].facts.as_ref().expect("invariant: a ready standby has answered");
+    if facts.node().is_none_or(|node| !node.failover.auto) || facts.store().is_some_and(|store| store.held) {
+        return Err(Failure::refused("automatic failover is off or on hold, so the standby would not take over")
+            .remedy(
+                "set failover = \"auto\" and run `validator pair apply`, or practise with `validator pair handover`",
+            ));
+    }
+    Ok((owner, standby))
+}
+
+fn await_takeover(standby: &mut Remote) -> Option<u64> {
+    let began = Instant::now();
+    while began.elapsed() < TAKEOVER_MAX {
+        if let Some(node) = standby.status().filter(|node| node.role == "ACTIVE") {
+            return node.term;
+        }
+        thread::sleep(Duration::from_millis(300));
+    }
+    None
+}
+
+/// Waits until the killed validator stands by again, and each receiver has been told of the new term.
+fn await_recovery(
+    machines: &mut Machines,
+    (old, name): (usize, &str),
+    term: u64,
+    out: &mut Output,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    let (is_back, told) = loop {
+        machines.look();
+        let role = machines.0[old].facts.as_ref().map(survey::role);
+        let (is_back, told) = (matches!(role, Some(Role::Ready | Role::Owner)), receivers(machines, term));
+        if is_back && told.values().all(|is_told| *is_told) || began.elapsed() > RECOVERY_MAX {
+            break (is_back, told);
+        }
+        out.waiting(&if is_back {
+            "a receiver has not been told".to_owned()
+        } else {
+            format!("the {name} is not ready again")
+        });
+        thread::sleep(Duration::from_secs(1));
+    };
+    out.say(&format!(
+        "The {name} {}.",
+        if is_back { "stands by again" } else { "is not ready yet; see `validator pair status`" }
+    ));
+    if told.is_empty() {
+        out.warn("nobody was told, because no receiver is configured; see \"Getting a message\" in the book");
+    }
+    for (service, is_told) in &told {
+        out.say(&format!("Notification to {service}: {}.", if *is_told { "accepted" } else { "NOT DELIVERED" }));
+    }
+    out.set("notified", &told);
+    match told.values().all(|is_told| *is_told) {
+        true => Ok(()),
+        false => {
+            Err(Failure::failed("a receiver was not told").remedy("run `validator notify test` on both validators"))
+        }
+    }
+}
+
+/// Says for each service whether it has accepted a message about this term.
+fn receivers(machines: &Machines, term: u64) -> BTreeMap<String, bool> {
+    let stores = machines.0.iter().filter_map(|remote| remote.facts.as_ref()?.store());
+    let shared =
+        stores.flat_map(|store| &store.machines).filter_map(|presence| presence.health.as_ref()?.get("deliveries"));
+    let mut told = BTreeMap::new();
+    for delivery in shared.flat_map(|list| serde_json::from_value::<Vec<Delivery>>(list.clone()).unwrap_or_default()) {
+        *told.entry(delivery.service).or_default() |= delivery.sent.owner.is_some_and(|owner| owner.term >= term);
+    }
+    told
+}
+
+const TAKEOVER_MAX: Duration = Duration::from_secs(15);
+const RECOVERY_MAX: Duration = Duration::from_secs(120);

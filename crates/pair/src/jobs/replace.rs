@@ -1,0 +1,101 @@
+//! `validator pair replace`: gives one machine's place in the folder to another, and then applies the folder.
+
+use {
+    crate::{
+        change::Change,
+        facts::Facts,
+        folder::{Folder, LOST, MACHINES, Machine, RETIRED},
+        machines::LOOK_TIME_MAX,
+        output::Output,
+        plan::Scope,
+        ssh::Session,
+        text,
+    },
+    tandem_config::args::ChangeArgs,
+    tandem_env::exit::Failure,
+    tandem_types::Keypair,
+};
+
+/// Runs `validator pair replace`.
+pub fn replace(name: &str, with: &str, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let mut folder = Folder::lock(&args.folder.dir)?;
+    let old = folder.machines[folder.find(name)?].clone();
+    if old.etcd.is_none() {
+        return Err(Failure::refused("this pair uses an etcd of your own, so Tandem cannot shut the old machine out")
+            .remedy("revoke its certificate, put the new machine into pair/machines, and run `validator pair apply`"));
+    }
+    let (user, host) = with.rsplit_once('@').map_or((None, with), |(user, host)| (Some(user), host));
+    if !text::is_host(host) || user.is_some_and(|user| !text::is_user(user)) {
+        return Err(Failure::usage(format!("--with {with:?} names no machine"))
+            .remedy("write it as 10.0.0.4 or ubuntu@b.example"));
+    }
+    if let Some(other) = folder.current().find(|it| it.name != name && it.host().eq_ignore_ascii_case(host)) {
+        return Err(Failure::usage(format!("{host} is the {} already", other.name))
+            .remedy("each machine needs a host of its own, because etcd must survive the loss of any one"));
+    }
+    let user = user.or(old.place.rsplit_once('@').map(|(user, _)| user));
+    let place = user.map_or_else(|| host.to_owned(), |user| format!("{user}@{host}"));
+    if needs_edit(&folder, &old, &place, host)? {
+        edit(&mut folder, &old, &place, host)?;
+    }
+    Change::begin(folder, &[], Scope::Apply, out)?.run(args.dry_run)
+}
+
+/// In a second run, the folder names the new machine already. A blank machine at the old address counts as new.
+fn needs_edit(folder: &Folder, old: &Machine, place: &str, host: &str) -> Result<bool, Failure> {
+    if old.place != place || old.host() != host || old.is_lost {
+        return Ok(true);
+    }
+    if folder.machines.iter().any(|machine| machine.is_retired && machine.name == old.name) {
+        return Ok(false);
+    }
+    let facts = Facts::parse(&Session::open(place)?.call(&["facts", ""], LOOK_TIME_MAX)?.output);
+    Ok(!facts.digests.contains_key("/etc/etcd/member.pem"))
+}
+
+/// `retired` is written first and `machines` last, so that an interrupted edit is noticed and can be repeated.
+fn edit(folder: &mut Folder, old: &Machine, place: &str, host: &str) -> Result<(), Failure> {
+    let (name, old_host) = (&old.name, old.host());
+    let is_gone = old.is_lost || old_host == host;
+    let mut retired = if folder.has(RETIRED) { folder.text(RETIRED)? } else { String::new() };
+    // A machine that was on its way out may come back, and a repeated edit lists the old one only once.
+    let is_obsolete = |line: &str| [place, &old.place].iter().any(|it| line.split_whitespace().nth(1) == Some(*it));
+    retired = retired.lines().filter(|line| !is_obsolete(line)).map(|line| format!("{line}\n")).collect();
+    folder.write(
+        RETIRED,
+        format!("{retired}{name} {}{}\n", old.place, if is_gone { format!(" {LOST}") } else { String::new() }),
+    );
+
+    // A rescue has shut a lost machine out already, and the third machine never had a client certificate.
+    if old.has_validator && !old.is_lost {
+        folder.rotate_client_name()?;
+    }
+    // Two validators must not show the same key in gossip.
+    let standby_key = format!("{name}/tandem/secondary-validator-keypair.json");
+    if folder.has(&standby_key) {
+        folder.replace(&standby_key, Some(serde_json::json!(Keypair::new().to_bytes().as_slice()).to_string().into()));
+    }
+    // The machine's own etcd settings hold its old host, so they come last.
+    let mut machines: Vec<Machine> = folder.current().cloned().collect();
+    machines.sort_by_key(|machine| machine.name == *name);
+    let configurations = machines.iter().filter(|machine| machine.has_validator).map(Machine::toml);
+    for path in configurations.chain(machines.iter().map(|machine| format!("{}/etcd/default", machine.name))) {
+        folder.edit(&path, |before| text::replace_host(before, old_host, host))?;
+    }
+    if old.has_validator {
+        folder.edit(&old.toml(), for_an_empty_ledger)?;
+    }
+    folder.replace(&format!("{name}/{LOST}"), None);
+    folder.edit(MACHINES, |before| {
+        let is_it = |line: &str| line.split_whitespace().next() == Some(name);
+        before.lines().map(|line| if is_it(line) { format!("{name} {place}\n") } else { format!("{line}\n") }).collect()
+    })?;
+    folder.read_machines()
+}
+
+/// Lets a new machine fetch the genesis and a snapshot, which the old one may have been told not to.
+fn for_an_empty_ledger(toml: &str) -> String {
+    let keys = text::keys(toml).unwrap_or_default();
+    let set = ["no-genesis-fetch", "no-snapshot-fetch"].into_iter().filter(|name| keys.contains_key(*name));
+    set.fold(toml.to_owned(), |toml, name| text::set_key(&toml, name, &false.into()).unwrap_or(toml))
+}

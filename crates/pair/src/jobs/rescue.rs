@@ -1,0 +1,302 @@
+//! `validator pair rescue`: resumes voting on the last machine, after the other two are lost.
+//!
+//! The survivor gets a new etcd cluster with new certificates, so its validator cannot connect until the end. The keys
+//! are read from a copy of the old member's data, and that data itself is never changed. Nothing can fence the other
+//! two machines, so the chain must show that the identity is silent, and the operator must promise to wipe them.
+
+use {
+    crate::{
+        folder::{DATA_DIR, Folder, LOST, Machine, RESCUE, RETIRED, TOKEN},
+        machines::{Machines, Remote},
+        output::Output,
+        steps::take_over,
+        text,
+    },
+    base64::{Engine, engine::general_purpose::STANDARD},
+    serde::{Deserialize, Serialize},
+    std::{
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::{desk::report::RecoverReport, status::NodeStatus},
+    tandem_config::args::ChangeArgs,
+    tandem_env::{
+        exit::{Failure, Status},
+        random_instance_id, wall_clock,
+    },
+    tandem_etcd::EtcdKv,
+    tandem_fence::kv::{KeyValue, Kv, Op, Txn},
+    tandem_tower_storage::{Limits, Opening, PromiseStore, SystemPace, copy_for_rescue},
+    tandem_types::{Hash, Pubkey, Slot},
+};
+
+/// The state of an unfinished rescue, in `rescue.json`.
+#[derive(Serialize, Deserialize)]
+struct Journal {
+    survivor: String,
+    old_data_dir: String,
+    /// The last slot that the new store forbids, once that store is complete.
+    closed: Option<Slot>,
+}
+
+/// Runs `validator pair rescue`.
+pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let mut folder = Folder::lock(&args.folder.dir)?;
+    let index = folder.find(name)?;
+    let machine = folder.machines[index].clone();
+    if !machine.has_validator || machine.etcd.is_none() || machine.is_lost {
+        return Err(Failure::refused(
+            "a rescue needs a machine that has both a validator and an etcd member of this pair",
+        )
+        .remedy("see \"Losing two machines\" in the book"));
+    }
+    let journal = folder.has(RESCUE).then(|| folder.text(RESCUE)).transpose()?;
+    let journal = journal.map(|text| serde_json::from_str::<Journal>(&text)).transpose();
+    let journal = journal.map_err(|error| Failure::usage(format!("{RESCUE} in the pair's folder: {error}")))?;
+    if let Some(other) = journal.as_ref().map(|journal| &journal.survivor).filter(|other| *other != name) {
+        return Err(Failure::refused(format!("a rescue from the {other} is unfinished")).remedy("run that one again"));
+    }
+    out.say("Looking at the machines and at the chain");
+    let mut machines = Machines::connect(&folder, |other| journal.is_none() || other.name == name && !other.is_retired);
+    machines.0[index].run(&["true"])?;
+    machines.lock()?;
+    if journal.is_none() {
+        machines.look();
+        require_lost(&machines, index)?;
+    }
+    let survivor = &mut machines.0[index];
+    let is_resumed = journal.is_some();
+    let old_data_dir = machine.setting(DATA_DIR).to_owned();
+    let mut journal = journal.unwrap_or(Journal { survivor: name.to_owned(), old_data_dir, closed: None });
+    if journal.closed.is_none() {
+        require_silence(survivor, out)?;
+    }
+    let others: Vec<&str> = folder.current().filter(|other| other.name != name).map(|other| other.host()).collect();
+    let others = others.join(" and ");
+    out.say("Plan:");
+    (1..).zip(PLAN).for_each(|(number, step)| out.say(&format!("{number:>3}. {name}: {step}")));
+    out.set("plan", PLAN);
+    if args.dry_run {
+        return Ok(());
+    }
+    if !is_resumed && !is_confirmed {
+        out.say(&format!("If {others} both boot again with their disks, they form a second pair and vote twice."));
+        if out.ask("Type \"wiped\" to confirm that both will be wiped before they boot:").as_deref() != Some("wiped") {
+            return Err(Failure::refused(
+                "nothing was changed, because it is not confirmed that the others will be wiped",
+            )
+            .remedy("confirm that at a terminal, or with --others-will-be-wiped"));
+        }
+        // The question may have been open for a long time.
+        require_silence(survivor, out)?;
+    }
+    if journal.closed.is_none() {
+        edit_folder(&mut folder, &journal)?;
+        survivor.machine = folder.machines[index].clone();
+    }
+    for file in folder.files(&survivor.machine)? {
+        survivor.run(&["stage_file", &file.source, &STANDARD.encode(&file.bytes)])?;
+    }
+    if journal.closed.is_none() {
+        journal.closed = Some(build_store(survivor, &journal.old_data_dir, out)?);
+        folder.write(RESCUE, serde_json::json!(journal).to_string());
+        folder.commit()?;
+    }
+    out.set("closed_slot", journal.closed);
+    resume_voting(survivor, journal.closed.unwrap_or_default(), out)?;
+    folder.replace(RESCUE, None);
+    folder.commit()?;
+    out.set("owner", name);
+    out.say(&format!("The {name} votes. Wipe {others} before they boot."));
+    out.say("Nothing can stand in for it yet, so run `validator pair replace NAME --with HOST` for each of the two.");
+    Ok(())
+}
+
+fn require_lost(machines: &Machines, survivor: usize) -> Result<(), Failure> {
+    if machines.view().is_some() {
+        return Err(Failure::refused("etcd has a quorum, so nothing needs a rescue")
+            .remedy("use `validator pair handover` or `validator pair replace`"));
+    }
+    for (index, remote) in machines.0.iter().enumerate() {
+        let Some(facts) = &remote.facts else { continue };
+        let name = remote.machine.label();
+        if index == survivor && !facts.has_etcd_data {
+            return Err(Failure::refused(format!("the {name} has no etcd data"))
+                .remedy("see \"Losing two machines\" in the book"));
+        }
+        if index != survivor && (facts.has_etcd_data || facts.validator.is_running) {
+            return Err(Failure::refused(format!(
+                "the {name} is not lost: it answers, and still has etcd's data or a validator"
+            ))
+            .remedy("bring its member back with `pair/install NAME`, or wipe it"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns when the survivor has seen the cluster finalize many slots without a vote of the identity.
+fn require_silence(survivor: &mut Remote, out: &mut Output) -> Result<(), Failure> {
+    let (first, began) = (following(survivor)?, Instant::now());
+    loop {
+        let known: RecoverReport = survivor.json(&["failover", "recover"]).ok_or_else(not_following)?;
+        let (now, newest) = (following(survivor)?, known.chain_last_vote.max(known.gossip_last_vote).unwrap_or(0));
+        if newest > first.tip + SILENT_SLOTS / 2 {
+            return Err(Failure::refused(format!(
+                "the identity has just voted for slot {newest}, so the other machines live"
+            ))
+            .remedy("a rescue would vote twice; repair the network between the machines"));
+        }
+        if known.is_indispensable || began.elapsed() > WAIT_MAX {
+            return Err(Failure::refused(
+                "the cluster does not finalize without this identity, so no slot can be given up",
+            )
+            .remedy("see \"Losing two machines\" in the book"));
+        }
+        if now.root > first.root && now.root >= newest + SILENT_SLOTS {
+            out.say(&format!("The identity's last vote is for slot {newest}, and slot {} is finalized.", now.root));
+            return Ok(());
+        }
+        out.waiting("the chain has not shown yet that the identity is silent");
+        thread::sleep(RETRY_EVERY);
+    }
+}
+
+fn following(survivor: &mut Remote) -> Result<NodeStatus, Failure> {
+    retry(Duration::from_secs(10), || survivor.status().filter(|node| node.caught_up).ok_or_else(not_following))
+}
+
+fn not_following() -> Failure {
+    Failure::refused("the survivor's validator does not follow the chain, so it cannot see whether the identity votes")
+        .remedy("start it with on-store-loss = \"standby\", wait until it has caught up, and run this again")
+}
+
+/// Gives the folder a new cluster and new certificates, and marks the other machines as lost.
+fn edit_folder(folder: &mut Folder, journal: &Journal) -> Result<(), Failure> {
+    folder.write(RESCUE, serde_json::json!(journal).to_string());
+    folder.replace_authority()?;
+    let id = random_instance_id().to_string();
+    let parent = journal.old_data_dir.rsplit_once('/').map_or("", |(parent, _)| parent);
+    for Machine { name, .. } in folder.current().cloned().collect::<Vec<_>>() {
+        folder.edit(&format!("{name}/etcd/default"), |settings| {
+            let settings = text::set_variable(settings, TOKEN, &format!("tandem-{id}"));
+            text::set_variable(&settings, DATA_DIR, &format!("{parent}/tandem-{id:.8}"))
+        })?;
+        if name != journal.survivor {
+            folder.write(
+                &format!("{name}/{LOST}"),
+                "A rescue has given this machine up. `validator pair replace` ends that.\n",
+            );
+        }
+    }
+    folder.replace(RETIRED, None);
+    folder.commit()?;
+    folder.read_machines()
+}
+
+/// Builds the new cluster, and returns the last slot that it forbids.
+fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> Result<Slot, Failure> {
+    let machine = survivor.machine.clone();
+    let mut etcd = survivor.etcd.clone().ok_or_else(|| Failure::failed("the folder has no usable certificates"))?;
+    out.say_of(&machine.name, PLAN[0]);
+    let copy = format!("{old_data_dir}.copy");
+    survivor.run(&["kill_etcd"])?;
+    survivor.run(&["staged", "install_etcd"])?;
+    survivor.run(&["copy_of_etcd_data", old_data_dir, &copy])?;
+    survivor.run(&["start_etcd", &format!("{DATA_DIR}={copy}"), "ETCD_FORCE_NEW_CLUSTER=true"])?;
+    let all = Txn { then: vec![Op::GetPrefix { prefix: "/".to_owned(), limit: KEYS_MAX }], ..Txn::default() };
+    let entries = retry(WAIT_MAX, || run(&mut etcd, &all))?;
+    let node = following(survivor)?;
+    let opening = find_identity(&entries, &node)?;
+
+    out.say_of(&machine.name, PLAN[1]);
+    survivor.run(&["kill_etcd"])?;
+    survivor.run(&["copy_of_etcd_data", "", &copy])?;
+    survivor.run(&[
+        "start_etcd",
+        &format!("ETCD_INITIAL_CLUSTER={}={}", machine.setting("ETCD_NAME"), machine.peer_url()),
+    ])?;
+    retry(WAIT_MAX, || run(&mut etcd, &all))?;
+    copy_for_rescue(entries).iter().try_for_each(|txn| retry(WAIT_MAX, || run(&mut etcd, txn)).map(drop))?;
+
+    let node = following(survivor)?;
+    let mut store = PromiseStore::open(Box::new(etcd), Box::new(SystemPace::start()), opening);
+    let closed = store.rescue(node.tip.max(node.cluster_tip), node.standing.is_some(), wall_clock());
+    let closed = closed.map_err(|error| Failure::caused(Status::Failed, &error))?;
+    out.say_of(&machine.name, &format!("{} (up to slot {closed})", PLAN[2]));
+    Ok(closed)
+}
+
+/// The keys name the genesis. An etcd that has outlived a cluster has several, of which the newest counts.
+fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<Opening, Failure> {
+    let address = |text: &Option<String>| text.as_ref()?.parse::<Pubkey>().ok();
+    let identity = address(&node.pair_identity).ok_or_else(not_following)?;
+    let genesis_of = |entry: &KeyValue| {
+        let hash = entry.key.strip_prefix("/tandem/v1/")?.strip_suffix(&format!("/{identity}/owner"))?;
+        Some((entry.mod_revision, hash.parse::<Hash>().ok()?))
+    };
+    let newest = entries.iter().filter_map(genesis_of).max_by_key(|(revision, _)| *revision);
+    let (_, genesis_hash) =
+        newest.ok_or_else(|| Failure::refused(format!("the survivor's etcd has no record of {identity}")))?;
+    let limits = Limits { call_deadline: Duration::from_secs(3), write_timeout: Duration::from_secs(15) };
+    Ok(Opening {
+        genesis_hash,
+        identity,
+        vote_account: address(&node.vote_account),
+        instance: random_instance_id(),
+        limits,
+    })
+}
+
+/// Gives the validator its new certificates, ends its quarantine, and waits for a vote on chain.
+fn resume_voting(survivor: &mut Remote, closed: Slot, out: &mut Output) -> Result<(), Failure> {
+    out.say_of(&survivor.machine.name.clone(), PLAN[3]);
+    survivor.run(&["staged", "install_validator"])?;
+    retry(TOWER_WAIT_MAX, || {
+        let node = following(survivor)?;
+        let known: RecoverReport = survivor.json(&["failover", "recover"]).ok_or_else(not_following)?;
+        let progress = if known.chain_last_vote > Some(closed) && node.role == "ACTIVE" {
+            return Ok(());
+        } else if node.term.is_some() {
+            Err(Failure::failed("no new vote is on chain yet"))
+        } else if node.quarantine.is_none() {
+            take_over(survivor)
+        } else if node.standing.is_some() {
+            survivor.run(&["cli", "failover", "recover", "--accept-store"]).map(drop)
+        } else {
+            let slot = known.safe_from.unwrap_or_default().to_string();
+            survivor.run(&["cli", "failover", "recover", "--accept-slot", &slot]).map(drop)
+        };
+        // The first attempt is refused, because the store is new to the validator. Only the last refusal is an error.
+        out.waiting("no new vote is on chain yet");
+        Err(progress.err().unwrap_or_else(|| Failure::failed("the validator has not taken over")))
+    })
+}
+
+fn run(etcd: &mut EtcdKv, txn: &Txn) -> Result<Vec<KeyValue>, Failure> {
+    let reply = etcd.txn(txn, Duration::from_secs(6)).map_err(|error| Failure::caused(Status::StoreLost, &error))?;
+    Ok(reply.reads.concat())
+}
+
+fn retry<T>(time_max: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < time_max => thread::sleep(RETRY_EVERY),
+            outcome => return outcome,
+        }
+    }
+}
+
+const PLAN: [&str; 4] = [
+    "read the vote history from a copy of etcd's data",
+    "start a new etcd cluster of one member, with new certificates",
+    "close the slots in which the lost owner may have voted or led",
+    "give the validator its new certificates, and take over",
+];
+/// The cluster must have finalized this many slots after the identity's last vote.
+const SILENT_SLOTS: Slot = 32;
+const KEYS_MAX: u32 = 100_000;
+const RETRY_EVERY: Duration = Duration::from_millis(300);
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Under Tower BFT the lockouts of lost votes are waited for twice, for 512 slots each time.
+const TOWER_WAIT_MAX: Duration = Duration::from_secs(900);

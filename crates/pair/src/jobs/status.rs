@@ -1,0 +1,164 @@
+//! `validator pair status`: one row for each machine, and the validators' own health verdict.
+
+use {
+    crate::{
+        folder::{Folder, RESCUE, RETIRED},
+        machines::{Machines, Remote},
+        output::Output,
+        plan::{self, Scope, Service},
+        survey::Survey,
+    },
+    serde::Serialize,
+    tandem_admin::{health::Health, pair::Level},
+    tandem_config::args::PairFolderArgs,
+    tandem_env::exit::Failure,
+    tandem_etcd::Certificate,
+};
+
+#[derive(Serialize)]
+struct Row {
+    name: String,
+    host: String,
+    /// Says why the machine could not be asked.
+    error: Option<String>,
+    role: Option<String>,
+    slots_behind: Option<u64>,
+    etcd: Option<&'static str>,
+    version: Option<String>,
+    /// The days until the first of its installed certificates expires.
+    certificate_days: Option<i64>,
+    /// Lists the files that differ from the folder's.
+    changed_files: Vec<String>,
+    /// Lists what takes effect only at a restart or a reload.
+    pending: Vec<String>,
+    unsaved_voters: Vec<String>,
+}
+
+/// Runs `validator pair status`.
+pub fn status(args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
+    let folder = Folder::open(&args.dir)?;
+    let mut machines = Machines::connect(&folder, |_| true);
+    machines.look();
+    let survey = Survey::new(&folder, &machines, Scope::Apply).unwrap_or_else(|failure| {
+        out.warn(&format!("the files are not compared: {failure}"));
+        let files = machines.0.iter().map(|_| Vec::new()).collect();
+        Survey { files, scope: Scope::Apply, package: None, to_enable: Default::default() }
+    });
+    let state = survey.state(&machines);
+    let rows: Vec<Row> = machines.0.iter().zip(&state.machines).map(|(remote, machine)| row(remote, machine)).collect();
+    print_table(&rows, out);
+    for Row { name, error, unsaved_voters, .. } in &rows {
+        error.iter().for_each(|error| out.say(&format!("{name}: {error}")));
+        for voter in unsaved_voters {
+            out.say(&format!(
+                "{name}: a restart would lose the authorized voter {voter}; use `validator pair add-voter`"
+            ));
+        }
+    }
+    if rows.iter().any(|row| !row.changed_files.is_empty() || !row.pending.is_empty()) || folder.has(RETIRED) {
+        out.say("`validator pair apply` brings the machines in line with the folder.");
+    }
+    if folder.has(RESCUE) {
+        out.say("A rescue is unfinished: run `validator pair rescue` again.");
+    }
+    out.set("machines", rows);
+    out.set("owner", machines.owner().map(|index| &state.machines[index].name));
+    let verdicts = machines.0.iter().filter(|remote| !remote.machine.is_retired).filter_map(|remote| remote.node());
+    let worst = verdicts.max_by_key(|node| (node.health.level == Level::Bad, node.caught_up, node.health.level));
+    out.set("health", worst.map(|node| &node.health));
+    print_verdict(worst.map(|node| &node.health), out)
+}
+
+fn row(remote: &Remote, machine: &plan::Machine) -> Row {
+    let (node, facts) = (remote.node(), remote.facts.as_ref());
+    let role = match (&machine.validator, node.map(|node| node.role.as_str())) {
+        _ if remote.machine.is_lost => Some("LOST"),
+        _ if remote.error.is_some() => Some("UNREACHABLE"),
+        (None, _) => None,
+        (_, Some("ACTIVE")) => Some("owner"),
+        (_, Some("STANDBY")) => Some("standby"),
+        (_, Some(other)) => Some(other),
+        (Some(validator), None) => Some(if validator.service == Service::Running { "starting" } else { "STOPPED" }),
+    };
+    let etcd = remote.machine.etcd.as_ref().map(|_| match (&remote.view, &machine.etcd) {
+        (Some(view), _) => {
+            if view.own_id == view.leader_id {
+                "leader"
+            } else {
+                "follower"
+            }
+        }
+        (None, Some(etcd)) => {
+            if etcd.service == Service::Running {
+                "NO QUORUM"
+            } else {
+                "DOWN"
+            }
+        }
+        (None, None) => "unknown",
+    });
+    let texts = facts.into_iter().flat_map(|facts| &facts.texts).filter(|(path, _)| path.ends_with(".pem"));
+    let version = node
+        .and_then(|node| Some(format!("{} {}", node.version.as_ref()?, node.commit.as_deref().unwrap_or_default())));
+    let (etcds, validators) = (machine.etcd.iter().filter(|_| !machine.is_retired), machine.validator.iter());
+    let of_etcd = etcds.clone().flat_map(|etcd| &etcd.pending);
+    Row {
+        name: machine.name.clone(),
+        host: remote.machine.host().to_owned(),
+        error: remote.error.clone(),
+        role: role.map(str::to_owned),
+        slots_behind: node.and_then(|node| node.slots_behind),
+        etcd,
+        version: version.map(|text| text.trim_end().to_owned()),
+        certificate_days: texts
+            .filter_map(|(_, text)| Certificate::from_pem(text.as_bytes()))
+            .map(|it| it.days_left())
+            .min(),
+        changed_files: etcds
+            .flat_map(|it| &it.files)
+            .chain(validators.clone().flat_map(|it| &it.files))
+            .cloned()
+            .collect(),
+        pending: validators.flat_map(|it| it.pending.iter().chain(&it.reloadable)).chain(of_etcd).cloned().collect(),
+        unsaved_voters: remote.changes.iter().flat_map(|changes| changes.unsaved_voters.clone()).collect(),
+    }
+}
+
+fn print_table(rows: &[Row], out: &mut Output) {
+    let cells = |row: &Row| {
+        let files = Some(row.changed_files.len()).filter(|count| *count > 0).map(|count| format!("files ({count})"));
+        let pending: Vec<String> = row.pending.iter().cloned().chain(files).collect();
+        [
+            Some(row.name.clone()),
+            Some(row.host.clone()),
+            row.role.clone(),
+            row.slots_behind.map(|slots| slots.to_string()),
+            row.etcd.map(str::to_owned),
+            row.version.clone(),
+            row.certificate_days.map(|days| format!("{days} days")),
+            (!pending.is_empty()).then(|| pending.join(", ")),
+        ]
+        .map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+    };
+    let head = ["MACHINE", "HOST", "ROLE", "LAG", "ETCD", "VERSION", "CERTIFICATE", "PENDING"].map(str::to_owned);
+    let table: Vec<[String; 8]> = [head].into_iter().chain(rows.iter().map(cells)).collect();
+    let width = |column: usize| table.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
+    for line in &table {
+        let padded = line.iter().enumerate().map(|(column, cell)| format!("{cell:<0$}", width(column)));
+        out.say(padded.collect::<Vec<_>>().join("  ").trim_end());
+    }
+    out.say("");
+}
+
+fn print_verdict(health: Option<&Health>, out: &mut Output) -> Result<(), Failure> {
+    let Some(health) = health else {
+        out.say("Verdict: critical: no validator answers");
+        return Err(Failure::failed("the verdict is red").remedy("start the machines, or see \"Runbook\" in the book"));
+    };
+    let (word, is_red) = health.summary();
+    out.say(&format!("Verdict: {word}: {}", health.headline().text));
+    for check in health.checks.iter().filter(|check| !check.is_unknown) {
+        check.remedy.iter().for_each(|remedy| out.say(&format!("  to fix {}: {remedy}", check.name)));
+    }
+    if is_red { Err(Failure::failed("the verdict is red")) } else { Ok(()) }
+}

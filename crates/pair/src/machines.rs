@@ -1,0 +1,218 @@
+//! Holds the connections to the machines of a pair, and the latest facts from each.
+
+use {
+    crate::{
+        facts::Facts,
+        folder::{self, DATA_DIR, Folder},
+        ssh::{self, Reply, Session},
+        text,
+    },
+    std::{
+        collections::BTreeMap,
+        io::{self, IsTerminal},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::{desk::report::HistoryReport, reload::ConfigChanges, status::NodeStatus},
+    tandem_env::exit::{Failure, Status},
+    tandem_etcd::{EtcdKv, EtcdOptions, MemberView},
+};
+
+/// Has one entry for each machine of the folder, in the same order.
+pub struct Machines(pub Vec<Remote>);
+
+pub struct Remote {
+    pub machine: folder::Machine,
+    session: Option<Session>,
+    /// Says why there is no session, unless none was wanted.
+    pub error: Option<String>,
+    pub facts: Option<Facts>,
+    /// Holds the answer of `validator reload --check`. It is `None` for a version without that command.
+    pub changes: Option<ConfigChanges>,
+    /// The process and the files for which `changes` holds.
+    changes_of: Option<(String, BTreeMap<String, String>)>,
+    pub etcd: Option<EtcdKv>,
+    /// Is present if this machine's member is part of a quorum.
+    pub view: Option<MemberView>,
+}
+
+impl Machines {
+    /// Logs in to the machines that `is_wanted` selects. A failure is kept in `Remote::error`.
+    pub fn connect(folder: &Folder, is_wanted: impl Fn(&folder::Machine) -> bool + Sync) -> Self {
+        let connect = |machine: &folder::Machine| Remote::connect(folder, machine, is_wanted(machine));
+        // At a terminal, ssh may ask about each host key.
+        if io::stdin().is_terminal() {
+            return Self(folder.machines.iter().map(connect).collect());
+        }
+        Self(thread::scope(|scope| {
+            let threads: Vec<_> = folder.machines.iter().map(|machine| scope.spawn(|| connect(machine))).collect();
+            threads.into_iter().map(|thread| thread.join().expect("invariant: a login does not panic")).collect()
+        }))
+    }
+
+    /// Leaves etcd's members out of each look, for a command that asks only the validators.
+    pub fn without_etcd(mut self) -> Self {
+        self.0.iter_mut().for_each(|remote| remote.etcd = None);
+        self
+    }
+
+    /// Locks each machine that was reached. All commands do so in the same order.
+    pub fn lock(&mut self) -> Result<(), Failure> {
+        self.0.iter_mut().filter_map(|remote| remote.session.as_mut()).try_for_each(Session::lock)
+    }
+
+    /// Fails if a machine that stays in the pair could not be reached.
+    pub fn require_all(&self) -> Result<(), Failure> {
+        let Some(remote) = self.0.iter().find(|it| it.error.is_some() && !it.machine.is_retired) else { return Ok(()) };
+        let name = &remote.machine.name;
+        Err(Failure::failed(format!("the {name} cannot be reached: {}", remote.error.as_deref().unwrap_or_default()))
+            .remedy(format!("run this again when it is back, or use `validator pair replace {name} --with HOST`")))
+    }
+
+    /// Asks all machines and all members at once. It changes nothing.
+    pub fn look(&mut self) {
+        thread::scope(|scope| {
+            for remote in &mut self.0 {
+                scope.spawn(|| remote.look());
+            }
+        });
+    }
+
+    /// Returns the cluster as any member of a quorum sees it.
+    pub fn view(&self) -> Option<&MemberView> {
+        let views = self.0.iter().filter_map(|remote| remote.view.as_ref());
+        views.min_by_key(|view| view.own_id != view.leader_id)
+    }
+
+    /// Returns the index of the machine that votes.
+    pub fn owner(&self) -> Option<usize> {
+        let active = self.0.iter().enumerate().filter_map(|(index, remote)| Some((index, remote.node()?)));
+        active.filter(|(_, node)| node.role == "ACTIVE").max_by_key(|(_, node)| node.term).map(|(index, _)| index)
+    }
+
+    /// Waits until the identity's next leader slot is far enough away. With much stake that never happens, so it waits
+    /// for half a minute at most.
+    pub fn await_gap(&mut self) {
+        let (Some(owner), began) = (self.owner(), Instant::now()) else { return };
+        let is_near = |node: NodeStatus| node.next_leader_slot.is_some_and(|slot| slot < node.tip + GAP_SLOTS);
+        while self.0[owner].status().is_some_and(is_near) && began.elapsed() < GAP_TIME_MAX {
+            thread::sleep(Duration::from_millis(300));
+        }
+    }
+
+    /// Returns the history of owners. A validator of 0.2.0 leaves out the costs, so a newer one is asked first.
+    pub fn history(&mut self) -> Result<HistoryReport, Failure> {
+        let mut order: Vec<&mut Remote> = self.0.iter_mut().filter(|remote| remote.node().is_some()).collect();
+        order.sort_by_key(|remote| remote.changes.is_none());
+        order.into_iter().find_map(|remote| remote.json(&["failover", "history"])).ok_or_else(|| {
+            Failure::new(Status::StoreLost, "no validator could read the history from etcd")
+                .remedy("see `validator pair status`")
+        })
+    }
+}
+
+impl Remote {
+    fn connect(folder: &Folder, machine: &folder::Machine, is_wanted: bool) -> Self {
+        let login = (is_wanted && !machine.is_lost).then(|| Session::open(&machine.place));
+        let error = login.as_ref().and_then(|login| Some(login.as_ref().err()?.what.clone()));
+        let etcd = (error.is_none() && !machine.is_lost).then(|| open_etcd(folder, machine)).flatten();
+        let (machine, session) = (machine.clone(), login.and_then(Result::ok));
+        Self { machine, session, error, facts: None, changes: None, changes_of: None, etcd, view: None }
+    }
+
+    fn look(&mut self) {
+        let etcd = self.etcd.clone();
+        thread::scope(|scope| {
+            let view = scope.spawn(|| etcd?.member_view().ok());
+            self.look_at_machine();
+            self.view = view.join().expect("invariant: asking etcd does not panic");
+        });
+    }
+
+    fn look_at_machine(&mut self) {
+        let data_dir = self.machine.setting(DATA_DIR).to_owned();
+        self.facts = self
+            .session
+            .is_some()
+            .then(|| self.call(&["facts", &data_dir], LOOK_TIME_MAX).ok())
+            .flatten()
+            .map(|it| Facts::parse(&it.output));
+        let running = self.facts.as_ref().filter(|facts| facts.report.is_some());
+        let subject = running.map(|facts| (facts.validator.invocation.clone(), facts.digests.clone()));
+        if subject != self.changes_of {
+            self.changes = subject.as_ref().and_then(|_| self.json(&["reload", "--check"]));
+            self.changes_of = subject;
+        }
+    }
+
+    /// Makes the next look ask the validator again what differs from its configuration.
+    pub fn forget_changes(&mut self) {
+        self.changes_of = None;
+    }
+
+    /// Leaves a machine alone from now on.
+    pub fn disconnect(&mut self) {
+        (self.session, self.facts, self.etcd, self.view) = (None, None, None, None);
+    }
+
+    /// Returns the validator's status as of the last look.
+    pub fn node(&self) -> Option<&NodeStatus> {
+        self.facts.as_ref()?.node()
+    }
+
+    /// Asks the validator for its status now, which never waits for etcd.
+    pub fn status(&mut self) -> Option<NodeStatus> {
+        self.json(&["monitor", "--once"])
+    }
+
+    /// Runs a command of the machine's validator, and parses its JSON whatever its exit status.
+    pub fn json<T: serde::de::DeserializeOwned>(&mut self, command: &[&str]) -> Option<T> {
+        let reply = self.call(&[&["cli"], command, &["--output", "json"]].concat(), LOOK_TIME_MAX).ok()?;
+        reply.output.lines().find_map(|line| serde_json::from_str(line).ok())
+    }
+
+    /// Calls a function of the agent, and returns its output. It is an error if the function fails.
+    pub fn run(&mut self, words: &[&str]) -> Result<String, Failure> {
+        let Reply { status, output } = self.call(words, STEP_TIME_MAX)?;
+        if status == 0 {
+            return Ok(output);
+        }
+        Err(Failure::failed(format!("on the {}: {}", self.machine.label(), output.trim_start_matches("error: "))))
+    }
+
+    /// Calls a function of the agent. After an error the machine counts as unreachable.
+    pub fn call(&mut self, words: &[&str], time_max: Duration) -> Result<Reply, Failure> {
+        let Some(session) = &mut self.session else {
+            let why = self.error.as_deref().unwrap_or("it was not contacted");
+            return Err(Failure::failed(format!("the {} cannot be reached: {why}", self.machine.label())));
+        };
+        session.call(words, time_max).inspect_err(|failure| {
+            self.disconnect();
+            self.error = Some(failure.what.clone());
+        })
+    }
+}
+
+/// Reaches a machine's member through ssh, with the certificate of a validator.
+fn open_etcd(folder: &Folder, machine: &folder::Machine) -> Option<EtcdKv> {
+    let (host, port) = text::host_and_port(machine.setting("ETCD_LISTEN_CLIENT_URLS"))?;
+    let host = if ["0.0.0.0", "::"].contains(&host) { "127.0.0.1" } else { host }.to_owned();
+    let files = folder.dir.join(&folder.current().find(|machine| machine.has_validator)?.name).join("tandem");
+    let options = EtcdOptions {
+        cacert_file: Some(files.join("etcd-ca.pem")),
+        cert_file: Some(files.join("validator.pem")),
+        key_file: Some(files.join("validator-key.pem")),
+        connect_timeout: Duration::from_secs(6),
+        // Every member's certificate has this name.
+        ..EtcdOptions::new(vec![format!("https://localhost:{port}")])
+    };
+    let place = machine.place.clone();
+    EtcdKv::open_through(options, move || ssh::tunnel(&place, &host, port)).ok()
+}
+
+/// A step that disturbs etcd or the owner begins at least this many slots before a leader slot.
+const GAP_SLOTS: u64 = 24;
+const GAP_TIME_MAX: Duration = Duration::from_secs(30);
+pub const LOOK_TIME_MAX: Duration = Duration::from_secs(180);
+/// apt may wait for its lock, and a takeover under Tower BFT for 512 slots. ssh notices a dead machine much sooner.
+const STEP_TIME_MAX: Duration = Duration::from_secs(900);

@@ -1,0 +1,93 @@
+//! Prints a command's progress for people, and collects its result for `--json`.
+
+use {
+    serde::Serialize,
+    serde_json::{Map, Value},
+    std::{
+        io::{self, IsTerminal, Write},
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::Failure,
+    tandem_fence::hints::printable,
+};
+
+pub struct Output {
+    is_json: bool,
+    result: Map<String, Value>,
+    /// The machine under whose name the last lines stand.
+    heading: Option<String>,
+    waited_at: Option<Instant>,
+}
+
+impl Output {
+    /// With `is_json`, progress goes to standard error, and standard output gets one JSON object at the end.
+    pub fn new(is_json: bool) -> Self {
+        Self { is_json, result: Map::new(), heading: None, waited_at: None }
+    }
+
+    /// Prints text. It may come from a machine, so its control characters are escaped.
+    pub fn say(&mut self, text: &str) {
+        self.heading = None;
+        self.print(text);
+    }
+
+    /// Prints text below the name of a machine.
+    pub fn say_of(&mut self, machine: &str, text: &str) {
+        if self.heading.replace(machine.to_owned()).as_deref() != Some(machine) {
+            self.print(&format!("{machine}:"));
+        }
+        self.waited_at = None;
+        text.lines().for_each(|line| self.print(&format!("  {}", line.trim_start())));
+    }
+
+    /// Says what is waited for, at most every ten seconds.
+    pub fn waiting(&mut self, why: &str) {
+        if self.waited_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(10)) {
+            self.print(&format!("  waiting: {why}"));
+            self.waited_at = Some(Instant::now());
+        }
+    }
+
+    /// Prints a warning on standard error, and adds it to the result.
+    pub fn warn(&mut self, text: &str) {
+        eprintln!("warning: {}", printable(text));
+        self.push("warnings", text);
+    }
+
+    /// Sets a field of the result.
+    pub fn set(&mut self, name: &str, value: impl Serialize) {
+        self.result.insert(name.to_owned(), serde_json::json!(value));
+    }
+
+    /// Adds to a list in the result.
+    pub fn push(&mut self, name: &str, text: &str) {
+        if let Value::Array(list) = self.result.entry(name).or_insert_with(|| Value::Array(Vec::new())) {
+            list.push(text.into());
+        }
+    }
+
+    /// Asks a question, and returns `None` if there is no terminal.
+    pub fn ask(&self, question: &str) -> Option<String> {
+        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return None;
+        }
+        let _the_answer_counts_without_a_prompt = write!(io::stderr(), "{} ", printable(question));
+        Some(io::stdin().lines().next().and_then(Result::ok).unwrap_or_default().trim().to_lowercase())
+    }
+
+    /// Prints the result if JSON was asked for, and passes the command's outcome on.
+    pub fn finish(mut self, outcome: Result<(), Failure>) -> Result<(), Failure> {
+        if self.is_json {
+            self.set("error", outcome.as_ref().err().map(ToString::to_string));
+            println!("{}", Value::Object(self.result));
+        }
+        let escape = |text: String| text.lines().map(printable).collect::<Vec<_>>().join("\n");
+        outcome.map_err(|failure| Failure { what: escape(failure.what), remedy: failure.remedy.map(escape), ..failure })
+    }
+
+    fn print(&self, text: &str) {
+        for line in text.split('\n').map(printable) {
+            if self.is_json { eprintln!("{line}") } else { println!("{line}") }
+        }
+    }
+}

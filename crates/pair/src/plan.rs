@@ -1,0 +1,273 @@
+//! Decides the next step that brings the machines in line with the pair's folder. It does no I/O and remembers nothing.
+//!
+//! A step follows from the present state alone, so a command that is interrupted resumes by being run again. The
+//! printed plan is the same function applied to predicted states.
+
+mod etcd;
+#[cfg(test)]
+mod tests;
+mod validators;
+
+/// All that the plan depends on.
+#[derive(Clone, PartialEq, Debug)]
+pub struct State {
+    pub machines: Vec<Machine>,
+    /// Is `None` if no member answers as part of a quorum, or if the pair uses an etcd of the operator's.
+    pub members: Option<Vec<Member>>,
+    pub votes: Votes,
+    pub scope: Scope,
+    /// Is true if a member's data has a vote history, which new and empty members must never outvote.
+    pub has_history: bool,
+    /// Is true if a machine that cannot be reached, and that is being replaced, is the one that votes.
+    pub has_unreachable_owner: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Scope {
+    /// `pair/install` restarts no validator, and waits for none.
+    Install,
+    /// Like `Install`, but with another certificate authority, so all members restart at once and the votes pause.
+    Reinstall,
+    Apply,
+}
+
+/// A machine's parts are `None` if it does not have them, or if this command leaves them alone.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Machine {
+    pub name: String,
+    /// Is true for the machine that `replace` takes out of the pair.
+    pub is_retired: bool,
+    pub etcd: Option<Etcd>,
+    pub validator: Option<Validator>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Service {
+    Running,
+    /// The service should run, and does not.
+    Stopped,
+    /// The operator has turned the service off, so it stays off.
+    Disabled,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Etcd {
+    pub service: Service,
+    /// Lists the installed files that differ from the folder's.
+    pub files: Vec<String>,
+    /// Lists what takes effect only at a restart, once those files are installed.
+    pub pending: Vec<String>,
+    pub has_data: bool,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Validator {
+    pub service: Service,
+    pub files: Vec<String>,
+    pub pending: Vec<String>,
+    /// Lists the keys that the running validator can take without a restart.
+    pub reloadable: Vec<String>,
+    pub needs_package: bool,
+    pub role: Role,
+    /// Is true if the store's owner record names this machine.
+    pub is_last_owner: bool,
+    /// Is true if its process has ended unasked after this command had brought it up to date.
+    pub has_crashed: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Role {
+    Owner,
+    /// It stands by, and could take over now.
+    Ready,
+    /// It starts or catches up, which can take hours.
+    Starting(String),
+    /// It takes the identity or gives it up, and must not be disturbed.
+    Changing,
+    /// It could not take over, for this reason.
+    Unfit(String),
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Member {
+    pub id: u64,
+    pub label: String,
+    /// The machine on which it runs, if that is known.
+    pub machine: Option<usize>,
+    pub is_learner: bool,
+    pub has_started: bool,
+    pub is_up: bool,
+    /// Is true if the folder has another machine under its name.
+    pub is_replaced: bool,
+}
+
+/// Says what the chain shows of the identity's votes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Votes {
+    Count,
+    /// The owner is too new for the chain to tell.
+    Unproven,
+    Lost,
+    /// An operator has asked for silence, or no vote could count on any machine.
+    NotExpected,
+}
+
+/// Each step names its machine by index, or its etcd member by id.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Step {
+    InstallEtcdFiles(usize),
+    StartEtcd(usize),
+    RestartEtcd(usize),
+    AddLearner(usize),
+    /// Starts a member that was added to a running cluster.
+    Join(usize),
+    Promote(usize),
+    RemoveMember(u64),
+    RetireEtcd(usize),
+    InstallFiles(usize),
+    InstallPackage(usize),
+    StartValidator(usize),
+    Reload(usize),
+    RestartValidator(usize),
+    HandOver(usize),
+    RetireValidator(usize),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Next {
+    Do(Step),
+    Wait(Wait),
+    /// The change has broken this machine's validator, so the other one must vote and stay as it is.
+    GiveUp(usize),
+    /// The next step would cost the quorum or the votes, for this reason.
+    Refuse(String),
+    Done,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wait {
+    Quorum,
+    Member(u64),
+    Validator(usize),
+    Votes,
+}
+
+impl State {
+    /// Returns what to do now. Whatever can be done goes before waiting, and waiting goes before a refusal.
+    pub fn next(&self) -> Next {
+        let parts = [
+            self.check_change(),
+            self.start_etcd(),
+            self.complete_etcd(),
+            self.update_validators(),
+            self.retire_validator(),
+            self.clean_etcd(),
+            self.await_health(),
+        ];
+        let rank = |next: &Next| match next {
+            Next::GiveUp(_) => 0,
+            Next::Do(_) => 1,
+            Next::Wait(_) => 2,
+            Next::Refuse(_) => 3,
+            Next::Done => 4,
+        };
+        parts.into_iter().flatten().min_by_key(rank).unwrap_or(Next::Done)
+    }
+
+    /// Returns the steps that would follow if each one worked, each with its description, and how the plan would end.
+    pub fn plan(&self) -> (Vec<(Step, String)>, Next) {
+        let (mut state, mut steps) = (self.clone(), Vec::new());
+        for _ in 0..ROUNDS_MAX {
+            match state.next() {
+                Next::Do(step) => {
+                    steps.push((step, format!("{}: {}", state.place(step), state.describe(step))));
+                    state.predict(step);
+                }
+                Next::Wait(wait) => state.predict_end_of(wait),
+                end @ (Next::GiveUp(_) | Next::Refuse(_) | Next::Done) => return (steps, end),
+            }
+        }
+        (steps, Next::Refuse("the plan does not end".to_owned()))
+    }
+
+    /// Returns the name of the machine that a step changes.
+    pub fn place(&self, step: Step) -> &str {
+        step.machine().map_or("etcd", |machine| &self.machines[machine].name)
+    }
+
+    /// Describes a step for the operator.
+    pub fn describe(&self, step: Step) -> String {
+        let machine = step.machine().map(|index| &self.machines[index]);
+        let etcd = |list: fn(&Etcd) -> &Vec<String>| machine?.etcd.as_ref().map(|etcd| list(etcd).join(", "));
+        let validator =
+            |list: fn(&Validator) -> &Vec<String>| machine?.validator.as_ref().map(|it| list(it).join(", "));
+        let (what, details) = match step {
+            Step::InstallEtcdFiles(_) => ("install etcd's files", etcd(|it| &it.files)),
+            Step::StartEtcd(_) => ("start etcd", None),
+            Step::RestartEtcd(_) => ("restart etcd", etcd(|it| &it.pending)),
+            Step::AddLearner(_) => ("add it to etcd as a learner", None),
+            Step::Join(_) => ("start etcd as a new member", None),
+            Step::Promote(_) => ("let its member count for the quorum, once it has caught up", None),
+            Step::RemoveMember(id) => ("remove the old member", self.member(id).map(|member| member.label.clone())),
+            Step::RetireEtcd(_) => ("stop and disable etcd", None),
+            Step::InstallFiles(_) => ("install the validator's files", validator(|it| &it.files)),
+            Step::InstallPackage(_) => ("install the package", None),
+            Step::StartValidator(_) => ("start the validator", None),
+            Step::Reload(_) => ("reload the configuration", validator(|it| &it.reloadable)),
+            Step::RestartValidator(_) => ("restart the validator", validator(|it| &it.pending)),
+            Step::HandOver(_) => ("take over the identity", None),
+            Step::RetireValidator(_) => ("stop and disable the validator", None),
+        };
+        details.filter(|text| !text.is_empty()).map_or_else(|| what.to_owned(), |details| format!("{what} ({details})"))
+    }
+
+    /// Describes what is waited for.
+    pub fn describe_wait(&self, wait: Wait) -> String {
+        match wait {
+            Wait::Quorum => "etcd has no quorum".to_owned(),
+            Wait::Member(id) => format!("etcd member {} does not answer", self.member(id).map_or("", |it| &it.label)),
+            Wait::Votes => "the chain has not shown yet whether the owner's votes count".to_owned(),
+            Wait::Validator(index) => {
+                let why = match self.machines[index].validator.as_ref().map(|validator| &validator.role) {
+                    Some(Role::Starting(why) | Role::Unfit(why)) => why,
+                    Some(Role::Changing | Role::Owner | Role::Ready) | None => "its role is changing",
+                };
+                format!("the {} cannot take over: {why}", self.machines[index].name)
+            }
+        }
+    }
+
+    fn predict(&mut self, step: Step) {
+        self.predict_etcd(step);
+        self.predict_validators(step);
+    }
+
+    fn predict_end_of(&mut self, wait: Wait) {
+        match wait {
+            Wait::Quorum => self.predict_quorum(),
+            Wait::Member(id) => {
+                self.members.iter_mut().flatten().filter(|it| it.id == id).for_each(|it| it.is_up = true)
+            }
+            Wait::Validator(index) => self.machines[index].validator.iter_mut().for_each(|it| it.role = Role::Ready),
+            Wait::Votes => self.votes = Votes::Count,
+        }
+    }
+}
+
+impl Step {
+    /// Returns the machine that the step changes.
+    pub fn machine(self) -> Option<usize> {
+        use Step::*;
+        match self {
+            InstallEtcdFiles(at) | StartEtcd(at) | RestartEtcd(at) | AddLearner(at) | Join(at) | Promote(at) => {
+                Some(at)
+            }
+            RetireEtcd(at) | InstallFiles(at) | InstallPackage(at) | StartValidator(at) | Reload(at) => Some(at),
+            RestartValidator(at) | HandOver(at) | RetireValidator(at) => Some(at),
+            RemoveMember(_) => None,
+        }
+    }
+}
+
+/// This is several times the longest plan for three machines and their replacements.
+const ROUNDS_MAX: usize = 200;

@@ -1,0 +1,167 @@
+//! Keeps one root shell open on a machine, through the system's ssh, and calls the functions of `agent.sh` in it.
+
+use {
+    crate::text::quote,
+    base64::{Engine, engine::general_purpose::STANDARD},
+    std::{
+        env,
+        io::{BufRead, BufReader, Read, Write},
+        process::{Child, Command, Stdio},
+        sync::{
+            Mutex, PoisonError,
+            mpsc::{self, Receiver, RecvTimeoutError, Sender},
+        },
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::Failure,
+};
+
+pub struct Session {
+    place: String,
+    child: Child,
+    /// A thread writes the input, so that a machine which stops reading causes a timeout and no hang.
+    input: Sender<String>,
+    lines: Receiver<String>,
+    /// Is true after a call without a reply. A late reply would be taken for that of the next call.
+    is_broken: bool,
+}
+
+/// The outcome of a function that has run to its end.
+pub struct Reply {
+    pub status: u8,
+    pub output: String,
+}
+
+/// Returns the command that runs `script` at `place`, as the user of ssh.
+pub fn command(place: &str, script: &str) -> Command {
+    let default = "ssh -o ConnectTimeout=5 -o ServerAliveInterval=5";
+    let program = env::var("SSH").ok().filter(|text| !text.trim().is_empty()).unwrap_or_else(|| default.to_owned());
+    let words = shlex::split(&program).unwrap_or_else(|| program.split_whitespace().map(str::to_owned).collect());
+    let mut command = Command::new(words.first().map_or("ssh", String::as_str));
+    command.args(words.iter().skip(1)).arg(place).arg(script);
+    command
+}
+
+/// Returns the command that connects its input and output to a TCP port of the machine. It needs no port forwarding.
+pub fn tunnel(place: &str, host: &str, port: u16) -> Command {
+    let copy = r#"exec 3<>"/dev/tcp/$1/$2" || exit; printf '\0'; cat <&0 >&3 & cat <&3 & wait -n; kill $(jobs -p)"#;
+    command(place, &format!("exec bash -c {} tunnel {} {port}", quote(copy), quote(host)))
+}
+
+impl Session {
+    /// Logs in and becomes root. If sudo needs a password, that is asked for at the terminal and not kept.
+    pub fn open(place: &str) -> Result<Self, Failure> {
+        let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("cannot log in to {place}: {why}"));
+        let (reader, writer) = std::io::pipe().map_err(|error| failed(&error))?;
+        let mut login = command(place, LOGIN);
+        login.stdin(Stdio::piped()).stdout(writer.try_clone().map_err(|error| failed(&error))?).stderr(writer);
+        let mut child = login.spawn().map_err(|error| failed(&format!("ssh cannot be run: {error}")))?;
+        drop(login);
+        let ((input, to_write), (read, lines)) = (mpsc::channel::<String>(), mpsc::sync_channel(64));
+        let mut stdin = child.stdin.take().expect("invariant: it was piped above");
+        thread::spawn(move || to_write.iter().try_for_each(|text| stdin.write_all(text.as_bytes())));
+        thread::spawn(move || {
+            let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
+            while reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).is_ok_and(|bytes| bytes > 0) {
+                let Ok(()) = read.send(String::from_utf8_lossy(&line).trim_end().to_owned()) else { return };
+                line.clear();
+            }
+        });
+        let session = Self { place: place.to_owned(), child, input, lines, is_broken: false };
+        while session.await_line("tandem-login ", LOGIN_TIME_MAX).map_err(|why| failed(&why))? != "ready" {
+            session.send(format!("{}\n", ask_password(place)?));
+        }
+        session.send(format!("is_agent=yes\n{MACHINE}\n{AGENT}\n"));
+        Ok(session)
+    }
+
+    /// Waits until no other command is changing the machine, and keeps others out while this session lasts.
+    pub fn lock(&mut self) -> Result<(), Failure> {
+        let reply = self.exchange("lock", Duration::from_secs(150))?;
+        if reply.status == 0 { Ok(()) } else { Err(Failure::refused(format!("{}: {}", self.place, reply.output))) }
+    }
+
+    /// Calls a function of the agent. An error means that the connection is lost, and the function may have run.
+    pub fn call(&mut self, words: &[&str], time_max: Duration) -> Result<Reply, Failure> {
+        let words: Vec<String> = words.iter().map(|word| quote(word)).collect();
+        self.exchange(&format!("call {}", words.join(" ")), time_max)
+    }
+
+    fn exchange(&mut self, line: &str, time_max: Duration) -> Result<Reply, Failure> {
+        // The braces keep the shell from running a line that was cut short.
+        let reply = match self.is_broken {
+            true => Err("an earlier call had no reply".to_owned()),
+            false => {
+                self.send(format!("{{ {line}; }}\n"));
+                self.await_line("tandem-reply ", time_max)
+            }
+        };
+        let reply = reply.and_then(|reply| {
+            let (status, output) = reply.split_once(' ').unwrap_or((&reply, ""));
+            let parts = status.parse().ok().zip(STANDARD.decode(output).ok()).ok_or("its reply cannot be read")?;
+            Ok(Reply { status: parts.0, output: String::from_utf8_lossy(&parts.1).into_owned() })
+        });
+        self.is_broken = reply.is_err();
+        reply.map_err(|why| {
+            Failure::failed(format!("the connection to {} is lost: {why}", self.place))
+                .remedy("run the same command again, and it resumes")
+        })
+    }
+
+    fn send(&self, text: String) {
+        let _the_missing_reply_reports_it = self.input.send(text);
+    }
+
+    /// Returns the rest of the next line that has `marker`. Other lines, such as those of ssh, explain a failure.
+    fn await_line(&self, marker: &str, time_max: Duration) -> Result<String, String> {
+        let (end, mut last_words) = (Instant::now() + time_max, String::from("it has closed the connection"));
+        loop {
+            match self.lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
+                Ok(line) => match line.split_once(marker) {
+                    Some((_, rest)) => return Ok(rest.to_owned()),
+                    None if line.is_empty() => {}
+                    None => last_words = line.chars().take(300).collect(),
+                },
+                Err(RecvTimeoutError::Timeout) => return Err(format!("no answer within {} s", time_max.as_secs())),
+                Err(RecvTimeoutError::Disconnected) => return Err(last_words),
+            }
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        // The shell removes its copy of the keys before it exits.
+        self.input = mpsc::channel().0;
+        if !self.is_broken {
+            let _the_end_of_the_output = self.await_line("\n", Duration::from_secs(3));
+        }
+        let _it_may_have_exited = self.child.kill();
+        let _its_status_means_nothing = self.child.wait();
+    }
+}
+
+fn ask_password(place: &str) -> Result<String, Failure> {
+    static TERMINAL: Mutex<()> = Mutex::new(());
+    let _one_question_at_a_time = TERMINAL.lock().unwrap_or_else(PoisonError::into_inner);
+    // The traps turn the echo on again, also after Ctrl-C.
+    let ask = r#"exec </dev/tty 2>/dev/tty; trap 'stty echo; echo >&2' EXIT; trap 'exit 130' INT TERM; stty -echo
+        printf 'sudo password for %s: ' "$1" >&2; IFS= read -r typed && printf %s "$typed""#;
+    let answer = Command::new("sh").args(["-c", ask, "sh", place]).output().ok().filter(|it| it.status.success());
+    answer
+        .map(|answer| String::from_utf8_lossy(&answer.stdout).into_owned())
+        .ok_or_else(|| Failure::failed(format!("sudo needs a password for {place}: run this at a terminal")))
+}
+
+/// sudo prints its prompt once for each password that it wants.
+const LOGIN: &str = r#"shell='echo tandem-login ready; exec sh -s'
+[ "$(id -u)" != 0 ] || exec sh -c "$shell"
+command -v sudo >/dev/null || { echo 'the user is not root, and sudo is not installed there'; exit 1; }
+exec sudo -k -S -p 'tandem-login password
+' -- sh -c "$shell" 2>&1"#;
+const MACHINE: &str = include_str!("../../../packaging/pair/machine");
+const AGENT: &str = include_str!("../../../packaging/pair/agent.sh");
+/// ssh itself may ask a question at the terminal meanwhile.
+const LOGIN_TIME_MAX: Duration = Duration::from_secs(180);
+const LINE_BYTES_MAX: u64 = 32 << 20;

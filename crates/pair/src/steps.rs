@@ -1,0 +1,286 @@
+//! Takes one step of a plan. Each step either runs to its end on the machine, or can be repeated.
+
+use {
+    crate::{
+        change::{Change, Package},
+        firewall,
+        folder::{DATA_DIR, RETIRED},
+        machines::Remote,
+        plan::{Role, Step},
+        survey,
+    },
+    std::{
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_env::exit::{Failure, Status},
+    tandem_etcd::{MemberChange, MemberView},
+    tandem_fence::{
+        hints::FilesRecord,
+        keys,
+        kv::{Kv, Op, Txn},
+        records::Record,
+    },
+};
+
+impl Change<'_> {
+    /// Takes a step that the planner has chosen.
+    pub fn take(&mut self, step: Step) -> Result<(), Failure> {
+        match step {
+            Step::InstallEtcdFiles(index) => self.call(index, &["staged", "install_etcd"]).map(drop),
+            Step::StartEtcd(index) => self.start(step, index, &["start_etcd"]),
+            Step::RestartEtcd(index) => {
+                self.relieve(self.machines.0[index].view.as_ref().map(|view| view.own_id));
+                self.start(step, index, &["launch", "etcd"])
+            }
+            Step::AddLearner(index) => {
+                let machine = self.machines.0[index].machine.clone();
+                self.call(index, &["clear_etcd", machine.setting(DATA_DIR)])?;
+                let is_added = |view: &MemberView| view.members.iter().any(|it| it.peer_url == machine.peer_url());
+                self.change_members(&MemberChange::AddLearner(machine.peer_url().to_owned()), is_added)
+            }
+            Step::Join(index) => self.join(index),
+            Step::Promote(index) => self.promote(index),
+            Step::RemoveMember(id) => {
+                if self.member_with(|own| own == id).is_some() {
+                    self.relieve(Some(id));
+                } else {
+                    self.stop_dialing(id)?;
+                }
+                self.remove_member(id)
+            }
+            Step::RetireEtcd(index) => self.call(index, &["retire", "etcd"]).map(drop),
+            Step::InstallFiles(index) => self.call(index, &["staged", "install_validator"]).map(drop),
+            Step::InstallPackage(index) => {
+                let package = self.package.expect("invariant: only a change with a package needs one");
+                self.call(index, &["install_package", package.wanted, package.replaced]).map(drop)
+            }
+            Step::StartValidator(index) => self.start(step, index, &["start_validator"]),
+            Step::Reload(index) => {
+                self.machines.0[index].forget_changes();
+                self.machines.0[index].run(&["cli", "reload"]).map(drop)
+            }
+            Step::RestartValidator(index) => self.start(step, index, &["restart_validator"]),
+            Step::HandOver(index) => self.hand_over(index),
+            Step::RetireValidator(index) => self.call(index, &["retire", "tandem-validator"]).map(drop),
+        }
+    }
+
+    /// Calls a function of the agent, and prints its output. Returns the id of the run that it has started, if any.
+    pub fn call(&mut self, index: usize, words: &[&str]) -> Result<Option<String>, Failure> {
+        let remote = &mut self.machines.0[index];
+        let output = remote.run(words)?;
+        let (started, said): (Vec<&str>, Vec<&str>) = output.lines().partition(|line| line.starts_with("invocation "));
+        said.iter().for_each(|line| self.out.say_of(&remote.machine.label(), line));
+        Ok(started.first().and_then(|line| line.split(' ').nth(1)).map(str::to_owned))
+    }
+
+    fn start(&mut self, step: Step, index: usize, words: &[&str]) -> Result<(), Failure> {
+        match (self.call(index, words)?, step) {
+            (None, _) => self.left_to_others.push(step),
+            (Some(run), Step::StartValidator(_) | Step::RestartValidator(_)) => drop(self.watched.insert(index, run)),
+            (Some(_), _) => {}
+        }
+        Ok(())
+    }
+
+    fn hand_over(&mut self, index: usize) -> Result<(), Failure> {
+        // An owner with `on-identity-loss = "exit"` ends now, and that is no crash.
+        self.watched.retain(|watched, _| *watched == index);
+        let mut outcome = Ok(());
+        // A standby that is a few slots behind for a moment refuses.
+        for _ in 0..3 {
+            self.machines.await_gap();
+            outcome = self.hand_over_now(index);
+            if outcome.is_ok() || self.machines.0[index].status().is_none() {
+                // The next look shows whether the validator has crashed.
+                return Ok(());
+            }
+            thread::sleep(Duration::from_secs(1));
+        }
+        outcome
+    }
+
+    /// Makes a machine the owner, whatever the other one does.
+    pub fn hand_over_now(&mut self, index: usize) -> Result<(), Failure> {
+        take_over(&mut self.machines.0[index])
+    }
+
+    /// Puts back the package that this change has replaced, and waits a while for the validator to stand by.
+    pub fn restore_package(&mut self, index: usize, package: Package) -> Result<(), Failure> {
+        let name = self.machines.0[index].machine.label();
+        self.out.say_of(&name, "install the earlier package, and restart the validator");
+        // A former owner needs a moment to notice that it is none any more.
+        let began = Instant::now();
+        while self.machines.0[index].status().is_some_and(|it| it.role != "STANDBY") && began.elapsed() < RETRY_MAX {
+            thread::sleep(RETRY_EVERY);
+        }
+        self.call(index, &["restore_package", package.replaced])?;
+        while began.elapsed() < RETRY_MAX {
+            self.machines.look();
+            match self.machines.0[index].facts.as_ref().map(survey::role) {
+                Some(Role::Starting(why) | Role::Unfit(why)) => {
+                    self.out.waiting(&format!("the {name} cannot take over: {why}"))
+                }
+                Some(Role::Changing) => {}
+                Some(Role::Ready | Role::Owner) | None => break,
+            }
+            thread::sleep(RETRY_EVERY);
+        }
+        Ok(())
+    }
+
+    /// Waits for a moment without leader slots, and takes etcd's leadership from a member that is about to stop.
+    fn relieve(&mut self, id: Option<u64>) {
+        let Some(leader) = self.member_with(|own| Some(own) == id) else { return };
+        self.machines.await_gap();
+        let owner = self.machines.owner().and_then(|owner| self.machines.0[owner].view.as_ref());
+        let others = self.machines.0.iter().filter(|it| !it.machine.is_retired).filter_map(|it| it.view.as_ref());
+        let successor = owner.into_iter().chain(others).map(|view| view.own_id).find(|other| Some(*other) != id);
+        let etcd = self.machines.0[leader].etcd.as_ref();
+        let leading = etcd.filter(|etcd| etcd.member_view().is_ok_and(|view| view.leader_id == view.own_id));
+        if let Some((etcd, successor)) = leading.zip(successor) {
+            let _etcd_elects_another_one_anyway = etcd.change_members(MemberChange::MoveLeader(successor));
+        }
+    }
+
+    fn join(&mut self, index: usize) -> Result<(), Failure> {
+        let machine = &self.machines.0[index].machine;
+        // The old member may still have the same name, and only the new member's own name matters here.
+        let entry = |member: &tandem_etcd::ClusterMember| match member.peer_url == machine.peer_url() {
+            true => format!("{}={}", machine.setting("ETCD_NAME"), member.peer_url),
+            false => format!("member-{:x}={}", member.id, member.peer_url),
+        };
+        let cluster: Vec<String> = self.machines.view().iter().flat_map(|view| &view.members).map(entry).collect();
+        let cluster = format!("ETCD_INITIAL_CLUSTER={}", cluster.join(","));
+        self.call(index, &["start_etcd", &cluster, "ETCD_INITIAL_CLUSTER_STATE=existing"]).map(drop)
+    }
+
+    /// A learner that does not catch up is removed again, so that the next attempt starts afresh.
+    fn promote(&mut self, index: usize) -> Result<(), Failure> {
+        let (url, name) = (self.machines.0[index].machine.peer_url(), self.machines.0[index].machine.label());
+        let learner = self.machines.view().and_then(|view| view.members.iter().find(|member| member.peer_url == url));
+        let Some(id) = learner.map(|member| member.id) else { return Ok(()) };
+        let is_promoted = |view: &MemberView| view.members.iter().any(|member| member.id == id && !member.is_learner);
+        let Err(failure) = self.change_members(&MemberChange::Promote(id), is_promoted) else { return Ok(()) };
+        self.call(index, &["recent_log", "etcd"])?;
+        self.remove_member(id)?;
+        Err(failure.remedy(format!("open TCP 2380 between the {name} and the other machines, and run this again")))
+    }
+
+    /// While etcd removes a member, it takes no writes until its attempts to connect to that member have timed out.
+    /// A dead member therefore first gets an address that refuses connections at once.
+    fn stop_dialing(&mut self, id: u64) -> Result<(), Failure> {
+        let url = "https://127.0.0.1:1";
+        let is_set = |view: &MemberView| view.members.iter().all(|member| member.id != id || member.peer_url == url);
+        self.change_members(&MemberChange::SetPeerUrl(id, url.to_owned()), is_set)?;
+        thread::sleep(DIAL_TIME_MAX);
+        self.machines.await_gap();
+        Ok(())
+    }
+
+    fn remove_member(&mut self, id: u64) -> Result<(), Failure> {
+        self.change_members(&MemberChange::Remove(id), |view| view.members.iter().all(|member| member.id != id))
+    }
+
+    /// Repeats a change until the cluster shows it. etcd refuses one for some seconds after a member has connected.
+    fn change_members(&mut self, change: &MemberChange, is_done: impl Fn(&MemberView) -> bool) -> Result<(), Failure> {
+        let stays = |own: u64| !matches!(change, MemberChange::Remove(id) if *id == own);
+        let etcd = self.member_with(stays).and_then(|index| self.machines.0[index].etcd.clone());
+        let etcd = etcd.ok_or_else(|| Failure::new(Status::StoreLost, "etcd has no quorum"))?;
+        let began = Instant::now();
+        loop {
+            let outcome = match etcd.member_view() {
+                Ok(view) if is_done(&view) => return Ok(()),
+                Ok(_) => etcd.change_members(change.clone()),
+                Err(why) => Err(why),
+            };
+            if began.elapsed() > RETRY_MAX {
+                let why = outcome.err().unwrap_or_default();
+                return Err(Failure::new(Status::TimedOut, format!("etcd has not changed its members: {why}")));
+            }
+            if let Err(why) = outcome {
+                self.out.waiting(&why);
+                thread::sleep(RETRY_EVERY);
+            }
+        }
+    }
+
+    /// Returns a machine whose member is up and has an id that `is_wanted` accepts.
+    fn member_with(&self, is_wanted: impl Fn(u64) -> bool) -> Option<usize> {
+        self.machines.0.iter().position(|remote| remote.view.as_ref().is_some_and(|view| is_wanted(view.own_id)))
+    }
+
+    /// Opens the other machines' firewalls for a replacement. Their rules change for good at the end.
+    pub fn admit_new_machines(&mut self) -> Result<(), Failure> {
+        let retired = self.folder.machines.iter().filter(|machine| machine.is_retired);
+        let new = retired.filter_map(|old| self.folder.current().find(|machine| machine.name == old.name));
+        for host in new.map(|machine| machine.host().to_owned()).collect::<Vec<_>>() {
+            for index in 0..self.machines.0.len() {
+                let Some(facts) = &self.machines.0[index].facts else { continue };
+                let (rules, name) = (facts.text("/etc/nftables.conf"), self.machines.0[index].machine.label());
+                if rules.contains("table inet tandem") && !rules.starts_with(firewall::HEADER) && !rules.contains(&host)
+                {
+                    self.out.warn(&format!("add {host} to /etc/nftables.conf on the {name}, or a reboot shuts it out"));
+                }
+                self.call(index, &["admit", firewall::family(&host), &host])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets the machines that have left, in etcd and in the folder.
+    pub fn finish_replacement(&mut self) -> Result<(), Failure> {
+        if !self.folder.has(RETIRED) {
+            return Ok(());
+        }
+        if self.delete_old_addresses().is_none() {
+            self.out.warn("etcd may still list the old machine's address, which only slows the search for snapshots");
+        }
+        for old in self.folder.machines.iter().filter(|machine| machine.is_retired && !machine.is_lost) {
+            let keys = if old.has_validator { " Wipe it, because it still has the identity's key." } else { "" };
+            self.out.say(&format!("{} is no longer part of the pair, and etcd refuses it.{keys}", old.place));
+        }
+        self.folder.replace(RETIRED, None);
+        self.folder.commit()
+    }
+
+    /// Keeps the newest address that each running validator has published.
+    fn delete_old_addresses(&self) -> Option<()> {
+        let facts =
+            self.machines.0.iter().filter_map(|remote| remote.facts.as_ref()).find(|it| it.store().is_some())?;
+        let prefix = keys::files(&facts.node()?.vote_account.as_ref()?.parse().ok()?);
+        let mut etcd = self.machines.0[self.member_with(|_| true)?].etcd.clone()?;
+        let mut run = |then| etcd.txn(&Txn { then, ..Txn::default() }, Duration::from_secs(5)).ok();
+        let found = run(vec![Op::GetPrefix { prefix, limit: 100 }])?.reads.concat();
+        let records: Vec<_> =
+            found.into_iter().filter_map(|it| Some((FilesRecord::decode(&it.value).ok()?, it.key))).collect();
+        let running = &facts.store()?.machines;
+        let is_old = |record: &FilesRecord| {
+            let newer = records.iter().filter(|(other, _)| other.host == record.host && other.at > record.at).count();
+            newer >= running.iter().filter(|presence| presence.host == record.host).count()
+        };
+        run(records.iter().filter(|(it, _)| is_old(it)).map(|(_, key)| Op::Delete { key: key.clone() }).collect())
+            .map(drop)
+    }
+}
+
+/// Runs `set-identity` on a machine.
+pub fn take_over(remote: &mut Remote) -> Result<(), Failure> {
+    let reply = remote.call(&["cli", "set-identity", "/etc/tandem/validator-keypair.json"], TAKEOVER_TIME_MAX)?;
+    let why = reply.output.lines().last().unwrap_or_default().trim_start_matches("error: ");
+    match reply.status {
+        0 => Ok(()),
+        status => Err(Failure::new(
+            Status::from_code(status),
+            format!("the {} did not take over: {why}", remote.machine.name),
+        )),
+    }
+}
+
+/// etcd gives a connection one second more than its election timeout.
+const DIAL_TIME_MAX: Duration = Duration::from_secs(4);
+const RETRY_EVERY: Duration = Duration::from_millis(700);
+const RETRY_MAX: Duration = Duration::from_secs(120);
+/// Without a tower, a takeover under Tower BFT waits for 512 slots.
+const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(900);

@@ -1,0 +1,230 @@
+//! Compares the folder, the installed files and the running processes, and describes the result for the planner.
+
+use {
+    crate::{
+        facts::{Facts, Unit},
+        folder::{DATA_DIR, ETCD_SETTINGS, Folder, MachineFile},
+        machines::{Machines, Remote},
+        plan::{Etcd, Machine, Member, Role, Scope, Service, State, Validator, Votes},
+        text,
+    },
+    sha2::{Digest, Sha256},
+    std::collections::BTreeSet,
+    tandem_admin::{health::VOTING, pair::Level, status::NodeStatus},
+    tandem_env::exit::Failure,
+    tandem_etcd::ClusterMember,
+    tandem_fence::hints::ReleaseCause,
+};
+
+/// Holds what a command wants of the machines.
+pub struct Survey {
+    /// Holds the files of each machine. A machine that is left alone or retired has none.
+    pub files: Vec<Vec<MachineFile>>,
+    pub scope: Scope,
+    /// The id of the package that both validators should have.
+    pub package: Option<String>,
+    /// Lists the machines whose services are started even if they are disabled.
+    pub to_enable: BTreeSet<usize>,
+}
+
+impl Survey {
+    /// Reads the files of the machines that have been reached.
+    pub fn new(folder: &Folder, machines: &Machines, scope: Scope) -> Result<Self, Failure> {
+        let files = machines.0.iter().map(|remote| match remote.facts.is_some() && !remote.machine.is_retired {
+            true => folder.files(&remote.machine),
+            false => Ok(Vec::new()),
+        });
+        Ok(Self { files: files.collect::<Result<_, _>>()?, scope, package: None, to_enable: BTreeSet::new() })
+    }
+
+    /// Describes the pair as of the last look.
+    pub fn state(&self, machines: &Machines) -> State {
+        let describe = |(index, remote): (usize, &Remote)| {
+            let facts = remote.facts.as_ref();
+            Machine {
+                name: remote.machine.label(),
+                is_retired: remote.machine.is_retired,
+                etcd: facts.filter(|_| remote.machine.etcd.is_some()).map(|facts| self.etcd(index, remote, facts)),
+                validator: facts.filter(|_| remote.machine.has_validator).map(|it| self.validator(index, machines, it)),
+            }
+        };
+        let votes = votes(machines);
+        let is_replacing = machines.0.iter().any(|remote| remote.machine.is_retired);
+        let is_named = |remote: &Remote| remote.facts.as_ref().is_some_and(|facts| is_last_owner(machines, facts));
+        State {
+            machines: machines.0.iter().enumerate().map(describe).collect(),
+            members: machines.view().map(|view| view.members.iter().map(|it| member(machines, it)).collect()),
+            votes,
+            scope: self.scope,
+            has_history: false,
+            has_unreachable_owner: is_replacing && votes == Votes::Count && !machines.0.iter().any(is_named),
+        }
+    }
+
+    /// Returns the files of a machine that differ from the installed ones, each with its place there.
+    pub fn changed<'a>(&'a self, index: usize, facts: &'a Facts) -> impl Iterator<Item = (String, &'a MachineFile)> {
+        let files = self.files[index].iter().filter_map(|file| Some((file.target()?, file)));
+        files.filter(|(target, file)| facts.digests.get(target) != Some(&digest(&file.bytes)))
+    }
+
+    fn etcd(&self, index: usize, remote: &Remote, facts: &Facts) -> Etcd {
+        let changed = self.changed(index, facts).filter(|(_, file)| file.source.starts_with("etcd/"));
+        let files: Vec<String> = changed.map(|(target, _)| file_name(&target)).collect();
+        let (wanted, running) = (remote.machine.etcd.clone().unwrap_or_default(), &facts.etcd_environment);
+        let installed = text::variables(facts.text(ETCD_SETTINGS));
+        // etcd reads the settings with INITIAL in their name only at its first start.
+        let names: BTreeSet<&String> =
+            wanted.keys().chain(installed.keys()).filter(|it| !it.contains("INITIAL")).collect();
+        let differing = names.into_iter().filter(|it| it.starts_with("ETCD_") && wanted.get(*it) != running.get(*it));
+        let authority = files.iter().filter(|name| *name == "etcd-ca.pem");
+        let pending = differing.chain(authority).chain(&facts.etcd.newer).filter(|_| facts.etcd.is_running);
+        // Debian's package starts an etcd of its own, which has another data folder.
+        let is_ours =
+            remote.view.is_some() || remote.machine.is_retired || running.get(DATA_DIR) == wanted.get(DATA_DIR);
+        let is_running = remote.view.is_some() || facts.etcd.is_running && is_ours;
+        let is_new = !facts.digests.contains_key("/etc/etcd/member.pem");
+        Etcd {
+            service: self.service(index, remote, &facts.etcd, is_running, is_new),
+            pending: pending.cloned().collect(),
+            files,
+            has_data: facts.has_etcd_data,
+        }
+    }
+
+    fn validator(&self, index: usize, machines: &Machines, facts: &Facts) -> Validator {
+        let remote = &machines.0[index];
+        let changed: Vec<_> = self.changed(index, facts).filter(|(_, it)| it.source.starts_with("tandem/")).collect();
+        let files: Vec<String> = changed.iter().map(|(target, _)| file_name(target)).collect();
+        let (mut pending, mut reloadable) = (BTreeSet::new(), BTreeSet::new());
+        let can_reload = remote.changes.is_some();
+        if let Some(changes) = &remote.changes {
+            pending.extend(changes.restart.clone());
+            reloadable.extend(changes.reloadable.clone());
+        }
+        if let Some((target, file)) = changed.iter().find(|(target, _)| target == CONFIGURATION) {
+            for (key, _) in text::differences(target, facts.text(target), &String::from_utf8_lossy(&file.bytes)) {
+                let is_live = can_reload && ["etcd-endpoint", "authorized-voter"].contains(&key.as_str());
+                if is_live { &mut reloadable } else { &mut pending }.insert(key);
+            }
+        }
+        // A validator reads certificates again by itself, and one that can reload is the judge of its own keys.
+        let is_known = |name: &str| can_reload && (name == "validator.toml" || name.starts_with("authorized-voter-"));
+        let is_copy = |name: &str| name.ends_with(".before") || name.ends_with(".new") || name.contains(".saved-");
+        let others = files.iter().filter(|name| *name != "validator.toml").chain(&facts.validator.newer);
+        pending.extend(others.filter(|name| !name.ends_with(".pem") && !is_copy(name) && !is_known(name)).cloned());
+
+        let is_running = facts.validator.is_running || facts.report.is_some();
+        let is_new = !facts.digests.contains_key(CONFIGURATION);
+        Validator {
+            service: self.service(index, remote, &facts.validator, is_running, is_new),
+            files,
+            pending: pending.into_iter().filter(|_| is_running).collect(),
+            reloadable: reloadable.into_iter().collect(),
+            needs_package: self.package.is_some() && self.package != facts.package && !remote.machine.is_retired,
+            role: role(facts),
+            is_last_owner: is_last_owner(machines, facts),
+            has_crashed: false,
+        }
+    }
+
+    fn service(&self, index: usize, remote: &Remote, unit: &Unit, is_running: bool, is_new: bool) -> Service {
+        let has_systemd = remote.facts.as_ref().is_some_and(|facts| facts.has_systemd);
+        let is_due = is_new || unit.is_new || !has_systemd || self.to_enable.contains(&index);
+        match (is_running, unit.is_enabled || is_due && !remote.machine.is_retired) {
+            (true, _) => Service::Running,
+            (false, true) => Service::Stopped,
+            (false, false) => Service::Disabled,
+        }
+    }
+}
+
+fn member(machines: &Machines, member: &ClusterMember) -> Member {
+    let answers = |remote: &Remote| remote.view.as_ref().is_some_and(|view| view.own_id == member.id);
+    let is_at = |remote: &Remote| match remote.machine.is_retired {
+        true => text::host_and_port(&member.peer_url).is_some_and(|(host, _)| host == remote.machine.host()),
+        false => remote.machine.peer_url() == member.peer_url,
+    };
+    let machine = machines.0.iter().position(answers).or_else(|| machines.0.iter().position(is_at));
+    // A member that the operator has added under another name is left alone.
+    let is_ours = member.is_learner && !member.has_started
+        || machines.0.iter().any(|remote| remote.machine.setting("ETCD_NAME") == member.name);
+    Member {
+        id: member.id,
+        label: format!("{} at {}", member.name, member.peer_url).trim_start().to_owned(),
+        machine,
+        is_learner: member.is_learner,
+        has_started: member.has_started,
+        is_up: machines.0.iter().any(answers),
+        is_replaced: machine.map_or(is_ours, |index| machines.0[index].machine.is_retired),
+    }
+}
+
+/// Returns a validator's role, as far as a change needs to know it.
+pub fn role(facts: &Facts) -> Role {
+    let Some(node) = facts.node() else { return Role::Starting(facts.silence.clone()) };
+    let presence = facts.store().and_then(|store| store.machines.iter().find(|it| it.identity == node.identity));
+    let unfit = node.problems.iter().find(|problem| problem.prevents_duty).map(|problem| &problem.what);
+    let objection = presence.and_then(|presence| presence.objection.as_ref());
+    match node.role.as_str() {
+        "ACTIVE" => Role::Owner,
+        "STARTING" => Role::Starting("it is starting".to_owned()),
+        "STANDBY" if !node.caught_up => Role::Starting(match node.slots_behind {
+            Some(slots) => format!("it is {slots} slots behind"),
+            None => "it does not know the cluster's tip yet".to_owned(),
+        }),
+        "STANDBY" => match node.quarantine.as_ref().or(node.objection.as_ref()).or(unfit).or(objection) {
+            Some(reason) => Role::Unfit(reason.clone()),
+            None if presence.is_none() => Role::Unfit("it has not reached etcd".to_owned()),
+            None => Role::Ready,
+        },
+        _changing => Role::Changing,
+    }
+}
+
+/// A machine that is down is recognized by elimination: the store names a machine that is not running.
+fn is_last_owner(machines: &Machines, facts: &Facts) -> bool {
+    let Some(store) = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store()) else { return false };
+    let Some(owner) = &store.owner else { return false };
+    let mut records = store.machines.iter().filter(|presence| presence.host == owner.host);
+    match facts.node() {
+        Some(node) => node.role == "ACTIVE" || records.any(|presence| presence.identity == node.identity),
+        None => records.next().is_none(),
+    }
+}
+
+/// Reads the validators' own health verdict, which is the only judge of whether votes count.
+pub fn votes(machines: &Machines) -> Votes {
+    let nodes: Vec<&NodeStatus> = machines.0.iter().filter_map(Remote::node).filter(|node| node.caught_up).collect();
+    let store = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store());
+    let record = store.and_then(|store| store.owner.as_ref());
+    let cause = record.and_then(|record| record.release_cause());
+    let is_silenced = matches!(cause, Some(ReleaseCause::Silence | ReleaseCause::Exit));
+    let is_excluded = nodes.iter().any(|node| node.standing.as_ref().is_some_and(|standing| !standing.counts));
+    if nodes.is_empty() || is_silenced || is_excluded || store.is_some() && record.is_none() {
+        return Votes::NotExpected;
+    }
+    let checks = || nodes.iter().flat_map(|node| &node.health.checks).filter(|check| check.name == VOTING);
+    let proven_at = record.map_or(0, |record| record.slot_at_claim.saturating_add(PROOF_SLOTS));
+    if checks().any(|check| check.level == Level::Bad) {
+        Votes::Lost
+    } else if nodes.iter().all(|node| node.confirmed < proven_at) {
+        Votes::Unproven
+    } else if checks().next().is_some() && checks().all(|check| check.is_unknown) {
+        if machines.owner().is_some() { Votes::Unproven } else { Votes::Lost }
+    } else {
+        Votes::Count
+    }
+}
+
+/// Returns the SHA-256 as `sha256sum` prints it.
+pub fn digest(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn file_name(target: &str) -> String {
+    if target == ETCD_SETTINGS { "default" } else { target.rsplit('/').next().unwrap_or(target) }.to_owned()
+}
+
+pub const CONFIGURATION: &str = "/etc/tandem/validator.toml";
+/// The verdict turns red within this many slots of a claim if the new owner's votes do not land.
+const PROOF_SLOTS: u64 = 40;

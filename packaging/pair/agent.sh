@@ -1,0 +1,301 @@
+# shellcheck shell=sh
+# The functions that `validator pair` calls on a machine, as root, after it has sent this file and `machine` to a shell.
+# They need only a Debian base system, so they also work on the third machine and beside an older Tandem.
+: "${state:?}"
+stage='' has_lock=''
+clean_up() {
+  [ -z "$stage" ] || rm -rf "$stage"
+  [ -z "$has_lock" ] || rm -rf "$state/upload.deb" "$state/unpacked" "$state/repack"
+}
+trap clean_up EXIT
+trap 'exit 1' HUP INT PIPE TERM
+cd /
+umask 022
+export LC_ALL=C
+
+# Runs a function, and replies in one line. The output is collected first, so a lost connection ends no step half way.
+call() {
+  output=$(set -eu; "$@" </dev/null 2>&1)
+  printf '\ntandem-reply %s %s\n' "$?" "$(printf '%s' "$output" | base64 -w 0)"
+}
+
+# The lock lasts as long as this shell. A command that was killed keeps it until its current step has ended.
+lock() {
+  mkdir -p "$state" && chmod 700 "$state" && exec 9>"$state/lock"
+  if flock --wait 120 9; then
+    has_lock=yes stage=$(mktemp -d /run/tandem-pair-XXXXXX)
+    call true
+  else
+    call fail 'another command is changing this machine'
+  fi
+}
+
+# stage_file NAME BASE64
+stage_file() {
+  mkdir -p "$(dirname "${stage:?}/$1")"
+  printf '%s' "$2" | base64 -d >"$stage/$1"
+}
+
+# Runs a function of `machine` in the staged folder. A package that is about to be installed judges the files.
+staged() {
+  cd "${stage:?}"
+  PATH=$state/unpacked/usr/bin:$PATH
+  "$@"
+}
+
+property() { systemctl show --property="$2" --value "$1"; }
+
+# Runs a command of the validator that runs here, in its own version, whatever is installed or configured by now.
+cli() {
+  pid=$(property tandem-validator MainPID 2>/dev/null) || pid=0
+  ledger=$(readlink "/proc/$pid/fd/"[0-9] "/proc/$pid/fd/"[0-9][0-9] 2>/dev/null | sed -n 's,/lock$,,p' |
+    while IFS= read -r folder; do [ ! -S "$folder/admin.rpc" ] || echo "$folder"; done | head -n 1)
+  if [ -n "$ledger" ]; then
+    "/proc/$pid/exe" --ledger "$ledger" "$@"
+  else
+    validator --config /etc/tandem/validator.toml "$@"
+  fi
+}
+
+# Prints a package's version and the start of its program's digest, from its control file and its md5sums.
+package_id() { printf '%s+%s\n' "$1" "$(sed -n 's,^\(........\).*  usr/bin/validator$,\1,p')"; }
+installed_package() {
+  [ "$(dpkg-query --show --showformat='${db:Status-Status}' tandem-validator 2>/dev/null)" = installed ] || return 0
+  dpkg-query --control-show tandem-validator md5sums |
+    package_id "$(dpkg-query --show --showformat='${Version}' tandem-validator)"
+}
+saved_package() {
+  [ -e "$state/$1.deb" ] || return 0
+  dpkg-deb --info "$state/$1.deb" md5sums | package_id "$(dpkg-deb --field "$state/$1.deb" Version)"
+}
+
+# unit_facts UNIT FILE…    also lists the files that have changed since the unit's process started
+unit_facts() {
+  unit=$1
+  shift
+  [ ! -e "$state/start-$unit" ] || echo "$unit.new yes"
+  has_systemd || return 0
+  shown=$(systemctl show --timestamp=us+utc \
+    --property=UnitFileState,InvocationID,MainPID,ExecMainStartTimestamp "$unit")
+  printf '%s\n' "$shown" | sed "s/^/$unit./; s/=/ /"
+  pid=$(printf '%s\n' "$shown" | sed -n 's/^MainPID=//p')
+  [ "$pid" != 0 ] || return 0
+  case $(readlink "/proc/$pid/exe") in *' (deleted)') echo "$unit.newer the program" ;; esac
+  started=$(printf '%s\n' "$shown" | sed -n 's/^ExecMainStartTimestamp=//p')
+  find "$@" -maxdepth 1 -type f -newermt "$started" -printf "$unit.newer %f\n" 2>/dev/null || true
+  [ "$unit" != etcd ] || tr '\0' '\n' <"/proc/$pid/environ" | sed -n 's/^ETCD_/environment &/p'
+}
+
+# Prints `NAME VALUE` lines that describe this machine. It changes nothing.
+# facts ETCD_DATA_FOLDER
+facts() {
+  set +e
+  has_systemd && echo 'systemd yes'
+  [ -d "$1/member/wal" ] && echo 'etcd-data yes'
+  sha256sum /etc/tandem/* /etc/etcd/*.pem /etc/default/etcd /etc/nftables.conf 2>/dev/null | sed 's/^/digest /'
+  sed 's/^/recorded /' "$state/installed" 2>/dev/null
+  for file in /etc/tandem/validator.toml /etc/tandem/flags /etc/tandem/validator.pem /etc/default/etcd \
+    /etc/etcd/member.pem /etc/nftables.conf; do
+    [ -f "$file" ] && echo "text $file $(base64 -w 0 "$file")"
+  done
+  unit_facts etcd /etc/etcd/etcd-ca.pem
+  unit_facts tandem-validator /etc/tandem
+  echo "package $(installed_package)"
+  [ ! -e /etc/tandem/validator.toml ] || cli failover status --output json 2>&1 | sed 's/^/status /'
+}
+
+# Succeeds if the etcd member in the folder $1 has ever stored an owner.
+has_history() { grep -qa '/owner' "$1/member/snap/db"; }
+
+# etcd waits for its connections to end, and one from a dead machine never does. A kill loses none of its data.
+stop_unit() {
+  if [ "$1" = etcd ]; then timeout 3 systemctl stop etcd || kill_etcd; else systemctl stop "$1"; fi
+}
+
+# Stops a unit, starts it, and prints the id of the new run once its program has begun.
+launch() {
+  has_systemd || { start_by_hand "$1"; return; }
+  stop_unit "$1"
+  before=$(property "$1" InvocationID)
+  systemctl --no-block start "$1"
+  for _ in $(seq 300); do
+    id=$(property "$1" InvocationID) pid=$(property "$1" MainPID)
+    if [ -n "$id" ] && [ "$id" != "$before" ]; then
+      if [ "$pid" = 0 ] || grep -qa "INVOCATION_ID=$id" "/proc/$pid/environ" 2>/dev/null; then
+        echo "invocation $id"
+        return
+      fi
+    fi
+    sleep 0.1
+  done
+  fail "$1 has not started: $(recent_log "$1")"
+}
+
+enable_unit() {
+  ! has_systemd || systemctl enable --quiet "$1"
+  rm -f "$state/start-$1"
+}
+
+# Starts etcd. The arguments are settings that apply to this start only.
+start_etcd() {
+  if [ $# = 0 ]; then
+    launch etcd
+  else
+    has_systemd || fail 'etcd can join only on a machine with systemd'
+    extra=/run/systemd/system/etcd.service.d/tandem-pair
+    mkdir -p "${extra%/*}"
+    trap 'rm -f "$extra.conf" "$extra.env"; systemctl daemon-reload' EXIT
+    printf '%s\n' "$@" >"$extra.env"
+    printf '[Service]\nEnvironmentFile=%s\n' "$extra.env" >"$extra.conf"
+    systemctl daemon-reload
+    launch etcd
+  fi
+  enable_unit etcd
+}
+
+# Ends etcd at once. Without a quorum, an orderly stop would only wait.
+kill_etcd() {
+  systemctl --no-block stop etcd
+  systemctl kill --signal=KILL etcd 2>/dev/null || true
+  systemctl stop etcd
+}
+
+# Makes room for a new member. The data of an earlier one in the folder $1 is kept under another name.
+clear_etcd() {
+  ! has_systemd || kill_etcd
+  [ -d "$1" ] || return 0
+  aside=$1.removed-$(date -u +%Y%m%dT%H%M%S)
+  mv "$1" "$aside"
+  echo "  the data of an earlier member is now in $aside"
+}
+
+start_validator() {
+  staged install_validator
+  may_start_validator || return 0
+  enable_unit tandem-validator
+  launch tandem-validator
+}
+
+# The standby may have taken over since it was last looked at.
+require_standby() {
+  case $(cli monitor --once --output json 2>/dev/null || true) in
+    '{"role":"ACTIVE"'*) fail 'this validator has just become the owner, so it was left running' ;;
+  esac
+}
+restart_validator() { require_standby; launch tandem-validator; }
+
+# Stops a unit of a machine that leaves the pair. If the machine joins again, the unit counts as new.
+retire() {
+  [ "$1" = etcd ] || require_standby
+  stop_unit "$1"
+  systemctl disable --quiet "$1"
+  mark_as_new "$1"
+}
+
+kill_validator() {
+  pid=$(property tandem-validator MainPID)
+  [ "$pid" != 0 ] || fail 'no validator runs here'
+  date +%s%3N
+  kill -KILL "$pid"
+}
+
+recent_log() { journalctl --unit="$1" --lines=8 --output=cat --no-pager 2>/dev/null | cut -c 1-300; }
+
+# Prints what the validator, etcd and systemd have logged between two Unix times, each line after its Unix time.
+log_between() {
+  journalctl --unit=tandem-validator --unit=etcd --since="@$1" --until="@$2" --output=short-unix --no-pager \
+    --no-hostname 2>/dev/null | head -n 5000
+  file=$(validator config show --config /etc/tandem/validator.toml 2>/dev/null | sed -nE 's/^\S+ +--log //p')
+  [ -n "$file" ] || return 0
+  # The lines of a log file begin with the time in UTC, which sorts as text.
+  cat "$file.1" "$file" 2>/dev/null |
+    awk -v from="$(date -u -d "@$1" +%FT%T)" -v to="$(date -u -d "@$2" +%FT%T)" '$1 >= from && $1 < to' | head -n 5000 |
+    while read -r time rest; do echo "$(date -d "$time" +%s.%6N) validator: $rest"; done
+}
+
+upload() { if [ $# = 0 ]; then : >"$state/upload.deb"; else printf '%s' "$1" | base64 -d >>"$state/upload.deb"; fi; }
+
+# Checks that the package $state/$1.deb is whole and can be installed here, and prints its id.
+check_package() {
+  file=$state/$1.deb
+  name=$(dpkg-deb --field "$file" Package) || fail 'the file is not a Debian package, or it is damaged'
+  [ "$name" = tandem-validator ] || fail "the package is $name, not tandem-validator"
+  # It is unpacked here and by dpkg, and the installed one is saved.
+  need_space "$state" $(($(dpkg-deb --field "$file" Installed-Size) * 4 / 1024 + 50))
+  rm -rf "$state/unpacked"
+  dpkg-deb --extract "$file" "$state/unpacked" || fail 'the package is damaged'
+  dpkg-deb --info "$file" md5sums | (cd "$state/unpacked" && md5sum --check --quiet) || fail 'the package is damaged'
+  said=$(apt-get install --simulate --allow-downgrades "$file" 2>&1) || fail "apt cannot install it: $said"
+  "$state/unpacked/usr/bin/validator" --version >/dev/null || fail 'its program does not run on this machine'
+  saved_package "$1"
+}
+
+# Builds $state/$1.deb from the installed files, because the file that they came from is usually gone.
+save_package() {
+  root=$state/repack
+  rm -rf "$root"
+  mkdir -p "$root/DEBIAN"
+  dpkg-query --listfiles tandem-validator | sed -n 's,^/\(..\),\1,p' | while IFS= read -r path; do
+    [ ! -e "/$path" ] || echo "$path"
+  done | tar -C / --no-recursion --verbatim-files-from -T - -cf - | tar -C "$root" -xf -
+  dpkg-query --status tandem-validator |
+    awk '/^[^ ]/ { skip = /^(Status|Conffiles|Config-Version):/ } !skip' >"$root/DEBIAN/control"
+  for name in $(dpkg-query --control-list tandem-validator); do
+    dpkg-query --control-show tandem-validator "$name" >"$root/DEBIAN/$name"
+    case $name in pre* | post*) chmod 755 "$root/DEBIAN/$name" ;; esac
+  done
+  # dpkg would take an edited file for the package's own, and replace it at the next upgrade.
+  dpkg-query --show --showformat='${Conffiles}\n' tandem-validator | while read -r path digest _; do
+    [ -z "$path" ] || md5sum "$root$path" 2>/dev/null | grep -q "^$digest" || rm -f "$root$path"
+  done
+  (cd "$root" && find etc -type f -printf '/%p\n' >DEBIAN/conffiles)
+  dpkg-deb -Znone --build "$root" "$state/saving.deb" >/dev/null
+  sync "$state/saving.deb"
+  mv "$state/saving.deb" "$state/$1.deb"
+  rm -rf "$root"
+}
+
+# Installs $state/$1.deb. With $2, the installed package is saved under that name first. Nothing is restarted.
+install_package() {
+  if [ $# = 2 ] && [ -n "$(installed_package)" ]; then save_package "$2"; fi
+  said=$(DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get install --yes --allow-downgrades --reinstall \
+    -o Dpkg::Options::=--force-confold -o DPkg::Lock::Timeout=300 "$state/$1.deb" 2>&1) ||
+    fail "apt has failed: $(printf '%s\n' "$said" | tail -n 5)"
+}
+
+# Goes back to the saved package $1, and to the earlier configuration if that package cannot read the present one.
+restore_package() {
+  require_standby
+  systemctl stop tandem-validator
+  install_package "$1"
+  file=/etc/tandem/validator.toml
+  validator config show --config "$file" >/dev/null 2>&1 || cp -p "$file.before" "$file"
+  launch tandem-validator
+}
+
+# Lets a new machine through the firewall until its rules are loaded again, if that firewall is ours or the book's.
+admit() {
+  nft list chain inet tandem input >/dev/null 2>&1 || return 0
+  nft insert rule inet tandem input "$1" saddr "$2" meta l4proto tcp accept
+  echo "  the firewall admits $2 until it is loaded again"
+}
+
+check_firewall() {
+  command -v nft >/dev/null || fail 'nftables is missing here: apt install nftables'
+  nft --check --file nftables.conf
+  port=$(sshd -T 2>/dev/null | sed -n 's/^port //p' | head -n 1)
+  grep -qE "^define SSH_PORT = .*\<${port:-22}\>" nftables.conf ||
+    fail "sshd listens on port $port, so these rules would lock you out: correct SSH_PORT in nftables.conf"
+}
+
+install_firewall() {
+  put root 755 nftables.conf /etc/nftables.conf
+  nft --file /etc/nftables.conf
+  ! has_systemd || systemctl enable --quiet nftables
+}
+
+# copy_of_etcd_data FROM TO    without FROM it only removes TO
+copy_of_etcd_data() {
+  rm -rf "${2:?}"
+  [ -z "$1" ] || cp -a "$1" "$2"
+}
