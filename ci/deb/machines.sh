@@ -3,10 +3,13 @@
 # operator's computer, DNS and the cluster's own node are at 10.0.0.4.
 : "${work:?}"
 
+# Holds the name of each machine by its number.
+machines=()
+
 say() { printf '[%4s s] %s\n' "$SECONDS" "$*"; }
 fail() {
   echo "FAILED: $*" >&2
-  for number in 1 2 3; do
+  for number in "${!machines[@]}"; do
     echo "--- machine $number"
     on "$number" 'journalctl -u tandem-validator -n 15 --no-pager; tail -qn 15 /home/sol/*.log 2>/dev/null; true' || tail "$work/console-$number.log"
   done >&2
@@ -55,21 +58,43 @@ machine() { # machine NUMBER NAME
   printf '127.0.0.1 localhost %s\n' "$2" >"$root/etc/hosts"
   rm -f "$root/etc/resolv.conf"
   echo 'nameserver 10.0.0.4' >"$root/etc/resolv.conf"
-  ip netns add "$2"
-  ip link add "machine$1" master wire type veth peer name eth0 netns "$2"
-  ip link set "machine$1" up
-  printf 'link set lo up\naddr add 10.0.0.%s/24 dev eth0\nlink set eth0 up\n' "$1" | ip -n "$2" -batch -
-  power "$2" >"$work/console-$1.log" 2>&1 </dev/null &
+  # The machines share a disk and processors. etcd gets memory as a disk of its own, and logins have a low priority, so
+  # that an installation on one machine does not delay the votes of another.
+  mount -t tmpfs -o "uid=$(stat -c %u "$root/var/lib/etcd")" none "$root/var/lib/etcd"
+  printf '[Service]\nNice=10\n' | install -D -m 644 /dev/stdin "$root/etc/systemd/system/ssh.service.d/nice.conf"
+  machines[$1]=$2
+  power_on "$1"
 }
-power() {
+
+power_on() {
+  local name=${machines[$1]}
+  ip netns add "$name"
+  ip link add "machine$1" master wire type veth peer name eth0 address "02:00:00:00:00:$(printf %02x "$1")" netns "$name"
+  ip link set "machine$1" up
+  printf 'link set lo up\naddr add 10.0.0.%s/24 dev eth0\nlink set eth0 up\n' "$1" | ip -n "$name" -batch -
+  (run_machine "$name" >>"$work/console-$1.log" 2>&1 </dev/null &)
+}
+
+# Cuts the power of machines. Their links go first, so that no connection is closed in order. Unsynced writes survive.
+power_off() {
+  local number group
+  for number; do ip link delete "machine$number"; done
+  for number; do
+    for group in "/sys/fs/cgroup/${machines[number]}"-boot-*; do echo 1 >"$group/cgroup.kill"; done
+    ip netns delete "${machines[number]}"
+  done
+}
+
+run_machine() {
   # That status asks for a reboot.
-  local status=133 boots=0
+  local status=133 group
   while ((status == 133)); do
-    status=0 boots=$((boots + 1))
-    mkdir "/sys/fs/cgroup/$1-$boots"
-    echo "$BASHPID" >"/sys/fs/cgroup/$1-$boots/cgroup.procs"
-    # agave needs io_uring and locked memory.
+    status=0 group=$(mktemp -d "/sys/fs/cgroup/$1-boot-XXXXXX")
+    chmod 755 "$group"
+    echo "$BASHPID" >"$group/cgroup.procs"
+    # agave needs io_uring and locked memory, and nftables needs CAP_NET_ADMIN.
     systemd-nspawn --directory="$work/$1" --boot --register=no --keep-unit --link-journal=no --resolv-conf=off \
-      --capability=CAP_IPC_LOCK --system-call-filter='@aio @memlock' --network-namespace-path="/run/netns/$1" || status=$?
+      --capability=CAP_IPC_LOCK,CAP_NET_ADMIN --system-call-filter='@aio @memlock' \
+      --network-namespace-path="/run/netns/$1" || status=$?
   done
 }

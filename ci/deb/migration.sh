@@ -66,7 +66,7 @@ migrate() {
   local book migration
   book=$(printed pair 'validator pair init --flags')
   # The audit needs a record of what each machine sends.
-  book=${book/pair\/copy/"sed -i '1i release-log = \"/var/lib/tandem/sent\"' pair/*/tandem/validator.toml; pair/copy"}
+  book=${book/pair\/install/"sed -i '1i release-log = \"/var/lib/tandem/sent\"' pair/*/tandem/validator.toml; pair/install"}
   bash -euc "$book" || fail 'the commands of the book'
   for number in 1 2 3; do as_operator "$number" '[ ! -e tandem-pair ]' || fail "keys are left on machine $number"; done
   bash -euc "$(printed pair pair/migrate)" >migrate.out 2>&1 &
@@ -115,7 +115,7 @@ upgrade_standby() {
 upgrade() {
   [[ -d $work/system/srv/older ]] || { echo 'SKIPPED upgrade: --older was not given'; return; }
   downgrade 2
-  hand_over_to 2 'cd /etc/tandem'
+  hand_over_to 2 upgrade 'cd /etc/tandem'
   downgrade 1
   until_true 180 'the older primary has caught up' reports 1 '"caught_up":true'
   votes 'the older pair' "$account"

@@ -7,6 +7,7 @@ use {
     },
     clap::{Args, Parser, Subcommand},
     std::{path::PathBuf, time::Duration},
+    tandem_types::{Pubkey, Slot},
 };
 
 /// Whole clusters on this machine: to try things on, to show the handovers, to break.
@@ -25,6 +26,32 @@ pub enum Command {
     FaultTests(FaultTestsArgs),
     /// Measure what the distance between two cities costs a pair, counted from the finalized chain
     Distance(DistanceArgs),
+    /// Count a validator's lost leader slots and rewards from a slot until now, on another node's finalized chain
+    #[command(hide = true)]
+    Count(CountArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct CountArgs {
+    /// JSON-RPC address of the other node, which needs transaction history
+    #[arg(long)]
+    pub url: String,
+
+    /// Ledger folder of that node
+    #[arg(long, value_name = "DIR")]
+    pub ledger: PathBuf,
+
+    /// Identity of the validator that is measured
+    #[arg(long, value_name = "PUBKEY")]
+    pub identity: Pubkey,
+
+    /// Its vote account
+    #[arg(long, value_name = "PUBKEY")]
+    pub vote_account: Pubkey,
+
+    /// First slot to count
+    #[arg(long, value_name = "SLOT")]
+    pub from: Slot,
 }
 
 #[derive(Args, Debug)]
@@ -192,7 +219,7 @@ mod tests {
     fn a_cluster_votes_by_alpenglow_unless_told_otherwise() {
         let is_alpenglow = |line| match parse(line).expect(line).command {
             Command::Dev(args) => args.cluster(PathBuf::new()).is_alpenglow(),
-            Command::FaultTests(_) | Command::Distance(_) => panic!("{line}"),
+            Command::FaultTests(_) | Command::Distance(_) | Command::Count(_) => panic!("{line}"),
         };
         assert!(["dev", "dev --alpenglow", "dev --block-engine --long-epochs"].into_iter().all(is_alpenglow));
         assert!(!is_alpenglow("dev --tower-bft"));

@@ -15,6 +15,7 @@ fn main() -> ExitCode {
         Command::Dev(args) => tandem_lab::run(args),
         Command::FaultTests(args) => tandem_lab::faults::run(args),
         Command::Distance(args) => tandem_lab::distance::run(args),
+        Command::Count(args) => tandem_lab::harness::finalized::print_counts(args),
     };
     match ended {
         Ok(()) => Status::Done.into(),

@@ -5,6 +5,7 @@
 
 use {
     super::{Cluster, NodeId, until},
+    crate::args::CountArgs,
     serde::{Serialize, de::DeserializeOwned},
     serde_json::{Value, json},
     std::{collections::BTreeSet, ops::Range, path::PathBuf, time::Duration},
@@ -136,6 +137,16 @@ impl ChainCounts {
     pub fn votes_rewarded(&self) -> usize {
         self.rewardable_slots - self.rewards_lost.len()
     }
+}
+
+/// Runs `tandem-lab count`, which prints the counts as JSON.
+pub fn print_counts(args: &CountArgs) -> Result<(), Failure> {
+    let CountArgs { url, ledger, identity, vote_account, from } = args;
+    let rpc = RpcClient::at(url).map_err(Failure::failed)?;
+    let observer = Observer { rpc, ledger: ledger.clone(), identity: *identity, vote_account: *vote_account };
+    let now: Slot = observer.call("getSlot", json!([{ "commitment": "processed" }]))?;
+    println!("{}", json!(observer.count(*from..now)?));
+    Ok(())
 }
 
 fn finalized() -> Value {

@@ -1,0 +1,301 @@
+# shellcheck shell=bash
+# The scenario `year` of `booted`: the jobs of an operator's first year, each with the one command that the book prints.
+# The older version installs the pair, which has 5 % of the stake. Losses are counted on the chain of another node.
+: "${work:?}"
+
+rpc() {
+  curl -s --noproxy '*' --json '{"jsonrpc":"2.0","id":1,"method":"'"$1"'","params":['"${2:-}"']}' 10.0.0.4:8899
+}
+tip() { rpc getSlot '{"commitment":"processed"}' | jq -e .result; }
+setting() { sed -n "s/^$1 = \"\(.*\)\"/\1/p" pair/primary/tandem/validator.toml; }
+number_of() { sed -n "s/^$1 .*\.//p" pair/machines; }
+status() { validator pair status --json 2>/dev/null || true; }
+owner() { status | jq -er .owner; }
+other_than() { if [[ $1 == primary ]]; then echo secondary; else echo primary; fi; }
+is_settled() {
+  status | jq -e '.owner and .health.level != "bad" and all(.machines[]; .pending + .changed_files == []
+    and (.etcd | IN("leader", "follower"))) and ([.machines[].role] | sort == [null, "owner", "standby"])'
+}
+settles() { until_true 180 'all three machines are in order' is_settled; }
+# shellcheck disable=SC2016 # The machine expands it.
+program_of() { on "$(number_of "$1")" 'cat /proc/$(systemctl show -P MainPID tandem-validator)/exe | sha256sum'; }
+both_run() {
+  local name
+  for name in primary secondary; do
+    [[ $(program_of $name) == "$(sha256sum <"$1")" ]] || fail "the $name does not run $1"
+  done
+}
+both_runs() {
+  local name
+  for name in primary secondary; do on "$(number_of $name)" 'systemctl show -P InvocationID tandem-validator'; done
+}
+
+# Runs a job, and fails if the chain shows that it has cost more than this many leader slots and rewards.
+# costs LEADER_SLOTS REWARDS TITLE COMMAND…
+costs() {
+  local from began=$SECONDS counts
+  say "== $3"
+  from=$(tip)
+  "${@:4}" || fail "$3"
+  counts=$(tandem-lab count --url http://10.0.0.4:8899 --ledger cluster --from "$from" \
+    --identity "$(<identity)" --vote-account "$(setting vote-account)")
+  jq -r --arg job "$3" --arg time $((SECONDS - began)) '"\($job): \($time) s, lost \(.leader_slots_lost | length)"
+    + " of \(.leader_slots) leader slots and \(.rewards_lost | length) of \(.rewardable_slots) rewards"' <<<"$counts" |
+    tee -a results
+  jq -e "(.leader_slots_lost | length) <= $1 and (.rewards_lost | length) <= $2" <<<"$counts" >/dev/null ||
+    echo "$3: $counts" | tee -a too-costly
+  settles
+}
+free() { costs 0 0 "$@"; }
+# Runs the command of the book's page $1 that begins with $2, or of the first such block with the words of $3 replaced.
+typed() { bash -euc "$(printed "$1" "$2" | head -n 1 | sed "${3:-}")"; }
+refused() { ! "${@:2}" >refusal.out 2>&1 && cat refusal.out && grep -q "$1" refusal.out; }
+
+# Kills a command as soon as it names a step that it has not been killed at, and runs it again, until it ends by itself.
+killed_at_each_step() {
+  local -A seen=()
+  local line place process is_killed=yes
+  while [[ -n $is_killed ]]; do
+    is_killed=
+    exec {output}< <(exec setsid "$@" 2>&1 </dev/null)
+    process=$!
+    while IFS= read -r -u "$output" line; do
+      echo "$line" >>killed.out
+      [[ $line != [a-z]*: ]] || place=$line
+      [[ $line =~ ^\ \ (install|start|restart|add|let|remove|stop|reload|take)\  && ! -v seen[$place$line] ]] || continue
+      seen[$place$line]=1 is_killed=yes
+      sleep "0.$((RANDOM % 3))"
+      kill -KILL -- "-$process" 2>/dev/null || true
+      say "killed at $place$line"
+      break
+    done
+    wait "$process" || [[ -n $is_killed ]] || { tail -n 20 killed.out; return 1; }
+    exec {output}<&-
+  done
+  ((${#seen[@]} > 3))
+}
+
+# Boots machine $1 with nothing but the packages.
+spare() {
+  machine "$1" "spare-$1"
+  until_true 120 "machine $1 has booted" on "$1" true
+}
+
+# Writes $1.deb, whose program runs the shell command $2 whenever the service starts it.
+broken_package() {
+  dpkg-deb --raw-extract tandem-validator_*.deb broken
+  mv broken/usr/bin/validator broken/usr/bin/tandem-lab
+  # shellcheck disable=SC2016 # The machine expands it.
+  printf '#!/bin/sh\n[ -z "$NOTIFY_SOCKET" ] || %s\nexec "${0%%/*}/tandem-lab" "$@"\n' "$2" |
+    install /dev/stdin broken/usr/bin/validator
+  (cd broken && find usr -type f -print0 | xargs -0 md5sum >DEBIAN/md5sums)
+  dpkg-deb -Zzstd -z1 --build broken "$1.deb" >/dev/null
+  rm -r broken
+}
+
+install_older_pair() {
+  local number
+  ln -s "$work"/system/srv/new/*.deb .
+  dpkg-deb --extract "$work"/system/srv/older/*.deb older
+  for number in 1 2; do
+    on $number 'apt-get install --yes --allow-downgrades /srv/older/*.deb' >apt.out 2>&1 || fail "$(tail -n 3 apt.out)"
+  done
+  broken_package crashes-at-start 'exit 101'
+  broken_package crashes-as-owner '(until /usr/bin/tandem-lab --ledger /var/lib/tandem monitor --once --output json |
+    grep -q "^{.role.:.ACTIVE"; do sleep 0.5; done 2>/dev/null; kill -KILL $$) & :'
+  older/usr/bin/validator genesis --ledger cluster --target-tick-duration 3125 --slots-per-epoch 65536 \
+    --bootstrap-validator node.json node-vote.json node-stake.json \
+    --bootstrap-validator validator-keypair.json vote-account-keypair.json stake.json \
+    --bootstrap-validator-stake-lamports 95000000000000 --bootstrap-validator-stake-lamports 5000000000000 >/dev/null
+  validator --ledger cluster --identity node.json --vote-account node-vote.json --bind-address 10.0.0.4 \
+    --gossip-port 8001 --rpc-port 8899 --enable-rpc-transaction-history \
+    --full-snapshot-interval-slots 400 --snapshot-interval-slots 50 >"$work/cluster.log" 2>&1 &
+  printf '%s\n' 'release-log = "/var/lib/tandem/sent"' 'full-snapshot-interval-slots = 400' \
+    'snapshot-interval-slots = 50' >own.toml
+  older/usr/bin/validator pair init --entrypoint one.example:8001 --flags own.toml --failover auto --user ubuntu \
+    --primary 10.0.0.1 --secondary 10.0.0.2 --third 10.0.0.3 \
+    --identity validator-keypair.json --vote-account vote-account-keypair.json >/dev/null
+  pair/install >/dev/null
+  votes 'the older pair' "$(setting vote-account)"
+  rpc getVoteAccounts "{\"votePubkey\":\"$(setting vote-account)\"}" | jq -r '.result[][].nodePubkey' >identity
+  settles
+}
+
+upgrades() {
+  head -c 3000000 tandem-validator_*.deb >damaged.deb
+  free 'a damaged package' refused 'nothing was installed' validator pair upgrade damaged.deb
+  free upgrade typed upgrade 'validator pair upgrade'
+  both_run "$work/system/usr/bin/validator"
+  free rollback typed upgrade 'validator pair rollback'
+  both_run older/usr/bin/validator
+  free 'upgrade, killed at each step' killed_at_each_step validator pair upgrade tandem-validator_*.deb
+  both_run "$work/system/usr/bin/validator"
+}
+
+crashes() {
+  free 'a package that crashes as the standby' refused 'earlier package again' \
+    validator pair upgrade crashes-at-start.deb
+  both_run "$work/system/usr/bin/validator"
+  costs 4 8 'a package that crashes as the owner' refused 'earlier package again' \
+    validator pair upgrade crashes-as-owner.deb
+  both_run "$work/system/usr/bin/validator"
+}
+
+changes() {
+  local name runs voter
+  sed -i '1i notify-command = "/usr/bin/logger"' pair/*/tandem/validator.toml
+  free 'a changed flag' typed change 'validator pair apply$'
+  sed -i '1i dashboard-port = 8080' pair/*/tandem/validator.toml
+  echo 'ETCD_SNAPSHOT_COUNT=20000' | tee -a pair/*/etcd/default >/dev/null
+  free 'apply, killed at each step' killed_at_each_step validator pair apply
+  runs=$(both_runs)
+  cp node-stake.json new-voter.json
+  free 'a new voter' typed change 'validator pair add-voter'
+  voter=$(validator pair add-voter new-voter.json --dry-run --json 2>/dev/null | jq -er .voter)
+  cp pair/third/etcd/member.pem before.pem
+  free 'new certificates' typed change 'validator pair apply --renew'
+  ! cmp -s before.pem "$work/third/etc/etcd/member.pem" || fail 'the third machine has its old certificate'
+  [[ $(both_runs) == "$runs" ]] || fail 'a validator was restarted for a voter or a certificate'
+  for name in primary secondary; do
+    echo '{"jsonrpc":"2.0","id":1,"method":"tandemRunningConfig"}' |
+      socat - "UNIX-CONNECT:$work/$name/var/lib/tandem/admin.rpc" >running.out
+    jq -e --arg voter "$voter" 'any(.result.authorized_voters[]; . == $voter)' running.out >/dev/null ||
+      fail "the $name has not loaded the new voter"
+  done
+}
+
+# Each of these stops a command before it changes anything, or is shown and kept.
+mistakes() {
+  local owner standby runs
+  owner=$(number_of "$(owner)") standby=$(number_of "$(other_than "$(owner)")") runs=$(both_runs)
+  refused 'is using' flock pair validator pair apply || fail 'two commands ran at once'
+  validator pair init --dir other --entrypoint one.example:8001 --user ubuntu --primary 10.0.0.11 \
+    --secondary 10.0.0.2 --third 10.0.0.3 --identity validator-keypair.json --vote-account stake.json >/dev/null
+  refused 'another pair' other/install secondary third || fail "another pair's folder was installed"
+  mv "$work/third/etc/sudoers.d/ubuntu" sudoers
+  refused sudo setsid --wait validator pair apply --renew-certificates || fail 'sudo did not work, and apply went on'
+  mv sudoers "$work/third/etc/sudoers.d/ubuntu"
+  on "$owner" 'mount -t tmpfs -o size=100m none /var/lib/tandem-pair'
+  refused 'is full' validator pair upgrade crashes-at-start.deb || fail 'a full disk was not noticed'
+  on "$owner" 'umount /var/lib/tandem-pair'
+  [[ $(both_runs) == "$runs" ]] || fail 'a refused command has restarted a validator'
+  settles
+
+  on "$standby" 'echo "rpc-threads = 3" >>/etc/tandem/validator.toml'
+  on "$standby" 'validator doctor || true' | grep 'restart.*rpc-threads' || fail 'doctor names no pending restart'
+  on "$standby" 'systemctl disable --quiet --now tandem-validator'
+  validator pair apply --renew-certificates 2>&1 | tee apply.out
+  on "$standby" 'grep -q rpc-threads /etc/tandem/validator.toml.saved-*' || fail 'an edit on a machine was lost'
+  grep -q rpc-threads apply.out || fail 'an edit on a machine was not shown'
+  on "$standby" '! systemctl is-active --quiet tandem-validator' || fail 'a disabled validator was started'
+  on "$standby" 'systemctl enable --quiet --now tandem-validator'
+  settles
+}
+
+# All later jobs run behind these rules.
+firewall() {
+  free 'firewall rules' typed ports 'validator pair apply'
+  on 1 'nft list table inet tandem' >/dev/null || fail 'no rules are loaded'
+  until_true 120 'pair/check has no warning' has_no_warning
+}
+# A container cannot raise the limits of its socket buffers.
+has_no_warning() { validator pair check-machines >check.out && ! grep WARN check.out | grep -v 'socket buffer'; }
+
+practice() {
+  free handover typed handover 'validator pair handover'
+  costs 0 8 drill typed drill 'validator pair drill'
+  typed drill 'validator pair explain' | tee explain.out
+  grep -q 'machine kept running' explain.out || fail 'explain does not know what happened to the owner'
+  typed status 'validator pair status' || fail 'the verdict is red'
+}
+
+replacements() {
+  local runs
+  runs=$(both_runs)
+  spare 5
+  free 'replace the third machine' typed replace 'validator pair replace' 's/primary/third/'
+  [[ $(both_runs) == "$runs" ]] || fail 'a validator was restarted for a new etcd member'
+  on 5 'nft list table inet tandem' >/dev/null || fail 'the new machine has no firewall'
+  power_off 3
+  spare 6
+  validator pair handover --to primary
+  free 'replace the primary, which votes' typed replace 'validator pair replace' 's/0\.5/0.6/'
+  power_off 1
+  spare 7
+  free 'replace the secondary, killed at each step' \
+    killed_at_each_step validator pair replace secondary --with 10.0.0.7
+  power_off 2
+}
+
+dead_machine() {
+  local name number term
+  name=$(other_than "$(owner)")
+  number=$(number_of "$name")
+  spare 8
+  power_off "$number"
+  until_true 30 'the verdict is red' refused 'Verdict: critical' validator pair status
+  cat refusal.out
+  refused 'cannot be reached' validator pair apply || fail 'apply has not stopped for the dead machine'
+  free "replace the dead $name" validator pair replace "$name" --with 10.0.0.8
+  term=$(validator pair explain --json 2>/dev/null | jq -e .claim.term)
+  free 'boot the replaced machine again' is_shut_out "$number"
+  [[ $(validator pair explain --json 2>/dev/null | jq -e .claim.term) == "$term" ]] || fail 'the owner has changed'
+  power_off "$number"
+}
+is_shut_out() {
+  power_on "$1"
+  until_true 120 "machine $1 has booted" on "$1" true
+  until_true 180 'it has caught up' reports "$1" '"caught_up":true'
+  refused etcd on "$1" 'validator set-identity /etc/tandem/validator-keypair.json'
+}
+
+reinstalled_machine() {
+  local number
+  number=$(number_of third)
+  power_off "$number"
+  umount "$work/${machines[number]}/var/lib/etcd"
+  rm -rf --one-file-system "${work:?}/${machines[number]}"
+  spare "$number"
+  free 'reinstall the third machine at its address' validator pair replace third --with "10.0.0.$number"
+}
+
+power_cut() {
+  local name
+  validator pair handover --to secondary
+  power_off "$(number_of primary)" "$(number_of secondary)" "$(number_of third)"
+  sleep 5
+  for name in primary secondary third; do power_on "$(number_of $name)"; done
+  local began=$SECONDS
+  votes 'the pair, without a command,' "$(setting vote-account)"
+  echo "a power cut of all three: voting $((SECONDS - began)) s after the power is back" | tee -a results
+  settles
+}
+
+rescue() {
+  local lost survivor began
+  lost=$(owner)
+  survivor=$(other_than "$lost")
+  local command=(typed rescue 'validator pair rescue' "s/secondary/$survivor/; s/$/ --others-will-be-wiped/")
+  refused 'has a quorum' "${command[@]}" || fail 'a healthy pair was rescued'
+  power_off "$(number_of "$lost")" "$(number_of third)"
+  began=$SECONDS
+  "${command[@]}" || fail rescue
+  votes 'the survivor' "$(setting vote-account)"
+  echo "lose the owner and the third machine: voting $((SECONDS - began)) s after rescue began" | tee -a results
+  ((SECONDS - began <= 60)) || echo 'rescue' >>too-costly
+  spare 9
+  spare 10
+  free 'replace both lost machines' sh -ec "validator pair replace third --with 10.0.0.9
+    validator pair replace $lost --with 10.0.0.10"
+}
+
+audit() {
+  validator audit "$work"/*/var/lib/tandem/sent || fail 'the audit'
+  cat results
+  [[ ! -e too-costly ]] || fail "these jobs have cost too much: $(<too-costly)"
+}
+
+for step in install_older_pair upgrades crashes changes mistakes firewall practice replacements dead_machine \
+  reinstalled_machine power_cut rescue audit; do
+  "$step"
+done
