@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The scenario `year` of `booted`: the jobs of an operator's first year, each with the one command that the book prints.
 # The older version installs the pair, which has 5 % of the stake. Losses are counted on the chain of another node.
-: "${work:?}"
+: "${work:?}" "${machines[1]:?}"
 
 rpc() {
   curl -s --noproxy '*' --json '{"jsonrpc":"2.0","id":1,"method":"'"$1"'","params":['"${2:-}"']}' 10.0.0.4:8899

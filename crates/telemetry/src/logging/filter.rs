@@ -180,7 +180,8 @@ mod tests {
             let parsed = LogFilter::parse(filter);
             assert_eq!(level_of(&parsed.levels, module), level, "{filter} for {module}");
             assert!(!parsed.selects_nothing && parsed.invalid.is_empty(), "{filter}");
-            assert_eq!(parsed.to_env_filter().to_string().split(',').count(), parsed.levels.len(), "{filter}");
+            // One more directive limits the HTTP client.
+            assert_eq!(parsed.to_env_filter().to_string().split(',').count(), parsed.levels.len() + 1, "{filter}");
         }
     }
 
