@@ -30,6 +30,8 @@ pub fn rules(hosts: &Hosts<'_>, validator_toml: Option<&str>, ssh_port: &str) ->
     let from = |host: &str, ports: &str| format!("{} saddr {host} tcp dport {{ {ports} }} accept", family(host));
     rules.extend(hosts.validators.iter().map(|host| from(host, &from_validators.join(", "))));
     rules.extend(hosts.members.iter().map(|host| from(host, "2380")));
+    // The kernel does not know the connections from before the first rules, and etcd would stall for five seconds.
+    rules.extend(hosts.members.iter().map(|host| format!("{} saddr {host} tcp flags & syn == 0 accept", family(host))));
 
     let mut file = format!(
         "{HEADER}# Only SSH_PORT is kept when the rules are written again. Remove the first line to keep other edits.\n\
