@@ -111,6 +111,8 @@ impl Pair {
         self.cluster.fails(SECONDARY, "monitor --fail-on-red", 1, &["the check standby is red", "bring back m2"])?;
         assert!(self.cluster.text(PRIMARY, "failover status")?.contains(": DOWN ("));
         self.cluster.wait_for_counted_vote(PRIMARY, Slots(100))?;
+        // The next fault also kills the machine that sends, so its message comes later.
+        let slowest = self.slowest;
         self.lose_the_quorum_and_take_over()?;
 
         for check in ["link", "voter_key", "certificates"] {
@@ -125,7 +127,7 @@ impl Pair {
         }
         self.cluster.restore_power(PRIMARY)?;
         self.cluster.wait_until_ready(PRIMARY)?;
-        self.cluster.finish().map(|_| self.slowest)
+        self.cluster.finish().map(|_| slowest)
     }
 
     /// The owner is also the machine that has sent all messages so far.
