@@ -154,6 +154,11 @@ fn fetch(args: &FetchArgs) -> Result<Fetch, Failure> {
                 .remedy("give the validator's identity in base58")
         })
     });
+    let urls = args.snapshot_url.iter().map(|text| {
+        text.parse().map_err(|why| {
+            Failure::usage(format!("--snapshot-url: {why}")).remedy("write it as https://HOST or https://HOST/FOLDER")
+        })
+    });
     Ok(Fetch {
         genesis: !args.no_genesis_fetch,
         snapshots: !args.no_snapshot_fetch,
@@ -162,6 +167,7 @@ fn fetch(args: &FetchArgs) -> Result<Fetch, Failure> {
         local_age_max: args.maximum_local_snapshot_age,
         speed_min: args.minimal_snapshot_download_speed,
         aborts_max: args.maximum_snapshot_download_abort,
+        urls: urls.collect::<Result<_, _>>()?,
     })
 }
 

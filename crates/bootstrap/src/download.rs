@@ -1,7 +1,7 @@
-//! One file over HTTP, into a file here. A server that stalls or is too slow is left: there are others, and they go on where it stopped.
+//! Downloads one file over HTTP. It leaves a server that stalls or is too slow, and another one can continue the file.
 
 use {
-    crate::{Observer, part::Part},
+    crate::{Observer, Server, part::Part},
     http_body_util::{BodyExt, Empty},
     hyper::{
         Request, Response, StatusCode,
@@ -13,55 +13,21 @@ use {
         fmt,
         fs::File,
         io::{self, Write},
-        net::SocketAddr,
         path::{Path, PathBuf},
-        sync::Arc,
         time::{Duration, Instant},
     },
-    tokio::{
-        io::{AsyncRead, AsyncWrite},
-        net::TcpStream,
-        time::timeout,
-    },
-    tokio_rustls::{
-        TlsConnector,
-        rustls::{ClientConfig, pki_types::ServerName},
-    },
+    tokio::time::timeout,
 };
-
-/// Who has files.
-#[derive(Clone, Debug)]
-pub struct Server {
-    pub address: SocketAddr,
-    /// `None`: a node of the cluster, which answers everybody.
-    pub tls: Option<Arc<ClientConfig>>,
-}
-
-impl Server {
-    /// A node of the cluster.
-    pub fn node(address: SocketAddr) -> Self {
-        Self { address, tls: None }
-    }
-}
-
-impl fmt::Display for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.tls {
-            Some(_) => write!(f, "{}, the other machine of the pair", self.address),
-            None => self.address.fmt(f),
-        }
-    }
-}
 
 pub struct Download<'a> {
     pub from: &'a Server,
-    /// At the server's top.
+    /// The name of the file on the server.
     pub name: &'a str,
-    /// Bytes a second over `MEASURED_OVER`; slower ones are given up. 0: however long it takes.
+    /// The download is given up if it has fewer bytes a second during `MEASURED_OVER`.
     pub speed_min: u64,
     /// A larger file is refused, whether or not the server announces its size.
     pub bytes_max: u64,
-    /// With what has come before, from whomever.
+    /// Is true if a part from any server may be continued.
     pub may_go_on: bool,
     pub observer: &'a dyn Observer,
 }
@@ -75,7 +41,7 @@ pub enum DownloadError {
     #[error("it stopped in the middle of {name}, after {bytes} bytes: {reason}")]
     Broken { name: String, bytes: u64, reason: String },
     #[error("{name} comes with {speed} bytes a second only")]
-    Slow { name: String, bytes: u64, speed: u64 },
+    Slow { name: String, speed: u64 },
     #[error("its {name} has more than {bytes_max} bytes")]
     TooLarge { name: String, bytes_max: u64 },
     #[error("writing {name}: {source}; check free space")]
@@ -84,16 +50,6 @@ pub enum DownloadError {
         #[source]
         source: io::Error,
     },
-}
-
-impl DownloadError {
-    /// Whether asking this server was worth it all the same.
-    pub fn has_gained(&self) -> bool {
-        match self {
-            Self::Broken { bytes, .. } | Self::Slow { bytes, .. } => *bytes >= GAIN_MIN,
-            Self::Unreachable(_) | Self::Refused { .. } | Self::TooLarge { .. } | Self::Write { .. } => false,
-        }
-    }
 }
 
 /// A file that is whole, and on disk.
@@ -173,7 +129,7 @@ async fn receive(
             let left = part.of.map(|length| length.saturating_sub(here) / speed.max(1));
             tracing::info!(bytes = here, of = part.of, "{name}: {:.1} MB/s, {left:?} s left", speed as f64 / 1e6);
             if speed < speed_min {
-                return Err(DownloadError::Slow { name: name.to_owned(), bytes, speed });
+                return Err(DownloadError::Slow { name: name.to_owned(), speed });
             }
         }
     }
@@ -195,50 +151,53 @@ pub async fn location(from: &Server, name: &str) -> Result<Option<String>, Downl
     Ok(header(&response, "location").filter(|_| response.status().is_redirection()).map(str::to_owned))
 }
 
-/// Returns the size that the server reports for `name`. The connection is closed without reading the content.
-pub async fn length(from: &Server, name: &str) -> Option<u64> {
-    let response = ask(from, name, None).await.ok().filter(|response| response.status() == StatusCode::OK)?;
-    header(&response, "content-length")?.parse().ok()
+/// Returns the first of `names` that the server has, and its size. The connection is closed without reading the file.
+pub async fn probe(
+    from: &Server,
+    names: Vec<String>,
+    time_max: Duration,
+) -> Result<(String, Option<u64>), DownloadError> {
+    let mut refusal = None;
+    for name in names {
+        let response = timeout(time_max, ask(from, &name, None)).await;
+        let response = response.map_err(|late| DownloadError::Unreachable(late.to_string()))??;
+        if response.status() == StatusCode::OK {
+            return Ok((name, header(&response, "content-length").and_then(|length| length.parse().ok())));
+        }
+        refusal.get_or_insert(DownloadError::Refused { name, status: response.status() });
+    }
+    Err(refusal.expect("invariant: a probe asks for at least one name"))
 }
 
 /// `first`: what is wanted begins with this byte.
 async fn ask(from: &Server, name: &str, first: Option<u64>) -> Result<Response<Incoming>, DownloadError> {
     let unreachable = |reason: &dyn fmt::Display| DownloadError::Unreachable(reason.to_string());
-    let stream = timeout(ANSWER_WITHIN, connect(from)).await;
+    let stream = timeout(ANSWER_WITHIN, from.connect()).await;
     let stream = stream.map_err(|late| unreachable(&late))?.map_err(|error| unreachable(&error))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| unreachable(&error))?;
     // Ends with the response; its errors are the body's.
     tokio::spawn(connection);
-    let host = from.address.to_string();
-    let request = Request::get(format!("/{name}")).header("host", host);
+    let (host, path) = from.locate(name);
+    let request = Request::get(path).header("host", host);
     let request = first.into_iter().fold(request, |request, first| request.header("range", format!("bytes={first}-")));
     let request = request.body(Empty::<Bytes>::new()).map_err(|error| unreachable(&error))?;
     let response = timeout(ANSWER_WITHIN, sender.send_request(request)).await;
     response.map_err(|late| unreachable(&late))?.map_err(|error| unreachable(&error))
 }
 
-async fn connect(to: &Server) -> io::Result<Box<dyn Stream>> {
-    let stream = TcpStream::connect(to.address).await?;
-    let Some(tls) = &to.tls else { return Ok(Box::new(stream)) };
-    // Who it is shows in its certificate, wherever it is.
-    let anywhere = ServerName::IpAddress(to.address.ip().into());
-    Ok(Box::new(TlsConnector::from(tls.clone()).connect(anywhere, stream).await?))
-}
-
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
-
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const FRAME_WITHIN: Duration = Duration::from_secs(10);
-/// Who gives less and breaks off is not asked again.
-const GAIN_MIN: u64 = 1 << 20;
 const MEASURED_OVER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
     use {
         super::*,
-        std::{io::Read, net::TcpListener, thread},
+        std::{
+            io::Read,
+            net::{SocketAddr, TcpListener},
+            thread,
+        },
     };
 
     /// Answers each connection with the next of these, and closes it. Returns what was asked.
@@ -272,7 +231,7 @@ mod tests {
     fn fetch(to: &Path, answers: &[&str]) -> (Fetched, Vec<String>) {
         let (address, asked) = server(answers.iter().map(|answer| answer.as_bytes().to_vec()).collect());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let from = &Server::node(address);
+        let from = &Server::Node(address);
         let download =
             Download { from, name: "snapshot", speed_min: 0, bytes_max: 500, may_go_on: true, observer: &Unobserved };
         let done = runtime.block_on(get(&download, to));

@@ -1,10 +1,18 @@
-//! Listens to a cluster's gossip under a throw-away name, before this node begins.
+//! Takes part in a cluster's gossip under a temporary key, on a thread of its own, until the node begins.
 
 use {
-    crate::{Network, offers::Seen},
+    crate::{
+        Network,
+        table::{Heard, Peer, Source, Table},
+    },
     std::{
-        io,
+        cell::OnceCell,
         net::{SocketAddr, UdpSocket},
+        sync::{
+            Arc, Mutex, PoisonError,
+            atomic::{AtomicBool, Ordering::Relaxed},
+        },
+        thread::{self, JoinHandle},
         time::Duration,
     },
     tandem_env::{
@@ -23,17 +31,34 @@ use {
     },
 };
 
-pub struct Listener {
-    gossip: Gossip,
-    signer: Nobody,
-    socket: UdpSocket,
-    clock: MonotonicClock,
-    first_heard: Option<Tick>,
+/// Keeps one gossip table for all downloads of a start. It begins at its first use, and frees its port when dropped.
+#[derive(Default)]
+pub struct Listening(OnceCell<Listener>);
+
+pub(crate) struct Listener {
+    table: Arc<Mutex<Table>>,
+    is_stopped: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// A key that is used only until the node begins.
+pub(crate) struct TemporaryKey(pub NodeKey);
+
+impl Listening {
+    /// Returns the nodes that have been heard so far. Without an entrypoint the table is empty.
+    pub(crate) fn table(&self, network: &Network) -> Result<Table, Failure> {
+        if self.0.get().is_none() && !network.entrypoints.is_empty() {
+            let listener = Listener::start(network)?;
+            self.0.get_or_init(|| listener);
+        }
+        let copy = |listener: &Listener| listener.table.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        Ok(self.0.get().map(copy).unwrap_or_default())
+    }
 }
 
 impl Listener {
-    /// The first entrypoint that answers says who we are and which cluster it is.
-    pub fn start(network: &Network) -> Result<Self, Failure> {
+    /// The first entrypoint that answers reports this machine's address and the shred version.
+    fn start(network: &Network) -> Result<Self, Failure> {
         let echo =
             network.entrypoints.iter().find_map(|entrypoint| ip_echo::ask(*entrypoint, None, &Request::default()).ok());
         let address = network.announce.or(echo.as_ref().map(|echo| echo.address)).unwrap_or(network.bind);
@@ -42,71 +67,94 @@ impl Listener {
             .map_err(|error| Failure::caused(Status::Failed, &error))?
             .remove(0);
         let socket = port.socket().map_err(|error| Failure::caused(Status::Failed, &error))?;
-        let signer = Nobody(Vault::new(Keypair::new()).node());
+        let key = TemporaryKey(Vault::new(Keypair::new()).node());
         let version = Version { client: CLIENT_TANDEM, ..Version::default() };
-        let mut contact = ContactInfo::new(signer.0.pubkey(), unix_nanos() / 1_000, shred_version, version);
+        let mut contact = ContactInfo::new(key.0.pubkey(), unix_nanos() / 1_000, shred_version, version);
         let own = SocketAddr::new(address, port.local_addr().port());
         contact.set_socket(SocketTag::Gossip, own).map_err(|reject| {
             Failure::usage(format!("{own} cannot be announced ({reject:?})"))
                 .remedy("announce an IPv4 address of this machine with --gossip-host")
         })?;
-        let gossip = tandem_gossip::Config::new(network.entrypoints.clone(), network.allow_private_addresses);
-        let gossip = Gossip::new(gossip, contact, random_seed());
-        Ok(Self { gossip, signer, socket, clock: MonotonicClock::start(), first_heard: None })
+        let config = tandem_gossip::Config::new(network.entrypoints.clone(), network.allow_private_addresses);
+        Self::spawn(Gossip::new(config, contact, random_seed()), key, socket, Vec::new())
     }
 
-    /// Takes part in gossip for so long.
-    pub fn listen(&mut self, span: Duration) -> Result<(), Failure> {
-        let end = self.clock.now() + span;
-        let (mut effects, mut buffer) = (Vec::new(), [0; 2048]);
-        let broken = |error: io::Error| Failure::failed(format!("listening to gossip: {error}"));
-        while self.clock.now() < end {
-            self.socket.set_read_timeout(Some(READ_STEP)).map_err(broken)?;
-            if let Ok((size, from)) = self.socket.recv_from(&mut buffer) {
-                let event = Event::Packet { from, bytes: buffer[..size].to_vec() };
-                self.gossip.handle(self.clock.now(), wall_clock(), event, &self.signer, &mut effects);
-            }
-            let now = self.clock.now();
-            if self.gossip.next_deadline().is_some_and(|deadline| deadline <= now) {
-                self.gossip.handle(now, wall_clock(), Event::Timer, &self.signer, &mut effects);
-            }
-            for effect in effects.drain(..) {
-                if let Effect::Send { to, bytes } = effect {
-                    // Who cannot be reached is asked again by gossip itself.
-                    let _ = self.socket.send_to(&bytes, to);
-                }
-            }
-            if self.first_heard.is_none() && self.gossip.contacts().next().is_some() {
-                self.first_heard = Some(now);
-            }
-        }
-        Ok(())
-    }
-
-    /// Since the first node was heard of.
-    pub fn heard_for(&self) -> Duration {
-        self.first_heard.map_or(Duration::ZERO, |first| self.clock.now().since(first))
-    }
-
-    /// Everybody heard of so far, and what they offer.
-    pub fn seen(&self) -> Vec<Seen> {
-        let contacts = self.gossip.contacts().map(|contact| {
-            let hashes = self.gossip.snapshot_hashes(&contact.pubkey);
-            Seen {
-                node: contact.pubkey,
-                rpc: contact.socket(SocketTag::Rpc),
-                full: hashes.map(|hashes| hashes.full),
-                incremental: hashes.and_then(|hashes| hashes.incremental.iter().max().copied()),
-            }
-        });
-        contacts.collect()
+    /// Runs `gossip` on a new thread, which first handles `events`.
+    pub(crate) fn spawn(
+        gossip: Gossip,
+        key: TemporaryKey,
+        socket: UdpSocket,
+        events: Vec<Event>,
+    ) -> Result<Self, Failure> {
+        let failed = |error| Failure::failed(format!("listening to gossip: {error}"));
+        socket.set_read_timeout(Some(READ_STEP)).map_err(failed)?;
+        let table = Arc::new(Mutex::new(Table { peers: Vec::new(), gossip: Some(Heard::default()) }));
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        let shared = (table.clone(), is_stopped.clone());
+        let run = move || listen((gossip, &key), &socket, events, (&shared.0, &shared.1));
+        let thread = thread::Builder::new().name("start-gossip".to_owned()).spawn(run).map_err(failed)?;
+        Ok(Self { table, is_stopped, thread: Some(thread) })
     }
 }
 
-/// A key that nobody knows, for the time of listening.
-struct Nobody(NodeKey);
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.is_stopped.store(true, Relaxed);
+        let _a_panic_has_been_reported = self.thread.take().map(JoinHandle::join);
+    }
+}
 
-impl tandem_gossip::Signer for Nobody {
+fn listen(
+    (mut gossip, key): (Gossip, &TemporaryKey),
+    socket: &UdpSocket,
+    mut events: Vec<Event>,
+    (table, is_stopped): (&Mutex<Table>, &AtomicBool),
+) {
+    let (clock, mut effects, mut buffer) = (MonotonicClock::start(), Vec::new(), [0; 2048]);
+    let (started, mut most_nodes, mut first_node_at) = (clock.now(), 0, None::<Tick>);
+    let (mut copied_at, mut new_node_at) = (started, started);
+    while !is_stopped.load(Relaxed) {
+        if let Ok((size, from)) = socket.recv_from(&mut buffer) {
+            events.push(Event::Packet { from, bytes: buffer[..size].to_vec() });
+        }
+        let now = clock.now();
+        events.extend(gossip.next_deadline().filter(|deadline| *deadline <= now).map(|_| Event::Timer));
+        events.drain(..).for_each(|event| gossip.handle(now, wall_clock(), event, key, &mut effects));
+        for effect in effects.drain(..) {
+            if let Effect::Send { to, bytes } = effect {
+                let _gossip_repeats_what_is_lost = socket.send_to(&bytes, to);
+            }
+        }
+        if now.since(copied_at) >= COPY_EVERY {
+            let peers = peers(&gossip);
+            if peers.len() > most_nodes {
+                (most_nodes, new_node_at, first_node_at) = (peers.len(), now, first_node_at.or(Some(now)));
+            }
+            let gossip = Some(Heard {
+                since_start: now.since(started),
+                since_first_node: first_node_at.map(|at| now.since(at)),
+                since_last_new_node: now.since(new_node_at),
+            });
+            *table.lock().unwrap_or_else(PoisonError::into_inner) = Table { peers, gossip };
+            copied_at = now;
+        }
+    }
+}
+
+fn peers(gossip: &Gossip) -> Vec<Peer> {
+    let peer = |contact: &ContactInfo| {
+        let hashes = gossip.snapshot_hashes(&contact.pubkey);
+        Peer {
+            identity: Some(contact.pubkey),
+            source: contact.socket(SocketTag::Rpc).map(Source::Node),
+            full: hashes.map(|hashes| hashes.full),
+            incremental: hashes.and_then(|hashes| hashes.incremental.iter().max().copied()),
+        }
+    };
+    gossip.contacts().map(peer).collect()
+}
+
+impl tandem_gossip::Signer for TemporaryKey {
     fn pubkey(&self) -> Pubkey {
         self.0.pubkey()
     }
@@ -117,4 +165,5 @@ impl tandem_gossip::Signer for Nobody {
 }
 
 const READ_STEP: Duration = Duration::from_millis(10);
+pub const COPY_EVERY: Duration = Duration::from_millis(250);
 const BUFFER_BYTES: usize = 1 << 20;

@@ -2,17 +2,19 @@
 
 use {
     crate::{
-        Fetch, LISTEN_MIN, LISTEN_STEP, NONE_AFTER, Network,
-        archives::names,
-        download::length,
-        listen::Listener,
-        offers::{Offer, ranked},
+        Fetch, Listening, Network, Server,
+        download::probe,
+        fetcher::PROBE_TIME_MAX,
+        listen::COPY_EVERY,
+        search::{Local, Next, Offer, Search},
+        table::{Archive, Source, Table},
     },
     std::{
         net::SocketAddr,
+        thread,
         time::{Duration, Instant},
     },
-    tandem_env::{exit::Failure, random_seed},
+    tandem_env::exit::Failure,
     tokio::runtime::Runtime,
 };
 
@@ -29,31 +31,35 @@ pub struct Survey {
 
 /// Listens to gossip until a snapshot is on offer or clearly none is, and for `patience` at most.
 pub fn survey(network: &Network, rules: &Fetch, patience: Duration, runtime: &Runtime) -> Result<Survey, Failure> {
-    let (mut listener, started) = (Listener::start(network)?, Instant::now());
-    // Finding a few known validators among thousands of nodes takes longer than finding any node.
-    let none_after = if rules.known_validators.is_empty() { NONE_AFTER } else { patience };
-    let (mut seen, offers) = loop {
-        listener.listen(LISTEN_STEP)?;
-        let seen = listener.seen();
-        let offers = ranked(&seen, &rules.known_validators, rules.only_known, &random_seed());
-        let enough = if offers.is_empty() { none_after } else { LISTEN_MIN };
-        if listener.heard_for() >= enough || started.elapsed() >= patience {
-            break (seen, offers);
+    let (listening, mut search, began) =
+        (Listening::default(), Search::new(rules, Local::default(), 0), Instant::now());
+    let (mut table, offers) = loop {
+        let table = listening.table(network)?;
+        match search.next(began.elapsed(), &table) {
+            Next::Try { offers, .. } => break (table, offers),
+            Next::Wait(_) if began.elapsed() < patience => thread::sleep(COPY_EVERY),
+            Next::Wait(_) | Next::Start { .. } | Next::GiveUp(_) => break (table, Vec::new()),
         }
     };
-    seen.sort_by_key(|seen| !rules.known_validators.contains(&seen.node));
+    table.peers.sort_by_key(|peer| !peer.is_among(&rules.known_validators));
     Ok(Survey {
-        nodes: seen.len(),
-        rpc_addresses: seen.iter().filter_map(|seen| seen.rpc).collect(),
-        snapshot_bytes: offers.iter().take(OFFERS_ASKED_MAX).find_map(|offer| size_of_offer(offer, runtime)),
+        nodes: table.peers.len(),
+        rpc_addresses: table.peers.iter().filter_map(|peer| address(peer.source?)).collect(),
+        snapshot_bytes: offers.iter().take(OFFERS_ASKED_MAX).find_map(|offer| size_of_offer(offer, &table, runtime)),
     })
 }
 
 /// Returns the size of the full archive, plus that of the incremental one unless the node has replaced it already.
-fn size_of_offer(offer: &Offer, runtime: &Runtime) -> Option<u64> {
-    let size = |names: [String; 2]| names.iter().find_map(|name| runtime.block_on(length(&offer.from, name)));
-    let mut sizes = names(offer).into_iter().map(size);
-    Some(sizes.next()??.saturating_add(sizes.next().flatten().unwrap_or(0)))
+fn size_of_offer(offer: &Offer, table: &Table, runtime: &Runtime) -> Option<u64> {
+    let server = Server::Node(address(offer.source)?);
+    let size = |archive: Archive| runtime.block_on(probe(&server, archive.names().to_vec(), PROBE_TIME_MAX)).ok()?.1;
+    let incremental = table.peers.iter().find(|peer| peer.source == Some(offer.source))?.incremental;
+    let incremental = incremental.map(|snapshot| Archive { snapshot, base: Some(offer.archive.snapshot.0) });
+    Some(size(offer.archive)?.saturating_add(incremental.and_then(size).unwrap_or(0)))
 }
 
-const OFFERS_ASKED_MAX: usize = 3;
+fn address(source: Source) -> Option<SocketAddr> {
+    if let Source::Node(address) = source { Some(address) } else { None }
+}
+
+const OFFERS_ASKED_MAX: usize = 10;

@@ -101,12 +101,13 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     start::link_incremental_archives(&config)?;
     let accounts = start::StartAccounts::open(&config, &startup)?;
     let kv = store::open(&config, &runtime)?;
+    let listening = tandem_bootstrap::Listening::default();
     let fetch = |wanted, root| {
         startup.begin("looking for a snapshot");
-        chain::fetch_missing(&config, &reader, (wanted, root, &accounts), &kv, &runtime)
+        chain::fetch_missing(&config, &reader, (wanted, root, &accounts), (&kv, &listening), &runtime)
     };
     let (genesis, first) = start::first_bank(&config, &accounts, &fetch, || chain::load_genesis(&config, &reader))?;
-    drop(accounts);
+    drop((accounts, listening));
     startup.begin("starting the services");
     let start::Start { root, archives, shred_version } = start::begin_at(&config, &genesis, first, &mut ledger)?;
     let restarted = restart::begins_after(&config, &root)?;

@@ -337,6 +337,10 @@ pub struct FetchArgs {
     #[arg(long, value_name = "IDENTITY", alias = "trusted-validator", group = KNOWN_VALIDATORS)]
     pub known_validator: Vec<String>,
 
+    /// Try this server for the genesis and snapshots before the nodes of the cluster; may be given several times
+    #[arg(long, value_name = "URL")]
+    pub snapshot_url: Vec<String>,
+
     /// Fetch only from known validators
     #[arg(long, alias = "no-untrusted-rpc", requires = KNOWN_VALIDATORS)]
     pub only_known_rpc: bool,

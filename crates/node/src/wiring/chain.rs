@@ -5,7 +5,7 @@ use {
     crate::config::Config,
     std::{path::PathBuf, time::Duration},
     tandem_bank::Bank,
-    tandem_bootstrap::{Fetch, Here, Network, Observer, Server, Survey, Wanted, fetch, survey},
+    tandem_bootstrap::{Fetch, Here, Listening, Network, Observer, Server, Survey, Wanted, fetch, survey},
     tandem_chain::{DiskError, DiskWriter},
     tandem_env::{
         disk_remedy,
@@ -51,7 +51,7 @@ pub fn fetch_missing(
     config: &Config,
     ledger: &LedgerReader,
     (wanted, kept, observer): (Wanted, Option<(Slot, Duration)>, &dyn Observer),
-    store: &Store,
+    (store, listening): (&Store, &Listening),
     runtime: &Runtime,
 ) -> Result<Vec<PathBuf>, Failure> {
     let here = Here {
@@ -60,13 +60,19 @@ pub fn fetch_missing(
         snapshots: config.snapshots.as_deref(),
         kept,
         genesis_hash: config.expected_genesis_hash,
+        restart_slot: config.restarted_at.map(|(slot, _)| slot),
         wanted,
         observer,
     };
     let here_now = Genesis::load(&config.ledger).ok().map(|genesis| genesis.hash);
     let pair = pair::others(config, store, config.expected_genesis_hash.or(here_now));
     let local_age_max = if wanted == Wanted::Increment { catch_up_slots(config) } else { config.fetch.local_age_max };
-    fetch(&here, &Fetch { local_age_max, ..config.fetch.clone() }, &bootstrap_network(config, pair), runtime)
+    fetch(
+        &here,
+        &Fetch { local_age_max, ..config.fetch.clone() },
+        (&bootstrap_network(config, pair), listening),
+        runtime,
+    )
 }
 
 /// Returns how far a node may be behind after a load before another increment is faster than repair and replay.

@@ -85,7 +85,7 @@ pub fn others(config: &Config, store: &Store, genesis_hash: Option<Hash>) -> Vec
         }
     };
     let addresses = found.iter().filter_map(|record| record.address.parse().ok());
-    addresses.map(|address| Server { address, tls: Some(client.clone()) }).collect()
+    addresses.map(|address| Server::Pair(address, client.clone())).collect()
 }
 
 /// Reads the addresses that the machines of this vote account have published.

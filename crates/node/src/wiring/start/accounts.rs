@@ -78,6 +78,10 @@ impl<'a> StartAccounts<'a> {
 }
 
 impl Observer for StartAccounts<'_> {
+    fn waiting(&self, what: &'static str) {
+        self.startup.begin(what);
+    }
+
     fn downloading(&self, (part, target): (&Path, &Path), bytes: u64, total: Option<u64>) {
         let name = ArchiveName::of(target).ok();
         let full = name.filter(|name| name.kind == Kind::Full);

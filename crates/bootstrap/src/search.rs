@@ -1,0 +1,289 @@
+//! Decides which archives to download, from whom, and when to stop. It does no I/O, and the time is an argument.
+//!
+//! The incremental archive is chosen only when the full one is here. On mainnet a full archive takes a quarter of an
+//! hour, and a node keeps an incremental one for less than three minutes.
+
+#[cfg(test)]
+mod tests;
+
+use {
+    crate::{
+        Fetch,
+        table::{Archive, FILL_TIME_MAX, LISTEN_MIN, PATIENCE, PROBES_MAX, Peer, SetAside, Snapshot, Source, Table},
+    },
+    std::{
+        cmp::Reverse,
+        collections::{BTreeMap, BTreeSet},
+        hash::{DefaultHasher, Hash, Hasher},
+        time::Duration,
+    },
+    tandem_types::Slot,
+};
+
+/// What the node could start from.
+#[derive(Clone, Debug, Default)]
+pub struct Local {
+    /// The newest slot that its root, its archives or its blockstore lead to.
+    pub slot: Option<Slot>,
+    /// The root of its accounts, if an incremental archive can be applied to them.
+    pub root: Option<Slot>,
+    pub full_archives: Vec<Snapshot>,
+    pub wants_only_increment: bool,
+    /// The slot of a cluster restart whose snapshot the node lacks.
+    pub restart_slot: Option<Slot>,
+    /// Is true for a public cluster, which no node could catch up with from the genesis.
+    pub is_public: bool,
+}
+
+pub struct Search<'a> {
+    rules: &'a Fetch,
+    local: Local,
+    /// Orders equal servers, so that not all new nodes go to the same one.
+    salt: u64,
+    /// Holds the newest snapshots that a known validator has announced, also if it has moved on since.
+    vouched: BTreeSet<Snapshot>,
+    set_aside: SetAside,
+    slow_downloads: u32,
+    /// The archive of which a part has come, and the most bytes that any part has had.
+    begun: Option<(Archive, u64)>,
+    full_downloads: u32,
+    /// Is true if the last download was a full archive.
+    lacks_increment: bool,
+    progress_at: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Offer {
+    pub source: Source,
+    pub archive: Archive,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Next {
+    /// Probe these offers at once, and download the newest one that answers, from the nearest server.
+    Try {
+        offers: Vec<Offer>,
+        speed_min: u64,
+    },
+    Wait(&'static str),
+    /// The node can start. It is this many slots behind the newest snapshot, if that is more than the rules allow.
+    Start {
+        behind: Option<u64>,
+    },
+    /// The node has nothing to start from.
+    GiveUp(&'static str),
+}
+
+/// Says how a probe or a download has ended.
+#[derive(Clone, Copy, Debug)]
+pub enum Outcome {
+    Whole,
+    /// `bytes` counts all that is here of the archive.
+    Failed {
+        bytes: u64,
+    },
+    Slow {
+        bytes: u64,
+    },
+}
+
+impl<'a> Search<'a> {
+    /// Begins a search at the time zero.
+    pub fn new(rules: &'a Fetch, mut local: Local, salt: u64) -> Self {
+        local.slot = local.slot.map(|slot| slot.min(local.restart_slot.map_or(slot, |it| it.saturating_sub(1))));
+        let (vouched, set_aside, progress_at, lacks_increment) = Default::default();
+        let (slow_downloads, begun, full_downloads) = (0, None, 0);
+        Self {
+            rules,
+            local,
+            salt,
+            vouched,
+            set_aside,
+            slow_downloads,
+            begun,
+            full_downloads,
+            lacks_increment,
+            progress_at,
+        }
+    }
+
+    /// Returns what to do now.
+    pub fn next(&mut self, now: Duration, table: &Table) -> Next {
+        self.note_vouched(table);
+        if !table.is_heard_for(LISTEN_MIN) {
+            return Next::Wait("listening to gossip");
+        }
+        let (waited, newest) = (now.saturating_sub(self.progress_at), self.newest_slot(table));
+        // An archive that is far ahead of the whole cluster is only a file name.
+        let here = self.local.slot.filter(|slot| newest.is_none_or(|newest| *slot <= newest.saturating_add(AHEAD_MAX)));
+        let Some(newest) = newest else { return self.without_announcement(table, waited) };
+        let fresh_from = newest.saturating_sub(self.rules.local_age_max).max(self.local.restart_slot.unwrap_or(0));
+        let is_fresh = here >= Some(fresh_from);
+        if is_fresh && !self.lacks_increment {
+            return Next::Start { behind: None };
+        }
+
+        // An old snapshot is better than none, once the newer ones have failed for a while.
+        let is_old_enough = waited >= FILL_TIME_MAX && self.local.restart_slot.is_none();
+        let from = if is_old_enough { 0 } else { fresh_from }.max(here.map_or(0, |slot| slot.saturating_add(1)));
+        let incrementals = self.incremental_offers(table, from);
+        let may_fetch_full = !is_fresh && !self.local.wants_only_increment && self.full_downloads < FULL_DOWNLOADS_MAX;
+        let fulls = if may_fetch_full { self.full_offers(table, from) } else { Vec::new() };
+        let has_offer = !incrementals.is_empty() || !fulls.is_empty();
+        let is_optional = is_fresh || self.local.wants_only_increment;
+        // A cluster that restarts has no snapshot of that slot until somebody has made it.
+        let is_restart_missing = self.local.restart_slot > Some(newest) && here.is_some() && table.is_complete();
+        if waited >= if is_optional { INCREMENT_PATIENCE } else { PATIENCE }
+            || !has_offer && (is_optional || is_restart_missing || self.full_downloads >= FULL_DOWNLOADS_MAX)
+        {
+            let behind = self.local.slot.map(|slot| newest.saturating_sub(slot));
+            let start = |behind: u64| Next::Start { behind: Some(behind).filter(|it| *it > self.rules.local_age_max) };
+            return behind.map_or(Next::GiveUp(NO_SERVER), start);
+        }
+        // A full archive is many times larger, so failed incremental ones get another chance first.
+        let fulls = if incrementals.is_empty() || waited >= INCREMENT_PATIENCE { fulls } else { Vec::new() };
+        [incrementals, fulls].into_iter().find_map(|offers| self.choose(now, table, offers)).unwrap_or_else(|| {
+            Next::Wait(if has_offer || self.rules.known_validators.is_empty() { NO_SERVER } else { NO_KNOWN })
+        })
+    }
+
+    /// Records the end of a probe or of a download.
+    pub fn record(&mut self, now: Duration, Offer { source, archive }: Offer, outcome: Outcome) {
+        let (Outcome::Failed { bytes } | Outcome::Slow { bytes }) = outcome else {
+            (self.progress_at, self.begun) = (now, None);
+            self.set_aside.forgive(source);
+            let is_only_a_name = |slot: &Slot| *slot > archive.snapshot.0.saturating_add(AHEAD_MAX);
+            self.local.slot = self.local.slot.filter(|slot| !is_only_a_name(slot)).max(Some(archive.snapshot.0));
+            if archive.base.is_none() {
+                self.local.full_archives.push(archive.snapshot);
+                self.full_downloads += 1;
+            }
+            self.lacks_increment = archive.base.is_none();
+            return;
+        };
+        if bytes >= self.begun.map_or(0, |(_, most)| most) + GAIN_MIN {
+            (self.progress_at, self.begun) = (now, Some((archive, bytes)));
+            self.set_aside.forgive(source);
+        }
+        self.slow_downloads += u32::from(matches!(outcome, Outcome::Slow { .. }));
+        self.set_aside.add(now, source);
+    }
+
+    fn note_vouched(&mut self, table: &Table) {
+        let known = table.peers.iter().filter(|peer| peer.is_among(&self.rules.known_validators));
+        self.vouched.extend(known.flat_map(|peer| peer.full.into_iter().chain(peer.incremental)));
+        while self.vouched.len() > VOUCHED_MAX {
+            self.vouched.pop_first();
+        }
+    }
+
+    /// Returns the slot of the cluster's newest snapshot. A few liars cannot move the median, and a server that has
+    /// failed counts only as a part of it.
+    fn newest_slot(&self, table: &Table) -> Option<Slot> {
+        let mut slots: Vec<Slot> = table.peers.iter().filter_map(Peer::slot).collect();
+        slots.sort_unstable();
+        let is_credible = |peer: &&Peer| match peer.source {
+            _ if peer.is_among(&self.rules.known_validators) => true,
+            Some(Source::Pair(_)) => true,
+            Some(source) => self.rules.known_validators.is_empty() && self.set_aside.failures(source) == 0,
+            None => false,
+        };
+        let credible = table.peers.iter().filter(is_credible).filter_map(Peer::slot).max();
+        // The known validators have the last word, once the table has had the time to show them all.
+        let is_decided = !self.vouched.is_empty() && table.is_heard_for(FILL_TIME_MAX);
+        credible.max(slots.get(slots.len().saturating_sub(1) / 2).copied().filter(|_| !is_decided))
+    }
+
+    fn without_announcement(&self, table: &Table, waited: Duration) -> Next {
+        let has_known = !self.rules.known_validators.is_empty();
+        let what = if has_known { NO_KNOWN } else { "waiting for a node that announces a snapshot" };
+        let needs_snapshot = self.local.slot.is_none() && (has_known || self.local.is_public);
+        let has_listened = table.is_complete() && (!has_known || table.is_heard_for(FILL_TIME_MAX));
+        match needs_snapshot {
+            true if waited >= PATIENCE => Next::GiveUp(what),
+            false if has_listened || self.local.wants_only_increment => Next::Start { behind: None },
+            true | false => Next::Wait(what),
+        }
+    }
+
+    /// Returns the server of a peer, if the rules allow this snapshot to come from there.
+    fn source_of(&self, peer: &Peer, snapshot: &Snapshot) -> Option<Source> {
+        let Fetch { known_validators: known, only_known, .. } = self.rules;
+        let is_vouched = known.is_empty() || self.vouched.contains(snapshot);
+        peer.source.filter(|source| match source {
+            Source::Pair(_) => true,
+            Source::Url(_) => is_vouched,
+            Source::Node(_) => is_vouched && (!only_known || peer.is_among(known)),
+        })
+    }
+
+    fn incremental_offers(&self, table: &Table, from: Slot) -> Vec<Offer> {
+        let offer = |peer: &Peer| {
+            let (full, snapshot) = peer.full.zip(peer.incremental).filter(|(_, snapshot)| snapshot.0 >= from)?;
+            let fits = self.local.full_archives.contains(&full) || self.local.root >= Some(full.0);
+            let source = self.source_of(peer, &snapshot).filter(|_| fits)?;
+            Some(Offer { source, archive: Archive { snapshot, base: Some(full.0) } })
+        };
+        table.peers.iter().filter_map(offer).collect()
+    }
+
+    /// A full archive is as new as the newest incremental one that anybody announces on top of it.
+    fn full_offers(&self, table: &Table, from: Slot) -> Vec<Offer> {
+        let mut reach = BTreeMap::<Snapshot, Slot>::new();
+        for (full, slot) in table.peers.iter().filter_map(|peer| peer.full.zip(peer.slot())) {
+            reach.entry(full).and_modify(|most| *most = slot.max(*most)).or_insert(slot);
+        }
+        let offer = |peer: &Peer| {
+            let snapshot = peer.full.filter(|full| reach[full] >= from && !self.local.full_archives.contains(full))?;
+            Some(Offer { source: self.source_of(peer, &snapshot)?, archive: Archive { snapshot, base: None } })
+        };
+        table.peers.iter().filter_map(offer).collect()
+    }
+
+    /// Picks the next offers to probe. The pair's other machine and a URL are tried alone.
+    fn choose(&self, now: Duration, table: &Table, mut offers: Vec<Offer>) -> Option<Next> {
+        // In a large cluster, more offers arrive during the download.
+        let has_others = offers.len() > 1 || table.peers.len() >= LARGE_CLUSTER;
+        offers.retain(|offer| self.set_aside.is_due(now, offer.source));
+        let group = |offer: &Offer| {
+            let is_begun = self.begun.is_some_and(|(archive, _)| archive == offer.archive);
+            let own = Some(offer.source).filter(|source| !matches!(source, Source::Node(_)));
+            (self.set_aside.failures(offer.source), !is_begun, own.is_none(), own)
+        };
+        let first = offers.iter().map(group).min()?;
+        offers.retain(|offer| group(offer) == first);
+        offers.sort_by_cached_key(|offer| (Reverse(offer.archive.snapshot.0), self.lot(offer.source)));
+        offers.truncate(PROBES_MAX);
+        let Fetch { speed_min, aborts_max, .. } = *self.rules;
+        // Servers may compress differently, so a switch can lose the part, and their number must be limited.
+        let speed_min = match self.slow_downloads.checked_sub(aborts_max) {
+            None if has_others => speed_min,
+            Some(0..EXTRA_SWITCHES_MAX) if has_others && aborts_max > 0 => speed_min / 8,
+            _ => SPEED_MIN.min(speed_min),
+        };
+        Some(Next::Try { offers, speed_min })
+    }
+
+    fn lot(&self, source: Source) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (self.salt, source).hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+const NO_SERVER: &str = "waiting for a node that serves a recent snapshot";
+const NO_KNOWN: &str = "waiting for a recent snapshot that a known validator announces";
+/// A line that is too slow for the cluster's full snapshots must not download them for ever.
+const FULL_DOWNLOADS_MAX: u32 = 2;
+/// A node that could start already looks for an incremental archive for this long.
+const INCREMENT_PATIENCE: Duration = Duration::from_secs(20);
+/// agave writes a full snapshot every 200,000 slots.
+const AHEAD_MAX: Slot = 400_000;
+/// After the switches that the operator allows, a server that is eight times too slow is left this many more times.
+const EXTRA_SWITCHES_MAX: u32 = 32;
+const LARGE_CLUSTER: usize = 8;
+const VOUCHED_MAX: usize = 4_096;
+/// A server that adds fewer bytes before it fails has made no progress.
+const GAIN_MIN: u64 = 1 << 20;
+/// A server that sends fewer bytes a second has stalled.
+pub const SPEED_MIN: u64 = 1_000;
