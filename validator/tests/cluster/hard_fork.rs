@@ -3,7 +3,7 @@
 
 use {
     crate::{PRIMARY, SECONDARY, VOTER_A, VOTER_B, two_voters_and_pair},
-    std::{thread, time::Duration},
+    std::{fs, thread, time::Duration},
     tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, active, standing_by},
@@ -17,8 +17,8 @@ fn a_cluster_restarts_twice_with_a_hard_fork() -> Result<(), Failure> {
     let mut cluster = voting_cluster([40, 40, 20])?;
     // Many start scripts have this flag. The new chain has no vote history, so that of the old one has to satisfy it.
     cluster.node_mut(PRIMARY).changes.insert("--require-tower", None);
-    restart(&mut cluster)?;
-    restart(&mut cluster)?;
+    restart(&mut cluster, false)?;
+    restart(&mut cluster, true)?;
     cluster.finish()
 }
 
@@ -56,12 +56,20 @@ fn voting_cluster(percents: [u64; 3]) -> Result<Cluster, Failure> {
     Ok(cluster)
 }
 
-fn restart(cluster: &mut Cluster) -> Result<(), Failure> {
+fn restart(cluster: &mut Cluster, secondary_fetches: bool) -> Result<(), Failure> {
     [VOTER_B, VOTER_A].into_iter().try_for_each(|node| cluster.stop(node))?;
     // Without the voters nothing more is finalized, and the pair skips the rest of the window.
     cluster.wait(PRIMARY, "voted on alone", |status| status.last_vote > Some(status.root))?;
     [PRIMARY, SECONDARY].into_iter().try_for_each(|node| cluster.stop(node))?;
     let (fork, _) = cluster.hard_fork(&ALL)?;
+    if secondary_fetches {
+        let secondary = cluster.node_mut(SECONDARY);
+        secondary.fetches = true;
+        let files = fs::read_dir(&secondary.ledger).unwrap().map(|entry| entry.unwrap().path());
+        let archives: Vec<_> =
+            files.filter(|path| path.to_string_lossy().contains(&format!("/snapshot-{fork}-"))).collect();
+        fs::remove_file(&archives[0]).unwrap();
+    }
 
     cluster.start(VOTER_A)?;
     cluster.wait(VOTER_A, "counted itself", |status| status.awaited_stake.is_some_and(|stake| stake.percent > 39.0))?;

@@ -349,9 +349,9 @@ fn is_third<'a>(bank: &Bank, nodes: impl Iterator<Item = &'a Pubkey>) -> bool {
 fn is_signed(shreds: &[Shred], leader: &Pubkey) -> bool {
     // A leader can make several valid signatures for one FEC set (SIMD-0504), so each different one is verified.
     let is_repeated = |shred: &Shred, first: &Shred| shred.signature() == first.signature();
-    shreds.chunks(DATA_SHREDS_PER_SET).all(|set| {
-        set[0].verify(leader) && set.iter().all(|shred| is_repeated(shred, &set[0]) || shred.verify(leader))
-    })
+    shreds
+        .chunks(DATA_SHREDS_PER_SET)
+        .all(|set| set[0].verify(leader) && set.iter().all(|shred| is_repeated(shred, &set[0]) || shred.verify(leader)))
 }
 
 /// All but the holes.
