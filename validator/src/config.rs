@@ -107,6 +107,7 @@ fn read_with_keys(
         auto: auto(args)?,
         roles,
         portable_crypto: args.portable_crypto,
+        allowed_features: args.allow_unknown_feature.clone(),
         log: args.log.clone().filter(|path| path != Path::new("-")),
         release_log: args.release_log.clone(),
         influx: Target::from_environment().map_err(|error| {

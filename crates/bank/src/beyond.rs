@@ -9,9 +9,12 @@ use {
     agave_feature_set::alpenglow,
     solana_account::ReadableAccount,
     solana_feature_gate_interface as feature,
-    std::fmt,
+    std::{
+        fmt,
+        sync::{Mutex, PoisonError},
+    },
     tandem_epoch::gate_ids::TEST_GATE,
-    tandem_types::{Pubkey, Slot},
+    tandem_types::{EpochSchedule, Pubkey, Slot},
 };
 
 /// Why this version cannot follow the chain.
@@ -23,7 +26,7 @@ pub enum BeyondUs {
     Alpenglow { what: &'static str, key: Pubkey },
     /// By the slot that activated each.
     #[error(
-        "{} active feature(s) are unknown to this version, the first {} since slot {}: run a newer version",
+        "{} active feature(s) are unknown to this version, the first {} since slot {}: run a newer version, or see --allow-unknown-feature",
         .0.len(), .0[0].1, .0[0].0
     )]
     Features(Vec<(Slot, GateAccount)>),
@@ -46,19 +49,42 @@ pub struct GateAccount {
     pub gate: Option<Gate>,
     /// `None`: it waits, for the next epoch at the soonest.
     pub activated_at: Option<Slot>,
+    /// Is true for an unknown, active gate that is taken to have no rules. See [`GateAccount::tolerate`].
+    pub is_tolerated: bool,
 }
+
+/// Lets this process follow a cluster in which these unknown gates are active (`--allow-unknown-feature`).
+pub fn allow_unknown_features(ids: &[Pubkey]) {
+    ALLOWED.lock().unwrap_or_else(PoisonError::into_inner).extend(ids);
+}
+
+static ALLOWED: Mutex<Vec<Pubkey>> = Mutex::new(Vec::new());
+const FORGOTTEN_AFTER_EPOCHS: u64 = 30;
 
 impl GateAccount {
     /// From an account of the feature program; `None` if it is no feature account.
     pub fn of(id: &Pubkey, data: &[u8]) -> Option<Self> {
         let activated_at = bincode::deserialize::<feature::Feature>(data).ok()?.activated_at;
         let gate = Gate::find(id).or((*id == TEST_GATE).then_some(ANNOUNCED_TEST_GATE));
-        Some(Self { id: *id, gate, activated_at })
+        Some(Self { id: *id, gate, activated_at, is_tolerated: false })
+    }
+
+    /// Marks the unknown, active gates that the operator allows, and those that agave must have dropped. A gate counts
+    /// as dropped if it is more than 30 epochs old at `slot`, and older than a gate that is new in our release.
+    pub fn tolerate(all: &mut [Self], slot: Slot, schedule: &EpochSchedule) {
+        let new = all.iter().filter(|account| account.gate.is_some_and(|gate| gate.is_new()));
+        let newest = new.filter_map(|account| account.activated_at).max();
+        let allowed = ALLOWED.lock().unwrap_or_else(PoisonError::into_inner);
+        for account in all.iter_mut().filter(|account| account.gate.is_none()) {
+            let Some(since) = account.activated_at else { continue };
+            let is_old = schedule.get_epoch(since).saturating_add(FORGOTTEN_AFTER_EPOCHS) < schedule.get_epoch(slot);
+            account.is_tolerated = is_old && Some(since) < newest || allowed.contains(&account.id);
+        }
     }
 
     /// Nobody here can execute a block once it is active.
     pub fn lacks_rules(&self) -> bool {
-        self.gate.is_none_or(|gate| gate.rules == Rules::Announced) || self.is_of_older_genesis()
+        self.gate.map_or(!self.is_tolerated, |gate| gate.rules == Rules::Announced) || self.is_of_older_genesis()
     }
 
     /// Agave has given it up, and it has held from the first slot on: only the genesis of a development cluster has features, all that its release knows. The
@@ -126,9 +152,17 @@ impl Bank {
 
     /// Gates on chain that this version does not have: active, or waiting for the next epoch.
     pub fn foreign_gates(&self) -> Vec<GateAccount> {
-        let accounts = self.forks.accounts.collect(Some(&feature::id()), &self.ancestors, |_, _| true);
-        let gates = accounts.iter().filter_map(|(id, account)| GateAccount::of(id, account.data()));
+        let gates = self.gate_accounts().into_iter();
         gates.filter(|gate| gate.lacks_rules() || gate.is_alpenglow() && !self.is_alpenglow()).collect()
+    }
+
+    /// Returns every feature account of this bank.
+    pub fn gate_accounts(&self) -> Vec<GateAccount> {
+        let accounts = self.forks.accounts.collect(Some(&feature::id()), &self.ancestors, |_, _| true);
+        let mut gates: Vec<_> =
+            accounts.iter().filter_map(|(id, account)| GateAccount::of(id, account.data())).collect();
+        GateAccount::tolerate(&mut gates, self.slot(), self.epoch_schedule());
+        gates
     }
 
     fn feature(&self, id: &Pubkey) -> Option<feature::Feature> {
@@ -171,7 +205,7 @@ mod tests {
 
     #[test]
     fn only_what_is_active_and_unknown_is_beyond_us() {
-        let unknown = GateAccount { id: KEY, gate: None, activated_at: Some(0) };
+        let unknown = GateAccount { id: KEY, gate: None, activated_at: Some(0), is_tolerated: false };
         check(KEY, feature_account(Some(0)), Some(BeyondUs::Features(vec![(0, unknown)])));
         check(KEY, feature_account(None), None);
         // Anybody can give an account of their own to the feature program; its data stays zero.
@@ -190,6 +224,34 @@ mod tests {
         let start = world_with(vec![(retired, feature_account(None))]).start;
         assert!(start.foreign_gates().is_empty() && start.ends_at().is_none());
         assert_eq!(Bank::child(&start, SLOTS_PER_EPOCH).feature(&retired).unwrap().activated_at, None);
+    }
+
+    #[test]
+    fn an_unknown_gate_is_tolerated_if_it_is_old_and_a_gate_of_our_release_came_later() {
+        let schedule = EpochSchedule::custom(100, 100, false);
+        let at = |id, slot| GateAccount::of(&id, feature_account(slot).data()).unwrap();
+        for (since, other, other_since, now, is_tolerated) in [
+            (Some(100), gate_ids::STRICTER_SHREDS, Some(200), 3_200, true),
+            (Some(100), gate_ids::STRICTER_SHREDS, Some(200), 3_199, false),
+            (Some(200), gate_ids::STRICTER_SHREDS, Some(200), 9_000, false),
+            (Some(100), gate_ids::STRICTER_SHREDS, None, 9_000, false),
+            (Some(100), alpenglow::id(), Some(200), 9_000, false),
+            (None, gate_ids::STRICTER_SHREDS, Some(200), 9_000, false),
+        ] {
+            let mut gates = [at(KEY, since), at(other, other_since), at(TEST_GATE, since)];
+            GateAccount::tolerate(&mut gates, now, &schedule);
+            assert_eq!(gates.map(|gate| gate.lacks_rules()), [!is_tolerated, false, true], "{since:?} {other} {now}");
+        }
+    }
+
+    #[test]
+    fn the_operator_can_allow_one_unknown_gate() {
+        let allowed = Pubkey::new_from_array([78; 32]);
+        allow_unknown_features(&[allowed, TEST_GATE]);
+        check(allowed, feature_account(Some(0)), None);
+        for other in [KEY, TEST_GATE] {
+            assert!(world_with(vec![(other, feature_account(Some(0)))]).start.beyond_us().is_some());
+        }
     }
 
     /// What the block writes is in the bank hash.

@@ -54,6 +54,11 @@ impl Gate {
             .then_some("a check of its compute unit prices against agave 4.5: they are those of 4.5.0-alpha.4")
     }
 
+    /// Returns true if the gate first appeared in the release of agave that this version follows.
+    pub fn is_new(&self) -> bool {
+        AGAVE_RELEASE.starts_with(self.release) && LATER.iter().any(|gate| gate.id == self.id)
+    }
+
     fn of_engine(id: &Pubkey) -> Option<Self> {
         let (id, text) = FEATURE_NAMES.get_key_value(id)?;
         let (simd, name) = split(text);

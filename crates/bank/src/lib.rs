@@ -43,7 +43,7 @@ mod tests;
 
 pub use alpenglow::{Certificate, FooterError, FooterVotes, SlotVoters, Standing};
 pub use bank::{Bank, EpochEntry};
-pub use beyond::{BeyondUs, GateAccount};
+pub use beyond::{BeyondUs, GateAccount, allow_unknown_features};
 pub use blockhashes::BlockhashQueue;
 pub use commit::{CommitInfo, TokenBalance, TransactionBalances};
 pub use costs::{BlockCost, PackingFigures, RequestedCost};

@@ -367,7 +367,7 @@ fn epoch_stakes(epoch: Epoch, said: RestoredEpochStakes) -> Result<EpochStakes, 
         .vote_accounts
         .into_iter()
         .map(|(key, stake, account)| {
-            let account = VoteAccount::parse(&account).ok();
+            let account = VoteAccount::parse_any_size(&account).ok();
             account.map(|account| (key, (stake, account))).ok_or(RestoreError::Stakes { what: "vote account", key })
         })
         .collect::<Result<Vec<_>, _>>()?;

@@ -34,11 +34,16 @@ pub enum VoteAccountError {
 impl VoteAccount {
     /// Reads `account` if the runtime counts it as a vote account (solana-runtime stakes.rs: check_and_store).
     pub fn parse(account: &AccountSharedData) -> Result<Self, VoteAccountError> {
+        if vote::check_id(account.owner()) && !VoteState::is_initialized(account.data()) {
+            return Err(VoteAccountError::Uninitialized);
+        }
+        Self::parse_any_size(account)
+    }
+
+    /// Reads a vote account from a snapshot's epoch stakes. Firedancer stores those without their unused bytes.
+    pub fn parse_any_size(account: &AccountSharedData) -> Result<Self, VoteAccountError> {
         if !vote::check_id(account.owner()) {
             return Err(VoteAccountError::WrongOwner(*account.owner()));
-        }
-        if !VoteState::is_initialized(account.data()) {
-            return Err(VoteAccountError::Uninitialized);
         }
         let state = VoteState::parse(account.data())?;
         match state.version {
@@ -81,5 +86,19 @@ impl VoteAccount {
 impl PartialEq for VoteAccount {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0) || self.0.account == other.0.account
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_snapshot_may_leave_out_the_unused_bytes() {
+        let data = bincode::serialize(&VoteStateVersions::new_v4(VoteStateV4::default())).unwrap();
+        let mut account = AccountSharedData::new(1, 0, &vote::id());
+        account.set_data_from_slice(&data);
+        assert!(data.len() < VoteStateV4::size_of() && VoteAccount::parse(&account).is_err());
+        assert_eq!(VoteAccount::parse_any_size(&account).unwrap().state().version, VoteStateVersion::V4);
     }
 }

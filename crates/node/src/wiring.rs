@@ -81,6 +81,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         tandem_types::use_portable_crypto();
         tracing::info!("--portable-crypto: the hand-written SIMD code is off");
     }
+    tandem_bank::allow_unknown_features(&config.allowed_features);
     let clock = MonotonicClock::start();
     let runtime = runtime::start()?;
     let quic_runtimes = QuicRuntimes::start()?;

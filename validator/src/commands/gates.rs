@@ -25,6 +25,7 @@ impl Gates {
         let accounts: Vec<Value> = rpc.call("getProgramAccounts", json!([FEATURE_PROGRAM, confirmed]))?;
         let schedule = rpc.call("getEpochSchedule", json!([]))?;
         let mut accounts: Vec<GateAccount> = accounts.iter().filter_map(read).collect();
+        GateAccount::tolerate(&mut accounts, slot, &schedule);
         accounts.sort_by_key(|gate| (gate.activated_at.unwrap_or(Slot::MAX), gate.id));
         Ok(Self { accounts, slot, schedule })
     }

@@ -168,6 +168,9 @@ pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut
         None => root.forks().ignore_deletions(),
     };
     noted.map_err(|error| Failure::caused(Status::Failed, &error))?;
+    for gate in root.gate_accounts().iter().filter(|gate| gate.is_tolerated) {
+        tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is active, and is taken to have no rules");
+    }
     // Logs and balances are for JSON-RPC alone, now or after a later start.
     root.forks().record_transactions(config.network.rpc.is_some() || config.transaction_history);
     let shred_version = shred_version(&genesis.hash, &root.hard_forks());
