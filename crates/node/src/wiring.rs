@@ -83,6 +83,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     }
     tandem_bank::allow_unknown_features(&config.allowed_features);
     let clock = MonotonicClock::start();
+    let began = clock.now();
     let runtime = runtime::start()?;
     let quic_runtimes = QuicRuntimes::start()?;
 
@@ -187,7 +188,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let desk = kv.desk((genesis.hash, fork), whose.clone(), &config).map(Arc::new);
     views.history.root(&[(root.slot(), root.clock().unix_timestamp)]);
 
-    influx::start(config.influx.clone(), genesis.config.cluster_type, &views, &runtime)?;
+    let start = (clock.now().since(began), restarted == Some(root.slot()));
+    influx::start(config.influx.clone(), genesis.config.cluster_type, start, &views, &runtime)?;
     disks::watch(&config, &kv, &views)?;
     etcd_survey::start(&kv, &views.figures.health_inputs)?;
     // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.

@@ -55,6 +55,11 @@ impl Point {
         self.field(format_args!("{name}={value}i"))
     }
 
+    /// Adds a field that is true or false.
+    pub fn boolean(self, name: &str, value: bool) -> Self {
+        self.field(format_args!("{name}={value}"))
+    }
+
     /// A text, which may have any characters.
     pub fn text(self, name: &str, value: &str) -> Self {
         self.field(format_args!("{name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")))

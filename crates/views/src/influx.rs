@@ -4,11 +4,14 @@
 use {
     crate::views::Views,
     solana_cluster_type::ClusterType,
-    std::sync::{Arc, Weak},
+    std::{
+        sync::{Arc, Weak},
+        time::Duration,
+    },
     tandem_chain::ChainEvent,
     tandem_env::{exit::Failure, wall_clock},
     tandem_telemetry::influx::{Influx, Point, Target},
-    tandem_types::Slot,
+    tandem_types::{AGAVE_RELEASE, Slot},
     tokio::sync::broadcast::{Receiver, error::RecvError},
 };
 
@@ -16,6 +19,7 @@ use {
 pub fn start(
     target: Option<Target>,
     cluster: ClusterType,
+    (start_time, waits_for_supermajority): (Duration, bool),
     views: &Arc<Views>,
     runtime: &tokio::runtime::Runtime,
 ) -> Result<(), Failure> {
@@ -36,7 +40,17 @@ pub fn start(
     let influx = Influx::start(target, move || identity.load().to_string())
         .map_err(|error| Failure::failed(format!("starting the thread for InfluxDB: {error}")))?;
     let id = views.identity.load().to_string();
-    influx.submit(Point::new("validator-new").text("id", &id).text("version", env!("CARGO_PKG_VERSION")));
+    // Delegation programs compare this version with agave's, so it is the one that gossip announces.
+    let point = Point::new("validator-new")
+        .text("id", &id)
+        .text("version", AGAVE_RELEASE)
+        .text("client", "Tandem")
+        .text("client_version", env!("CARGO_PKG_VERSION"))
+        .number("cluster_type", cluster as u64)
+        .number("elapsed_ms", start_time.as_millis() as u64)
+        .boolean("waited_for_supermajority", waits_for_supermajority)
+        .number("shred_version", views.shred_version.into());
+    influx.submit(point);
     runtime.spawn(listen(influx, views.events.subscribe(), Arc::downgrade(views)));
     Ok(())
 }

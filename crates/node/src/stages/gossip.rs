@@ -119,7 +119,8 @@ impl GossipStage {
             let stakes = stakes.staked_nodes().iter().map(|(node, stake)| (*node, *stake)).collect();
             self.handle(now, wall, Event::Stakes(Arc::new(stakes)));
         }
-        if migration::is_over(&self.shared.views.chain.load().finalized) {
+        let is_past_tower = migration::is_over(&self.shared.views.chain.load().finalized);
+        if is_past_tower {
             self.handle(now, wall, Event::FullAlpenglowEpoch);
         }
         if self.looks.is_multiple_of(2) {
@@ -129,7 +130,8 @@ impl GossipStage {
                 next = bank.parent();
             }
             complete.reverse();
-            if let Some(last) = complete.last() {
+            // agave drops EpochSlots from then on.
+            if let Some(last) = complete.last().filter(|_| !is_past_tower) {
                 self.published = *last;
                 self.handle(now, wall, Event::Publish(Publication::EpochSlots(complete)));
             }

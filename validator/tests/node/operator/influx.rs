@@ -51,4 +51,6 @@ fn points_reach_the_server_that_agaves_variable_names() {
         points.push_str(std::str::from_utf8(&body).unwrap());
         stream.get_mut().write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
     }
+    let version = format!(",version=\"{}\",client=\"Tandem\"", tandem_types::AGAVE_RELEASE);
+    assert!(points.contains(&version) && points.contains("waited_for_supermajority=false"), "{points}");
 }
