@@ -142,9 +142,8 @@ impl<'a> Search<'a> {
         }
         // A full archive is many times larger, so failed incremental ones get another chance first.
         let fulls = if incrementals.is_empty() || waited >= INCREMENT_PATIENCE { fulls } else { Vec::new() };
-        [incrementals, fulls].into_iter().find_map(|offers| self.choose(now, table, offers)).unwrap_or_else(|| {
-            Next::Wait(if has_offer || self.rules.known_validators.is_empty() { NO_SERVER } else { NO_KNOWN })
-        })
+        let what = if has_offer || self.rules.known_validators.is_empty() { NO_SERVER } else { NO_KNOWN };
+        [incrementals, fulls].into_iter().find_map(|offers| self.choose(now, table, offers)).unwrap_or(Next::Wait(what))
     }
 
     /// Records the end of a probe or of a download.

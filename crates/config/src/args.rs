@@ -8,6 +8,7 @@ mod config;
 mod doctor;
 mod failover;
 mod features;
+mod fetch;
 mod genesis;
 mod index;
 mod leading;
@@ -47,6 +48,7 @@ pub use {
         RunHandoverArgs, StatusArgs,
     },
     features::FeaturesArgs,
+    fetch::FetchArgs,
     genesis::GenesisArgs,
     index::{IndexArgs, Indexed},
     leading::{BlockEngineArgs, BlockProductionArgs, BlocksArgs, LeadingArgs},
@@ -58,7 +60,7 @@ pub use {
     operate::{AuthorizedVoterCommand, ExitArgs, MonitorArgs, Monitoring, OutputFormat, SetIdentityArgs, WaitArgs},
     pair::{PairCommand, PairInitArgs},
     pair_jobs::{ChangeArgs, MachinesArgs, PairFolderArgs, PairJob},
-    run::{Failback, FailoverMode, FetchArgs, OnLoss, OnRestart, PublicArgs, RunArgs, UseArchives},
+    run::{Failback, FailoverMode, OnLoss, OnRestart, PublicArgs, RunArgs, UseArchives},
     shadow::ShadowArgs,
     snapshots::{ArchiveFormat, SnapshotArgs},
     store::{StoreArgs, TowerStorageKind},

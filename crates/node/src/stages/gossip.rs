@@ -119,8 +119,7 @@ impl GossipStage {
             let stakes = stakes.staked_nodes().iter().map(|(node, stake)| (*node, *stake)).collect();
             self.handle(now, wall, Event::Stakes(Arc::new(stakes)));
         }
-        let is_past_tower = migration::is_over(&self.shared.views.chain.load().finalized);
-        if is_past_tower {
+        if migration::is_over(&self.shared.views.chain.load().finalized) {
             self.handle(now, wall, Event::FullAlpenglowEpoch);
         }
         if self.looks.is_multiple_of(2) {
@@ -130,10 +129,9 @@ impl GossipStage {
                 next = bank.parent();
             }
             complete.reverse();
-            // agave drops EpochSlots from then on.
-            if let Some(last) = complete.last().filter(|_| !is_past_tower) {
+            if let Some(last) = complete.last() {
                 self.published = *last;
-                self.handle(now, wall, Event::Publish(Publication::EpochSlots(complete)));
+                self.command(now, wall, GossipCommand::Publish(Publication::EpochSlots(complete)));
             }
             if let Some(lowest) = self.shared.views.ledger.lowest_slot() {
                 self.handle(now, wall, Event::Publish(Publication::LowestSlot(lowest)));

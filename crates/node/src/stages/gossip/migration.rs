@@ -1,4 +1,4 @@
-//! Decides when gossip stops carrying duplicate-block proofs, which only Tower BFT needs.
+//! Decides when gossip stops carrying duplicate-block proofs and EpochSlots, which only Tower BFT needs.
 
 use {tandem_bank::Bank, tandem_gossip::Publication, tandem_views::Views};
 
@@ -7,7 +7,12 @@ pub(super) fn is_over(root: &Bank) -> bool {
     root.alpenglow_certificate().is_some_and(|last| root.epoch_schedule().get_epoch(last.slot) < root.epoch())
 }
 
-/// Returns true for a proof about an Alpenglow block. agave publishes none (window_service.rs, v4.4.0).
+/// Returns true for a proof about an Alpenglow block, of which agave publishes none (window_service.rs, v4.4.0), and
+/// for EpochSlots once agave drops them.
 pub(super) fn is_retired(views: &Views, publication: &Publication) -> bool {
-    matches!(publication, Publication::DuplicateShred { .. }) && views.chain.load().processed.is_alpenglow()
+    match publication {
+        Publication::DuplicateShred { .. } => views.chain.load().processed.is_alpenglow(),
+        Publication::EpochSlots(_) => is_over(&views.chain.load().finalized),
+        _other => false,
+    }
 }
