@@ -44,7 +44,7 @@ pub struct Fetcher<'a> {
 }
 
 impl<'a> Fetcher<'a> {
-    /// Nothing is contacted yet.
+    /// Creates a fetcher, which contacts no server until a genesis or a snapshot is requested.
     pub fn new(
         (network, listening): (&'a Network, &'a Listening),
         rules: &'a Fetch,

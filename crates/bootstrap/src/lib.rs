@@ -53,7 +53,7 @@ pub struct Fetch {
     pub only_known: bool,
     /// The number of slots by which the local state may be behind the cluster's newest snapshot.
     pub local_age_max: u64,
-    /// A download with fewer bytes a second moves to another node, at most `aborts_max` times.
+    /// A download with fewer bytes a second moves to another node. After `aborts_max` moves, an eighth is enough.
     pub speed_min: u64,
     pub aborts_max: u32,
     /// Lists the servers that are tried before the nodes of the cluster.

@@ -20,7 +20,7 @@ use {
     tandem_types::Slot,
 };
 
-/// What the node could start from.
+/// Describes the root, snapshot archives and blockstore that the node has before any download.
 #[derive(Clone, Debug, Default)]
 pub struct Local {
     /// The newest slot that its root, its archives or its blockstore lead to.

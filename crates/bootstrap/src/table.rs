@@ -1,4 +1,4 @@
-//! What is known of the servers and their snapshots, and which of them have failed. It does no I/O.
+//! Holds the snapshot hashes that peers announce, and the servers whose downloads have failed. It does no I/O.
 
 use {
     std::{collections::BTreeMap, net::SocketAddr, time::Duration},
@@ -19,7 +19,7 @@ pub enum Source {
 /// The slot and the hash of a snapshot.
 pub type Snapshot = (Slot, Hash);
 
-/// What one node announces in gossip, or one server says over HTTP.
+/// Holds the snapshot hashes that one node announces in gossip, or that one server reports over HTTP.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
     /// Is `None` for a server that is not in gossip.

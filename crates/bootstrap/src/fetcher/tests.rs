@@ -20,7 +20,7 @@ enum Port {
     Closed,
     Silent,
     HasDeleted,
-    /// It sends at most half of a file in each answer.
+    /// The server closes the connection after half of an archive.
     BreaksOff,
     Honest,
 }

@@ -17,9 +17,9 @@ enum Behaviour {
     Slow,
     BreaksOff,
     HasDeleted,
-    /// It announces a snapshot of a false chain, far ahead. It serves that only if known validators can expose it.
+    /// The peer announces a snapshot of a false chain, and serves it only in crowds that have known validators.
     Liar,
-    /// It serves a snapshot from long ago.
+    /// The peer has stopped replaying, and serves a snapshot that is 150,000 slots old.
     Stuck,
 }
 

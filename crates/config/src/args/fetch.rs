@@ -38,7 +38,7 @@ pub struct FetchArgs {
     #[arg(long, value_name = "BYTES", default_value_t = 10_485_760)]
     pub minimal_snapshot_download_speed: u64,
 
-    /// Switch peers at most this many times because of slow downloads
+    /// Switch peers this many times because of slow downloads; after that, accept an eighth of the minimal speed
     #[arg(long, value_name = "COUNT", default_value_t = 5)]
     pub maximum_snapshot_download_abort: u32,
 }

@@ -108,7 +108,7 @@ pub struct PairFolderArgs {
     #[arg(long, value_name = "DIR", default_value = "pair")]
     pub dir: PathBuf,
 
-    /// The same as --output json. Progress then goes to standard error
+    /// Print the result as JSON, like --output json, and the progress on standard error
     #[arg(long)]
     json: bool,
 
