@@ -11,7 +11,10 @@ use {
     solana_feature_gate_interface as feature,
     std::{
         fmt,
-        sync::{Mutex, PoisonError},
+        sync::{
+            Mutex, PoisonError,
+            atomic::{AtomicBool, Ordering::Relaxed},
+        },
     },
     tandem_epoch::gate_ids::TEST_GATE,
     tandem_types::{EpochSchedule, Pubkey, Slot},
@@ -58,7 +61,13 @@ pub fn allow_unknown_features(ids: &[Pubkey]) {
     ALLOWED.lock().unwrap_or_else(PoisonError::into_inner).extend(ids);
 }
 
+/// Lets this process follow a cluster whatever unknown gates are active. This is only for a node that never votes.
+pub fn allow_all_unknown_features() {
+    ALLOWS_ALL.store(true, Relaxed);
+}
+
 static ALLOWED: Mutex<Vec<Pubkey>> = Mutex::new(Vec::new());
+static ALLOWS_ALL: AtomicBool = AtomicBool::new(false);
 const FORGOTTEN_AFTER_EPOCHS: u64 = 30;
 
 impl GateAccount {
@@ -78,7 +87,8 @@ impl GateAccount {
         for account in all.iter_mut().filter(|account| account.gate.is_none()) {
             let Some(since) = account.activated_at else { continue };
             let is_old = schedule.get_epoch(since).saturating_add(FORGOTTEN_AFTER_EPOCHS) < schedule.get_epoch(slot);
-            account.is_tolerated = is_old && Some(since) < newest || allowed.contains(&account.id);
+            account.is_tolerated =
+                is_old && Some(since) < newest || allowed.contains(&account.id) || ALLOWS_ALL.load(Relaxed);
         }
     }
 

@@ -48,6 +48,8 @@ pub struct Building {
     last_hash: Hash,
     /// This node froze the block before and kept its hash: its signatures, certificates and hash chain held then.
     checked_before: Option<Hash>,
+    /// The block with this id is an ancestor of a finalized one, so the certificates in its footer are valid.
+    finalized_id: Option<BlockId>,
     records: Vec<TransactionRecord>,
     vote_account: Option<Pubkey>,
     own_tower_votes: Vec<VersionedTransaction>,
@@ -116,11 +118,18 @@ impl Building {
             parent_id,
             last_hash,
             checked_before,
+            finalized_id: None,
             records,
             vote_account,
             own_tower_votes,
             deferred_failure: None,
         }
+    }
+
+    /// Skips the signatures of the footer's certificates, because the cluster has finalized the block with this id.
+    /// `finish` fails if another block was executed.
+    pub fn trust_footer(&mut self, finalized_id: BlockId) {
+        self.finalized_id = Some(finalized_id);
     }
 
     /// blockstore_processor.rs:check_chained_block_id (v4.4.0). A root without block id passes. Under Alpenglow the header says it.
@@ -180,7 +189,7 @@ impl Building {
 
     /// The footer's certificates are checked while the last transactions run.
     fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), Dead> {
-        let (bank, verify) = (self.bank.clone(), self.verify());
+        let (bank, verify) = (self.bank.clone(), self.finalized_id.map_or(self.verify(), |_| Verify::Done));
         let votes = || bank.votes_of(footer, shred_version(&bank.genesis_hash(), &bank.hard_forks_before()), verify);
         let (ran, votes) =
             if entries.is_empty() { (Ok(()), votes()) } else { rayon::join(|| self.run(entries), votes) };
@@ -226,7 +235,7 @@ impl Building {
             Rules::Tower(_) => ledger.block_id(bank.slot()),
             Rules::Alpenglow(marked) => marked.block_id(ledger, bank.slot()),
         };
-        let id = id.ok_or(Dead::Gone)?;
+        let id = id.filter(|id| self.finalized_id.is_none_or(|finalized| finalized == *id)).ok_or(Dead::Gone)?;
         if self.checked_before.is_none() {
             check_fec_sets(&bank, ledger)?;
         }

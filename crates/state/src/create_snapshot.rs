@@ -12,7 +12,7 @@ use {
         path::{Path, PathBuf},
         sync::Arc,
     },
-    tandem_bank::{Bank, RootView},
+    tandem_bank::{Bank, RestartChanges, RootView},
     tandem_env::exit::{Failure, Status},
     tandem_genesis::Genesis,
     tandem_ledger::{LedgerReader, ReadOnlyLedger},
@@ -33,12 +33,21 @@ pub struct Order {
     pub slot: Option<Slot>,
     /// The cluster is to be restarted on that slot, with a hard fork there.
     pub is_restart: bool,
+    /// With changes, the snapshot and the hard fork are in a new block that follows `slot`.
+    pub changes: RestartChanges,
     /// Only what changed after the full snapshot that it begins from.
     pub incremental: bool,
     /// Where to put it.
     pub folder: PathBuf,
     /// The folder on whose disk the accounts of an archive are unpacked.
     pub scratch: Option<PathBuf>,
+}
+
+impl Order {
+    /// Returns true if the block of `slot` gets the hard fork, which changes its hash, so that it is executed again.
+    fn forks_at_slot(&self) -> bool {
+        self.is_restart && self.changes.is_empty()
+    }
 }
 
 /// How far it is.
@@ -82,7 +91,7 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
         Ok(Some(made)) => return Ok(made),
         Ok(None) => {}
         // After an outage the accounts may be damaged, or rooted on a fork that the cluster has abandoned.
-        Err(failure) if order.slot.is_some() => {
+        Err(failure) if order.slot.is_some() && failure.status != Status::Usage => {
             tracing::warn!("beginning with the archives, because the accounts cannot be used: {}", failure.what);
         }
         Err(failure) => return Err(failure),
@@ -90,7 +99,7 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
     // With no slot asked for, archives that were fetched and never replayed on are all there is.
     let newest = order.slot.unwrap_or(Slot::MAX);
     // The fork is in the block's own hash, so it is executed once more.
-    let newest = if order.is_restart { newest.saturating_sub(1) } else { newest };
+    let newest = if order.forks_at_slot() { newest.saturating_sub(1) } else { newest };
     let first = first_bank(Some(&order.snapshots), &genesis, newest, order.scratch.as_deref())?;
     make_from(order, order.slot.unwrap_or(ledger.root()), first, &ledger, progress)
 }
@@ -121,9 +130,14 @@ fn make_from(
     let (from, until) = (first.slot(), slot);
     let mut bank = first;
     for slot in line {
-        let at_fork = order.is_restart && slot == until;
+        let at_fork = order.forks_at_slot() && slot == until;
         bank = replay(&bank, slot, at_fork, ledger)?;
         progress(Step::Replayed { slot, until });
+    }
+    if !order.changes.is_empty() {
+        bank = Bank::restart_child(&bank, &order.changes)
+            .map_err(|error| Failure::usage(error).remedy("compare the flags with the instructions for the restart"))?;
+        bank.forks().set_root(&bank).map_err(|error| failed(&error))?;
     }
     if base == Some(bank.slot()) {
         return Err(Failure::refused(format!(
@@ -151,7 +165,7 @@ fn last_root(order: &Order, genesis: &Genesis) -> Result<Option<First>, Failure>
     };
     let newest_archive = highest.map(|(full, incremental)| incremental.unwrap_or(full).slot);
     // The hard fork is in the hash of its block, so that block has to come after the root.
-    let reachable = slot + u64::from(order.is_restart)..=slot.saturating_add(REPLAYED_IN_MEMORY_MAX);
+    let reachable = slot + u64::from(order.forks_at_slot())..=slot.saturating_add(REPLAYED_IN_MEMORY_MAX);
     if order.slot.is_some_and(|wanted| !reachable.contains(&wanted)) || newest_archive > Some(slot) {
         return Ok(None);
     }

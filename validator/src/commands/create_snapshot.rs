@@ -7,6 +7,7 @@ use {
         path::Path,
         time::{Duration, Instant},
     },
+    tandem_bank::RestartChanges,
     tandem_env::exit::Failure,
     tandem_state::{Made, Order, Step},
 };
@@ -14,8 +15,16 @@ use {
 /// Shows on standard error how far it is, and on standard output what was made.
 pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), Failure> {
     let snapshots = args.snapshots.as_deref().unwrap_or(ledger);
+    let changes = RestartChanges {
+        deactivated_features: args.deactivate_feature_gate.clone(),
+        destaked_vote_accounts: args.destake_vote_account.clone(),
+        removed_accounts: args.remove_account.clone(),
+        may_change_capitalization: args.enable_capitalization_change,
+    };
+    // With changes, instructions may name either the last block or the new one after it as the hard fork.
     if let (Some(fork), Some(slot)) = (args.hard_fork, args.slot)
         && fork != slot
+        && (changes.is_empty() || slot.checked_add(1) != Some(fork))
     {
         return Err(Failure::usage(format!(
             "--hard-fork {fork} and --slot {slot}: the cluster restarts on the block of the fork"
@@ -28,6 +37,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
         snapshots: snapshots.to_owned(),
         slot: args.slot.or(args.hard_fork),
         is_restart: args.hard_fork.is_some(),
+        changes,
         incremental: args.incremental,
         folder: args.to.as_deref().unwrap_or(snapshots).to_owned(),
         scratch: args.scratch.folder.clone(),

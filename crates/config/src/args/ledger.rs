@@ -4,6 +4,7 @@ use {
     super::OutputFormat,
     clap::{Args, Subcommand},
     std::path::PathBuf,
+    tandem_types::Pubkey,
 };
 
 #[derive(Subcommand, Debug)]
@@ -215,6 +216,23 @@ pub struct CreateSnapshotArgs {
     /// finalized block, and the accounts or an archive must be from before it
     #[arg(long, value_name = "SLOT", conflicts_with = "incremental")]
     pub hard_fork: Option<u64>,
+
+    /// Remove this feature account; may be given several times. With this flag or one of the next two, the snapshot and
+    /// its hard fork are in a new block, one slot later
+    #[arg(long, value_name = "ID", requires = "hard_fork", num_args = 1..)]
+    pub deactivate_feature_gate: Vec<Pubkey>,
+
+    /// Undelegate all stake accounts from this vote account; may be given several times
+    #[arg(long, value_name = "ADDRESS", requires = "hard_fork", num_args = 1..)]
+    pub destake_vote_account: Vec<Pubkey>,
+
+    /// Remove this account; may be given several times
+    #[arg(long, value_name = "ADDRESS", requires = "hard_fork", num_args = 1..)]
+    pub remove_account: Vec<Pubkey>,
+
+    /// Allow the lamports of removed accounts and feature accounts to be burned
+    #[arg(long)]
+    pub enable_capitalization_change: bool,
 
     /// Write an incremental snapshot on top of the newest full snapshot in the folder
     #[arg(long)]

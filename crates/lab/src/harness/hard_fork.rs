@@ -11,13 +11,20 @@ impl Cluster {
     /// Makes a restart snapshot at the newest root of the Tandem nodes `asked`, and gives it and its flags to every
     /// node. Returns the slot and the new shred version.
     pub fn hard_fork(&mut self, asked: &[&str]) -> Result<(Slot, u64), Failure> {
+        self.hard_fork_with(asked, "")
+    }
+
+    /// Works like `hard_fork`, with flags of `create-snapshot` that change accounts. The restart is then one slot later.
+    pub fn hard_fork_with(&mut self, asked: &[&str], changes: &str) -> Result<(Slot, u64), Failure> {
         let mut newest = (0, asked[0]);
         for node in asked {
             let root = self.json(*node, "ledger check-accounts")?["slot"].as_u64();
             newest = newest.max((root.unwrap_or_default(), node));
         }
-        let (slot, node) = newest;
-        let made = self.json(node, &format!("ledger create-snapshot --hard-fork {slot} --to restart-{slot}"))?;
+        let (last, node) = newest;
+        let slot = last + u64::from(!changes.is_empty());
+        let made =
+            self.json(node, &format!("ledger create-snapshot --hard-fork {last} --to restart-{slot} {changes}"))?;
         let name = made["archive"].as_str().and_then(|archive| Path::new(archive).file_name());
         let (Some(name), Some(hash), Some(version), true) =
             (name, made["bank_hash"].as_str(), made["shred_version"].as_u64(), made["slot"] == slot)

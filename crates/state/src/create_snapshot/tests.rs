@@ -1,5 +1,6 @@
 use {
     super::*,
+    solana_account::Account,
     solana_hard_forks::HardForks,
     std::{convert::Infallible, fs},
     tandem_accounts::{Accounts, DiskStore, StoreOptions},
@@ -76,6 +77,7 @@ fn stopped() -> (Chain, TempDir, Order) {
         snapshots: to.clone(),
         slot: None,
         is_restart: false,
+        changes: RestartChanges::default(),
         incremental: false,
         folder: to,
         scratch: None,
@@ -103,6 +105,43 @@ fn an_archive_for_a_restart_of_the_cluster() {
     assert_eq!((first.hash(), first.hard_forks()), (restart.bank.hash(), vec![(3, 1)]));
     assert_eq!(Bank::child(&first, 4).hard_forks(), [(3, 1)]);
     assert!(usual.bank.hard_forks().is_empty() && first.block_id() == usual.bank.block_id());
+}
+
+#[test]
+fn a_restart_with_changes_has_its_own_block_which_loads_again() {
+    let (chain, home, order) = stopped();
+    let [vote, stake, faucet, absent] = [32, 33, 34, 35].map(|byte| Pubkey::new_from_array([byte; 32]));
+    let gate = tandem_genesis::gate_ids::STRICTER_SHREDS;
+    let with = |changes| Order { slot: Some(3), is_restart: true, changes, ..order.clone() };
+    let none = RestartChanges::default;
+    for (changes, reason) in [
+        (RestartChanges { deactivated_features: vec![gate], ..none() }, "needs --enable-capitalization-change"),
+        (RestartChanges { deactivated_features: vec![faucet], ..none() }, "is not a feature account"),
+        (RestartChanges { removed_accounts: vec![absent], ..none() }, "does not exist"),
+        (RestartChanges { destaked_vote_accounts: vec![faucet], ..none() }, "no stake account is delegated"),
+    ] {
+        assert!(refused(&with(changes)).contains(reason) && !order.folder.exists(), "{reason}");
+    }
+    let changes = RestartChanges {
+        deactivated_features: vec![gate, gate],
+        destaked_vote_accounts: vec![vote],
+        removed_accounts: vec![faucet],
+        may_change_capitalization: true,
+    };
+    let again = make(&Order { folder: home.path().join("another-machine"), ..with(changes.clone()) });
+    let made = make(&with(changes));
+    assert_eq!((made.bank.slot(), made.bank.hash()), (4, again.bank.hash()));
+    // The load sums up the capitalization and the lattice hash from all accounts.
+    let first = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX, None).unwrap().bank;
+    assert_eq!(
+        (first.hash(), first.hard_forks(), first.block_id()),
+        (made.bank.hash(), vec![(4, 1)], again.bank.block_id())
+    );
+    assert!(chain.root.feature_set().is_active(&gate) && !first.feature_set().is_active(&gate));
+    assert!(first.account(&gate).is_none() && first.account(&faucet).is_none());
+    let [before, after] = [&chain.root, &first].map(|bank| Account::from(bank.account(&stake).unwrap()));
+    assert_eq!((before.data[0], after.data[0], after.lamports), (2, 1, before.lamports));
+    assert_eq!(before.data[4..124], after.data[4..124], "the authorities and the lockup stay");
 }
 
 #[test]

@@ -1,15 +1,17 @@
-//! agave and three Tandem nodes with their votes in etcd restart twice with a hard fork, from a snapshot of ours.
+//! A cluster of agave and Tandem nodes restarts with a hard fork, from a snapshot that Tandem has made.
 
 use {
-    crate::{AGAVE, spec},
+    crate::{AGAVE, TANDEM, spec},
+    serde_json::{Value, json},
     std::{
         collections::BTreeSet,
-        thread,
+        fs, thread,
         time::{Duration, Instant},
     },
     tandem_env::exit::Failure,
-    tandem_lab::harness::{Cluster, NodeSpec, Stake},
-    tandem_types::Slot,
+    tandem_lab::harness::{Cluster, NodeSpec, Slots, Stake},
+    tandem_snapshot::find_newest,
+    tandem_types::{Pubkey, Slot},
     tandem_witness::{RecordKind, read_log},
 };
 
@@ -44,6 +46,45 @@ fn a_mixed_cluster_finalizes_again_within_a_minute_of_a_restart() -> Result<(), 
         }
     }
     assert_eq!(cluster.node(AGAVE).refused_votes(), 0);
+    cluster.finish()
+}
+
+#[test]
+fn a_pair_restarts_from_another_nodes_snapshot_with_a_deactivated_gate() -> Result<(), Failure> {
+    const GATE: Pubkey = agave_feature_set::raise_block_limits_to_100m::ID;
+    const PAIR: [&str; 2] = ["primary", "secondary"];
+    let spec = spec().epoch_slots(128).agave(AGAVE, Stake::percent(40)).voter(TANDEM, Stake::percent(30));
+    let mut cluster = spec.pair(Stake::percent(30)).start()?;
+    let has_gate = |cluster: &Cluster, node| {
+        let account: Value = cluster.node(node).call("getAccountInfo", json!([GATE.to_string()])).unwrap();
+        !account["value"].is_null()
+    };
+    cluster.wait_for_finalized(30)?;
+    assert!(has_gate(&cluster, AGAVE));
+    cluster.stop(AGAVE)?;
+    thread::sleep(Duration::from_secs(2));
+    [TANDEM].into_iter().chain(PAIR).try_for_each(|node| cluster.stop(node))?;
+    let changes = format!("--deactivate-feature-gate {GATE} --enable-capitalization-change");
+    let (slot, _) = cluster.hard_fork_with(&[TANDEM], &changes)?;
+    let known = cluster.node(TANDEM).identity.to_string();
+    for machine in PAIR {
+        let node = cluster.node_mut(machine);
+        fs::remove_file(find_newest(&node.ledger).unwrap().unwrap().0).unwrap();
+        node.fetches = true;
+        node.changes.insert("--known-validator", Some(known.clone()));
+    }
+
+    [AGAVE, TANDEM].into_iter().chain(PAIR).try_for_each(|node| cluster.start(node))?;
+    cluster.wait("primary", "voted and finalized", |status| status.root > slot + 8 && status.last_vote > Some(slot))?;
+    // The gate stays inactive through an epoch boundary.
+    cluster.wait_for_finalized((slot / 128 + 1) * 128 + 16)?;
+    cluster.wait_for_counted_vote("primary", Slots(100))?;
+    for machine in PAIR {
+        let equal = cluster.equal_banks(AGAVE, machine)?;
+        println!("{machine} has agave's bank hash in {equal} blocks after the restart at slot {slot}");
+        assert!(equal >= 16 && !has_gate(&cluster, machine));
+    }
+    assert!(!has_gate(&cluster, AGAVE) && cluster.node(AGAVE).refused_votes() == 0);
     cluster.finish()
 }
 

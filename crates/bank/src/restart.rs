@@ -1,0 +1,94 @@
+//! Builds the block in which the operators change accounts for a restart of the cluster.
+
+use {
+    crate::Bank,
+    sha2::{Digest, Sha256},
+    solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
+    solana_feature_gate_interface as feature,
+    std::sync::Arc,
+    tandem_types::{BlockId, Hash, Pubkey},
+};
+
+/// Lists the changes that the instructions for a restart ask for.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RestartChanges {
+    pub deactivated_features: Vec<Pubkey>,
+    pub destaked_vote_accounts: Vec<Pubkey>,
+    pub removed_accounts: Vec<Pubkey>,
+    /// Must be true if accounts are removed, because their lamports cease to exist.
+    pub may_change_capitalization: bool,
+}
+
+/// Says why the changes cannot be made.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum RestartError {
+    #[error("the account {0} does not exist")]
+    NoAccount(Pubkey),
+    #[error("the account {0} is not a feature account")]
+    NotAFeature(Pubkey),
+    #[error("no stake account is delegated to {0}")]
+    NoStake(Pubkey),
+    #[error("the changes burn {0} lamports, which needs --enable-capitalization-change")]
+    Capitalization(u64),
+}
+
+impl RestartChanges {
+    /// Returns true if no account is changed, so that the restart needs no block of its own.
+    pub fn is_empty(&self) -> bool {
+        self.deactivated_features.is_empty()
+            && self.destaked_vote_accounts.is_empty()
+            && self.removed_accounts.is_empty()
+    }
+}
+
+impl Bank {
+    /// Returns the frozen child of `parent` that has the changes, only ticks, and a hard fork. Its hash depends on
+    /// nothing but the arguments. Its features are still the parent's, so it is only good for writing a snapshot.
+    pub fn restart_child(parent: &Arc<Bank>, changes: &RestartChanges) -> Result<Arc<Bank>, RestartError> {
+        let bank = Self::child_at_fork(parent, parent.slot + 1);
+        let account = |key: &Pubkey| bank.account(key).ok_or(RestartError::NoAccount(*key));
+        for id in &changes.deactivated_features {
+            feature::state::from_account(&account(id)?).ok_or(RestartError::NotAFeature(*id))?;
+        }
+        changes.removed_accounts.iter().try_for_each(|key| account(key).map(drop))?;
+        for vote_account in &changes.destaked_vote_accounts {
+            for key in bank.stake_accounts_of(vote_account)? {
+                let mut stake = account(&key)?;
+                // Both states begin with the same authorities and lockup.
+                stake.data_as_mut_slice()[..4].copy_from_slice(&STAKE_INITIALIZED.to_le_bytes());
+                bank.store(&[(key, stake)]);
+            }
+        }
+        let mut burned = 0;
+        for key in changes.deactivated_features.iter().chain(&changes.removed_accounts) {
+            burned += account(key).map_or(0, |account| account.lamports());
+            bank.store_and_count(key, AccountSharedData::default());
+        }
+        if burned > 0 && !changes.may_change_capitalization {
+            return Err(RestartError::Capitalization(burned));
+        }
+        let hash_of = |parts: [&[u8]; 2]| Hash::new_from_array(Sha256::digest(parts.concat()).into());
+        let tick = hash_of([parent.last_blockhash().as_ref(), b"restart"]);
+        while !bank.is_complete() {
+            bank.register_tick(&tick);
+        }
+        bank.freeze();
+        // The block has no shreds. agave's ledger tool derives the id of such a block in the same way.
+        bank.set_block_id(BlockId(hash_of([parent.block_id().unwrap_or_default().0.as_ref(), bank.hash().as_ref()])));
+        Ok(bank)
+    }
+
+    fn stake_accounts_of(&self, vote_account: &Pubkey) -> Result<Vec<Pubkey>, RestartError> {
+        // The stakes cache leaves out delegations that are no longer effective, so the accounts are read.
+        let is_delegated = |_: &Pubkey, account: &AccountSharedData| {
+            tandem_epoch::StakeAccount::parse(account).is_some_and(|it| it.delegation().voter_pubkey == *vote_account)
+        };
+        let found = self.forks.accounts.collect(Some(&solana_sdk_ids::stake::id()), &self.ancestors, is_delegated);
+        Some(Vec::from_iter(found.into_iter().map(|(key, _)| key)))
+            .filter(|keys| !keys.is_empty())
+            .ok_or(RestartError::NoStake(*vote_account))
+    }
+}
+
+/// This is the tag of `StakeStateV2::Initialized`.
+const STAKE_INITIALIZED: u32 = 1;
