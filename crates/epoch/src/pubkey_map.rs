@@ -153,6 +153,17 @@ impl<V: Clone> FromIterator<(Pubkey, V)> for PubkeyMap<V> {
     }
 }
 
+impl<V: PartialEq> PubkeyMap<V> {
+    /// Returns the keys that were added, changed or removed since `earlier` was cloned. Shared shards are not read.
+    pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Pubkey> {
+        let shards = self.shards.iter().zip(earlier.shards.iter()).filter(|(now, then)| !Arc::ptr_eq(now, then));
+        shards.flat_map(move |(now, then)| {
+            let written = now.iter().filter(move |(key, value)| earlier.get(key) != Some(value));
+            written.chain(then.iter().filter(move |(key, _)| !self.contains_key(key))).map(|(key, _)| key)
+        })
+    }
+}
+
 impl<V: PartialEq> PartialEq for PubkeyMap<V> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())

@@ -100,7 +100,7 @@ fn gossip_for(
                         );
                     }
                 }
-                Effect::ContactsChanged => print_contacts(now, &gossip),
+                Effect::ContactChanged(_) => print_contacts(now, &gossip),
                 Effect::Counted(reason) => println!("{:>8} ms dropped: {reason:?}", now.as_millis()),
                 other => println!("{:>8} ms {other:?}", now.as_millis()),
             }

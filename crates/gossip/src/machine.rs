@@ -190,18 +190,23 @@ impl Gossip {
         &self.me
     }
 
-    /// The other nodes of our shred version that were heard of within the last minute.
+    /// Returns the other nodes of our shred version that were heard of within the last minute.
     pub fn peers(&self) -> impl Iterator<Item = &ContactInfo> {
-        let cutoff = self.wall.0.saturating_sub(ACTIVE_MS);
-        self.others().filter(move |(_, entry)| entry.heard_at.0 >= cutoff).map(|(info, _)| info)
+        self.others().filter(|(_, entry)| self.is_active(entry)).map(|(info, _)| info)
     }
 
-    /// As `peers`, with only the sockets that may be sent to: who names one in somebody else's network would have us flood it.
-    pub fn reachable_peers(&self) -> impl Iterator<Item = ContactInfo> {
-        self.peers().cloned().map(|mut peer| {
-            peer.keep_sockets(|addr| self.is_sendable(addr));
-            peer
-        })
+    /// Returns one of `peers`.
+    pub fn peer(&self, node: &Pubkey) -> Option<&ContactInfo> {
+        let entry = self.table.contact_entry(node).filter(|entry| self.is_active(entry))?;
+        entry.value.contact_info().filter(|info| self.is_other(info))
+    }
+
+    /// Returns one of `peers` with only the sockets that may be sent to. Otherwise a node could name an address in
+    /// somebody else's network, and have us flood it.
+    pub fn reachable_peer(&self, node: &Pubkey) -> Option<ContactInfo> {
+        let mut peer = self.peer(node)?.clone();
+        peer.keep_sockets(|addr| self.is_sendable(addr));
+        Some(peer)
     }
 
     /// By how many milliseconds the others' clocks are ahead of ours, if that is more than gossip allows.
@@ -234,13 +239,16 @@ impl Gossip {
         })
     }
 
-    /// The last of the slots that a node says it has, by its newest record.
+    /// Returns the newest slot that a node has announced, in its EpochSlots or with a snapshot. Alpenglow has no
+    /// EpochSlots.
     pub fn newest_slot(&self, node: &Pubkey) -> Option<Slot> {
         let records = self.table.of_origin(node).filter_map(|(_, entry)| match entry.value.data() {
             CrdsData::EpochSlots(_, slots) => Some(slots),
             _ => None,
         });
-        records.max_by_key(|slots| slots.wallclock)?.slots(0).into_iter().max()
+        let complete = records.max_by_key(|slots| slots.wallclock).into_iter().flat_map(|slots| slots.slots(0));
+        let snapshots = self.snapshot_hashes(node).into_iter().flat_map(|it| it.incremental.iter().chain([&it.full]));
+        complete.chain(snapshots.map(|(slot, _)| *slot)).max()
     }
 
     /// Newest snapshots a node offers: slot and hash of the full one, and of those on top of it.
@@ -257,8 +265,15 @@ impl Gossip {
     }
 
     fn others(&self) -> impl Iterator<Item = (&ContactInfo, &Entry)> {
-        let version = self.me.shred_version;
-        self.table.contacts().filter(move |(info, _)| info.pubkey != self.me.pubkey && info.shred_version == version)
+        self.table.contacts().filter(|(info, _)| self.is_other(info))
+    }
+
+    fn is_other(&self, info: &ContactInfo) -> bool {
+        info.pubkey != self.me.pubkey && info.shred_version == self.me.shred_version
+    }
+
+    fn is_active(&self, entry: &Entry) -> bool {
+        entry.heard_at.0 >= self.wall.0.saturating_sub(ACTIVE_MS)
     }
 
     /// Nodes to gossip with: alive, of our shred version, at an address of their own, and verified.

@@ -66,8 +66,8 @@ pub enum Effect {
     },
     /// Votes that others published, new to us; under our own name too. The gossip records are verified; the transactions inside are not.
     Votes(Vec<GossipVote>),
-    /// A node appeared, left, or changed an address.
-    ContactsChanged,
+    /// This node has appeared, left, or changed its contact info.
+    ContactChanged(Pubkey),
     /// A complete proof that a leader made two blocks; its shreds are not verified.
     DuplicateProof {
         from: Pubkey,

@@ -86,7 +86,7 @@ impl<const N: usize> Peer<N> {
     }
 }
 
-struct NodeKey(Keypair);
+pub(crate) struct NodeKey(pub Keypair);
 
 impl tandem_gossip::Signer for NodeKey {
     fn pubkey(&self) -> Pubkey {

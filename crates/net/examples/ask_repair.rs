@@ -65,6 +65,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         for effect in out.drain(..) {
             match effect {
                 Effect::Send { to, bytes } => port.send(to, &bytes)?,
+                Effect::Request(request) => port.send(request.to, &request.sign(&key))?,
                 Effect::Shred { bytes, .. } => {
                     let of = Slot::from_le_bytes(bytes[65..73].try_into()?);
                     ancestors.insert(of);

@@ -80,33 +80,58 @@ impl RecvBatch {
     }
 }
 
-/// Sends up to `BATCH` datagrams; returns how many the kernel took (at least one, or an error about the first).
-pub(crate) fn send(socket: &UdpSocket, datagrams: &[(SocketAddr, &[u8])]) -> io::Result<usize> {
-    let datagrams = &datagrams[..datagrams.len().min(BATCH)];
-    let names: Vec<SockAddr> = datagrams.iter().map(|(to, _)| SockAddr::from(*to)).collect();
-    let mut iovecs: Vec<libc::iovec> = datagrams
-        .iter()
+/// Sends up to `BATCH` messages, and returns how many the kernel took: at least one, or an error about the first.
+///
+/// The datagrams of one message have the same address and, except for a shorter last one, the same length. They pass
+/// the network stack as one packet, which the network card or the kernel splits at the end (UDP segmentation offload).
+pub(crate) fn send(socket: &UdpSocket, messages: &[&[(SocketAddr, &[u8])]]) -> io::Result<usize> {
+    let messages = &messages[..messages.len().min(BATCH)];
+    let names: Vec<SockAddr> = messages.iter().map(|message| SockAddr::from(message[0].0)).collect();
+    let sizes: Vec<SegmentSize> = messages.iter().map(|message| SegmentSize::new(message[0].1.len())).collect();
+    let iovecs: Vec<libc::iovec> = (messages.iter().copied().flatten())
         .map(|(_, bytes)| libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() })
         .collect();
-    let mut headers: Vec<libc::mmsghdr> = iovecs
-        .iter_mut()
-        .zip(&names)
-        .map(|(iovec, name)| {
+    let mut rest = &iovecs[..];
+    let mut headers: Vec<libc::mmsghdr> = (messages.iter().zip(&names).zip(&sizes))
+        .map(|((message, name), size)| {
             // SAFETY: mmsghdr is integers and pointers; all zeroes (null pointers) is a valid value.
             let mut header: libc::mmsghdr = unsafe { mem::zeroed() };
-            header.msg_hdr.msg_iov = iovec;
-            header.msg_hdr.msg_iovlen = 1;
+            header.msg_hdr.msg_iov = rest.as_ptr().cast_mut();
+            header.msg_hdr.msg_iovlen = message.len() as _;
+            rest = &rest[message.len()..];
             header.msg_hdr.msg_name = name.as_ptr().cast_mut().cast();
             header.msg_hdr.msg_namelen = name.len();
+            if message.len() > 1 {
+                header.msg_hdr.msg_control = ptr::from_ref(size).cast_mut().cast();
+                header.msg_hdr.msg_controllen = mem::size_of::<SegmentSize>() as _;
+            }
             header
         })
         .collect();
-    // SAFETY: the kernel only reads through the names and iovecs here, which point into `names` and `datagrams` and
-    // outlive the call; `headers` has exactly the length given.
+    // SAFETY: the kernel only reads through the names, iovecs and sizes here, which outlive the call like the bytes of
+    // `messages`; `headers` has exactly the length given.
     let sent = unsafe {
         libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), headers.len() as libc::c_uint, libc::MSG_NOSIGNAL as _)
     };
     usize::try_from(sent).map_err(|_negative| io::Error::last_os_error())
+}
+
+/// The control message `UDP_SEGMENT`, which tells the kernel where to split a message.
+#[repr(C)]
+struct SegmentSize {
+    header: libc::cmsghdr,
+    bytes: u16,
+    _padding: [u16; 3],
+}
+
+impl SegmentSize {
+    fn new(bytes: usize) -> Self {
+        // SAFETY: cmsghdr is plain integers; all zeroes is a valid value.
+        let mut header: libc::cmsghdr = unsafe { mem::zeroed() };
+        (header.cmsg_level, header.cmsg_type) = (libc::SOL_UDP, libc::UDP_SEGMENT);
+        header.cmsg_len = mem::offset_of!(Self, _padding) as _;
+        Self { header, bytes: u16::try_from(bytes).unwrap_or(u16::MAX), _padding: [0; 3] }
+    }
 }
 
 fn socket_addr(name: &libc::sockaddr_storage, length: libc::socklen_t) -> Option<SocketAddr> {

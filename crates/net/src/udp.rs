@@ -1,5 +1,9 @@
 //! UDP ports: binding with reasons, receiving in batches on a thread, sending in batches.
 
+mod send;
+
+pub use send::Sent;
+
 use {
     crate::{
         NetError,
@@ -7,7 +11,7 @@ use {
         link::{Offered, Outlet, Packet},
         mmsg,
     },
-    socket2::{Domain, Protocol, Socket, Type},
+    socket2::{Domain, Protocol, SockRef, Socket, Type},
     std::{
         io,
         net::{IpAddr, SocketAddr, UdpSocket},
@@ -81,26 +85,33 @@ pub struct UdpCounters {
 pub struct UdpPort {
     pub(crate) socket: Arc<UdpSocket>,
     local: SocketAddr,
-}
-
-/// What `send_many` did. Datagrams that failed are lost, as datagrams are: nobody retries them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Sent {
-    pub packets: usize,
-    pub failed: usize,
+    /// Is false once the route has refused a message with several datagrams.
+    has_offload: Arc<AtomicBool>,
 }
 
 impl UdpPort {
     pub fn bind(addr: SocketAddr, options: &UdpOptions) -> Result<Self, BindError> {
+        Self::bind_socket(addr, options, false)
+    }
+
+    /// Returns another socket on the same port, so that threads can send without sharing one. Incoming datagrams may go
+    /// to either socket, so this is only for a port that receives nothing.
+    pub fn sibling(&self) -> Result<Self, BindError> {
+        SockRef::from(&*self.socket).set_reuse_port(true).map_err(|source| BindError::new(self.local, source))?;
+        Self::bind_socket(self.local, &UdpOptions::big(), true)
+    }
+
+    fn bind_socket(addr: SocketAddr, options: &UdpOptions, shares_port: bool) -> Result<Self, BindError> {
         let bind = || {
             let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
+            socket.set_reuse_port(shares_port)?;
             // The kernel silently reduces a size above its limit. `BufferSizes` reads what it granted.
             let _clamped = socket.set_recv_buffer_size(options.buffer_bytes);
             let _clamped = socket.set_send_buffer_size(options.buffer_bytes);
             socket.bind(&addr.into())?;
             let socket = UdpSocket::from(socket);
             let local = socket.local_addr()?;
-            Ok(Self { socket: Arc::new(socket), local })
+            Ok(Self { socket: Arc::new(socket), local, has_offload: Arc::new(true.into()) })
         };
         bind().map_err(|source| BindError::new(addr, source))
     }
@@ -111,27 +122,6 @@ impl UdpPort {
 
     pub fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         self.socket.send_to(bytes, to).map(|_sent| ())
-    }
-
-    /// Sends all of them with few system calls. One unreachable address does not stop the others.
-    pub fn send_many(&self, datagrams: &[(SocketAddr, &[u8])]) -> Sent {
-        let mut sent = Sent::default();
-        let mut rest = datagrams;
-        while !rest.is_empty() {
-            match mmsg::send(&self.socket, rest) {
-                Ok(count) => {
-                    sent.packets += count;
-                    rest = &rest[count..];
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // The error is about the first of the rest (no route, refused, full buffer): skip it.
-                Err(_) => {
-                    sent.failed += 1;
-                    rest = &rest[1..];
-                }
-            }
-        }
-        sent
     }
 
     /// A second handle of the same socket, for QUIC, which wants to own one.

@@ -61,6 +61,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         for effect in out {
             match effect {
                 Effect::Send { to, bytes } => _ = socket.send_to(&bytes, to)?,
+                Effect::Request(request) => _ = socket.send_to(&request.sign(&key), request.to)?,
                 Effect::Counted(reason) => println!("counted: {}", reason.label()),
                 Effect::Shred { .. } => {}
                 Effect::Block { shreds, .. } => {

@@ -301,6 +301,7 @@ mod tests {
             while let Some(effect) = todo.pop() {
                 let (to, bytes) = match effect {
                     Effect::Send { to, bytes } => (to, bytes),
+                    Effect::Request(_) => panic!("the fetcher signs its own requests"),
                     Effect::Counted(reason) => {
                         assert_eq!(reason, Reason::WrongAnswer);
                         wrong += 1;

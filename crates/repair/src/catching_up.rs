@@ -105,6 +105,7 @@ impl Run {
         for effect in effects {
             match effect {
                 Effect::Send { to, bytes } => self.reply(now, to, &bytes),
+                Effect::Request(request) => self.reply(now, request.to, &request.sign(&Me)),
                 Effect::Shred { bytes, .. } => {
                     let slot = Slot::from_le_bytes(*bytes[65..].first_chunk().unwrap());
                     let index = u32::from_le_bytes(*bytes[73..].first_chunk().unwrap());

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        ClientEvent, Effect, Packet, Reason, Signer, SlotGap,
+        ClientEvent, Effect, Packet, Reason, Request, Signer, SlotGap,
         answer_time::AnswerTime,
         asked::{Asked, Asking, Taken},
         outstanding::{Match, Outstanding, Question},
@@ -13,7 +13,7 @@ use {
     rand::SeedableRng,
     rand_chacha::ChaChaRng,
     std::{collections::BTreeMap, time::Duration},
-    tandem_types::{Slot, Tick, UnixMillis},
+    tandem_types::{Pubkey, Slot, Tick, UnixMillis},
     tandem_wire::{
         ping::{Ping, Pong},
         repair::{Nonce, PING_RESPONSE_BYTES, RepairRequest, RepairResponse, RequestHeader, RequestKind, split_nonce},
@@ -211,24 +211,30 @@ impl RepairClient {
         }
         questions.truncate(room);
         // Replay waits for the last shred of a block. So while the window has room to spare, a request that was lost
-        // twice is sent two times.
+        // twice is sent two times, and so is a request whose first copy goes to a peer that has stopped answering.
         let mut spare = left.shreds.saturating_sub(self.asked.shreds_waiting());
         for kind in questions {
-            if spare > 0
-                && matches!(kind, RequestKind::WindowIndex { .. })
-                && (2..=QUICK_RETRIES).contains(&self.asked.last(&kind).1)
-            {
+            let was_lost_twice = (2..=QUICK_RETRIES).contains(&self.asked.last(&kind).1);
+            let Some(peer) = self.put(now, wall, kind, signer.pubkey(), out) else { continue };
+            let is_doubtful = was_lost_twice || self.peers.is_silent(&peer);
+            if spare > 0 && is_doubtful && matches!(kind, RequestKind::WindowIndex { .. }) {
                 spare -= 1;
-                self.put(now, wall, kind, signer, out);
+                self.put(now, wall, kind, signer.pubkey(), out);
             }
-            self.put(now, wall, kind, signer, out);
         }
     }
 
-    fn put(&mut self, now: Tick, wall: UnixMillis, kind: RequestKind, signer: &dyn Signer, out: &mut Vec<Effect>) {
-        let me = signer.pubkey();
+    /// Sends one request, and returns the peer that gets it.
+    fn put(
+        &mut self,
+        now: Tick,
+        wall: UnixMillis,
+        kind: RequestKind,
+        me: Pubkey,
+        out: &mut Vec<Effect>,
+    ) -> Option<Pubkey> {
         let (last, times) = self.asked.last(&kind);
-        let Some(peer) = self.peers.choose(&mut self.rng, now, kind.slot(), &me, last) else { return };
+        let peer = self.peers.choose(&mut self.rng, now, kind.slot(), &me, last)?;
         let nonce = self.outstanding.add(&mut self.rng, Question { kind, peer: peer.pubkey, asked_at: now });
         // A shred that was lost twice is wanted no less. Whether a slot has a block at all we may ask in vain for ever.
         let backoff = times.saturating_sub(if self.peers.is_responsive(&peer.pubkey, now) { QUICK_RETRIES } else { 0 });
@@ -236,8 +242,8 @@ impl RepairClient {
         let until = Some(now + self.answer_time.patience(doublings));
         self.asked.insert(kind, Asking { nonce, peer: peer.pubkey, asked_at: now, until, times });
         let header = RequestHeader { sender: me, recipient: peer.pubkey, timestamp: wall, nonce };
-        let request = RepairRequest::ask(header, kind, |bytes| signer.sign(bytes));
-        out.push(Effect::Send { to: peer.addr, bytes: request.encode() });
+        out.push(Effect::Request(Request { to: peer.addr, header, kind }));
+        Some(peer.pubkey)
     }
 
     fn questions_about(&self, now: Tick, gap: &SlotGap, left: &mut Left, questions: &mut Vec<RequestKind>) {

@@ -28,6 +28,6 @@ mod window;
 pub use {
     by_id::BlockFetcher,
     client::RepairClient,
-    ports::{ClientEvent, Effect, Packet, Reason, RepairPeer, ServerEvent, ShredSource, Signer, SlotGap},
+    ports::{ClientEvent, Effect, Packet, Reason, RepairPeer, Request, ServerEvent, ShredSource, Signer, SlotGap},
     server::RepairServer,
 };

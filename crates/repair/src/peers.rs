@@ -98,7 +98,11 @@ impl Peers {
         let is_ready =
             |peer: &RepairPeer| self.standing.get(&peer.pubkey).is_some_and(|standing| standing.is_ready(now));
         let fits = |peer: &&RepairPeer| peer.lowest_slot <= slot && peer.pubkey != *me && is_ready(peer);
-        let fits_better = |peer: &&RepairPeer| Some(peer.pubkey) != last && fits(peer);
+        // A request never goes to two silent peers in a row while another peer can take it.
+        let follows_silence = last.is_some_and(|last| self.is_silent(&last));
+        let fits_better = |peer: &&RepairPeer| {
+            Some(peer.pubkey) != last && fits(peer) && !(follows_silence && self.is_silent(&peer.pubkey))
+        };
         let mut drawn = (0..DRAWS).map(|_| {
             let lot = rng.random_range(0..total);
             &self.peers[self.sums.partition_point(|sum| *sum <= lot)]
@@ -127,6 +131,11 @@ impl Peers {
             standing.round_trips.measure(now, now.since(asked_at));
             standing.answered_up_to = standing.answered_up_to.max(Some(asked_at));
         }
+    }
+
+    /// Returns true if the peer is only asked in order to notice when it is back.
+    pub(crate) fn is_silent(&self, peer: &Pubkey) -> bool {
+        self.standing.get(peer).is_some_and(|standing| !standing.answers && standing.missed >= DOUBLINGS_MAX)
     }
 
     /// Returns true if the peer has responded within the last second and without queueing.
@@ -176,8 +185,8 @@ impl RepairClient {
 }
 
 const DRAWS: usize = 8;
-/// Fewer than our own server answers anybody (`server.rs`), and less than half of what agave's answers all.
-const QUESTIONS_PER_SECOND: u64 = 3_900;
+/// An idle server of either client answers about 10,000 requests a second.
+const QUESTIONS_PER_SECOND: u64 = 8_000;
 /// Even of a line that loses a third, nobody loses so many in a row.
 const MISSED_MAX: u32 = 16;
 const SILENT_EVERY: Duration = Duration::from_millis(50);

@@ -4,7 +4,10 @@ use {
     std::{collections::HashMap, net::SocketAddr, sync::Arc},
     tandem_shred::{BlockTree, Shred},
     tandem_types::{BlockId, Pubkey, Signature, Slot},
-    tandem_wire::{NodeMessage, Reject},
+    tandem_wire::{
+        NodeMessage, Reject,
+        repair::{RepairRequest, RequestHeader, RequestKind},
+    },
 };
 
 /// The holder of the identity's key. We are who it says we are: after a change of identity the next request is signed
@@ -83,6 +86,8 @@ pub enum Effect {
         to: SocketAddr,
         bytes: Vec<u8>,
     },
+    /// A request that still has to be signed, which takes longer than everything else that the client does.
+    Request(Request),
     /// The payload of a data shred that we asked for. Its leader's signature is not checked here.
     Shred {
         bytes: Vec<u8>,
@@ -95,6 +100,21 @@ pub enum Effect {
         shreds: Vec<Shred>,
     },
     Counted(Reason),
+}
+
+/// A repair request without its signature.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Request {
+    pub to: SocketAddr,
+    pub(crate) header: RequestHeader,
+    pub(crate) kind: RequestKind,
+}
+
+impl Request {
+    /// Returns the packet. `signer` must be the one with which the client made the request.
+    pub fn sign(&self, signer: &dyn Signer) -> Vec<u8> {
+        RepairRequest::ask(self.header, self.kind, |bytes| signer.sign(bytes)).encode()
+    }
 }
 
 /// Why something was dropped or not done.

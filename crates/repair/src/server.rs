@@ -139,10 +139,12 @@ impl RepairServer {
         }
     }
 
-    /// Asked before the signature is checked, which costs most. Who forges an address can so use up what its owner may ask of us;
-    /// that one asks others.
+    /// Returns true if the address is within its share, or if more than half of the budgets for all is unused. The
+    /// signature is not checked yet, so a forged address can use up the share of its owner, who then asks others.
     fn may_ask(&mut self, now: Tick, from: SocketAddr) -> bool {
+        let has_surplus = self.looks.left(now) > REQUESTS_OF_ALL / 2 && self.bytes.left(now) > BYTES_PER_SECOND / 2;
         self.askers.entry(from).or_insert_with(|| Tokens::per_second(REQUESTS_OF_ONE)).take(now, 1)
+            || has_surplus && !self.leading
     }
 
     fn forget_askers(&mut self, now: Tick) {
@@ -206,7 +208,7 @@ impl RepairServer {
             .iter()
             .map(|effect| match effect {
                 Effect::Send { bytes, .. } => bytes.len(),
-                Effect::Shred { .. } | Effect::Block { .. } | Effect::Counted(_) => 0,
+                Effect::Request(_) | Effect::Shred { .. } | Effect::Block { .. } | Effect::Counted(_) => 0,
             })
             .sum();
         self.bytes.give_back(reserved.saturating_sub(sent as u64 * self.cost_of_byte()));
@@ -279,6 +281,5 @@ const ANSWERED_MAX: usize = 1024;
 const LOOKED_AT_MAX: u64 = 2 * ANSWERED_MAX as u64;
 /// Requests looked at in a second, of whomever: as many as can be answered, and half a core's work.
 const REQUESTS_OF_ALL: u64 = 10_000;
-/// Requests that one address may send in a second. Agave has no such bound: there one that floods takes what there is for all. It
-/// is more than a node needs that catches up, and than ours ask for (`peers.rs`).
+/// One address may send this many requests in a second, however busy the server is. agave has no such share.
 const REQUESTS_OF_ONE: u64 = 4_000;

@@ -9,7 +9,8 @@ use {
     std::{
         cmp::Reverse,
         collections::{HashMap, HashSet},
-        net::{IpAddr, SocketAddr},
+        net::{IpAddr, Ipv4Addr, SocketAddr},
+        sync::atomic::{AtomicU64, Ordering::Relaxed},
     },
     tandem_types::Pubkey,
 };
@@ -35,6 +36,30 @@ pub enum AddressRule {
     OnePerIp,
 }
 
+/// Holds an IPv4 socket address that one thread changes while others read it. Turbine does not use IPv6.
+struct Address(AtomicU64);
+
+impl Address {
+    fn new(tvu: Option<SocketAddr>) -> Self {
+        let address = Self(AtomicU64::new(0));
+        address.set(tvu);
+        address
+    }
+
+    fn set(&self, tvu: Option<SocketAddr>) {
+        let packed = match tvu {
+            Some(SocketAddr::V4(tvu)) => u64::from(tvu.ip().to_bits()) << 16 | u64::from(tvu.port()),
+            Some(SocketAddr::V6(_)) | None => 0,
+        };
+        self.0.store(packed, Relaxed);
+    }
+
+    fn get(&self) -> Option<SocketAddr> {
+        let packed = self.0.load(Relaxed);
+        (packed != 0).then(|| (Ipv4Addr::from_bits((packed >> 16) as u32), packed as u16).into())
+    }
+}
+
 /// Room to draw orders in: whoever keeps it does not ask for a hundred kilobytes for each shred.
 #[derive(Default)]
 pub struct Room([[Order; IN_STEP]; 2]);
@@ -48,7 +73,10 @@ pub struct Loopback;
 pub struct ClusterNodes {
     me: Pubkey,
     cipher: Cipher,
-    nodes: Vec<Node>,
+    rule: AddressRule,
+    /// Holds each node's identity and stake.
+    nodes: Vec<(Pubkey, u64)>,
+    addresses: Vec<Address>,
     /// So many of them have stake.
     staked: usize,
     places: HashMap<Pubkey, usize>,
@@ -91,27 +119,63 @@ impl ClusterNodes {
             broadcast.remove(*place);
         }
         let staked = nodes.partition_point(|node| node.stake > 0);
-        Self { me, cipher, nodes, staked, places, shuffle, broadcast }
+        let (nodes, addresses) = nodes.iter().map(|node| ((node.pubkey, node.stake), Address::new(node.tvu))).unzip();
+        Self { me, cipher, rule, nodes, addresses, staked, places, shuffle, broadcast }
     }
 
-    pub fn nodes(&self) -> &[Node] {
-        &self.nodes
+    /// Returns the nodes in the order of their indexes.
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = Node> {
+        (0..self.nodes.len()).map(|index| self.node(index))
+    }
+
+    /// Returns the node with this identity.
+    pub fn find(&self, pubkey: &Pubkey) -> Option<Node> {
+        self.places.get(pubkey).map(|index| self.node(*index))
+    }
+
+    /// Returns the current TVU addresses of the nodes that `retransmit_children` has named.
+    pub fn addresses<'a>(&'a self, children: &'a [usize]) -> impl Iterator<Item = SocketAddr> {
+        children.iter().filter_map(|index| self.addresses[*index].get())
+    }
+
+    /// Changes a node's TVU address in place, also for the trees that are already drawn. One thread may call it.
+    ///
+    /// Returns false if a cluster that is built anew could differ from this one: a node without stake has come or
+    /// gone, or another node may now have or lose an IP address.
+    pub fn set_address(&self, pubkey: &Pubkey, tvu: Option<SocketAddr>) -> bool {
+        let Some(&index) = self.places.get(pubkey) else { return tvu.is_none() };
+        let ip_of = |address: &Address| address.get().map(|tvu| tvu.ip());
+        let ip = tvu.map(|tvu| tvu.ip());
+        if self.rule == AddressRule::Any || ip == ip_of(&self.addresses[index]) {
+            self.addresses[index].set(tvu);
+            return tvu.is_some() || index < self.staked;
+        }
+        // Of the nodes with one IP address, only the first one is sent to.
+        let holder = ip.and_then(|ip| self.addresses.iter().position(|address| ip_of(address) == Some(ip)));
+        self.addresses[index].set(tvu.filter(|_| holder.is_none_or(|holder| holder > index)));
+        holder.filter(|holder| *holder > index).into_iter().for_each(|holder| self.addresses[holder].set(None));
+        false
+    }
+
+    fn node(&self, index: usize) -> Node {
+        let (pubkey, stake) = self.nodes[index];
+        Node { pubkey, stake, tvu: self.addresses[index].get() }
     }
 
     /// As leader: the one node a shred of ours goes to. It may have no address, then the shred goes to nobody.
-    pub fn broadcast_peer(&self, seed: [u8; 32]) -> Option<&Node> {
+    pub fn broadcast_peer(&self, seed: [u8; 32]) -> Option<Node> {
         let index = self.broadcast.first(&mut TurbineRng::new(self.cipher, seed))?;
-        Some(&self.nodes[index])
+        Some(self.node(index))
     }
 
     /// Returns whether this node is the root of the tree of a shred of `leader`'s.
     pub fn is_root(&self, Room([[order, ..], _]): &mut Room, seed: [u8; 32], leader: &Pubkey) -> bool {
         self.begin(order, seed, leader);
         order.draw_to(1);
-        order.drawn.first().is_some_and(|root| self.nodes[*root].pubkey == self.me)
+        order.drawn.first().is_some_and(|root| self.nodes[*root].0 == self.me)
     }
 
-    /// For each of these shreds of `leader`'s the nodes we send it on to. Several at once take less time.
+    /// Returns for each of these shreds of `leader` the indexes of our children. Several at once take less time.
     ///
     /// Each place that is looked at is a draw, and most nodes have no child: nothing is drawn behind the last node that has one, unless it is for children of ours.
     pub fn retransmit_children(
@@ -120,7 +184,7 @@ impl ClusterNodes {
         seeds: &[[u8; 32]],
         leader: &Pubkey,
         fanout: usize,
-    ) -> Result<Vec<Vec<SocketAddr>>, Loopback> {
+    ) -> Result<Vec<Vec<usize>>, Loopback> {
         if *leader == self.me {
             return Err(Loopback);
         }
@@ -128,21 +192,17 @@ impl ClusterNodes {
         let parents = (0..count).take_while(|place| tree::has_children(fanout, *place, count)).count();
         let mut all = vec![Vec::new(); seeds.len()];
         // Those without stake come last, and one of the others may be the leader.
-        let can_be_parent = |me: &&usize| self.nodes[**me].stake > 0 || self.staked <= parents;
+        let can_be_parent = |me: &&usize| **me < self.staked || self.staked <= parents;
         let Some(me) = self.places.get(&self.me).filter(can_be_parent) else { return Ok(all) };
         let children = |place| tree::children(fanout, place).take_while(move |child| *child < count);
         let len = |place| children(place).last().map_or(0, |last| last + 1);
-        // The protocol sends over IPv4 only.
-        let addresses = |order: &Order, place| {
-            children(place).filter_map(|child| self.nodes[order.drawn[child]].tvu.filter(SocketAddr::is_ipv4)).collect()
-        };
         // The orders in which this node has children are gathered, so that their long rest is drawn in step too.
         let mut waits: Vec<(usize, usize)> = Vec::new();
         let mut finish = |waiting: &mut [Order], waits: &mut Vec<(usize, usize)>| {
             let lens = Vec::from_iter(waits.iter().map(|(_, place)| len(*place)));
             Order::draw_all_to(&mut waiting[..lens.len()], &lens);
             for ((shred, place), order) in waits.drain(..).zip(waiting) {
-                all[shred] = addresses(order, place);
+                all[shred] = children(place).map(|child| order.drawn[child]).collect();
             }
         };
         for (first, seeds) in (0..).step_by(IN_STEP).zip(seeds.chunks(IN_STEP)) {
@@ -174,10 +234,10 @@ impl ClusterNodes {
         if *leader == self.me {
             return Err(Loopback);
         }
-        let Some(me) = self.places.get(&self.me).filter(|me| self.nodes[**me].stake > 0) else { return Ok(None) };
+        let Some(me) = self.places.get(&self.me).filter(|me| **me < self.staked) else { return Ok(None) };
         let order = self.whole_order(seed, leader);
         let parent = order.iter().position(|drawn| drawn == me).and_then(|place| tree::parent(fanout, place));
-        Ok(parent.map(|place| self.nodes[order[place]].pubkey))
+        Ok(parent.map(|place| self.nodes[order[place]].0))
     }
 
     #[cfg(test)]

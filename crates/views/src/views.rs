@@ -15,6 +15,7 @@ use {
     tandem_bls::Vote,
     tandem_chain::{Arrived, ChainEvent, ChainView, History},
     tandem_env::Pulse,
+    tandem_epoch::PubkeyMap,
     tandem_identity::Speaker,
     tandem_ledger::LedgerReader,
     tandem_net::{DatagramCounters, DatagramSenderCounters, QuicServerCounters, UdpCounters},
@@ -46,7 +47,7 @@ pub struct Views {
     /// A true certificate of Alpenglow has come; written by the Votor stage.
     pub has_certificate: AtomicBool,
     /// The other nodes; written by the gossip stage.
-    pub peers: ArcSwap<Vec<ContactInfo>>,
+    pub peers: ArcSwap<PubkeyMap<ContactInfo>>,
     /// In a restart of the cluster, as long as too little is there.
     pub awaited_stake: ArcSwapOption<AwaitedStake>,
     /// Ourselves as we announce it; written by the gossip stage.
@@ -79,6 +80,8 @@ pub struct Views {
     pub standing: ArcSwapOption<StandingReport>,
     /// The cluster has rules that this version lacks: how the process ends says so.
     pub lacks_rules: AtomicBool,
+    /// Is true if the node stops only to start again from a newer snapshot; written by the role stage.
+    pub is_restarting: AtomicBool,
 }
 
 impl Views {
@@ -113,7 +116,7 @@ impl Views {
 
     /// What `node` last told of itself; `None` when it was not heard of lately.
     pub fn peer(&self, node: &Pubkey) -> Option<ContactInfo> {
-        self.peers.load().iter().find(|peer| peer.pubkey == *node).cloned()
+        self.peers.load().get(node).cloned()
     }
 }
 

@@ -31,13 +31,14 @@ fn check(mut input: &[u8]) -> bool {
     assert_eq!(children.is_err(), me == leader);
     let Ok(children) = children else { return false };
     assert_eq!(children.len(), seeds.len());
+    let sorted = Vec::from_iter(cluster.nodes());
     for (seed, children) in seeds.iter().zip(children) {
-        let order = Vec::from_iter(shuffle(cluster.nodes(), leader, cipher, *seed));
+        let order = Vec::from_iter(shuffle(&sorted, leader, cipher, *seed));
         let place = order.iter().position(|node| node == me).unwrap();
         let expected = (1..order.len()).filter(|child| parent(*child, fanout) == place);
-        assert_eq!(children, Vec::from_iter(expected.filter_map(|child| order[child].tvu)));
+        assert!(cluster.addresses(&children).eq(expected.filter_map(|child| order[child].tvu)));
         assert_eq!(cluster.is_root(room, *seed, &leader.pubkey), place == 0);
-        assert_eq!(cluster.broadcast_peer(*seed).copied(), shuffle(cluster.nodes(), me, cipher, *seed).next());
+        assert_eq!(cluster.broadcast_peer(*seed), shuffle(&sorted, me, cipher, *seed).next());
     }
     true
 }

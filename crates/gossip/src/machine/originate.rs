@@ -40,7 +40,7 @@ impl Gossip {
         // Peers verify the new name by a ping; our greeting follows their ping. Pull again for what they told it.
         self.at.pull = step.now;
         self.at.fill_push_set = Some(step.now);
-        step.out.push(Effect::ContactsChanged);
+        step.out.extend([previous.pubkey, self.me.pubkey].map(Effect::ContactChanged));
     }
 
     /// cluster_info.rs:push_vote and refresh_vote: a refreshed vote replaces itself; a new one takes a free index or

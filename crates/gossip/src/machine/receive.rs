@@ -36,7 +36,6 @@ pub(super) enum Direction {
 #[derive(Default)]
 struct News {
     votes: Vec<GossipVote>,
-    contacts_changed: bool,
 }
 
 impl Gossip {
@@ -238,8 +237,9 @@ impl Gossip {
         let foreign = value.origin() != self.me.pubkey;
         match value.data() {
             CrdsData::ContactInfo(info) => {
-                let moved = old.as_ref().and_then(|old| old.contact_info()).is_none_or(|old| is_news(info, old));
-                news.contacts_changed |= moved;
+                if old.as_ref().and_then(|old| old.contact_info()).is_none_or(|old| is_news(info, old)) {
+                    step.out.push(Effect::ContactChanged(info.pubkey));
+                }
                 self.offer_to_push_set(step.now, &info.pubkey);
             }
             // Also under our own name: those we publish do not come this way, so another speaks as us, or did before us.
@@ -271,9 +271,6 @@ impl Gossip {
     }
 
     fn tell(&self, step: &mut Step, news: News) {
-        if news.contacts_changed {
-            step.out.push(Effect::ContactsChanged);
-        }
         if !news.votes.is_empty() {
             step.out.push(Effect::Votes(news.votes));
         }

@@ -222,7 +222,7 @@ fn nodes_meet_through_one_entrypoint() {
         net.run(4_000);
         for at in 0..count {
             assert_eq!(net.peers(at), count - 1, "node {at} of {count}");
-            assert!(net.nodes[at].seen.contains(&Effect::ContactsChanged));
+            assert!(net.nodes[at].seen.iter().any(|effect| matches!(effect, Effect::ContactChanged(_))));
         }
     }
 }
@@ -298,7 +298,7 @@ fn publications_can_be_read_elsewhere() {
         let gossip = &net.nodes[at].gossip;
         assert_eq!(gossip.lowest_slot(&from), Some(17));
         assert_eq!(gossip.epoch_slots(&from, 6).collect::<Vec<_>>(), [6, 9, 10, 12]);
-        assert_eq!(gossip.newest_slot(&from), Some(12));
+        assert_eq!(gossip.newest_slot(&from), Some(110));
         assert_eq!(gossip.snapshot_hashes(&from).map(|hashes| hashes.full.0), Some(100));
         let told = Effect::DuplicateProof { from, slot: 9, proof: proof.clone() };
         assert_eq!(net.nodes[at].seen.iter().filter(|effect| **effect == told).count(), 1);

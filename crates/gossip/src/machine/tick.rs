@@ -254,9 +254,7 @@ impl Gossip {
         let bounds = Bounds { origins_max: self.config.origins_max, values_max: self.config.values_max };
         let stakes = Arc::clone(&self.stakes);
         let trimmed = self.table.trim(bounds, |origin| kept.contains(origin), &stakes, step.wall);
-        if !gone.is_empty() || !trimmed.is_empty() {
-            step.out.push(Effect::ContactsChanged);
-        }
+        step.out.extend(gone.into_iter().chain(trimmed).map(Effect::ContactChanged));
         self.retry_unverified(step);
     }
 

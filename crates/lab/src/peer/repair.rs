@@ -50,6 +50,7 @@ impl Repair {
         for effect in effects {
             match effect {
                 Effect::Send { to, bytes } => _ = socket.send_to(&bytes, to)?,
+                Effect::Request(request) => _ = socket.send_to(&request.sign(key), request.to)?,
                 Effect::Block { shreds, .. } => chain.insert_block(&shreds),
                 Effect::Shred { .. } | Effect::Counted(_) => {}
             }

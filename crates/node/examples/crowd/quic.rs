@@ -187,7 +187,7 @@ impl Voters {
             contact.set_socket(SocketTag::Alpenglow, address)?;
             contacts.push(contact);
         }
-        world.shared.views.peers.store(Arc::new(contacts));
+        world.set_peers(contacts);
         Ok(voters)
     }
 }

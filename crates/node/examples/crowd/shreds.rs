@@ -1,16 +1,20 @@
-//! Shreds as turbine brings them: all 64 of a set in any order, so that half of them are recovered before they come. All other nodes are one socket of
-//! this process, which nobody reads. The first half of the blocks comes as fast as it is taken, the second a set at a time, as full blocks bring them.
+//! Measures the shred stage. The 64 shreds of a FEC set arrive in any order, so half of them are recovered first.
+//!
+//! Each other node has its own loopback address, behind sockets that nobody reads, and 100 nodes change their port each
+//! second. The first half of the blocks comes as fast as it is taken, and the second at the rate of full blocks.
 
 use {
     crate::{Cluster, Outcome, SLOTS_AN_EPOCH, numbered, processor_time, shuffle, world::port},
     std::{
+        cell::Cell,
         convert::Infallible,
-        net::SocketAddr,
+        net::{Ipv4Addr, SocketAddr, UdpSocket},
         ops::Range,
         sync::Arc,
         thread::sleep,
         time::{Duration, Instant},
     },
+    tandem_epoch::PubkeyMap,
     tandem_net::Packet,
     tandem_node::{
         stage::{ExitLatch, StageThread},
@@ -24,25 +28,41 @@ use {
 };
 
 pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
-    let sink = port();
-    let address = sink.socket()?.local_addr()?;
-    let mut packets = blocks(&cluster, address)?;
+    let sinks = (0..SINKS).map(|_| UdpSocket::bind("0.0.0.0:0")).collect::<Result<Vec<_>, _>>()?;
+    let sink_ports = sinks.iter().map(|sink| Ok(sink.local_addr()?.port())).collect::<Outcome<Vec<_>>>()?;
+    let mut packets = blocks(&cluster, port().local_addr())?;
     let Cluster { world, readers, ledger, voters, place } = cluster;
     let others = (voters.len()..nodes).map(|at| Pubkey::from(numbered(4, at)));
-    let contact = |key| {
-        let mut contact = ContactInfo::new(key, 1, world.genesis.shred_version, Version::default());
-        contact.set_socket(SocketTag::Tvu, address).map(|()| contact).ok()
+    let keys = Vec::from_iter(voters.iter().map(Signer::pubkey).chain(others));
+    let contact = |node: usize, moves: usize| {
+        let ip = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + node as u32);
+        let mut contact = ContactInfo::new(keys[node], 1, world.genesis.shred_version, Version::default());
+        contact.set_socket(SocketTag::Tvu, (ip, sink_ports[(node + moves) % SINKS]).into()).expect("an address");
+        contact
     };
     let views = &world.shared.views;
-    views.peers.store(Arc::new(voters.iter().map(Signer::pubkey).chain(others).filter_map(contact).collect()));
+    world.set_peers((0..nodes).map(|node| contact(node, 0)));
+    let (started, changes) = (Instant::now(), Cell::new(0));
+    let change_contacts = || {
+        while changes.get() < started.elapsed().as_millis() as usize * CHANGES_A_SECOND / 1_000 {
+            let (node, mut peers) = (changes.get() * 37 % nodes, PubkeyMap::clone(&views.peers.load()));
+            changes.set(changes.get() + 1);
+            peers.insert(keys[node], contact(node, 1 + changes.get() / nodes));
+            views.peers.store(Arc::new(peers));
+        }
+    };
 
     let (out, exit) = (ShredsOut::of(&world.writers), ExitLatch::default());
     let (shared, clock) = (world.shared.clone(), world.shared.clock);
     let links = (readers.tvu_packets, readers.shreds);
-    let stage = ShredStage::new(shared, out, links, &world.bells.shreds, port(), ledger, AddressRule::Any)?;
+    let stage =
+        ShredStage::new(shared, out, links, &world.bells.shreds, (port(), port()), ledger, AddressRule::OnePerIp)?;
     let thread = StageThread::spawn("shreds", Box::new(stage), world.bells.shreds.clone(), clock, exit.clone())?;
     let link = world.writers.tvu_packets.waits();
-    let send = |packet| link.send(packet).map_err(|failure| failure.to_string());
+    let send = |packet| {
+        change_contacts();
+        link.send(packet).map_err(|failure| failure.to_string())
+    };
     let counted = |name| views.counters.all().get(name).copied().unwrap_or(0) as f64;
     let until_through = |count: usize| {
         while counted("shreds_through_turbine") < count as f64 {
@@ -122,3 +142,5 @@ const SETS: usize = 40;
 /// What fits the last set too, which has less room.
 const SET_BYTES: usize = 28_000;
 const WAITING_MAX: usize = 64;
+const SINKS: usize = 16;
+const CHANGES_A_SECOND: usize = 100;

@@ -1,6 +1,7 @@
 //! The gossip stage: the shell of `tandem_gossip::Gossip`. Packets and our own records come in; packets, contacts and the votes of
 //! others go out.
 
+mod contacts;
 mod leaders;
 mod migration;
 mod partition;
@@ -31,7 +32,7 @@ use {
     tandem_net::{Packet, UdpPort},
     tandem_shred::Shred,
     tandem_types::{Epoch, Pubkey, Slot, Tick, UnixMillis},
-    tandem_wire::{contact_info::ContactInfo, duplicate_shred::DuplicateProof},
+    tandem_wire::duplicate_shred::DuplicateProof,
     trouble::Trouble,
 };
 
@@ -141,7 +142,7 @@ impl GossipStage {
             self.look_for_distance(now);
         }
         self.looks += 1;
-        self.publish_contacts();
+        contacts::publish_activity(&self.shared.views, &self.gossip);
         self.say_what_is_wrong(now);
         let (views, unreachable_percent) = (&self.shared.views, self.gossip.unreachable_stake_percent());
         self.partition.update(now, views.root.load(Relaxed), unreachable_percent, &views.figures.problems);
@@ -174,27 +175,14 @@ impl GossipStage {
         }
     }
 
-    /// Readers rebuild what they derive from the contacts when the list is replaced, so it is replaced only if it changed.
-    fn publish_contacts(&self) {
-        let views = &self.shared.views;
-        let peers: Vec<ContactInfo> = self.gossip.reachable_peers().collect();
-        let known = views.peers.load();
-        if known.len() != peers.len() || !known.iter().zip(&peers).all(|(known, peer)| is_same(known, peer)) {
-            views.peers.store(Arc::new(peers));
-        }
-        if !is_same(&views.contact.load(), self.gossip.me()) {
-            views.contact.store(Arc::new(self.gossip.me().clone()));
-        }
-    }
-
     fn perform(&mut self) -> Result<(), Failure> {
         let mut out: Vec<(SocketAddr, Vec<u8>)> = Vec::new();
-        let counters = &self.shared.views.counters;
+        let (counters, mut changed) = (&self.shared.views.counters, Vec::new());
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Send { to, bytes } => out.push((to, bytes)),
                 Effect::Votes(votes) => self.votes(votes),
-                Effect::ContactsChanged => self.publish_contacts(),
+                Effect::ContactChanged(node) => changed.push(node),
                 Effect::DuplicateProof { slot, proof, .. } => self.duplicate(slot, &proof)?,
                 Effect::IdentityElsewhere { .. } if self.shared.views.status.load().is_stepping_down() => {}
                 Effect::IdentityElsewhere { contact, alive, .. } => {
@@ -213,6 +201,9 @@ impl GossipStage {
                     counters.add("gossip_dropped", 1);
                 }
             }
+        }
+        if !changed.is_empty() {
+            contacts::publish(&self.shared.views, &self.gossip, changed);
         }
         let datagrams: Vec<(SocketAddr, &[u8])> = out.iter().map(|(to, bytes)| (*to, bytes.as_slice())).collect();
         let sent = self.port.send_many(&datagrams);
@@ -331,15 +322,6 @@ fn is_usable_under_strict_rules(proof: &DuplicateProof) -> bool {
     };
     let is_same_shred = one.id() == two.id() && one.merkle_root() == two.merkle_root();
     one.header().position_matches_index() && two.header().position_matches_index() && !is_same_shred
-}
-
-/// But for the time it was last renewed.
-fn is_same(one: &ContactInfo, two: &ContactInfo) -> bool {
-    one.pubkey == two.pubkey
-        && one.outset == two.outset
-        && one.shred_version == two.shred_version
-        && one.version == two.version
-        && one.sockets().eq(two.sockets())
 }
 
 const PACKETS_A_STEP: usize = 256;

@@ -3,6 +3,7 @@
 
 mod candidates;
 mod plan;
+mod signing;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -15,17 +16,18 @@ use {
         topology::{RepairInput, RepairOut, ReplayInput, Shared, ShredInput, VotorInput},
     },
     candidates::Candidates,
-    plan::{Known, Outlook},
-    source::Source,
+    plan::Outlook,
+    signing::{Signing, send},
+    source::{Source, Whole, look_at},
     std::{
         collections::{BTreeMap, BTreeSet},
+        io,
         net::SocketAddr,
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
     tandem_bank::Bank,
-    tandem_env::{Rx, exit::Failure, wall_clock},
-    tandem_ledger::LedgerReader,
+    tandem_env::{Doorbell, Rx, exit::Failure, wall_clock},
     tandem_net::{Packet, UdpPort},
     tandem_repair::{BlockFetcher, ClientEvent, Effect, Reason, RepairClient, RepairPeer, RepairServer, ServerEvent},
     tandem_shred::{DATA_SHREDS_PER_SET, Shred},
@@ -46,6 +48,7 @@ pub struct RepairStage {
     /// The announced socket: requests of others.
     server_port: UdpPort,
     client: RepairClient,
+    signing: Signing,
     /// For blocks of Alpenglow of which there are two.
     fetcher: BlockFetcher,
     versions: Versions,
@@ -71,11 +74,6 @@ pub struct RepairStage {
     ownership: Ownership,
 }
 
-struct Whole {
-    parent: Slot,
-    first_shred_at: UnixMillis,
-}
-
 /// The links into the stage.
 pub struct RepairLinks {
     pub answers: Rx<Packet>,
@@ -89,9 +87,17 @@ pub struct RepairPorts {
 }
 
 impl RepairStage {
-    pub fn new(shared: Shared, out: RepairOut, links: RepairLinks, ports: RepairPorts, seeds: [[u8; 32]; 3]) -> Self {
-        let [client_seed, fetcher_seed, server_seed] = seeds;
-        Self {
+    /// Starts the threads that sign requests. They ring `bell`.
+    pub fn new(
+        shared: Shared,
+        out: RepairOut,
+        links: RepairLinks,
+        ports: RepairPorts,
+        bell: &Doorbell,
+        [client_seed, fetcher_seed, server_seed]: [[u8; 32]; 3],
+    ) -> io::Result<Self> {
+        Ok(Self {
+            signing: Signing::start(ports.client.clone(), bell)?,
             shared,
             out,
             answers: links.answers,
@@ -116,7 +122,7 @@ impl RepairStage {
             epoch: None,
             leader: None,
             ownership: Ownership::default(),
-        }
+        })
     }
 
     fn ask(&mut self, now: Tick, wall: UnixMillis, event: ClientEvent, signer: &NodeSigner) {
@@ -135,7 +141,7 @@ impl RepairStage {
         let leader = self.leader;
         let peers = self.shared.views.peers.load();
         self.peers = peers.len();
-        let peers = peers.iter().filter_map(|peer| {
+        let peers = peers.values().filter_map(|peer| {
             let addr = peer.socket(SocketTag::ServeRepair)?;
             // Whoever leads now answers a tenth of what it answers at other times.
             let stake = if Some(peer.pubkey) == leader { 0 } else { stake(&peer.pubkey) };
@@ -228,12 +234,13 @@ impl RepairStage {
         self.ask(now, wall, ClientEvent::Missing(gaps), signer);
     }
 
-    fn perform(&mut self, now: Tick) -> Result<(), Failure> {
+    fn perform(&mut self, now: Tick, signer: &NodeSigner) -> Result<(), Failure> {
         let views = &self.shared.views;
-        let mut requests: Vec<(SocketAddr, Vec<u8>)> = Vec::new();
+        let (mut requests, mut unsigned) = (Vec::new(), Vec::new());
         for effect in self.asked.drain(..) {
             match effect {
                 Effect::Send { to, bytes } => requests.push((to, bytes)),
+                Effect::Request(request) => unsigned.push(request),
                 Effect::Shred { bytes, .. } => match Shred::parse(bytes) {
                     Ok(shred) => {
                         views.counters.add("repair_shreds", 1);
@@ -265,10 +272,14 @@ impl RepairStage {
                     views.counters.add("repair_requests_refused", 1);
                     views.counters.add("repair_requests_limited", u64::from(reason == Reason::TooMany));
                 }
-                Effect::Shred { .. } | Effect::Block { .. } => unreachable!("the server asks for nothing"),
+                Effect::Request(_) | Effect::Shred { .. } | Effect::Block { .. } => {
+                    unreachable!("the server asks for nothing")
+                }
             }
         }
-        views.counters.add("repair_requests_sent", send(&self.client_port, &requests));
+        // Pongs go first, because a peer ignores our requests until it has one.
+        let sent = send(&self.client_port, &requests) + self.signing.send(&unsigned, signer);
+        views.counters.add("repair_requests_sent", sent);
         views.counters.add("repair_answers_sent", send(&self.server_port, &answers));
         Ok(())
     }
@@ -329,7 +340,7 @@ impl Stage for RepairStage {
         }
         self.fetcher.ask(now, wall, &signer, &mut self.asked);
         self.candidates.fetcher.ask(now, wall, &signer, &mut self.asked);
-        self.perform(now)?;
+        self.perform(now, &signer)?;
         if taken > 0 {
             return Ok(Progress::Busy);
         }
@@ -354,37 +365,6 @@ fn is_signed(shreds: &[Shred], leader: &Pubkey) -> bool {
         .all(|set| set[0].verify(leader) && set.iter().all(|shred| is_repeated(shred, &set[0]) || shred.verify(leader)))
 }
 
-/// All but the holes.
-fn look_at(ledger: &LedgerReader, slot: Slot, wall: UnixMillis, complete: &mut BTreeMap<Slot, Whole>) -> Option<Known> {
-    let age_of = |at: UnixMillis| Duration::from_millis(wall.0.saturating_sub(at.0));
-    let is_complete = ledger.is_complete(slot);
-    if is_complete && let Some(whole) = complete.get(&slot) {
-        return Some(Known::complete(whole.parent, age_of(whole.first_shred_at)));
-    }
-    let meta = ledger.slot_meta(slot)?;
-    let (parent, age) = (meta.parent?, age_of(meta.first_shred_at));
-    if is_complete {
-        complete.insert(slot, Whole { parent, first_shred_at: meta.first_shred_at });
-        return Some(Known::complete(parent, age));
-    }
-    complete.remove(&slot);
-    // Of a dead block nothing more is wanted; another version of it is when the cluster has agreed on that one (`Dump`).
-    if ledger.is_dead(slot) {
-        return Some(Known::complete(parent, age));
-    }
-    // A block in the making here lacks nothing. One that an earlier life of this node left behind does, and is older.
-    if ledger.is_own(slot) && age < OWN_BLOCK_AGE {
-        return Some(Known::complete(parent, age));
-    }
-    let last_known = meta.last_index.is_some();
-    Some(Known { parent, received: meta.received, missing: Vec::new(), last_known, complete: false, age })
-}
-
-fn send(port: &UdpPort, packets: &[(SocketAddr, Vec<u8>)]) -> u64 {
-    let datagrams: Vec<(SocketAddr, &[u8])> = packets.iter().map(|(to, bytes)| (*to, bytes.as_slice())).collect();
-    port.send_many(&datagrams).packets as u64
-}
-
 const PACKETS_A_STEP: usize = 256;
 const PLAN_EVERY: Duration = Duration::from_millis(50);
 const EAGER_PLAN_EVERY: Duration = Duration::from_millis(20);
@@ -393,4 +373,3 @@ const PEERS_FEW: usize = 8;
 const WANTED_MAX: usize = 1_024;
 const SLOTS_MAX: usize = 4_096;
 const HOLES_A_SLOT: usize = 512;
-const OWN_BLOCK_AGE: Duration = Duration::from_secs(2);

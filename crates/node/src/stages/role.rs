@@ -22,7 +22,10 @@ use {
     },
     chain::ChainWatch,
     health::HealthSampler,
-    std::{sync::Arc, time::Duration},
+    std::{
+        sync::{Arc, atomic::Ordering::Relaxed},
+        time::Duration,
+    },
     step_down::{Request, StepDowns},
     tandem_admin::RoleRequest,
     tandem_env::{Rx, Waits, exit::Failure, wall_clock},
@@ -32,7 +35,10 @@ use {
     },
     tandem_identity::Vault,
     tandem_net::TpuIdentity,
-    tandem_role::{event::Event, machine::Machine},
+    tandem_role::{
+        event::{Event, RoleState},
+        machine::Machine,
+    },
     tandem_types::{Signer, Tick, UnixMillis},
     wires::Wires,
 };
@@ -120,6 +126,11 @@ impl RoleStage {
             RoleInput::Prepared(prepared) => shell.prepared(now, prepared, wires),
             RoleInput::ProducerHalted => shell.event(now, Event::LeaderSlotDone, wires),
             RoleInput::SeenElsewhere { alive } => shell.event(now, Event::SeenElsewhere { alive }, wires),
+            RoleInput::RestartIfStandby if shell.machine().role() != RoleState::Standby => Ok(()),
+            RoleInput::RestartIfStandby => {
+                wires.shared.views.is_restarting.store(true, Relaxed);
+                shell.event(now, Event::GiveUp { reason: "starting again from a newer snapshot".into() }, wires)
+            }
             RoleInput::Failover(input) => shell.hint(now, input, wires),
             RoleInput::Request(RoleRequest::Failover(question)) => self.question(*question),
             RoleInput::Request(RoleRequest::Exit { reply }) => {
@@ -127,6 +138,7 @@ impl RoleStage {
                     // The role machine has ended. A request to exit now stops the forwarding to the new owner.
                     wires.request_end(tandem_role::ExitStatus::Fenced, "asked to stop");
                 }
+                wires.shared.views.is_restarting.store(false, Relaxed);
                 wires.exits.push(reply);
                 shell.event(now, Event::Shutdown, wires)
             }

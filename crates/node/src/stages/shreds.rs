@@ -63,13 +63,14 @@ enum Own {
 }
 
 impl ShredStage {
-    /// `port` is the TVU socket, from which shreds are sent on. `bell` rings when a worker is done.
+    /// The stage sends from the first of `ports`, and its workers from the second, which must receive nothing. `bell`
+    /// rings when a worker is done.
     pub fn new(
         shared: Shared,
         out: ShredsOut,
         (packets, inbox): (Rx<Packet>, Rx<ShredInput>),
         bell: &Doorbell,
-        port: UdpPort,
+        ports: (UdpPort, UdpPort),
         mut ledger: Ledger,
         rule: AddressRule,
     ) -> io::Result<Self> {
@@ -85,7 +86,7 @@ impl ShredStage {
             ledger,
             admission: Admission::new(pool),
             deduper: Deduper::new(DEDUP_MAX),
-            turbine: Turbine::new(port, rule, bell)?,
+            turbine: Turbine::new(ports, rule, bell)?,
             own: BTreeMap::new(),
             begun: BTreeMap::new(),
             complete: BTreeMap::new(),
@@ -352,7 +353,7 @@ impl Stage for ShredStage {
         let bank = self.shared.views.chain.load().processed.clone();
         self.admission.look(&self.shared.views, &bank);
         self.ledger.set_strict_from(self.admission.strict_from());
-        self.turbine.look(&self.shared.views);
+        self.turbine.look(now, &self.shared.views);
         let inputs = self.take_inbox(&bank)?;
         let packets = self.take_packets(&bank)?;
         self.tell_replay();

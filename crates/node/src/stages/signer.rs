@@ -7,6 +7,7 @@ use {
 };
 
 /// Taken anew for each step: the identity may have changed since the last one.
+#[derive(Clone)]
 pub struct NodeSigner(NodeKey);
 
 impl NodeSigner {

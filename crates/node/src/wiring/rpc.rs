@@ -133,7 +133,7 @@ async fn refresh(views: Weak<Views>, nodes: Arc<ArcSwap<Vec<ClusterNode>>>) {
 
 fn nodes_of(views: &Views) -> Vec<ClusterNode> {
     let own = views.contact.load();
-    views.peers.load().iter().chain([&**own]).map(node_of).collect()
+    views.peers.load().values().chain([&**own]).map(node_of).collect()
 }
 
 fn node_of(contact: &ContactInfo) -> ClusterNode {

@@ -53,9 +53,9 @@ impl Case {
 
     fn questions(&mut self) -> Vec<(RequestKind, u32)> {
         let sent = std::mem::take(&mut self.out).into_iter().map(|effect| {
-            let Effect::Send { to, bytes } = effect else { panic!("{effect:?}") };
-            assert_eq!(to, peer_addr());
-            let request = RepairRequest::decode(&bytes).unwrap();
+            let Effect::Request(request) = effect else { panic!("{effect:?}") };
+            assert_eq!(request.to, peer_addr());
+            let request = RepairRequest::decode(&request.sign(&self.me)).unwrap();
             assert!(request.verify());
             let RepairRequest::Ask { header, kind, .. } = request else { panic!("a pong") };
             assert_eq!((header.sender, header.recipient), (self.me.pubkey(), self.peer.pubkey()));

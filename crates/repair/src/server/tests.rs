@@ -181,7 +181,9 @@ fn the_budget_bounds_what_leaves_and_the_staked_are_first() {
             match effect {
                 Effect::Send { bytes, .. } => sent += bytes.len() as u64,
                 Effect::Counted(Reason::Overload) => dropped += 1,
-                Effect::Shred { .. } | Effect::Block { .. } | Effect::Counted(_) => panic!("{effect:?}"),
+                Effect::Request(_) | Effect::Shred { .. } | Effect::Block { .. } | Effect::Counted(_) => {
+                    panic!("{effect:?}")
+                }
             }
         }
     }
@@ -190,7 +192,7 @@ fn the_budget_bounds_what_leaves_and_the_staked_are_first() {
 }
 
 #[test]
-fn who_asks_too_much_gets_what_others_get_and_the_others_get_theirs() {
+fn a_greedy_peer_gets_only_the_surplus_and_the_others_get_their_answers() {
     let mut case = Case::new(&[(1, 0, 40)]);
     (7..=8).for_each(|n| case.prove(n));
     let kind = RequestKind::WindowIndex { slot: 1, shred_index: 0 };
@@ -204,12 +206,15 @@ fn who_asks_too_much_gets_what_others_get_and_the_others_get_theirs() {
             match effect {
                 Effect::Send { .. } => answered += 1,
                 Effect::Counted(Reason::TooMany) => refused += 1,
-                Effect::Shred { .. } | Effect::Block { .. } | Effect::Counted(_) => panic!("{effect:?}"),
+                Effect::Request(_) | Effect::Shred { .. } | Effect::Block { .. } | Effect::Counted(_) => {
+                    panic!("{effect:?}")
+                }
             }
         }
         assert_eq!(case.handle(ServerEvent::Requests(vec![modest.clone(); 2])), [answer(8, 1, 0), answer(8, 1, 0)]);
     }
-    assert!((3 * REQUESTS_OF_ONE - 200..=3 * REQUESTS_OF_ONE).contains(&answered), "{answered}");
+    // It gets what the server can send in that time, and half of what the server had saved.
+    assert!((2 * REQUESTS_OF_ALL..=5 * REQUESTS_OF_ALL / 2).contains(&answered), "{answered}");
     assert_eq!(answered + refused, 40_000);
     // The tables forget who has gone.
     case.now = case.now + Duration::from_secs(2);

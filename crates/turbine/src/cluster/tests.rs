@@ -18,7 +18,8 @@ fn view(me: u32, count: u32, stake: impl Fn(u32) -> u64, cipher: Cipher) -> Clus
 }
 
 fn children(cluster: &ClusterNodes, shred: u8, leader: u32, fanout: usize) -> Result<Vec<SocketAddr>, Loopback> {
-    Ok(cluster.retransmit_children(&mut Room::default(), &[[shred; 32]], &key(leader), fanout)?.concat())
+    let children = cluster.retransmit_children(&mut Room::default(), &[[shred; 32]], &key(leader), fanout)?.concat();
+    Ok(cluster.addresses(&children).collect())
 }
 
 #[test]
@@ -26,7 +27,7 @@ fn order_is_by_stake_then_key_descending() {
     let stakes = HashMap::from([(key(1), 5), (key(2), 5), (key(3), 9), (key(4), 0), (key(9), 7)]);
     let contacts = [(key(1), address(1)), (key(5), address(5)), (key(3), address(3))];
     let cluster = ClusterNodes::new(key(6), Some(address(6)), &stakes, contacts, Cipher::ChaCha8, AddressRule::Any);
-    let order: Vec<_> = cluster.nodes().iter().map(|node| (node.pubkey, node.stake, node.tvu)).collect();
+    let order: Vec<_> = cluster.nodes().map(|node| (node.pubkey, node.stake, node.tvu)).collect();
     assert_eq!(
         order,
         [
@@ -47,7 +48,7 @@ fn one_node_per_ip() {
     let same_ip = SocketAddr::from(([10, 0, 0, 1], 9999));
     let contacts = [(key(1), address(1)), (key(2), same_ip), (key(3), same_ip), (key(4), address(4))];
     let make = |rule| ClusterNodes::new(key(9), None, &stakes, contacts, Cipher::ChaCha8, rule);
-    let seen = |cluster: &ClusterNodes| -> Vec<_> { cluster.nodes().iter().map(|n| (n.pubkey, n.tvu)).collect() };
+    let seen = |cluster: &ClusterNodes| -> Vec<_> { cluster.nodes().map(|n| (n.pubkey, n.tvu)).collect() };
     let kept = make(AddressRule::OnePerIp);
     assert_eq!(seen(&kept), [(key(1), Some(address(1))), (key(2), None), (key(4), Some(address(4)))]);
     assert_eq!(make(AddressRule::Any).nodes().len(), 5);
@@ -88,7 +89,7 @@ fn nothing_is_drawn_behind_the_last_child() {
     for seed in (0..=255).map(|seed| [seed; 32]) {
         let mut room = Room::default();
         cluster.retransmit_children(&mut room, &[seed], &leader, 3).unwrap();
-        let place = cluster.whole_order(seed, &leader).iter().position(|at| cluster.nodes[*at].pubkey == key(0));
+        let place = cluster.whole_order(seed, &leader).iter().position(|at| cluster.nodes[*at].0 == key(0));
         let drawn: usize = room.0.iter().flatten().map(|order| order.drawn.len()).sum();
         lasts.insert(place.unwrap(), drawn - 1);
     }
@@ -102,7 +103,8 @@ fn many_shreds_at_once_have_the_children_that_each_has_alone() {
     let seeds: Vec<_> = (0..=100).map(|seed| [seed; 32]).collect();
     let alone: Vec<_> = (0..=100).map(|seed| children(&cluster, seed, 1, FANOUT).unwrap()).collect();
     assert!((10..90).contains(&alone.iter().filter(|children| children.is_empty()).count()));
-    assert_eq!(cluster.retransmit_children(&mut Room::default(), &seeds, &key(1), FANOUT), Ok(alone));
+    let together = cluster.retransmit_children(&mut Room::default(), &seeds, &key(1), FANOUT).unwrap();
+    assert!(together.iter().map(|children| Vec::from_iter(cluster.addresses(children))).eq(alone));
 }
 
 /// With 14 nodes and a fanout of 3 the first four places have children.
@@ -144,4 +146,29 @@ fn ipv6_is_not_sent_to() {
         let cluster = ClusterNodes::new(key(1), None, &stakes, contacts, Cipher::ChaCha8, AddressRule::Any);
         assert_eq!(children(&cluster, seed, 3, FANOUT), Ok(vec![]));
     }
+}
+
+/// Nodes 0 to 3 have stake, and 4 and 5 have none. Every change of one node's address is compared with a new cluster.
+#[test]
+fn a_changed_address_gives_the_cluster_that_is_built_anew_or_says_that_it_may_not() {
+    let stakes = (0..4).map(|n| (key(n), u64::from(9 - n))).collect();
+    let addresses = (0..4).flat_map(|ip| [8001, 8002].map(|port| Some(SocketAddr::new(address(ip).ip(), port))));
+    let changes = (0..7).flat_map(|node| addresses.clone().chain([None]).map(move |tvu| (key(node), tvu)));
+    for ((node, tvu), rule) in changes.flat_map(|change| [(change, AddressRule::Any), (change, AddressRule::OnePerIp)])
+    {
+        let mut contacts = HashMap::from([(1, 1), (2, 2), (3, 1), (4, 3), (5, 2)].map(|(n, ip)| (key(n), address(ip))));
+        let build = |contacts| ClusterNodes::new(key(9), None, &stakes, contacts, Cipher::ChaCha8, rule);
+        let changed = build(contacts.clone());
+        let is_exact = changed.set_address(&node, tvu);
+        contacts.remove(&node);
+        contacts.extend(tvu.map(|tvu| (node, tvu)));
+        let anew = build(contacts);
+        assert!(!is_exact || changed.nodes().eq(anew.nodes()), "{node} {tvu:?} {rule:?}");
+        // A validator that moves to a free address gets its shreds there at once.
+        let is_free = tvu.is_some_and(|tvu| tvu.ip() == address(0).ip());
+        assert!(!is_free || changed.find(&node).is_none_or(|found| found.tvu == tvu));
+        let ips = Vec::from_iter(changed.nodes().filter_map(|node| Some(node.tvu?.ip())));
+        assert!(rule == AddressRule::Any || HashSet::<&IpAddr>::from_iter(&ips).len() == ips.len());
+    }
+    assert!(view(0, 5, |_| 1, Cipher::ChaCha8).set_address(&key(3), Some(address(77))));
 }

@@ -1,8 +1,13 @@
-//! Lets the repair server read the blockstore.
+//! Reads the blockstore for the repair server and for the plan of the client.
 
 use {
-    tandem_ledger::LedgerReader, tandem_repair::ShredSource, tandem_shred::BlockTree, tandem_state::block_tree,
-    tandem_types::Slot,
+    super::plan::Known,
+    std::{collections::BTreeMap, time::Duration},
+    tandem_ledger::LedgerReader,
+    tandem_repair::ShredSource,
+    tandem_shred::BlockTree,
+    tandem_state::block_tree,
+    tandem_types::{Slot, UnixMillis},
 };
 
 pub(super) struct Source<'a>(pub &'a LedgerReader);
@@ -25,3 +30,42 @@ impl ShredSource for Source<'_> {
         block_tree(self.0, slot)
     }
 }
+
+/// Caches what the plan needs of a complete slot.
+pub(super) struct Whole {
+    parent: Slot,
+    first_shred_at: UnixMillis,
+}
+
+/// Returns what the blockstore has of a slot, without the list of its missing shreds.
+pub(super) fn look_at(
+    ledger: &LedgerReader,
+    slot: Slot,
+    wall: UnixMillis,
+    complete: &mut BTreeMap<Slot, Whole>,
+) -> Option<Known> {
+    let age_of = |at: UnixMillis| Duration::from_millis(wall.0.saturating_sub(at.0));
+    let is_complete = ledger.is_complete(slot);
+    if is_complete && let Some(whole) = complete.get(&slot) {
+        return Some(Known::complete(whole.parent, age_of(whole.first_shred_at)));
+    }
+    let meta = ledger.slot_meta(slot)?;
+    let (parent, age) = (meta.parent?, age_of(meta.first_shred_at));
+    if is_complete {
+        complete.insert(slot, Whole { parent, first_shred_at: meta.first_shred_at });
+        return Some(Known::complete(parent, age));
+    }
+    complete.remove(&slot);
+    // Of a dead block nothing more is wanted; another version of it is when the cluster has agreed on that one (`Dump`).
+    if ledger.is_dead(slot) {
+        return Some(Known::complete(parent, age));
+    }
+    // A block in the making here lacks nothing. One that an earlier life of this node left behind does, and is older.
+    if ledger.is_own(slot) && age < OWN_BLOCK_AGE {
+        return Some(Known::complete(parent, age));
+    }
+    let last_known = meta.last_index.is_some();
+    Some(Known { parent, received: meta.received, missing: Vec::new(), last_known, complete: false, age })
+}
+
+const OWN_BLOCK_AGE: Duration = Duration::from_secs(2);

@@ -38,8 +38,10 @@ impl Node {
             RepairOut::of(&world.writers),
             links,
             ports,
+            &world.bells.repair,
             [[1; 32], [2; 32], [3; 32]],
         );
+        let stage = stage.expect("threads");
         Self { stage, world, ledger, shreds, replay, votor, client, server }
     }
 
@@ -50,7 +52,7 @@ impl Node {
     fn knows(&self, other: &Node) {
         let mut contact = ContactInfo::new(other.identity(), 1, 1, Version::default());
         contact.set_socket(SocketTag::ServeRepair, other.server.local_addr()).expect("a socket");
-        self.world.shared.views.peers.store(Arc::new(vec![contact]));
+        self.world.set_peers([contact]);
     }
 
     /// What the sockets hold goes into the links, as the receivers do it; then the stage runs.
@@ -65,6 +67,9 @@ impl Node {
             }
         }
         while self.stage.step(now).expect("no failure") == Progress::Busy {}
+        while let Some(sent) = self.stage.signing.workers.wait() {
+            self.world.shared.views.counters.add("repair_requests_sent", sent);
+        }
     }
 
     /// What the shred stage would do with what was repaired.
@@ -272,4 +277,21 @@ fn a_block_that_is_safe_to_notarize_is_fetched_and_replaces_ours_only_when_certi
     assert!(lacks.world.writers.repair.drops().offer(RepairInput::Certified { block, is_final: false }));
     lacks.step(Tick::from_millis(3_100));
     assert!(matches!(lacks.replay.pop(), Some(ReplayInput::Version { shreds, .. }) if shreds == theirs));
+}
+
+#[test]
+fn a_fec_set_may_have_several_signatures_if_each_is_the_leaders() {
+    let (block, key) = (world().0.block(1), leader());
+    let with_signature = |signature: [u8; 64]| {
+        let mut shreds = block.data.clone();
+        shreds[5] = Shred::parse([&signature[..], &shreds[5].payload()[64..]].concat()).expect("a shred");
+        is_signed(&shreds, &key.pubkey())
+    };
+    // Another nonce gives another valid signature of the same Merkle root.
+    let mut secret = ed25519_dalek::hazmat::ExpandedSecretKey::from(key.secret_bytes());
+    secret.hash_prefix[0] ^= 1;
+    let (root, public) = (block.data[5].merkle_root(), ed25519_dalek::VerifyingKey::from(&secret));
+    let other = ed25519_dalek::hazmat::raw_sign::<sha2::Sha512>(&secret, root.as_ref(), &public).to_bytes();
+    assert!(other[..] != block.data[5].payload()[..64] && with_signature(other));
+    assert!(!with_signature(*Keypair::new_from_array([9; 32]).sign_message(root.as_ref()).as_array()));
 }

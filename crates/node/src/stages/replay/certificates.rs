@@ -3,13 +3,18 @@
 use {
     super::ReplayStage,
     crate::topology::{ProducerInput, RoleInput, VotorInput},
-    std::sync::{Arc, atomic::Ordering::Relaxed},
+    std::{
+        iter::successors,
+        sync::{Arc, atomic::Ordering::Relaxed},
+    },
     tandem_bank::Bank,
     tandem_bls::{AggregateSignature, Certified, Vote},
     tandem_entry::{Aggregate, Finalized, Footer},
     tandem_env::exit::Failure,
+    tandem_ledger::LedgerReader,
     tandem_role::event::Event as RoleEvent,
-    tandem_types::{BlockKey, Hash, Pubkey, Slot},
+    tandem_state::block_tree,
+    tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
     tandem_votor::Certificate,
 };
 
@@ -18,13 +23,7 @@ impl ReplayStage {
     pub(super) fn hear_certificate(&self, progress: &tandem_ledger::Progress) {
         let views = &self.shared.views;
         let Some((_, root)) = self.frozen.first_key_value().filter(|(_, root)| root.is_alpenglow()) else { return };
-        if progress.complete.is_none() {
-            return;
-        }
-        // Behind the footer there is only the tick.
-        let end = views.ledger.components(progress.slot, progress.components.saturating_sub(2));
-        let footer = end.first().and_then(|component| Footer::find(&component.bytes));
-        let Some(said) = footer.and_then(|footer| footer.finalized) else { return };
+        let Some(said) = finalization_in(&views.ledger, progress) else { return };
         if said.slot <= views.cluster_tip.load(Relaxed) {
             return;
         }
@@ -51,6 +50,27 @@ impl ReplayStage {
 }
 
 impl ReplayStage {
+    /// Returns the id of the block in `slot` if the cluster has finalized it or a descendant. This finds something only
+    /// while replay is behind the blockstore, and then one certificate stands in for those of up to 64 footers.
+    pub(super) fn finalized_id(&mut self, parent: &Bank, slot: Slot) -> Option<BlockId> {
+        self.finalized = self.finalized.split_off(&slot);
+        let views = &self.shared.views;
+        if self.finalized.is_empty() && parent.is_alpenglow() {
+            let ledger = &views.ledger;
+            let child = |slot: &Slot| ledger.next_slots(*slot).into_iter().filter(|it| ledger.is_complete(*it)).max();
+            let last = successors(Some(slot), child).take(BLOCKS_AHEAD_MAX).skip(BLOCKS_AHEAD_MIN).last()?;
+            let said = finalization_in(ledger, &ledger.progress(last)?).filter(|said| said.slot > slot)?;
+            parent.finalizers_of(&said, views.shred_version).ok()?;
+            // A block's id covers the id of its parent.
+            let (mut next, mut id) = (said.slot, said.block);
+            while let Some(tree) = block_tree(ledger, next).filter(|tree| next >= slot && tree.id() == id) {
+                self.finalized.insert(next, id);
+                (next, id) = Some(tree.parent()).filter(|(parent, _)| *parent < next)?;
+            }
+        }
+        self.finalized.get(&slot).copied()
+    }
+
     /// A block of Alpenglow is frozen: our leader may build on it. And it has our votes of eight slots before, or a twin's that were sooner with the
     /// leader of that slot.
     pub(super) fn tell_frozen_votes(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
@@ -74,6 +94,14 @@ impl ReplayStage {
     }
 }
 
+/// Returns the unverified finalization certificate in the footer of a complete block.
+fn finalization_in(ledger: &LedgerReader, progress: &tandem_ledger::Progress) -> Option<Finalized> {
+    progress.complete?;
+    // Only the tick comes after the footer.
+    let end = ledger.components(progress.slot, progress.components.saturating_sub(2));
+    Footer::find(&end.first()?.bytes)?.finalized
+}
+
 /// What the voter learns from it, once it was checked.
 fn proofs(said: &Finalized) -> Vec<Certificate<AggregateSignature>> {
     let Finalized { slot, block, votes, notarized } = said;
@@ -90,3 +118,6 @@ fn proofs(said: &Finalized) -> Vec<Certificate<AggregateSignature>> {
     };
     proofs.into_iter().flatten().collect()
 }
+
+const BLOCKS_AHEAD_MIN: usize = 4;
+const BLOCKS_AHEAD_MAX: usize = 64;

@@ -26,6 +26,7 @@ impl ReplayStage {
         let slots = std::mem::take(&mut self.pace.slots);
         let views = self.shared.views.clone();
         self.handle(Event::Prefer(views.chain.load().processed.slot()));
+        self.replace_block_under_confirmed(slots == 0);
         let frozen = self.frozen.keys().next_back().copied().unwrap_or_default();
         let tip = views.cluster_tip.load(Relaxed).max(views.ledger.highest_slot().unwrap_or_default());
         if slots > 0 && tip > frozen + BEHIND_MIN {

@@ -70,7 +70,7 @@ impl Census {
             *sum = sum.saturating_add(stake);
         }
         let is_here = |node: &Pubkey| {
-            *node == own || peers.iter().any(|peer| peer.pubkey == *node && peer.shred_version == views.shred_version)
+            *node == own || peers.get(node).is_some_and(|peer| peer.shred_version == views.shred_version)
         };
         let all = nodes.values().map(|stake| u128::from(*stake)).sum();
         let mut missing: Vec<(u64, Pubkey)> = nodes

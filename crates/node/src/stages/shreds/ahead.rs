@@ -3,7 +3,7 @@
 
 use {
     ahash::AHashMap,
-    std::{collections::VecDeque, net::SocketAddr},
+    std::collections::VecDeque,
     tandem_shred::{DATA_SHREDS_PER_SET, Shred, ShredId, ShredKind},
     tandem_types::Slot,
 };
@@ -22,12 +22,12 @@ struct Coming {
     /// The first index that was not handed out.
     next: u32,
     has_ended: bool,
-    children: AHashMap<ShredId, Vec<SocketAddr>>,
+    children: AHashMap<ShredId, Vec<usize>>,
 }
 
 impl Ahead {
     /// It has come. Its receivers, if they were drawn.
-    pub(super) fn take(&mut self, shred: &Shred) -> Option<Vec<SocketAddr>> {
+    pub(super) fn take(&mut self, shred: &Shred) -> Option<Vec<usize>> {
         let coming = self.coming(shred.slot());
         coming.came = coming.came.max(shred.fec_set_index().saturating_add(SET));
         // The rest of a set is on its way.
@@ -49,7 +49,7 @@ impl Ahead {
         Some((slot, indices.flat_map(both).collect()))
     }
 
-    pub(super) fn keep(&mut self, id: ShredId, children: Vec<SocketAddr>) {
+    pub(super) fn keep(&mut self, id: ShredId, children: Vec<usize>) {
         if let Some(coming) = self.slots.iter_mut().find(|coming| coming.slot == id.slot) {
             coming.children.insert(id, children);
         }

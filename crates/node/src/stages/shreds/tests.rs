@@ -35,14 +35,14 @@ impl Case {
         let peer = port();
         let mut contact = ContactInfo::new(Pubkey::new_from_array([41; 32]), 1, 1, Version::default());
         contact.set_socket(SocketTag::Tvu, peer.local_addr()).expect("a socket");
-        world.shared.views.peers.store(Arc::new(vec![contact]));
+        world.set_peers([contact]);
         let Readers { tvu_packets, shreds, replay, producer, vote, gossip, .. } = readers;
         let stage = ShredStage::new(
             world.shared.clone(),
             ShredsOut::of(&world.writers),
             (tvu_packets, shreds),
             &world.bells.shreds,
-            port(),
+            (port(), port()),
             ledger,
             AddressRule::Any,
         )

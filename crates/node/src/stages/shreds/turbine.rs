@@ -10,26 +10,38 @@ use {
         workers::{Crew, Workers, cores},
     },
     agave_feature_set::switch_to_chacha8_turbine,
-    std::{cell::RefCell, collections::BTreeMap, io, net::SocketAddr, sync::Arc},
+    std::{
+        cell::{OnceCell, RefCell},
+        collections::BTreeMap,
+        io,
+        net::SocketAddr,
+        sync::Arc,
+        time::Duration,
+    },
     tandem_bank::Bank,
     tandem_env::Doorbell,
+    tandem_epoch::PubkeyMap,
     tandem_net::UdpPort,
     tandem_shred::{Shred, ShredId},
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
-    tandem_types::{Epoch, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot},
+    tandem_types::{Epoch, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot, Tick},
     tandem_views::Views,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
 
 pub(super) struct Turbine {
     port: UdpPort,
+    /// Each worker sends from a sibling of this socket.
+    worker_port: UdpPort,
     rule: AddressRule,
     clusters: BTreeMap<Epoch, Arc<ClusterNodes>>,
     /// What they were made of.
     me: Pubkey,
-    peers: Arc<Vec<ContactInfo>>,
-    contact: Arc<ContactInfo>,
-    /// How often that has changed: what was drawn before is of no use.
+    peers: Arc<PubkeyMap<ContactInfo>>,
+    own_tvu: Option<SocketAddr>,
+    /// The time at which the clusters are built anew, because their nodes without stake have changed.
+    rebuild_at: Option<Tick>,
+    /// Counts the rebuilds. The indexes that were drawn before one name other nodes after it.
     changes: u64,
     workers: Workers<Job, Option<Drawn>>,
     /// So many may draw ahead.
@@ -41,15 +53,14 @@ pub(super) struct Turbine {
 
 /// Of one slot.
 enum Job {
-    Send(Sending),
+    Send(Sending, UdpPort),
     DrawAhead { ids: Vec<ShredId>, tree: Tree, changes: u64 },
 }
 
 struct Sending {
     /// With their receivers, if those were drawn ahead.
-    shreds: Vec<(Shred, Option<Vec<SocketAddr>>)>,
+    shreds: Vec<(Shred, Option<Vec<usize>>)>,
     tree: Tree,
-    port: UdpPort,
     views: Arc<Views>,
 }
 
@@ -60,24 +71,25 @@ struct Tree {
 }
 
 struct Drawn {
-    children: Vec<(ShredId, Vec<SocketAddr>)>,
+    children: Vec<(ShredId, Vec<usize>)>,
     changes: u64,
 }
 
 impl Turbine {
     /// With threads of its own.
-    pub fn new(port: UdpPort, rule: AddressRule, bell: &Doorbell) -> io::Result<Self> {
-        let nobody = ContactInfo::new(Pubkey::default(), 0, 0, Default::default());
+    pub fn new((port, worker_port): (UdpPort, UdpPort), rule: AddressRule, bell: &Doorbell) -> io::Result<Self> {
         let threads = (cores() / 2).clamp(1, WORKERS_MAX);
         let crew = Crew { name: "turbine", threads, room: JOBS_A_WORKER * threads };
         let workers = Workers::start(crew, bell, Job::run)?;
         Ok(Self {
             port,
+            worker_port,
             rule,
             clusters: BTreeMap::new(),
             me: Pubkey::default(),
             peers: Arc::default(),
-            contact: Arc::new(nobody),
+            own_tvu: None,
+            rebuild_at: None,
             changes: 0,
             workers,
             spare: (threads - 1).max(1),
@@ -86,14 +98,24 @@ impl Turbine {
         })
     }
 
-    /// Takes note of who is there now.
-    pub fn look(&mut self, views: &Views) {
-        let (me, peers, contact) = (views.speaker.key().pubkey(), views.peers.load_full(), views.contact.load_full());
-        if me != self.me || !Arc::ptr_eq(&peers, &self.peers) || !Arc::ptr_eq(&contact, &self.contact) {
+    /// Applies the contacts that have changed. A new address counts at once. Nodes without stake that come or go change
+    /// the order of all trees, so a large cluster takes them in together, as agave does.
+    pub fn look(&mut self, now: Tick, views: &Views) {
+        let (me, own_tvu) = (views.speaker.key().pubkey(), views.contact.load().socket(SocketTag::Tvu));
+        let before = std::mem::replace(&mut self.peers, views.peers.load_full());
+        if !Arc::ptr_eq(&before, &self.peers) {
+            for node in self.peers.changed_since(&before).filter(|node| **node != me) {
+                let tvu = self.peers.get(node).and_then(|peer| peer.socket(SocketTag::Tvu));
+                for cluster in self.clusters.values().filter(|cluster| !cluster.set_address(node, tvu)) {
+                    let is_large = cluster.nodes().len() >= AHEAD_NODES_MIN;
+                    self.rebuild_at.get_or_insert(if is_large { now + REBUILD_AFTER } else { now });
+                }
+            }
+        }
+        if (me, own_tvu) != (self.me, self.own_tvu) || self.rebuild_at.is_some_and(|at| at <= now) {
             self.clusters.clear();
             self.ahead.forget();
-            self.changes += 1;
-            (self.me, self.peers, self.contact) = (me, peers, contact);
+            (self.me, self.own_tvu, self.rebuild_at, self.changes) = (me, own_tvu, None, self.changes + 1);
         }
     }
 
@@ -103,11 +125,11 @@ impl Turbine {
             let Some(tree) = self.tree(bank, some[0].slot()) else { continue };
             self.take_back();
             let shreds = some.iter().filter_map(|shred| self.prepare(views, &tree.leader, shred)).collect();
-            let job = Sending { shreds, tree, port: self.port.clone(), views: views.clone() };
+            let job = Sending { shreds, tree, views: views.clone() };
             if job.work() >= WORK_MIN && self.workers.has_room() {
-                self.workers.give(Job::Send(job))
+                self.workers.give(Job::Send(job, self.worker_port.clone()))
             } else {
-                job.run()
+                job.run(&self.port)
             }
         }
     }
@@ -165,12 +187,7 @@ impl Turbine {
     fn next_leader(&mut self, bank: &Bank, slot: Slot) -> Option<SocketAddr> {
         let leader = bank.leader_at((slot | (NUM_CONSECUTIVE_LEADER_SLOTS - 1)) + 1)?.identity;
         let me = self.me;
-        self.cluster(bank, slot)?
-            .nodes()
-            .iter()
-            .find(|node| node.pubkey == leader && leader != me)?
-            .tvu
-            .filter(SocketAddr::is_ipv4)
+        self.cluster(bank, slot)?.find(&leader).filter(|_| leader != me)?.tvu
     }
 
     #[cfg(test)]
@@ -185,7 +202,7 @@ impl Turbine {
         }
     }
 
-    fn prepare(&mut self, views: &Views, leader: &Pubkey, shred: &Shred) -> Option<(Shred, Option<Vec<SocketAddr>>)> {
+    fn prepare(&mut self, views: &Views, leader: &Pubkey, shred: &Shred) -> Option<(Shred, Option<Vec<usize>>)> {
         let mut shred = shred.clone();
         if shred.resigned() {
             shred.resign(&self.signature(views, leader, shred.merkle_root())?);
@@ -207,11 +224,12 @@ impl Turbine {
             let stakes = stakes.staked_nodes().iter().map(|(node, stake)| (*node, *stake)).collect();
             let is_new = is_in_force(bank, &switch_to_chacha8_turbine::id(), slot);
             let cipher = if is_new { Cipher::ChaCha8 } else { Cipher::ChaCha20 };
-            let contacts = self.peers.iter().filter_map(|peer| Some((peer.pubkey, peer.socket(SocketTag::Tvu)?)));
-            let tvu = self.contact.socket(SocketTag::Tvu);
-            let cluster = ClusterNodes::new(self.me, tvu, &stakes, contacts, cipher, self.rule);
+            let contacts = self.peers.values().filter_map(|peer| Some((peer.pubkey, peer.socket(SocketTag::Tvu)?)));
+            let cluster = ClusterNodes::new(self.me, self.own_tvu, &stakes, contacts, cipher, self.rule);
             if self.clusters.len() >= EPOCHS_MAX {
                 self.clusters.pop_first();
+                self.ahead.forget();
+                self.changes += 1;
             }
             self.clusters.insert(epoch, Arc::new(cluster));
         }
@@ -235,8 +253,9 @@ impl Turbine {
 impl Job {
     fn run(self) -> Option<Drawn> {
         match self {
-            Self::Send(sending) => {
-                sending.run();
+            Self::Send(sending, port) => {
+                thread_local!(static OWN_PORT: OnceCell<UdpPort> = const { OnceCell::new() });
+                OWN_PORT.with(|own| sending.run(own.get_or_init(|| port.sibling().unwrap_or(port))));
                 None
             }
             Self::DrawAhead { ids, tree, changes } => {
@@ -248,13 +267,20 @@ impl Job {
 }
 
 impl Sending {
-    fn run(self) {
-        let Self { shreds, tree, port, views } = self;
+    fn run(self, port: &UdpPort) {
+        let Self { shreds, tree, views } = self;
+        let send = |shreds: &mut dyn Iterator<Item = (&Shred, &Vec<usize>)>| {
+            let mut datagrams: Vec<(SocketAddr, &[u8])> = Vec::new();
+            for (shred, children) in shreds {
+                datagrams.extend(tree.cluster.addresses(children).map(|to| (to, shred.payload().as_ref())));
+            }
+            port.send_grouped(&mut datagrams).packets as u64
+        };
+        // The shreds whose children are known do not wait while those of the others are drawn.
         let (ahead, late): (Vec<_>, Vec<_>) = shreds.iter().partition(|(_, children)| children.is_some());
-        let out = ahead.iter().flat_map(|(shred, children)| children.iter().flatten().map(move |to| (*to, shred)));
-        let mut sent = send(&port, out);
-        let drawn = late.iter().zip(tree.children(late.iter().map(|(shred, _)| shred.id())));
-        sent += send(&port, drawn.flat_map(|((shred, _), children)| children.into_iter().map(move |to| (to, shred))));
+        let mut sent = send(&mut ahead.iter().filter_map(|(shred, children)| Some((shred, children.as_ref()?))));
+        let drawn = tree.children(late.iter().map(|(shred, _)| shred.id()));
+        sent += send(&mut late.iter().map(|(shred, _)| shred).zip(&drawn));
         views.counters.add("shreds_retransmitted", sent);
         views.counters.add("shreds_drawn_ahead", ahead.len() as u64);
         views.counters.add("shreds_through_turbine", shreds.len() as u64);
@@ -270,7 +296,7 @@ impl Sending {
 }
 
 impl Tree {
-    fn children(&self, ids: impl Iterator<Item = ShredId>) -> Vec<Vec<SocketAddr>> {
+    fn children(&self, ids: impl Iterator<Item = ShredId>) -> Vec<Vec<usize>> {
         thread_local!(static ROOM: RefCell<Room> = RefCell::default());
         let Self { leader, cluster } = self;
         let seeds: Vec<_> = ids.map(|id| id.seed(leader)).collect();
@@ -285,6 +311,7 @@ fn send<'a>(port: &UdpPort, shreds: impl Iterator<Item = (SocketAddr, &'a Shred)
 }
 
 const EPOCHS_MAX: usize = 4;
+const REBUILD_AFTER: Duration = Duration::from_secs(5);
 const WORKERS_MAX: usize = 8;
 /// A few milliseconds of work at most: a shred that waits for a worker is late for all behind us.
 const SHREDS_A_JOB: usize = 16;

@@ -68,6 +68,16 @@ pub fn world_of(change: impl FnOnce(&mut DevelopmentGenesis)) -> (World, Readers
     (World { genesis, root, shared, vault, writers, bells, folder }, readers, ledger)
 }
 
+impl World {
+    /// Replaces the contacts that gossip has published.
+    pub fn set_peers(&self, contacts: impl IntoIterator<Item = ContactInfo>) {
+        self.shared
+            .views
+            .peers
+            .store(Arc::new(contacts.into_iter().map(|contact| (contact.pubkey, contact)).collect()));
+    }
+}
+
 fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: LedgerReader, folder: &TempDir) -> Shared {
     let view = ChainView { processed: root.clone(), confirmed: root.clone(), finalized: root.clone() };
     let contact = ContactInfo::new(leader().pubkey(), 1, genesis.shred_version, Version::default());
@@ -82,7 +92,7 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
         own_votes: Default::default(),
         others_asked: Default::default(),
         has_certificate: Default::default(),
-        peers: ArcSwap::from_pointee(Vec::new()),
+        peers: ArcSwap::default(),
         awaited_stake: Default::default(),
         contact: Arc::new(ArcSwap::from_pointee(contact)),
         identity: Arc::new(ArcSwap::from_pointee(leader().pubkey())),
@@ -103,6 +113,7 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
         figures: Default::default(),
         standing: Default::default(),
         lacks_rules: Default::default(),
+        is_restarting: Default::default(),
     };
     let release = ReleaseRecorder::open(Some(&folder.path().join("released")), Beginning::default()).expect("a log");
     Shared {

@@ -47,7 +47,7 @@ pub fn voters(shared: &Shared, senders: &HashSet<Pubkey>) -> Voters {
         return Voters::new();
     }
     let peers = views.peers.load();
-    let staked = peers.iter().filter(|peer| senders.contains(&peer.pubkey));
+    let staked = senders.iter().filter_map(|sender| peers.get(sender));
     staked.filter_map(|peer| Some((peer.pubkey, peer.socket(SocketTag::Alpenglow)?))).collect()
 }
 

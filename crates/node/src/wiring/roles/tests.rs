@@ -60,6 +60,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         tower_storage,
         leave_etcd: false,
         portable_crypto: false,
+        may_restart: false,
         allowed_features: Vec::new(),
         roles: Roles {
             host: "machine:ledger".into(),

@@ -259,7 +259,7 @@ fn a_key_that_another_node_speaks_under_is_refused() {
     let secondary = Keypair::new_from_array([78; 32]);
     let mut contact = ContactInfo::new(secondary.pubkey(), 1, 0, Version::default());
     contact.set_socket(SocketTag::Gossip, ([127, 0, 0, 2], 8_001).into()).expect("an address");
-    bench.world.shared.views.peers.store(Arc::new(vec![contact]));
+    bench.world.set_peers([contact]);
     let (reply, mut answer) = oneshot::channel();
     bench.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: secondary, flags: flags(false), reply }));
     let refused = answer.try_recv().expect("answered").expect_err("that one would be sent nothing any more");

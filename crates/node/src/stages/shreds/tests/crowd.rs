@@ -22,7 +22,7 @@ impl Crowd {
             contact.set_socket(SocketTag::Tvu, *tvu).expect("a socket");
             contact
         };
-        case.world.shared.views.peers.store(Arc::new(nodes.iter().map(contact).collect()));
+        case.world.set_peers(nodes.iter().map(contact));
         Self { ports, nodes }
     }
 
@@ -36,7 +36,7 @@ impl Crowd {
         let seeds: Vec<_> = shreds.iter().map(|shred| shred.id().seed(&leader)).collect();
         let all =
             cluster.retransmit_children(&mut Room::default(), &seeds, &leader, FANOUT).expect("not ours").concat();
-        self.ports.each_ref().map(|port| all.iter().filter(|to| **to == port.local_addr()).count())
+        self.ports.each_ref().map(|port| cluster.addresses(&all).filter(|to| *to == port.local_addr()).count())
     }
 
     /// Sends them, and looks at what is sent on.
@@ -92,6 +92,33 @@ fn the_same_nodes_get_a_shred_whether_they_were_drawn_ahead_or_not() {
     let due = crowd.due(&case, &ahead);
     assert_eq!(crowd.ports.each_ref().map(received), due);
     assert!(due.iter().sum::<usize>() > 0);
+}
+
+#[test]
+fn a_changed_address_counts_at_once_and_keeps_the_trees_that_were_drawn_ahead() {
+    let mut case = Case::new();
+    case.follow();
+    let mut crowd = Crowd::around(&case);
+    case.turbine(&both(&sets(&case.world, 1, 1_000)));
+    rest(&mut case);
+    let _of_the_first_block = crowd.ports.each_ref().map(received);
+    let mut peers = tandem_epoch::PubkeyMap::clone(&case.world.shared.views.peers.load());
+    for (node, tvu) in &mut crowd.nodes {
+        *tvu = crowd.ports[0].local_addr();
+        peers.get_mut(node).expect("a contact").set_socket(SocketTag::Tvu, *tvu).expect("a socket");
+    }
+    case.world.shared.views.peers.store(Arc::new(peers));
+    let mut sent = 0;
+    for slot in 2..14 {
+        let block = both(&sets(&case.world, slot, 1_000));
+        case.turbine(&block);
+        rest(&mut case);
+        let [due, ..] = crowd.due(&case, &block);
+        assert_eq!(crowd.ports.each_ref().map(received), [due, 0, 0], "slot {slot}");
+        sent += due;
+    }
+    assert_eq!(case.world.count("shreds_drawn_ahead"), 12 * 128);
+    assert!(sent > 0, "this node has a child for one of the shreds");
 }
 
 /// Its place in the tree is its key's.

@@ -1,0 +1,64 @@
+//! Signs and sends repair requests on worker threads, so that the repair stage goes on taking responses meanwhile.
+
+use {
+    crate::{
+        stages::signer::NodeSigner,
+        workers::{Crew, Workers, cores},
+    },
+    std::{io, net::SocketAddr},
+    tandem_env::Doorbell,
+    tandem_net::UdpPort,
+    tandem_repair::Request,
+};
+
+pub(super) struct Signing {
+    port: UdpPort,
+    /// Each job returns the number of requests that it has sent.
+    pub(super) workers: Workers<Job, u64>,
+}
+
+pub(super) struct Job {
+    requests: Vec<Request>,
+    signer: NodeSigner,
+    port: UdpPort,
+}
+
+impl Signing {
+    /// Starts a worker for every two cores, and at most four.
+    pub fn start(port: UdpPort, bell: &Doorbell) -> io::Result<Self> {
+        let crew = Crew { name: "repair-sign", threads: (cores() / 2).clamp(1, 4), room: JOBS_MAX };
+        Ok(Self { port, workers: Workers::start(crew, bell, Job::run)? })
+    }
+
+    /// Has the requests signed and sent. Returns how many requests have left since the last call.
+    pub fn send(&mut self, requests: &[Request], signer: &NodeSigner) -> u64 {
+        let mut sent = std::iter::from_fn(|| self.workers.take()).sum();
+        for some in requests.chunks(REQUESTS_A_JOB) {
+            let job = Job { requests: some.to_vec(), signer: signer.clone(), port: self.port.clone() };
+            if requests.len() >= REQUESTS_FOR_WORKERS_MIN && self.workers.has_room() {
+                self.workers.give(job);
+            } else {
+                sent += job.run();
+            }
+        }
+        sent
+    }
+}
+
+impl Job {
+    fn run(self) -> u64 {
+        send(&self.port, &Vec::from_iter(self.requests.iter().map(|request| (request.to, request.sign(&self.signer)))))
+    }
+}
+
+/// Sends packets in their order, and returns how many the kernel took.
+pub(super) fn send(port: &UdpPort, packets: &[(SocketAddr, Vec<u8>)]) -> u64 {
+    let datagrams: Vec<(SocketAddr, &[u8])> = packets.iter().map(|(to, bytes)| (*to, bytes.as_slice())).collect();
+    port.send_many(&datagrams).packets as u64
+}
+
+const REQUESTS_A_JOB: usize = 64;
+/// This many jobs hold the client's largest window.
+const JOBS_MAX: usize = 32;
+/// Fewer requests are signed before another thread is awake.
+const REQUESTS_FOR_WORKERS_MIN: usize = 8;
