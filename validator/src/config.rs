@@ -107,6 +107,8 @@ fn read_with_keys(
         auto: auto(args)?,
         roles,
         portable_crypto: args.portable_crypto,
+        // A key that came through a pipe cannot be read a second time.
+        may_restart: !args.identity.iter().chain(&args.authorized_voter).any(|key| tandem_identity::is_stream(key)),
         allowed_features: args.allow_unknown_feature.clone(),
         log: args.log.clone().filter(|path| path != Path::new("-")),
         release_log: args.release_log.clone(),

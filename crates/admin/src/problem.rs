@@ -19,6 +19,13 @@ pub struct Problem {
     pub prevents_duty: bool,
 }
 
+impl Problem {
+    /// Returns the first of `problems` that has one of these kinds.
+    pub fn find<'a>(problems: &'a [Self], kinds: &[ProblemKind]) -> Option<&'a Self> {
+        problems.iter().find(|problem| kinds.iter().any(|kind| problem.kind == kind.name()))
+    }
+}
+
 /// The problems that a machine of the pair publishes in the store.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PeerProblems {
@@ -70,11 +77,19 @@ pub enum ProblemKind {
     TipCrankFailed,
     /// More than a third of the stake is silent in gossip, and the root does not advance.
     StakeUnreachable,
+    /// The node is far behind the cluster, and repair will not change that soon.
+    CannotCatchUp,
+    /// The node has no peers, and its entrypoints have another shred version.
+    WrongShredVersion,
+    /// Most of the stake announces a feature set that is newer than this version's.
+    NewerRelease,
+    /// A feature gate whose rules this version lacks activates with the next epoch.
+    FeatureUnsupported,
 }
 
 impl ProblemKind {
     /// Lists every kind, for the metric that has one series for each.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 16] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -87,6 +102,10 @@ impl ProblemKind {
         Self::BuilderFeeTooHigh,
         Self::TipCrankFailed,
         Self::StakeUnreachable,
+        Self::CannotCatchUp,
+        Self::WrongShredVersion,
+        Self::NewerRelease,
+        Self::FeatureUnsupported,
     ];
 
     /// Returns the name used in JSON and as a metric label.
@@ -104,6 +123,10 @@ impl ProblemKind {
             Self::BuilderFeeTooHigh => "builder_fee_too_high",
             Self::TipCrankFailed => "tip_crank_failed",
             Self::StakeUnreachable => "stake_unreachable",
+            Self::CannotCatchUp => "cannot_catch_up",
+            Self::WrongShredVersion => "wrong_shred_version",
+            Self::NewerRelease => "newer_release",
+            Self::FeatureUnsupported => "feature_unsupported",
         }
     }
 
@@ -112,6 +135,8 @@ impl ProblemKind {
         match self {
             Self::PortUnreachable | Self::WrongAddress | Self::StoreSlow => true,
             Self::VotesNotLanding | Self::LeaderSlotsLost => true,
+            Self::CannotCatchUp | Self::WrongShredVersion => true,
+            Self::NewerRelease | Self::FeatureUnsupported => false,
             Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
             Self::BlockEngineDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => false,
             // Both machines see a partition of the cluster, and neither would be the better owner.

@@ -41,6 +41,12 @@ impl RpcClient {
         Ok(Self { url: url.to_owned(), agent: config.build().into() })
     }
 
+    /// Returns the page at the URL as text. It may have 10 MB.
+    pub fn get(&self) -> Result<String, RpcError> {
+        let text = self.agent.get(&self.url).call().and_then(|mut response| response.body_mut().read_to_string());
+        text.map_err(|error| RpcError::Transport { url: self.url.clone(), reason: error.to_string() })
+    }
+
     pub fn call<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<T, RpcError> {
         let transport = |reason: String| RpcError::Transport { url: self.url.clone(), reason };
         let request = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });

@@ -125,7 +125,7 @@ impl<'a> Fetcher<'a> {
                 }
                 Next::Start { behind: None } => break Ok(()),
                 Next::Start { behind: Some(behind) } => {
-                    tracing::warn!(behind, "no node gave a recent snapshot: starting behind the cluster");
+                    tracing::warn!(behind, "no node gave a recent snapshot: going on behind the cluster");
                     break Ok(());
                 }
                 Next::GiveUp(what) => {

@@ -12,12 +12,14 @@ mod listen;
 mod part;
 mod search;
 mod server;
+mod spool;
 mod survey;
 mod table;
 
 pub use {
     listen::Listening,
     server::{Server, SnapshotUrl},
+    spool::Spool,
     survey::{Survey, survey},
 };
 
@@ -66,8 +68,9 @@ pub struct Network {
     pub bind: IpAddr,
     /// The address to announce in gossip. Without it, an entrypoint is asked how it sees this machine.
     pub announce: Option<IpAddr>,
-    /// One of these ports is in use until `Listening` is dropped.
+    /// Up to two of these ports are in use until `Listening` is dropped. They are those that the node takes afterwards.
     pub ports: RangeInclusive<u16>,
+    pub gossip_port: Option<u16>,
     pub entrypoints: Vec<SocketAddr>,
     /// Lists the addresses of the pair's other machine, which is asked first.
     pub pair: Vec<Server>,
@@ -102,6 +105,8 @@ pub enum Wanted {
     Increment,
     /// The node cannot apply an incremental archive to its accounts.
     Full,
+    /// The node is running and cannot get past `slot`, so any later snapshot is of use.
+    NewerThan { slot: Slot, may_use_root: bool },
 }
 
 /// Follows the downloads. Its methods are called on the thread that called `fetch`.
@@ -150,6 +155,11 @@ fn local_state(here: &Here<'_>, folder: &Path, rules: &Fetch) -> Result<Option<L
     let restart_slot = here.restart_slot.filter(|slot| archived < Some(*slot) && root <= Some(*slot));
     let age_max = SLOT * u32::try_from(rules.local_age_max).unwrap_or(u32::MAX);
     let is_fresh = here.wanted != Wanted::Increment && here.kept.is_some_and(|(_, age)| age <= age_max);
+    let full_archives = states.iter().filter_map(|(full, _)| name(full)).map(|name| (name.slot, name.hash)).collect();
+    if let Wanted::NewerThan { slot, may_use_root } = here.wanted {
+        let (slot, root) = (archived.max(Some(slot)), root.filter(|_| may_use_root));
+        return Ok(Some(Local { slot, root, full_archives, is_stuck: true, ..Local::default() }));
+    }
     if restart_slot.is_none() && (is_fresh || archived.is_none() && has_first) {
         return Ok(None);
     }
@@ -159,7 +169,8 @@ fn local_state(here: &Here<'_>, folder: &Path, rules: &Fetch) -> Result<Option<L
     Ok(Some(Local {
         slot: archived.max(here.ledger.highest_slot().filter(|_| has_first)).max(root),
         root: root.filter(|_| here.wanted != Wanted::Full && restart_slot.is_none()),
-        full_archives: states.iter().filter_map(|(full, _)| name(full)).map(|name| (name.slot, name.hash)).collect(),
+        full_archives,
+        is_stuck: false,
         wants_only_increment: here.wanted == Wanted::Increment,
         restart_slot,
         is_public: here.genesis_hash.or_else(|| Some(Genesis::load(here.folder).ok()?.hash)).is_some_and(is_public),

@@ -2,15 +2,18 @@
 
 use {
     crate::{
-        Network,
+        Network, Spool,
         table::{Heard, Peer, Source, Table},
     },
     std::{
-        cell::OnceCell,
+        cell::RefCell,
         net::{SocketAddr, UdpSocket},
+        ops::RangeInclusive,
+        path::Path,
         sync::{
             Arc, Mutex, PoisonError,
             atomic::{AtomicBool, Ordering::Relaxed},
+            mpsc::{self, RecvTimeoutError},
         },
         thread::{self, JoinHandle},
         time::Duration,
@@ -31,13 +34,20 @@ use {
     },
 };
 
-/// Keeps one gossip table for all downloads of a start. It begins at its first use, and frees its port when dropped.
+/// Keeps one gossip table for all downloads of a start. It begins at its first use, and frees its ports when dropped.
 #[derive(Default)]
-pub struct Listening(OnceCell<Listener>);
+pub struct Listening {
+    listener: Arc<Mutex<Option<Listener>>>,
+    /// The thread that collects shreds ends when the sender is dropped.
+    collector: RefCell<Option<(mpsc::Sender<()>, JoinHandle<Option<Spool>>)>>,
+}
 
 pub(crate) struct Listener {
     table: Arc<Mutex<Table>>,
     is_stopped: Arc<AtomicBool>,
+    /// Passes events to the thread's gossip.
+    events: mpsc::Sender<Event>,
+    contact: ContactInfo,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -47,13 +57,46 @@ pub(crate) struct TemporaryKey(pub NodeKey);
 impl Listening {
     /// Returns the nodes that have been heard so far. Without an entrypoint the table is empty.
     pub(crate) fn table(&self, network: &Network) -> Result<Table, Failure> {
-        if self.0.get().is_none() && !network.entrypoints.is_empty() {
-            let listener = Listener::start(network)?;
-            self.0.get_or_init(|| listener);
+        if network.entrypoints.is_empty() {
+            return Ok(Table::default());
         }
-        let copy = |listener: &Listener| listener.table.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        Ok(self.0.get().map(copy).unwrap_or_default())
+        with_listener(&self.listener, network, |it| Ok(it.table.lock().unwrap_or_else(PoisonError::into_inner).clone()))
     }
+
+    /// Joins Turbine as a node without stake unless `finish` comes soon, and keeps the shreds in a file in `folder`.
+    /// This saves their repair after a long load. A failure costs only that, so it is logged and not returned.
+    pub fn collect_shreds(&self, network: Network, folder: &Path) {
+        let ((running, finished), listener, folder) = (mpsc::channel(), self.listener.clone(), folder.to_owned());
+        let collect = move || {
+            let goes_on = |wait| finished.recv_timeout(wait) == Err(RecvTimeoutError::Timeout);
+            if network.entrypoints.is_empty() || !goes_on(COLLECT_AFTER) {
+                return None;
+            }
+            let socket = with_listener(&listener, &network, |listener| listener.join_turbine(&network));
+            let spool = socket
+                .and_then(|socket| Spool::fill(&folder, &socket, || goes_on(Duration::ZERO)).map_err(Failure::failed));
+            spool.inspect_err(|failure| tracing::warn!("shreds are not stored during the load: {failure}")).ok()
+        };
+        let thread = thread::Builder::new().name("start-shreds".to_owned()).spawn(collect);
+        self.collector.replace(thread.ok().map(|thread| (running, thread)));
+    }
+
+    /// Frees the ports, and returns the shreds that have been collected.
+    pub fn finish(self) -> Option<Spool> {
+        let (running, thread) = self.collector.take()?;
+        drop(running);
+        thread.join().ok()?
+    }
+}
+
+fn with_listener<T>(
+    listener: &Mutex<Option<Listener>>,
+    network: &Network,
+    action: impl FnOnce(&Listener) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let mut listener = listener.lock().unwrap_or_else(PoisonError::into_inner);
+    let running = listener.take().map_or_else(|| Listener::start(network), Ok)?;
+    action(listener.insert(running))
 }
 
 impl Listener {
@@ -63,20 +106,27 @@ impl Listener {
             network.entrypoints.iter().find_map(|entrypoint| ip_echo::ask(*entrypoint, None, &Request::default()).ok());
         let address = network.announce.or(echo.as_ref().map(|echo| echo.address)).unwrap_or(network.bind);
         let shred_version = network.shred_version.or(echo.and_then(|echo| echo.shred_version)).unwrap_or(0);
-        let port = bind_in_range(network.bind, network.ports.clone(), 1, &UdpOptions { buffer_bytes: BUFFER_BYTES })
-            .map_err(|error| Failure::caused(Status::Failed, &error))?
-            .remove(0);
-        let socket = port.socket().map_err(|error| Failure::caused(Status::Failed, &error))?;
+        let ports = network.gossip_port.map_or(network.ports.clone(), |port| port..=port);
+        let (socket, port) = bind(network, ports).or_else(|_| bind(network, network.ports.clone()))?;
         let key = TemporaryKey(Vault::new(Keypair::new()).node());
         let version = Version { client: CLIENT_TANDEM, ..Version::default() };
         let mut contact = ContactInfo::new(key.0.pubkey(), unix_nanos() / 1_000, shred_version, version);
-        let own = SocketAddr::new(address, port.local_addr().port());
+        let own = SocketAddr::new(address, port);
         contact.set_socket(SocketTag::Gossip, own).map_err(|reject| {
             Failure::usage(format!("{own} cannot be announced ({reject:?})"))
                 .remedy("announce an IPv4 address of this machine with --gossip-host")
         })?;
         let config = tandem_gossip::Config::new(network.entrypoints.clone(), network.allow_private_addresses);
         Self::spawn(Gossip::new(config, contact, random_seed()), key, socket, Vec::new())
+    }
+
+    /// Announces a TVU socket, and returns it. Peers may still send the shreds for the node's identity to that port too.
+    fn join_turbine(&self, network: &Network) -> Result<UdpSocket, Failure> {
+        let ((socket, port), mut contact) = (bind(network, network.ports.clone())?, Box::new(self.contact.clone()));
+        let ip = contact.gossip().map_or(network.bind, |gossip| gossip.ip());
+        contact.set_socket(SocketTag::Tvu, (ip, port).into()).map_err(Failure::failed)?;
+        self.events.send(Event::SetIdentity { contact }).map_err(|_| Failure::failed("gossip has ended"))?;
+        Ok(socket)
     }
 
     /// Runs `gossip` on a new thread, which first handles `events`.
@@ -91,9 +141,10 @@ impl Listener {
         let table = Arc::new(Mutex::new(Table { peers: Vec::new(), gossip: Some(Heard::default()) }));
         let is_stopped = Arc::new(AtomicBool::new(false));
         let shared = (table.clone(), is_stopped.clone());
-        let run = move || listen((gossip, &key), &socket, events, (&shared.0, &shared.1));
+        let ((sender, inbox), contact) = (mpsc::channel(), gossip.me().clone());
+        let run = move || listen((gossip, &key), &socket, (events, &inbox), (&shared.0, &shared.1));
         let thread = thread::Builder::new().name("start-gossip".to_owned()).spawn(run).map_err(failed)?;
-        Ok(Self { table, is_stopped, thread: Some(thread) })
+        Ok(Self { table, is_stopped, events: sender, contact, thread: Some(thread) })
     }
 }
 
@@ -107,7 +158,7 @@ impl Drop for Listener {
 fn listen(
     (mut gossip, key): (Gossip, &TemporaryKey),
     socket: &UdpSocket,
-    mut events: Vec<Event>,
+    (mut events, inbox): (Vec<Event>, &mpsc::Receiver<Event>),
     (table, is_stopped): (&Mutex<Table>, &AtomicBool),
 ) {
     let (clock, mut effects, mut buffer) = (MonotonicClock::start(), Vec::new(), [0; 2048]);
@@ -118,6 +169,7 @@ fn listen(
             events.push(Event::Packet { from, bytes: buffer[..size].to_vec() });
         }
         let now = clock.now();
+        events.extend(inbox.try_iter());
         events.extend(gossip.next_deadline().filter(|deadline| *deadline <= now).map(|_| Event::Timer));
         events.drain(..).for_each(|event| gossip.handle(now, wall_clock(), event, key, &mut effects));
         for effect in effects.drain(..) {
@@ -139,6 +191,13 @@ fn listen(
             copied_at = now;
         }
     }
+}
+
+/// Binds the first free one of `ports`, and returns its number too.
+fn bind(network: &Network, ports: RangeInclusive<u16>) -> Result<(UdpSocket, u16), Failure> {
+    let bound = bind_in_range(network.bind, ports, 1, &UdpOptions::big());
+    let port = bound.map_err(|error| Failure::caused(Status::Failed, &error))?.remove(0);
+    Ok((port.socket().map_err(|error| Failure::caused(Status::Failed, &error))?, port.local_addr().port()))
 }
 
 fn peers(gossip: &Gossip) -> Vec<Peer> {
@@ -166,4 +225,5 @@ impl tandem_gossip::Signer for TemporaryKey {
 
 const READ_STEP: Duration = Duration::from_millis(10);
 pub const COPY_EVERY: Duration = Duration::from_millis(250);
-const BUFFER_BYTES: usize = 1 << 20;
+/// Repair fetches the blocks of a shorter load sooner than the cluster would hear of the TVU socket.
+const COLLECT_AFTER: Duration = Duration::from_secs(3);

@@ -17,7 +17,7 @@ use {
         hash::{DefaultHasher, Hash, Hasher},
         time::Duration,
     },
-    tandem_types::Slot,
+    tandem_types::{Pubkey, Slot},
 };
 
 /// Describes the root, snapshot archives and blockstore that the node has before any download.
@@ -29,6 +29,8 @@ pub struct Local {
     pub root: Option<Slot>,
     pub full_archives: Vec<Snapshot>,
     pub wants_only_increment: bool,
+    /// Is true if the node cannot go on from `slot`, however near the cluster is.
+    pub is_stuck: bool,
     /// The slot of a cluster restart whose snapshot the node lacks.
     pub restart_slot: Option<Slot>,
     /// Is true for a public cluster, which no node could catch up with from the genesis.
@@ -110,7 +112,11 @@ impl<'a> Search<'a> {
     /// Returns what to do now.
     pub fn next(&mut self, now: Duration, table: &Table) -> Next {
         self.note_vouched(table);
-        if !table.is_heard_for(LISTEN_MIN) {
+        // More listening cannot add to what all known validators have announced.
+        let has_announced =
+            |known: &Pubkey| table.peers.iter().any(|it| it.identity == Some(*known) && it.full.is_some());
+        let known = &self.rules.known_validators;
+        if !table.is_heard_for(LISTEN_MIN) && (known.is_empty() || !known.iter().all(has_announced)) {
             return Next::Wait("listening to gossip");
         }
         let (waited, newest) = (now.saturating_sub(self.progress_at), self.newest_slot(table));
@@ -118,7 +124,7 @@ impl<'a> Search<'a> {
         let here = self.local.slot.filter(|slot| newest.is_none_or(|newest| *slot <= newest.saturating_add(AHEAD_MAX)));
         let Some(newest) = newest else { return self.without_announcement(table, waited) };
         let fresh_from = newest.saturating_sub(self.rules.local_age_max).max(self.local.restart_slot.unwrap_or(0));
-        let is_fresh = here >= Some(fresh_from);
+        let is_fresh = here >= Some(if self.local.is_stuck { newest } else { fresh_from });
         if is_fresh && !self.lacks_increment {
             return Next::Start { behind: None };
         }
@@ -157,7 +163,7 @@ impl<'a> Search<'a> {
                 self.local.full_archives.push(archive.snapshot);
                 self.full_downloads += 1;
             }
-            self.lacks_increment = archive.base.is_none();
+            (self.lacks_increment, self.local.is_stuck) = (archive.base.is_none(), false);
             return;
         };
         if bytes >= self.begun.map_or(0, |(_, most)| most) + GAIN_MIN {

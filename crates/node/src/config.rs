@@ -78,6 +78,8 @@ pub struct Config {
     pub auto: Option<u8>,
     /// Use the portable implementations of all cryptography instead of the hand-written SIMD code.
     pub portable_crypto: bool,
+    /// Is true if the process may execute its command line again, to start from a newer snapshot.
+    pub may_restart: bool,
     /// Lists the unknown feature gates that may be active.
     pub allowed_features: Vec<Pubkey>,
     pub log: Option<PathBuf>,

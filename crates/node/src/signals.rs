@@ -17,7 +17,10 @@ use {
     crate::topology::RoleInput,
     std::{
         mem::MaybeUninit,
-        sync::{Mutex, OnceLock, PoisonError},
+        sync::{
+            Mutex, OnceLock, PoisonError,
+            atomic::{AtomicBool, Ordering::SeqCst},
+        },
     },
     tandem_admin::RoleRequest,
     tandem_env::{
@@ -53,6 +56,7 @@ const IGNORED: [libc::c_int; 8] = [
 static ROLE: OnceLock<Waits<RoleInput>> = OnceLock::new();
 /// Replaces the usual response to a signal that ends the process.
 static ON_END: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
+static IS_ASKED_TO_END: AtomicBool = AtomicBool::new(false);
 /// Reads the etcd certificates again.
 static RELOAD: Mutex<Option<Box<dyn Fn() + Send>>> = Mutex::new(None);
 
@@ -116,7 +120,13 @@ fn act(signal: libc::c_int) {
     }
 }
 
+/// Returns true if a signal has asked the process to end.
+pub(crate) fn is_asked_to_end() -> bool {
+    IS_ASKED_TO_END.load(SeqCst)
+}
+
 fn end(signal: libc::c_int) {
+    IS_ASKED_TO_END.store(true, SeqCst);
     if let Some(handler) = ON_END.get() {
         return handler();
     }

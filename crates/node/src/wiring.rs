@@ -25,6 +25,7 @@ mod sockets;
 mod stages;
 mod start;
 mod store;
+mod stranded;
 mod watch;
 
 pub use {chain::survey_cluster, runtime::QuicRuntimes};
@@ -45,7 +46,10 @@ use {
     sockets::Ports,
     stages::Parts,
     std::{
-        sync::{Arc, atomic::AtomicU64},
+        sync::{
+            Arc,
+            atomic::{AtomicU64, Ordering::Relaxed},
+        },
         time::{Duration, SystemTime},
     },
     tandem_admin::{
@@ -77,6 +81,7 @@ pub fn run(config: Config) -> Result<(), Failure> {
 
 /// Runs the node like [`run`], and reports each replayed block to `probe`.
 pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
+    let config = Arc::new(config);
     if config.portable_crypto {
         tandem_types::use_portable_crypto();
         tracing::info!("--portable-crypto: the hand-written SIMD code is off");
@@ -108,8 +113,13 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         startup.begin("looking for a snapshot");
         chain::fetch_missing(&config, &reader, (wanted, root, &accounts), (&kv, &listening), &runtime)
     };
-    let (genesis, first) = start::first_bank(&config, &accounts, &fetch, || chain::load_genesis(&config, &reader))?;
-    drop((accounts, listening));
+    let load_genesis = || {
+        listening.collect_shreds(chain::bootstrap_network(&config, Vec::new()), &config.ledger);
+        chain::load_genesis(&config, &reader)
+    };
+    let (genesis, first) = start::first_bank(&config, &accounts, &fetch, load_genesis)?;
+    drop(accounts);
+    let early_shreds = listening.finish();
     startup.begin("starting the services");
     let start::Start { root, archives, shred_version } = start::begin_at(&config, &genesis, first, &mut ledger)?;
     let restarted = restart::begins_after(&config, &root)?;
@@ -148,7 +158,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         own_votes: OwnVotes::after(restarted.unwrap_or(0)),
         others_asked: Default::default(),
         has_certificate: Default::default(),
-        peers: ArcSwap::from_pointee(Vec::new()),
+        peers: ArcSwap::default(),
         awaited_stake: Default::default(),
         contact: Arc::new(ArcSwap::from_pointee(contact)),
         identity: Arc::new(ArcSwap::from_pointee(vault.node().pubkey())),
@@ -173,6 +183,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         figures: Default::default(),
         standing: Default::default(),
         lacks_rules: Default::default(),
+        is_restarting: Default::default(),
     });
     probe.started(&views, &exit, &writers, &root);
     let leading = Arc::new(crate::leading::LeadingState::new(&config.leading, bells.block_engine.clone()));
@@ -209,6 +220,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         signals::on_reload(Box::new(move || etcd.reload_certificates()));
     }
 
+    let stranded = stranded::Watch::new(config.clone(), kv.clone(), &views, writers.role.waits());
+
     // Stages, from the wire inwards. A stage may be fed before its reader runs: links hold.
     let parts = Parts {
         config: &config,
@@ -235,6 +248,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     logging::write_first_line();
     files::tell(&files);
     notify::start(&config, &views)?;
+    start::store_early_shreds(early_shreds, &views, writers.shreds.waits())?;
+    stranded.start()?;
 
     // The outside, once there is something behind it.
     let receivers = ports.receive(&writers, &views)?;
@@ -267,7 +282,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     )?;
 
     let service = service::Service::ready(views.status.clone(), config.init_complete_file.as_deref());
-    let reason = parting::ended(&views, service.run(&exit));
+    let reason = parting::ended(&views, service.run(&exit, &views.is_restarting));
 
     // Stop order: no new orders from people and clients; no packets; the stages; what they wrote to.
     tracing::info!("stopping: {reason}");
@@ -288,5 +303,9 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     }
     clients.shutdown_background();
     runtime.shutdown_timeout(Duration::from_millis(500));
-    if reason.status == Status::Done { Ok(()) } else { Err(reason) }
+    match reason.status {
+        Status::Done if views.is_restarting.load(Relaxed) && !signals::is_asked_to_end() => Err(stranded::restart()),
+        Status::Done => Ok(()),
+        _failed => Err(reason),
+    }
 }

@@ -42,6 +42,8 @@ pub enum Event {
     Prefer(Slot),
     /// The cluster agreed on the version of the slot with this bank hash.
     DuplicateConfirmed { slot: Slot, hash: Hash },
+    /// Confirmed blocks descend from the block with this id, and the version of its slot here is dead or another one.
+    BuiltOn { slot: Slot, id: Hash },
     /// Another version of the slot is at hand, and is the one that the cluster agreed on.
     Superseded { slot: Slot },
 }

@@ -64,6 +64,7 @@ impl Replay {
             Event::Root(slot) => self.handle_root(slot, out),
             Event::Prefer(slot) => self.preferred = Some(slot),
             Event::DuplicateConfirmed { slot, hash } => self.handle_agreed(slot, hash, out),
+            Event::BuiltOn { slot, id } => self.handle_built_on(slot, id, out),
             Event::Superseded { slot } => self.handle_superseded(slot, out),
         }
         self.schedule(out);

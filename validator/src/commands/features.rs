@@ -1,5 +1,7 @@
 //! `validator features`: the feature gates of a cluster, who has their rules, and whether this version can follow it.
 
+mod wiki;
+
 use {
     super::{
         gates::{Gates, names},
@@ -14,6 +16,7 @@ use {
 
 /// Prints them all. An error where this version cannot follow.
 pub fn features(ledger: &Path, args: &FeaturesArgs) -> Result<(), Failure> {
+    let plans = wiki::Plans::read(args.schedule.as_deref(), args.version_floor.as_deref())?;
     let gates = Gates::ask(&on_chain::rpc(ledger, args.url.as_deref())?).map_err(Failure::failed)?;
     if gates.accounts.is_empty() {
         return Err(Failure::failed("the RPC node shows no feature accounts")
@@ -21,14 +24,17 @@ pub fn features(ledger: &Path, args: &FeaturesArgs) -> Result<(), Failure> {
     }
     let verdict = judge(&gates);
     if args.format.json() {
-        println!("{}", to_json(&gates, verdict.as_ref().err()));
+        let mut report = to_json(&gates, verdict.as_ref().err());
+        (report["scheduled_and_missing"], report["version_floors"]) = (json!(plans.missing), json!(plans.floors));
+        println!("{report}");
     } else {
         gates.accounts.iter().for_each(|gate| println!("{}", line(&gates, gate)));
+        plans.lines().iter().for_each(|line| println!("{line}"));
         if verdict.is_ok() {
             println!("this version can follow the cluster, which is at slot {}", gates.slot);
         }
     }
-    verdict
+    verdict.and_then(|()| plans.judge())
 }
 
 /// What is not known to be a gate of the cluster is shown, and decides nothing.

@@ -29,6 +29,8 @@ pub struct Evidence {
     pub(super) standby: Standby,
     /// The hold on automatic failover, if one is set.
     pub(super) hold: Option<Problem>,
+    /// Says why this machine will not catch up by waiting.
+    pub(super) stranded: Option<Problem>,
     /// Describes a second process that uses the identity's keys.
     pub(super) duplicate: Option<String>,
     /// Says why this machine does not trust the vote store.
@@ -149,6 +151,7 @@ impl Default for Evidence {
             next_leader_slot: None,
             standby: Standby::Unknown,
             hold: None,
+            stranded: None,
             duplicate: None,
             quarantine: None,
             etcd: EtcdReport::default(),

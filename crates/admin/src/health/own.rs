@@ -2,10 +2,15 @@
 
 use {
     super::{
-        CERTIFICATES, Check, DISKS, LINK, NOTIFY, VOTER_KEY, certificates, deliveries::Delivery, fine,
+        CERTIFICATES, Check, DISKS, FEATURES, LINK, NOTIFY, VOTER_KEY, bad, certificates, deliveries::Delivery, fine,
         machines::Machine, unknown, warn, watch::Observation,
     },
-    crate::{disks::DiskUsage, pair::Level, status::NodeStatus},
+    crate::{
+        disks::DiskUsage,
+        pair::Level,
+        problem::{Problem, ProblemKind},
+        status::NodeStatus,
+    },
     serde::{Deserialize, Serialize},
     std::time::Duration,
     tandem_env::machine::format_size,
@@ -50,6 +55,7 @@ pub(super) fn checks(seen: &Observation<'_>, link_missing_for: Duration) -> Vec<
         (VOTER_KEY, node.vote_account.as_ref().map(|_| check_voter_keys(host, &seen.voter_keys, node))),
         (DISKS, Some(check_disks(host, &node.disks))),
         (NOTIFY, check_deliveries(host, &seen.deliveries)),
+        (FEATURES, check_features(host, &node.problems)),
     ];
     all.into_iter().filter_map(|(name, check)| Some(Check { name: name.to_owned(), ..check? })).collect()
 }
@@ -129,6 +135,12 @@ fn check_disks(host: &str, disks: &[DiskUsage]) -> Check {
         Some(why) => warn(format!("{name} of {host} ({}) has {free} left: {why}", fullest.location), fullest.remedy()),
         None => fine(format!("the fullest of {host}, {name}, has {} % free", fullest.free_percent())),
     }
+}
+
+fn check_features(host: &str, problems: &[Problem]) -> Option<Check> {
+    let find = |kind| Problem::find(problems, &[kind]).map(|it| (format!("{host}: {}", it.what), &it.remedy));
+    let unsupported = find(ProblemKind::FeatureUnsupported).map(|(text, remedy)| bad(text, remedy));
+    unsupported.or_else(|| find(ProblemKind::NewerRelease).map(|(text, remedy)| warn(text, remedy)))
 }
 
 fn check_deliveries(host: &str, deliveries: &[Delivery]) -> Option<Check> {

@@ -18,6 +18,11 @@ pub(super) fn check(evidence: &Evidence) -> Check {
             "stop the other process, because the two can cast conflicting votes",
         );
     }
+    // If the other machine is the owner, the standby check names this problem.
+    let is_owner_elsewhere = matches!(evidence.owner, Owner::Active { is_here: false, .. });
+    if let Some(problem) = evidence.stranded.as_ref().filter(|_| !is_owner_elsewhere) {
+        return bad(format!("NOT VOTING here: {}", problem.what), &problem.remedy);
+    }
     let check = check_owner(evidence).or_else(|| check_chain(evidence)).unwrap_or_else(|| check_votes(evidence));
     // Without a quorum no machine can take over, so that advice would be wrong.
     let is_store_silent = matches!(evidence.standby, Standby::StoreSilent(_) | Standby::Unknown);

@@ -9,7 +9,10 @@ use {
         own::{self, MachineReport, VoterKeys},
         standby::START_MAX,
     },
-    crate::{problem::ProblemKind, status::NodeStatus},
+    crate::{
+        problem::{Problem, ProblemKind},
+        status::NodeStatus,
+    },
     std::{collections::VecDeque, time::Duration},
     tandem_fence::{
         hints::{PresenceRecord, SharedHealth},
@@ -169,7 +172,9 @@ impl HealthWatch {
             admission: node.standing.clone(),
             leader_slots: self.leader_slots.iter().filter(counted).copied().collect(),
             next_leader_slot: node.next_leader_slot,
-            hold: node.problems.iter().find(|problem| problem.kind == ProblemKind::FailoverHeld.name()).cloned(),
+            hold: Problem::find(&node.problems, &[ProblemKind::FailoverHeld]).cloned(),
+            stranded: Problem::find(&node.problems, &[ProblemKind::CannotCatchUp, ProblemKind::WrongShredVersion])
+                .cloned(),
             duplicate: node.twin.as_ref().map(|twin| twin.reason.clone()),
             quarantine: node.quarantine.clone(),
             machine_checks,

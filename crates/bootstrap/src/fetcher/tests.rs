@@ -95,6 +95,7 @@ fn start(entrypoint: Option<SocketAddr>, rules: &Fetch) {
         bind: Ipv4Addr::LOCALHOST.into(),
         announce: Some(Ipv4Addr::LOCALHOST.into()),
         ports: 61_000..=65_000,
+        gossip_port: None,
         entrypoints: Vec::from_iter(entrypoint),
         pair: Vec::new(),
         allow_private_addresses: true,

@@ -7,7 +7,7 @@ use {
 
 /// Holds the flags for downloading the genesis and snapshots. Their meanings are agave's.
 #[derive(Args, Debug, Clone, PartialEq)]
-#[command(next_help_heading = "Fetching genesis and snapshots (needs --entrypoint)")]
+#[command(next_help_heading = "Fetching genesis and snapshots")]
 #[command(group(ArgGroup::new(KNOWN_VALIDATORS).multiple(true)))]
 pub struct FetchArgs {
     /// Do not fetch the genesis when the ledger folder has none

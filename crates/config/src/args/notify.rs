@@ -10,13 +10,14 @@ use {
 const NOTIFY: &str = "Notifications";
 
 /// The flags whose values `config show` hides.
-pub const SECRET_FLAGS: [&str; 6] = [
+pub const SECRET_FLAGS: [&str; 7] = [
     "telegram-bot-token",
     "slack-webhook",
     "discord-webhook",
     "pagerduty-integration-key",
     "notify-webhook",
     "heartbeat-url",
+    "snapshot-url",
 ];
 
 #[derive(Args, Debug, Clone, PartialEq)]

@@ -150,7 +150,8 @@ impl Checker {
             }
             thread::sleep(Duration::from_millis(5));
         }
-        let gates = session.views.chain.load().processed.foreign_gates();
+        let mut gates = session.views.chain.load().processed.gate_accounts();
+        gates.retain(|gate| gate.is_tolerated || gate.lacks_rules() || gate.ends_us());
         Difference {
             cluster,
             local: session.comparator.local(cluster.slot).cloned(),

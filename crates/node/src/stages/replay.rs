@@ -2,6 +2,8 @@
 //! tells what was frozen.
 
 mod certificates;
+mod confirmed;
+mod gates;
 mod own;
 mod pace;
 mod root;
@@ -26,7 +28,7 @@ use {
     rules::{LastDead, Rules},
     snapshots::Intervals,
     std::{
-        collections::{BTreeMap, VecDeque},
+        collections::{BTreeMap, BTreeSet, VecDeque},
         sync::Arc,
     },
     tandem_bank::{Bank, Forks},
@@ -38,7 +40,7 @@ use {
     tandem_replay::{Config, Effect, Event, Replay},
     tandem_shred::Shred,
     tandem_state::{Building, Dead, Finished, signatures_of},
-    tandem_types::{BlockKey, Signature, Slot, Tick, VersionedTransaction},
+    tandem_types::{BlockId, BlockKey, Signature, Slot, Tick, VersionedTransaction},
     tandem_votor::Block,
     tokio::sync::broadcast,
 };
@@ -55,6 +57,10 @@ pub struct ReplayStage {
     building: BTreeMap<Slot, Building>,
     /// Of blocks of Alpenglow, until ours has made room, or the root has passed one that never did.
     versions: BTreeMap<Slot, Vec<Shred>>,
+    /// Under Alpenglow, the finalized blocks that replay has not begun yet.
+    finalized: BTreeMap<Slot, BlockId>,
+    /// Under Tower BFT, the slots above the root that the cluster has confirmed.
+    confirmed: BTreeSet<Slot>,
     /// `None`: no snapshots are written.
     snapshots: Option<Intervals>,
     /// Up to here an earlier life of this node had rooted its ledger.
@@ -80,6 +86,8 @@ impl ReplayStage {
             forks: root.forks().clone(),
             building: BTreeMap::new(),
             versions: BTreeMap::new(),
+            finalized: BTreeMap::new(),
+            confirmed: BTreeSet::new(),
             snapshots,
             rooted_before: shared.views.ledger.root(),
             roots: Roots::default(),
@@ -123,6 +131,7 @@ impl ReplayStage {
             ReplayInput::Root(key) => return self.take_root(key),
             ReplayInput::RootWritten(written) => return self.take_written(written),
             ReplayInput::DuplicateConfirmed(BlockKey { slot, hash }) => {
+                self.confirmed.insert(slot);
                 self.handle(Event::DuplicateConfirmed { slot, hash });
             }
             ReplayInput::Version { block: Block { slot, id }, shreds } => {
@@ -210,7 +219,12 @@ impl ReplayStage {
         }
         self.tell_created(slot, parent.slot());
         let hash = self.shared.views.ledger.bank_hash(slot).filter(|_| slot <= self.rooted_before);
-        self.building.insert(slot, Building::begin(&parent, slot, hash, self.shared.views.vote_account));
+        let mut building = Building::begin(&parent, slot, hash, self.shared.views.vote_account);
+        if let Some(id) = hash.is_none().then(|| self.finalized_id(&parent, slot)).flatten() {
+            self.shared.views.counters.add("footers_already_finalized", 1);
+            building.trust_footer(id);
+        }
+        self.building.insert(slot, building);
     }
 
     fn execute(&mut self, slot: Slot, from: u32, upto: u32) -> Result<(), Dead> {

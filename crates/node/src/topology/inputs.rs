@@ -33,7 +33,7 @@ pub enum GossipCommand {
 pub enum ShredInput {
     /// A repair answer whose nonce was ours.
     Repaired(Shred),
-    /// The other machine of the pair forwarded this shred. It is not verified yet.
+    /// The other machine of the pair forwarded this shred, or it came during the start. It is not verified yet.
     Relayed(Shred),
     /// Cut and signed here, under a leader-slot claim: kept, then sent.
     Own {
@@ -206,6 +206,8 @@ pub enum RoleInput {
         alive: bool,
     },
     Failover(FailoverInput),
+    /// A newer snapshot is here. The node starts again from it, unless it has claimed the identity meanwhile.
+    RestartIfStandby,
 }
 
 /// To the snapshot stage: a root to be written down. As long as it is not, the accounts' log gives back no space.

@@ -33,8 +33,9 @@ impl Announcer {
             let server = AdminServer::start_for_startup(&ledger, startup.clone(), &runtime);
             let _until_the_end = server.inspect_err(|failure| tracing::warn!("{failure}"));
             while let Some(report) = startup.report() {
-                let _nobody_may_listen =
-                    sd_notify::notify(false, &[NotifyState::Status(&format!("starting: {report}"))]);
+                // The watchdog is already running if this process has restarted itself.
+                let states = [NotifyState::Status(&format!("starting: {report}")), NotifyState::Watchdog];
+                let _nobody_may_listen = sd_notify::notify(false, &states);
                 if !goes_on(UPDATE_EVERY) {
                     break;
                 }

@@ -88,11 +88,13 @@ pub fn survey_cluster(config: &Config, patience: Duration) -> Result<Survey, Fai
     survey(&bootstrap_network(config, Vec::new()), &config.fetch, patience, &runtime::start()?)
 }
 
-fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
+/// Describes how a node that is not in gossip under its own identity reaches the cluster.
+pub fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
     Network {
         bind: config.network.bind,
         announce: config.network.announce,
         ports: config.network.ports.first..=config.network.ports.last,
+        gossip_port: config.network.gossip_port,
         entrypoints: config.network.entrypoints.clone(),
         pair,
         allow_private_addresses: config.network.allow_private_addresses,

@@ -5,7 +5,15 @@ use {
     crate::{signals, stage::ExitLatch},
     arc_swap::ArcSwap,
     sd_notify::NotifyState,
-    std::{fs::File, path::Path, sync::Arc, time::Duration},
+    std::{
+        fs::File,
+        path::Path,
+        sync::{
+            Arc,
+            atomic::{AtomicBool, Ordering::Relaxed},
+        },
+        time::Duration,
+    },
     tandem_admin::status::NodeStatus,
     tandem_env::exit::Failure,
     tandem_role::event::RoleState,
@@ -34,15 +42,16 @@ impl Service {
         Self { seen: status.load_full(), status, said: String::new() }
     }
 
-    /// Until the node is to end; returns why.
-    pub fn run(mut self, exit: &ExitLatch) -> Failure {
+    /// Runs until the node is to end, and returns why. The manager must not hear of a stop that only precedes a restart
+    /// of the same process, because it would kill the process after its timeout.
+    pub fn run(mut self, exit: &ExitLatch, is_restarting: &AtomicBool) -> Failure {
         let reason = loop {
             if let Some(reason) = exit.wait(Duration::from_secs(1)) {
                 break reason;
             }
             self.look();
         };
-        tell(&[NotifyState::Stopping]);
+        tell(&[if is_restarting.load(Relaxed) { NotifyState::Watchdog } else { NotifyState::Stopping }]);
         self.release_after_failure(&reason, exit);
         reason
     }

@@ -229,7 +229,7 @@ impl Parts<'_> {
             ShredsOut::of(writers),
             (readers.tvu_packets, readers.shreds),
             &bells.shreds,
-            ports.tvu.clone(),
+            (ports.tvu.clone(), ports.vote_sender.clone()),
             ledger,
             contacts::address_rule(config),
         );
@@ -244,8 +244,10 @@ impl Parts<'_> {
                 inbox: readers.repair,
             },
             RepairPorts { client: ports.repair.clone(), server: ports.serve_repair.clone() },
+            &bells.repair,
             [random_seed(), random_seed(), random_seed()],
         );
+        let repair = repair.map_err(|error| no_threads("repair", &error))?;
         spawn("repair", Box::new(repair), &bells.repair)?;
         let tpu = TpuStage::new(shared.clone(), TpuOut::of(writers), readers.tpu_packets, readers.vote_packets)
             .map_err(|error| no_threads("tpu", &error))?;

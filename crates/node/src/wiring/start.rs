@@ -2,9 +2,10 @@
 //! the shred version) counts, not the genesis.
 
 mod accounts;
+mod early_shreds;
 mod preload;
 
-pub use accounts::StartAccounts;
+pub use {accounts::StartAccounts, early_shreds::store_early_shreds};
 
 use {
     super::chain::catch_up_slots,

@@ -24,9 +24,20 @@ impl Replay {
         }
     }
 
+    pub(super) fn handle_built_on(&mut self, slot: Slot, id: Hash, out: &mut Vec<Effect>) {
+        match self.tree.get(slot) {
+            None | Some(Node { state: State::Producing, .. }) => out.push(ignored(slot, Ignored::Unexpected)),
+            Some(_) => self.dump_for(slot, id, out),
+        }
+    }
+
     /// Forgets our version of a slot, and begins anew with what descends from it when the right one is there.
     pub(super) fn dump(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         let wanted = *self.agreed.get(&slot).expect("invariant: only a slot that the cluster agreed on is dumped");
+        self.dump_for(slot, wanted, out);
+    }
+
+    fn dump_for(&mut self, slot: Slot, wanted: Hash, out: &mut Vec<Effect>) {
         let dumps = self.dumps.entry(slot).or_default();
         *dumps += 1;
         if *dumps > DUMPS_MAX {

@@ -20,7 +20,7 @@ use {
         client::AdminClient,
         health::Check,
         pair::{Level, describe_build},
-        problem::Problem,
+        problem::{Problem, ProblemKind},
         socket_path,
         status::{NextIdentity, NodeStatus, StandingReport, VoteFates},
     },
@@ -103,7 +103,8 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
                     "caught up",
                     format!("no: tip {}, the cluster's {}", status.tip, status.cluster_tip),
                     "a node that has not caught up cannot take over",
-                    "wait, and watch it with `validator monitor`",
+                    Problem::find(&status.problems, &[ProblemKind::CannotCatchUp, ProblemKind::WrongShredVersion])
+                        .map_or("wait, and watch it with `validator monitor`", |problem| &problem.remedy),
                 ));
             }
             Some(running)

@@ -8,6 +8,7 @@ use {
     },
     crate::args::{FailoverMode, PairInitArgs},
     std::net::{IpAddr, Ipv4Addr},
+    tandem_genesis::{DEVNET_GENESIS_HASH, MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH},
     toml::{Table, Value},
 };
 
@@ -131,6 +132,17 @@ impl Settings {
         }
         if !known.is_empty() {
             self.network.insert("known-validator".to_owned(), known.into());
+        }
+
+        let is_public = |hash: &String| {
+            [MAINNET_BETA_GENESIS_HASH, TESTNET_GENESIS_HASH, DEVNET_GENESIS_HASH].contains(&hash.as_str())
+        };
+        let has_own_interval =
+            self.kept.keys().any(|name| name.ends_with("snapshot-interval-slots") || name.ends_with("-snapshots"));
+        if cluster.genesis_hash.as_ref().is_some_and(is_public) && !has_own_interval {
+            let why = "the incremental snapshots of agave's nodes then fit this node's full ones";
+            let interval = self.choose("full-snapshot-interval-slots", None, 200_000.into(), why);
+            self.ledger.extend(interval);
         }
 
         if !self.kept.contains_key("rpc-port") {

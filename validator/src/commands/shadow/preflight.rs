@@ -122,6 +122,16 @@ fn judge_gates(gates: &Gates) -> Finding {
         let remedy = gates.remedy_for_alpenglow().unwrap_or("run a newer version to follow beyond that slot");
         return Finding::warn(GATES, fact, format!("the run will end at slot {slot}"), remedy);
     }
+    let tolerated = || gates.accounts.iter().filter(|gate| gate.is_tolerated);
+    if tolerated().next().is_some() {
+        let fact = format!("this version does not know the active {}", names(tolerated()));
+        return Finding::warn(
+            GATES,
+            fact,
+            "bank hashes may differ, and a validator may refuse to start",
+            "run a newer version",
+        );
+    }
     if gates.unheard_of().next().is_some() {
         let fact = format!("this version does not know the pending {}", names(gates.unheard_of()));
         let reason = format!("bank hashes may differ from epoch {} on", gates.next_epoch());
@@ -140,15 +150,18 @@ const MAINNET_ARCHIVE_BYTES: u64 = 109_000_000_000;
 mod tests {
     use {
         super::*,
-        crate::commands::gates::tests::{ALPENGLOW, UNHEARD_OF, gates},
+        crate::commands::gates::tests::{ALPENGLOW, ANNOUNCED, UNHEARD_OF, gates},
     };
 
     #[test]
-    fn an_unknown_gate_fails_when_active_and_warns_when_pending() {
+    fn only_an_active_gate_that_is_known_to_lack_its_rules_stops_the_run() {
         let verdict = |accounts: &[_]| judge_gates(&gates(accounts)).verdict;
         assert_eq!(verdict(&[(ALPENGLOW, Some(0))]), Verdict::Ok);
         assert_eq!(verdict(&[(ALPENGLOW, None)]), Verdict::Warn);
         assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (UNHEARD_OF, None)]), Verdict::Warn);
-        assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (UNHEARD_OF, Some(3))]), Verdict::Fail);
+        assert_eq!(verdict(&[(ALPENGLOW, Some(0)), (ANNOUNCED, Some(3))]), Verdict::Fail);
+        let mut tolerated = gates(&[(ALPENGLOW, Some(0)), (UNHEARD_OF, Some(3))]);
+        tolerated.accounts[1].is_tolerated = true;
+        assert_eq!(judge_gates(&tolerated).verdict, Verdict::Warn);
     }
 }

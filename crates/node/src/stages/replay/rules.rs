@@ -2,7 +2,7 @@
 //! and gives its identity back: a block executed by other rules has another bank hash, and a vote for it is a vote for a fork of one.
 
 use {
-    super::ReplayStage,
+    super::{ReplayStage, gates::Outlook},
     crate::{
         parting,
         topology::{Disagreed, RoleInput},
@@ -58,8 +58,7 @@ impl ReplayStage {
         if let Some(LastDead { reason, .. }) = &died {
             said += &format!("; it is dead here, because {reason}");
         }
-        let gates = views.chain.load().finalized.foreign_gates();
-        let names = gates.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let names = Outlook::of(&views, &views.chain.load().finalized).missing_names();
         if !names.is_empty() {
             said += &format!("; a feature has waited that this version does not have ({names})");
             views.lacks_rules.store(true, Relaxed);
@@ -95,7 +94,9 @@ impl ReplayStage {
         self.rules.next_look = now + LOOK_AHEAD_EVERY;
         let root = self.shared.views.chain.load().finalized.clone();
         self.judge_standing(&root);
-        for gate in root.foreign_gates() {
+        let outlook = Outlook::of(&self.shared.views, &root);
+        outlook.report(&self.shared.views.figures.problems, &root);
+        for gate in outlook.foreign {
             if !self.rules.told.insert(gate.id) {
                 continue;
             }

@@ -1,3 +1,4 @@
+mod confirmed;
 mod roots;
 mod rules;
 mod strict_shreds;

@@ -165,7 +165,7 @@ impl Checker {
 
         let known = views.peers.load_full();
         // Gossip still lists the identities that this process had before a handover.
-        let others = known.iter().filter(|peer| !self.own_outsets.contains(&peer.outset));
+        let others = known.values().filter(|peer| !self.own_outsets.contains(&peer.outset));
         let mut others: Vec<(&ContactInfo, SocketAddr)> =
             others.filter_map(|peer| Some((peer, peer.gossip()?))).collect();
         let same_address = others.iter().filter(|(_, gossip)| gossip.ip() == announced.ip());

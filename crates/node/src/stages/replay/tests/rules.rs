@@ -6,6 +6,7 @@ use {
     solana_feature_gate_interface::{self as feature, Feature},
     tandem_accounts::{Batch, Version},
     tandem_epoch::gate_ids::TEST_GATE,
+    tandem_wire::contact_info,
 };
 
 impl Case {
@@ -15,6 +16,12 @@ impl Case {
         let rooted = self.world.root.forks().accounts().rooted();
         let gate = Version { key, account, slot: 0 };
         rooted.commit(&Batch { slot: 0, accounts: &[gate], notes: &[] }).expect("memory");
+    }
+
+    /// Makes all of the stake announce this release of agave, with another feature set than ours.
+    fn cluster_runs(&self, release: &str) {
+        let version = contact_info::Version::of_release(release).expect("a release");
+        self.world.set_peers([contact_info::ContactInfo::new(leader().pubkey(), 1, 1, version)]);
     }
 
     /// Why the role stage was asked to end the node.
@@ -59,8 +66,12 @@ fn a_gate_that_is_known_to_come_ends_the_node_before_its_epoch() {
 
 #[test]
 fn a_node_that_cannot_agree_with_its_cluster_ends_and_says_what_it_may_lack() {
-    for (unheard_of, lacks_rules) in [(None, false), (Some(Pubkey::new_from_array([7; 32])), true)] {
+    let gate = Some(Pubkey::new_from_array([7; 32]));
+    for (unheard_of, release, lacks_rules) in
+        [(None, "5.0.0", false), (gate, "5.0.0", true), (gate, "4.4.0", false), (Some(TEST_GATE), "4.4.0", true)]
+    {
         let mut case = Case::new();
+        case.cluster_runs(release);
         unheard_of.into_iter().for_each(|id| case.gate_waits(id));
         let mut stage = case.run();
         let block = Block { slot: 5, id: BlockId(Hash::new_from_array([9; 32])) };
@@ -68,7 +79,11 @@ fn a_node_that_cannot_agree_with_its_cluster_ends_and_says_what_it_may_lack() {
         let reason = case.cannot_follow();
         assert!(reason.contains("slot 5 differs"), "{reason}");
         assert_eq!(reason.contains("newer version"), lacks_rules, "{reason}");
-        assert!(unheard_of.is_none_or(|id| reason.contains(&id.to_string())), "{reason}");
+        assert!(unheard_of.is_none_or(|id| reason.contains(&id.to_string()) == lacks_rules), "{reason}");
+        let problems = Vec::from_iter(case.world.shared.views.figures.problems.all().into_iter().map(|it| it.kind));
+        let expected =
+            if lacks_rules { Some("feature_unsupported") } else { unheard_of.is_none().then_some("newer_release") };
+        assert_eq!(problems, Vec::from_iter(expected), "{release}");
         assert_eq!(case.world.shared.views.lacks_rules.load(Relaxed), lacks_rules);
     }
 }

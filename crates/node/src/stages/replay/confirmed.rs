@@ -1,0 +1,52 @@
+//! Finds the block that keeps a node from catching up under Tower BFT, and has it fetched again.
+//!
+//! Gossip has only recent votes, so a node that is behind never hears that an old block was confirmed. It learns that
+//! from the confirmed blocks above it instead, because each block's shreds are chained to the id of its parent.
+
+use {
+    super::ReplayStage,
+    std::collections::BTreeSet,
+    tandem_ledger::LedgerReader,
+    tandem_replay::Event,
+    tandem_types::{BlockId, Slot},
+};
+
+impl ReplayStage {
+    /// Looks for such a block if replay has frozen nothing since the last call.
+    pub(super) fn replace_block_under_confirmed(&mut self, is_stalled: bool) {
+        let (root, ledger) = (self.machine.root(), &self.shared.views.ledger);
+        self.confirmed = self.confirmed.split_off(&root);
+        if is_stalled
+            && self.todo.is_empty()
+            && let Some((slot, id)) = wrong_block(ledger, root, &self.confirmed)
+        {
+            self.handle(Event::BuiltOn { slot, id: id.0 });
+        }
+    }
+}
+
+/// Follows the chain down from the newest confirmed block. Returns the first slot whose block here is not the one that
+/// its child is chained to, or else the lowest dead one, with the id that the cluster's block has.
+fn wrong_block(ledger: &LedgerReader, root: Slot, confirmed: &BTreeSet<Slot>) -> Option<(Slot, BlockId)> {
+    let mut slot = confirmed.iter().rev().copied().find(|slot| ledger.is_complete(*slot))?;
+    let (mut confirmed_above, mut lowest_dead) = (0, None);
+    loop {
+        confirmed_above += usize::from(confirmed.contains(&slot));
+        let (parent, id) = (ledger.slot_meta(slot)?.parent?, ledger.parent_block_id(slot)?);
+        if parent <= root {
+            return lowest_dead;
+        }
+        let proven = (confirmed_above >= CONFIRMED_ABOVE_MIN).then_some((parent, id));
+        match (ledger.block_id(parent), ledger.is_dead(parent)) {
+            (Some(ours), is_dead) if ours == id => lowest_dead = if is_dead { proven } else { lowest_dead },
+            (Some(_), _) | (None, true) => return proven,
+            // Repair is still fetching this block.
+            (None, false) => return None,
+        }
+        slot = parent;
+    }
+}
+
+/// Votes do not name block ids, so a leader could give us a version of its confirmed slot with another ancestry. This
+/// many confirmed slots need the leaders of eight windows in a row.
+const CONFIRMED_ABOVE_MIN: usize = 32;

@@ -1,0 +1,73 @@
+//! Weighs the evidence that the cluster is getting feature gates whose rules this version lacks.
+//!
+//! Anybody can create a pending feature account, so an unknown one counts only if most of the stake announces a newer
+//! feature set in gossip. That announcement is also the earliest sign of all, and usually comes weeks before a gate.
+
+use {
+    tandem_admin::problem::ProblemKind,
+    tandem_bank::{Bank, GateAccount},
+    tandem_types::AGAVE_RELEASE,
+    tandem_views::{Problems, Views},
+    tandem_wire::contact_info::Version,
+};
+
+pub(super) struct Outlook {
+    /// Lists the gates on chain that this version lacks.
+    pub foreign: Vec<GateAccount>,
+    /// Is the percentage of the stake whose release may know gates that ours does not, if that is more than half.
+    newer_percent: Option<u128>,
+}
+
+impl Outlook {
+    /// Reads the feature accounts of `root`, and the versions that its validators announce.
+    pub fn of(views: &Views, root: &Bank) -> Self {
+        let (peers, stakes) = (views.peers.load(), root.epoch_stakes(root.epoch()));
+        let ours = Version::of_release(AGAVE_RELEASE).unwrap_or_default();
+        let our_set = tandem_epoch::release_feature_set();
+        // An older release has another feature set too, but no gate that we lack.
+        let is_newer = |it: &Version| it.feature_set != our_set && (it.major, it.minor) >= (ours.major, ours.minor);
+        let newer_percent = stakes.and_then(|stakes| {
+            let nodes = stakes.staked_nodes().iter();
+            let newer = nodes.filter(|(node, _)| peers.get(node).is_some_and(|peer| is_newer(&peer.version)));
+            let (newer, total) =
+                (newer.map(|(_, stake)| u128::from(*stake)).sum::<u128>(), stakes.total_stake().into());
+            (2 * newer > total).then(|| 100 * newer / total)
+        });
+        Self { foreign: root.foreign_gates(), newer_percent }
+    }
+
+    /// Lists the missing gates that the cluster really has. The text is empty if there are none.
+    pub fn missing_names(&self) -> String {
+        let real = self.foreign.iter().filter(|account| account.gate.is_some() || self.newer_percent.is_some());
+        Vec::from_iter(real.take(NAMES_MAX).map(ToString::to_string)).join(", ")
+    }
+
+    /// Raises or clears the two problems, of which a node has at most one.
+    pub fn report(&self, problems: &Problems, root: &Bank) {
+        let (names, epoch) = (self.missing_names(), root.epoch() + 1);
+        if names.is_empty() {
+            problems.clear(ProblemKind::FeatureUnsupported);
+        } else {
+            let slot = root.epoch_schedule().get_first_slot_in_epoch(epoch);
+            let what =
+                format!("this version lacks the feature {names}, and stops when epoch {epoch} begins at slot {slot}");
+            let remedy = match self.foreign.iter().any(GateAccount::is_alpenglow) {
+                true => "let agave vote through the change to Alpenglow, and return from a later snapshot",
+                false => {
+                    "before then, upgrade both machines or go back to agave with `validator vote-history export --seal`"
+                }
+            };
+            problems.raise(ProblemKind::FeatureUnsupported, what, remedy.to_owned());
+        }
+        match self.newer_percent.filter(|_| names.is_empty()) {
+            Some(percent) => problems.raise(
+                ProblemKind::NewerRelease,
+                format!("{percent} % of the stake announces feature gates that are newer than those of agave {AGAVE_RELEASE}"),
+                "upgrade before they activate; `validator features --schedule URL` names the missing ones".to_owned(),
+            ),
+            None => problems.clear(ProblemKind::NewerRelease),
+        }
+    }
+}
+
+const NAMES_MAX: usize = 4;

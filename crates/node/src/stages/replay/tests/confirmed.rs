@@ -1,0 +1,37 @@
+//! A node that catches up under Tower BFT fetches an old block again if confirmed blocks descend from it.
+
+use super::*;
+
+/// Confirms the slots from 10 to `newest` in a chain of 50 blocks, and returns what replay then tells the shred stage.
+fn facts_after(newest: Slot, damage: impl FnOnce(&mut Case)) -> Vec<String> {
+    let mut case = Case::new();
+    case.insert_line(&Vec::from_iter(1..=50));
+    damage(&mut case);
+    let mut stage = case.run();
+    for slot in 10..=newest {
+        case.tell(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(slot, Hash::default())));
+    }
+    let _until_replay_stalls = case.facts();
+    for second in 1..=2 {
+        while stage.step(Tick::from_millis(second * 10_000)).expect("no failure") == Progress::Busy {}
+    }
+    case.facts()
+}
+
+#[test]
+fn a_dead_block_is_fetched_again_once_enough_of_its_descendants_are_confirmed() {
+    let mark_dead = |case: &mut Case| [3, 5].into_iter().for_each(|slot| case.ledger.mark_dead(slot).expect("a disk"));
+    assert_eq!(facts_after(41, mark_dead), ["dump 3"]);
+    assert_eq!(facts_after(40, mark_dead), [""; 0]);
+}
+
+#[test]
+fn another_version_is_replaced_before_its_child_that_it_made_dead() {
+    let facts = facts_after(50, |case| {
+        let other = case.world.shred(1, 0, case.world.root_id(), &case.world.entries(&case.world.root, 1)[..2], true);
+        case.ledger.purge_slot(1).expect("a disk");
+        case.insert(&other);
+        case.ledger.mark_dead(2).expect("a disk");
+    });
+    assert_eq!(facts, ["dump 1"]);
+}

@@ -1,0 +1,29 @@
+//! Passes the shreds that arrived during the load of a snapshot to the shred stage, which verifies and stores them.
+
+use {
+    crate::topology::ShredInput,
+    std::{
+        sync::{Arc, atomic::Ordering::Relaxed},
+        thread,
+    },
+    tandem_bootstrap::Spool,
+    tandem_env::{Waits, exit::Failure},
+    tandem_shred::Shred,
+    tandem_views::Views,
+};
+
+/// Starts a thread that ends after the last shred, or with the shred stage.
+pub fn store_early_shreds(spool: Option<Spool>, views: &Arc<Views>, stage: Waits<ShredInput>) -> Result<(), Failure> {
+    let Some(spool) = spool else { return Ok(()) };
+    let views = views.clone();
+    let run = move || {
+        let shreds = spool.into_packets().filter_map(|packet| Shred::parse(packet).ok());
+        let mut wanted = shreds.filter(|shred| shred.slot() > views.root.load(Relaxed));
+        let _the_node_is_ending = wanted.try_for_each(|shred| {
+            views.counters.add("shreds_from_load", 1);
+            stage.send(ShredInput::Relayed(shred))
+        });
+    };
+    let spawned = thread::Builder::new().name("early-shreds".into()).spawn(run);
+    spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread for early shreds: {error}")))
+}

@@ -1,0 +1,212 @@
+//! Watches for a node that will not catch up by waiting, names the cause, and cures it where it can.
+//!
+//! A node that does not own the identity downloads a newer snapshot while it keeps running, and then executes its own
+//! command line again. The start verifies the snapshot before it gives up the local state.
+
+mod lag;
+
+use {
+    super::{chain, pair, runtime, store::Store},
+    crate::{config::Config, signals, topology::RoleInput},
+    lag::{Lag, LagWatch},
+    std::{
+        env,
+        os::unix::process::CommandExt,
+        path::{Path, PathBuf},
+        process::Command,
+        sync::{Arc, Weak},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::{problem::ProblemKind, status::NodeStatus},
+    tandem_bootstrap::{Fetch, Here, Listening, Network, Observer, Wanted},
+    tandem_env::{Waits, exit::Failure},
+    tandem_net::ip_echo,
+    tandem_role::event::RoleState,
+    tandem_snapshot::find_highest,
+    tandem_telemetry::logging,
+    tandem_types::Slot,
+    tandem_views::Views,
+    tandem_wire::ip_echo::Request,
+};
+
+pub struct Watch {
+    config: Arc<Config>,
+    store: Store,
+    views: Weak<Views>,
+    role: Waits<RoleInput>,
+    lag: LagWatch,
+    /// The next search for a snapshot, and the next question to the entrypoints, begin no sooner.
+    search_at: Instant,
+    ask_at: Instant,
+}
+
+impl Watch {
+    /// Prepares the watch. It does nothing until it is started.
+    pub fn new(config: Arc<Config>, store: Store, views: &Arc<Views>, role: Waits<RoleInput>) -> Self {
+        // If a snapshot did not help, as with a closed repair port, the node must not download one after another.
+        let has_restarted = env::var_os(RESTARTED).is_some();
+        let search_at = Instant::now() + if has_restarted { PAUSE_AFTER_RESTART } else { Duration::ZERO };
+        let (views, lag) = (Arc::downgrade(views), LagWatch::new(config.fetch.local_age_max));
+        Self { config, store, views, role, lag, search_at, ask_at: Instant::now() }
+    }
+
+    /// Starts the thread, which ends after the node's views are dropped.
+    pub fn start(mut self) -> Result<(), Failure> {
+        let run = move || {
+            let started = Instant::now();
+            while let Some(views) = self.views.upgrade() {
+                let status = views.status.load_full();
+                self.check_shred_version(&views, &status);
+                self.check_lag(started.elapsed(), &views, &status);
+                drop(views);
+                thread::sleep(LOOK_EVERY);
+            }
+        };
+        let spawned = thread::Builder::new().name("stranded".into()).spawn(run);
+        spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread that watches the lag: {error}")))
+    }
+
+    /// Gossip ignores nodes with another shred version, so only an entrypoint's IP echo service shows the mismatch.
+    fn check_shred_version(&mut self, views: &Views, status: &NodeStatus) {
+        let (problems, ours) = (&views.figures.problems, views.shred_version);
+        if status.peers > 0 || status.caught_up {
+            return problems.clear(ProblemKind::WrongShredVersion);
+        }
+        if Instant::now() < self.ask_at {
+            return;
+        }
+        let ask =
+            |entrypoint| Some((entrypoint, ip_echo::ask(entrypoint, None, &Request::default()).ok()?.shred_version?));
+        let answers = Vec::from_iter(self.config.network.entrypoints.iter().copied().filter_map(ask));
+        self.ask_at = Instant::now() + ASK_EVERY;
+        match answers.first().filter(|_| answers.iter().all(|(_, theirs)| *theirs != ours)) {
+            Some((entrypoint, theirs)) => problems.raise(
+                ProblemKind::WrongShredVersion,
+                format!(
+                    "the entrypoint {entrypoint} has shred version {theirs}, and this node has {ours} from the genesis {}",
+                    views.genesis_hash
+                ),
+                "if that is another cluster's genesis, use an empty ledger folder or correct --entrypoint; if the \
+                 cluster has restarted, start from its snapshot with --use-snapshot-archives-at-startup always"
+                    .to_owned(),
+            ),
+            None => problems.clear(ProblemKind::WrongShredVersion),
+        }
+    }
+
+    fn check_lag(&mut self, now: Duration, views: &Views, status: &NodeStatus) {
+        let Some(lag) = self.lag.observe(now, status.tip, status.cluster_tip) else {
+            if status.caught_up {
+                self.search_at = Instant::now();
+            }
+            return views.figures.problems.clear(ProblemKind::CannotCatchUp);
+        };
+        let behind = status.cluster_tip.saturating_sub(status.tip);
+        let what = match lag {
+            Lag::Stuck => format!(
+                "this node is stuck at slot {}, {behind} slots behind; its peers may no longer have the next blocks",
+                status.tip
+            ),
+            Lag::Slow => format!("this node is {behind} slots behind, and a snapshot would be faster than replay"),
+        };
+        let folder = self.snapshots_folder(status);
+        let remedy = folder
+            .as_ref()
+            .map_or_else(|remedy| *remedy, |_| "it looks for a newer snapshot, and restarts itself from it");
+        views.figures.problems.raise(ProblemKind::CannotCatchUp, what, remedy.to_owned());
+        let Some(folder) = folder.ok().filter(|_| Instant::now() >= self.search_at) else { return };
+        match self.download(views, &folder, status.tip) {
+            // Replay may have gone on during the download.
+            Ok(Some(slot)) if slot > views.status.load().tip => {
+                tracing::warn!(slot, "a newer snapshot is here: the node restarts from it unless it owns the identity");
+                let _the_node_is_ending = self.role.send(RoleInput::RestartIfStandby);
+            }
+            Ok(_) => tracing::warn!("no node gave a newer snapshot; the search is repeated"),
+            Err(failure) => tracing::warn!("no newer snapshot: {failure}"),
+        }
+        self.search_at = Instant::now() + SEARCH_EVERY;
+    }
+
+    /// Returns the folder for a snapshot, or the operator's remedy if this node must not get one by itself.
+    fn snapshots_folder(&self, status: &NodeStatus) -> Result<PathBuf, &'static str> {
+        let config = &self.config;
+        match &config.snapshots {
+            _ if config.transaction_history => {
+                Err("restart it from a newer snapshot; its transaction history will lack the blocks in between")
+            }
+            None => Err("restart it without `--use-snapshot-archives-at-startup never`"),
+            Some(_) if !config.fetch.snapshots => {
+                Err("put a newer snapshot into its snapshots folder or remove --no-snapshot-fetch, and restart it")
+            }
+            Some(_) if status.role != RoleState::Standby.to_string() => {
+                Err("hand the identity over, or restart it with --maximum-local-snapshot-age 0")
+            }
+            Some(_) if !config.may_restart => Err("restart it with --maximum-local-snapshot-age 0"),
+            Some(folder) => Ok(folder.clone()),
+        }
+    }
+
+    /// Returns the slot of the newest archive if this call has downloaded it. An archive that was here before is one
+    /// that the start could not load.
+    fn download(&self, views: &Views, folder: &Path, tip: Slot) -> Result<Option<Slot>, Failure> {
+        let (config, root) = (&self.config, views.chain.load().finalized.slot());
+        let newest = || {
+            let full = find_highest(folder).ok().flatten().map(|(full, incremental)| incremental.unwrap_or(full).slot);
+            full.max(tandem_snapshot::find_increment(folder, root).ok().flatten().map(|(name, _)| name.slot))
+        };
+        let before = newest();
+        let here = Here {
+            folder: &config.ledger,
+            ledger: &views.ledger,
+            snapshots: Some(folder),
+            kept: Some((root, Duration::MAX)),
+            genesis_hash: Some(views.genesis_hash),
+            restart_slot: None,
+            wanted: Wanted::NewerThan { slot: tip, may_use_root: !config.always_from_archives },
+            observer: &Unobserved,
+        };
+        let others = pair::others(config, &self.store, Some(views.genesis_hash));
+        // The node itself has the configured gossip port.
+        let (gossip_port, shred_version) = (None, Some(views.shred_version));
+        let network = Network { gossip_port, shred_version, ..chain::bootstrap_network(config, others) };
+        let rules = Fetch { genesis: false, ..config.fetch.clone() };
+        tandem_bootstrap::fetch(&here, &rules, (&network, &Listening::default()), &runtime::start()?)?;
+        Ok(newest().filter(|slot| Some(*slot) > before))
+    }
+}
+
+struct Unobserved;
+
+impl Observer for Unobserved {
+    fn downloading(&self, _: (&Path, &Path), _: u64, _: Option<u64>) {}
+
+    fn full_archive_ended(&self) {}
+}
+
+/// Replaces this process by a new start with the same command line. It returns only if that fails.
+pub fn restart() -> Failure {
+    logging::flush();
+    let mut words = env::args_os();
+    // Linux marks the path of a program that an upgrade has replaced.
+    let program = env::current_exe().unwrap_or_default();
+    let program = program.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(&*program, Path::new);
+    let mut command = Command::new(program);
+    command.arg0(words.next().unwrap_or_default()).args(words).env(RESTARTED, "1");
+    // SAFETY: changing the signal mask is safe between fork and exec, and there is no fork here. `exec` clears the
+    // mask, and a SIGHUP of logrotate must not end the process before `main` has set it again.
+    unsafe {
+        command.pre_exec(|| {
+            signals::hold();
+            Ok(())
+        })
+    };
+    Failure::failed(format!("executing {} again: {}", program.display(), command.exec()))
+        .remedy("start the validator again")
+}
+
+const RESTARTED: &str = "TANDEM_RESTARTED_FROM_SNAPSHOT";
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const ASK_EVERY: Duration = Duration::from_secs(10);
+const SEARCH_EVERY: Duration = Duration::from_secs(30);
+const PAUSE_AFTER_RESTART: Duration = Duration::from_secs(600);

@@ -1,0 +1,81 @@
+//! Decides from a node's progress whether waiting will let it catch up. It does no I/O, and the time is an argument.
+
+use {
+    std::{collections::VecDeque, time::Duration},
+    tandem_types::Slot,
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Lag {
+    /// The node has replayed no block, although the cluster is far ahead.
+    Stuck,
+    /// The node is so far behind that a start would fetch a snapshot, and replay gains too little.
+    Slow,
+}
+
+pub struct LagWatch {
+    /// Is the value of `--maximum-local-snapshot-age`.
+    local_age_max: u64,
+    /// Holds the time, the node's slot and its distance to the cluster, for the last `WINDOW`.
+    samples: VecDeque<(Duration, Slot, u64)>,
+}
+
+impl LagWatch {
+    /// Begins without any sample.
+    pub fn new(local_age_max: u64) -> Self {
+        Self { local_age_max, samples: VecDeque::new() }
+    }
+
+    /// Takes the node's slot and the slot that a third of the stake has reached. A halted cluster is never ahead.
+    pub fn observe(&mut self, now: Duration, tip: Slot, cluster_tip: Slot) -> Option<Lag> {
+        let behind = cluster_tip.saturating_sub(tip);
+        if behind < BEHIND_MIN {
+            self.samples.clear();
+            return None;
+        }
+        self.samples.push_back((now, tip, behind));
+        while self.samples.get(1).is_some_and(|(at, ..)| now - *at >= WINDOW) {
+            self.samples.pop_front();
+        }
+        let (at, tip_then, behind_then) = self.samples.front().copied().filter(|(at, ..)| now - *at >= WINDOW)?;
+        let gain_per_second = behind_then.saturating_sub(behind) as f64 / (now - at).as_secs_f64();
+        if tip == tip_then {
+            Some(Lag::Stuck)
+        } else {
+            let is_slow = gain_per_second * REPLAY_TIME_MAX.as_secs_f64() < behind as f64;
+            (behind > self.local_age_max && is_slow).then_some(Lag::Slow)
+        }
+    }
+}
+
+/// A node must have been this far behind during a whole `WINDOW`.
+const BEHIND_MIN: u64 = 64;
+const WINDOW: Duration = Duration::from_secs(30);
+/// Downloading and applying an incremental snapshot of mainnet takes less than this.
+const REPLAY_TIME_MAX: Duration = Duration::from_secs(300);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the first second with a verdict, for a node that starts `behind` and replays `speed` slots a second.
+    fn first_verdict(behind: u64, speed: u64, cluster_speed: u64) -> Option<(u64, Lag)> {
+        let mut watch = LagWatch::new(2_500);
+        (0..600).find_map(|second| {
+            let cluster_tip = behind + second * cluster_speed;
+            let lag = watch.observe(Duration::from_secs(second), (second * speed).min(cluster_tip), cluster_tip);
+            Some(second).zip(lag)
+        })
+    }
+
+    #[test]
+    fn only_a_node_that_waiting_does_not_help_is_stranded() {
+        assert_eq!(first_verdict(207, 0, 5), Some((30, Lag::Stuck)));
+        assert_eq!(first_verdict(0, 0, 5), Some((43, Lag::Stuck)));
+        assert_eq!(first_verdict(100_000, 20, 5), Some((30, Lag::Slow)));
+        assert_eq!(first_verdict(3_000, 4, 5), Some((30, Lag::Slow)));
+        assert_eq!(first_verdict(3_000, 15, 5), None, "it catches up within five minutes");
+        assert_eq!(first_verdict(2_000, 6, 5), None, "a start would not fetch a snapshot either");
+        assert_eq!(first_verdict(8, 0, 0), None, "the cluster has halted");
+    }
+}

@@ -1,0 +1,181 @@
+//! Reads the schedule of feature gates and the version floors that agave's wiki publishes as JSON.
+
+use {
+    serde::Serialize,
+    serde_json::Value,
+    tandem_admin::rpc_client::RpcClient,
+    tandem_bank::{Gate, Rules},
+    tandem_env::exit::Failure,
+    tandem_types::{AGAVE_RELEASE, Pubkey},
+};
+
+/// Holds what the two files say about this version. A field is `None` if its file was not given.
+pub struct Plans {
+    pub missing: Option<Vec<ScheduledGate>>,
+    pub floors: Option<Vec<Floor>>,
+}
+
+#[derive(Serialize, PartialEq, Eq, Debug)]
+pub struct ScheduledGate {
+    id: String,
+    /// The name of the schedule's table, such as "Pending Testnet Activation".
+    stage: String,
+    title: String,
+    agave_versions: Vec<String>,
+}
+
+#[derive(Serialize, PartialEq, Eq, Debug)]
+pub struct Floor {
+    cluster: String,
+    /// Is "current", or the name of a coming floor.
+    stage: String,
+    agave_version: String,
+    is_met: bool,
+}
+
+impl Plans {
+    /// Reads each file from a path or a URL.
+    pub fn read(schedule: Option<&str>, floors: Option<&str>) -> Result<Self, Failure> {
+        Ok(Self {
+            missing: schedule.map(|source| read("--schedule", source, missing_gates)).transpose()?,
+            floors: floors.map(|source| read("--version-floor", source, version_floors)).transpose()?,
+        })
+    }
+
+    /// Returns a line for each missing gate and each floor.
+    pub fn lines(&self) -> Vec<String> {
+        let gates = self.missing.iter().flatten().map(|ScheduledGate { id, stage, title, agave_versions }| {
+            format!("missing    {stage:<42}  {id} {title} (agave {})", agave_versions.join(", "))
+        });
+        let none = self.missing.iter().filter(|all| all.is_empty()).map(|_| "no scheduled gate is missing".to_owned());
+        let floors = self.floors.iter().flatten().map(|Floor { cluster, stage, agave_version, is_met }| {
+            let result = if *is_met { "met" } else { "NOT met" };
+            format!("the {stage} version floor of {cluster} is agave {agave_version}: {result}")
+        });
+        gates.chain(none).chain(floors).map(|line| line.replace(char::is_control, " ")).collect()
+    }
+
+    /// Fails if a scheduled gate is missing, or if a floor is newer than the release whose rules this version has.
+    pub fn judge(&self) -> Result<(), Failure> {
+        let missing = self.missing.as_ref().map_or(0, Vec::len);
+        let unmet = self.floors.iter().flatten().filter(|floor| !floor.is_met).count();
+        if missing + unmet == 0 {
+            return Ok(());
+        }
+        let what = format!("this version lacks {missing} scheduled gates, and is below {unmet} version floors");
+        Err(Failure::failed(what).remedy("upgrade before they reach your cluster, or prepare the way back to agave"))
+    }
+}
+
+fn read<T>(flag: &str, source: &str, parse: fn(&Value) -> Result<T, String>) -> Result<T, Failure> {
+    let text = match source.contains("://") {
+        true => RpcClient::at(source).and_then(|server| server.get().map_err(|error| error.to_string())),
+        false => tandem_limits::read_text(source).map_err(|error| error.to_string()),
+    };
+    let json = |text: String| {
+        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|it| format!("it is not JSON: {it}"))
+    };
+    text.and_then(json).and_then(|value| parse(&value)).map_err(|reason| {
+        Failure::failed(format!("{flag} {source}: {reason}"))
+            .remedy("use the raw file, from https://raw.githubusercontent.com/wiki/anza-xyz/agave/")
+    })
+}
+
+/// The schedule maps the name of each table to its rows. Only the tables that begin with "Pending" are to come.
+fn missing_gates(schedule: &Value) -> Result<Vec<ScheduledGate>, String> {
+    let tables = schedule.as_object().into_iter().flatten();
+    let pending = Vec::from_iter(tables.filter(|(stage, _)| stage.to_lowercase().starts_with("pending")));
+    if pending.is_empty() {
+        return Err("it has no table of pending gates".to_owned());
+    }
+    let mut missing = Vec::new();
+    for (stage, rows) in pending {
+        for row in rows.as_array().ok_or_else(|| format!("{stage:?} is not a list"))? {
+            let text = |value: &Value| value.as_str().unwrap_or_default().trim().to_owned();
+            let id = text(&row["Feature ID"]);
+            let key: Pubkey = id.parse().map_err(|_| format!("a row of {stage:?} has the Feature ID {id:?}"))?;
+            if Gate::find(&key).is_none_or(|gate| gate.rules == Rules::Announced) {
+                let agave_versions = row["Min Agave Versions"].as_array().into_iter().flatten().map(text).collect();
+                missing.push(ScheduledGate { id, stage: stage.clone(), title: text(&row["Title"]), agave_versions });
+            }
+        }
+    }
+    Ok(missing)
+}
+
+/// The file maps each cluster to its floors, and each floor has a version for every client. An empty one is no floor.
+fn version_floors(file: &Value) -> Result<Vec<Floor>, String> {
+    let mut floors = Vec::new();
+    for (cluster, stages) in file.as_object().into_iter().flatten() {
+        for (stage, versions) in stages.as_object().into_iter().flatten() {
+            let Some(version) = versions["Agave"].as_str().map(str::trim).filter(|it| !it.is_empty()) else { continue };
+            let floor = release(version).ok_or_else(|| format!("{version:?} is not a version of agave"))?;
+            let is_met = Some(floor) <= release(AGAVE_RELEASE);
+            floors.push(Floor {
+                cluster: cluster.clone(),
+                stage: stage.clone(),
+                agave_version: version.into(),
+                is_met,
+            });
+        }
+    }
+    Some(floors).filter(|floors| !floors.is_empty()).ok_or_else(|| "it has no version of agave".to_owned())
+}
+
+/// Returns the three numbers of a version such as `v4.5.0-beta.1`. A missing patch number is zero.
+fn release(version: &str) -> Option<[u32; 3]> {
+    let mut numbers = version.trim_start_matches('v').split(['-', ' ']).next()?.split('.').map(str::parse);
+    Some([numbers.next()?.ok()?, numbers.next()?.ok()?, numbers.next().unwrap_or(Ok(0)).ok()?])
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::commands::gates::tests::{ALPENGLOW, UNHEARD_OF},
+        serde_json::json,
+    };
+
+    fn plans(schedule: &Value, floors: &Value) -> Result<Plans, Failure> {
+        let folder = tempfile::tempdir().unwrap();
+        let [schedule, floors] = [("schedule", schedule), ("floors", floors)].map(|(name, value)| {
+            std::fs::write(folder.path().join(name), format!("\u{feff}{value:#}").replace('\n', "\r\n")).unwrap();
+            folder.path().join(name).display().to_string()
+        });
+        Plans::read(Some(&schedule), Some(&floors))
+    }
+
+    fn row(id: Pubkey) -> Value {
+        json!({ "Feature ID": format!("{id} "), "Title": "Places\u{1b}", "Min Agave Versions": ["v5.0.0"], "SIMDs": [""] })
+    }
+
+    fn floor(version: &str) -> Value {
+        json!({ "Testnet": { "current": { "Agave": "v4.5.0-beta.0", "FD": "" }, "next": { "Agave": version } } })
+    }
+
+    #[test]
+    fn only_pending_gates_that_this_version_lacks_and_newer_floors_fail() {
+        let known = json!({ "Pending Devnet Activation": [row(ALPENGLOW)], "Fully Activated": [row(UNHEARD_OF), 7] });
+        assert!(plans(&known, &floor("")).unwrap().judge().is_ok());
+        assert!(plans(&known, &floor("v4.10")).unwrap().judge().is_err());
+        let coming = plans(&json!({ "Pending Testnet Activation": [row(UNHEARD_OF)] }), &floor("v5.0.0")).unwrap();
+        let lines = coming.lines();
+        assert!(lines[0].ends_with(&format!("{UNHEARD_OF} Places  (agave v5.0.0)")), "{lines:?}");
+        assert_eq!(lines[2], "the next version floor of Testnet is agave v5.0.0: NOT met");
+        assert!(coming.judge().unwrap_err().what.contains("lacks 1 scheduled gates, and is below 1 version floors"));
+    }
+
+    #[test]
+    fn a_file_of_another_shape_is_refused_and_never_counts_as_nothing_missing() {
+        let empty = json!({ "Pending": [] });
+        for (schedule, floors, reason) in [
+            (floor(""), floor(""), "no table of pending gates"),
+            (json!({ "Pending": {} }), floor(""), "is not a list"),
+            (json!({ "Pending": [{ "Key": "x" }] }), floor(""), "has the Feature ID"),
+            (empty.clone(), empty.clone(), "no version of agave"),
+            (empty.clone(), floor("soon"), "is not a version"),
+        ] {
+            assert!(plans(&schedule, &floors).is_err_and(|failure| failure.what.contains(reason)), "{reason}");
+        }
+    }
+}
