@@ -10,6 +10,7 @@ mod bench;
 pub mod cities;
 pub mod cluster;
 mod control;
+pub mod crowd;
 pub mod etcd;
 mod etcdctl;
 pub mod finalized;
@@ -19,6 +20,7 @@ pub mod javascript;
 mod machine;
 pub mod network;
 mod node;
+mod patch;
 pub mod pki;
 mod place;
 pub mod ports;
@@ -36,6 +38,7 @@ pub use {
     cluster::{Cluster, NodeId},
     control::{ACTIVE, LIMIT, Slots, active, standing_by},
     node::{Client, Node, http_get},
+    patch::write_patched,
     place::Place,
     ports::Ports,
     process::Process,

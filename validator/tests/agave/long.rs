@@ -2,6 +2,7 @@
 //! that follow a chain.
 
 mod catching_up;
+mod crowd;
 mod following;
 mod hard_fork;
 mod migration;
@@ -12,6 +13,7 @@ mod standing;
 mod switching;
 mod update_parent;
 mod voting;
+mod way_back;
 
 use {
     crate::{AGAVE, interop},

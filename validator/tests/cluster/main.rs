@@ -5,6 +5,7 @@ mod activation;
 mod automatic;
 mod clients;
 mod configured_pair;
+mod crowd;
 mod failover;
 mod handover;
 mod hard_fork;
@@ -15,6 +16,7 @@ mod notify;
 mod operator;
 mod partition;
 mod ports;
+mod stranded;
 mod unattended;
 
 use {

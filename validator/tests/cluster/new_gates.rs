@@ -3,11 +3,11 @@
 use {
     crate::{BOTH, PRIMARY, VALIDATOR, VOTER_A, voter_and_pair},
     solana_feature_gate_interface::{self as feature, Feature},
-    std::{fs, os::unix::fs::PermissionsExt, path::Path},
+    std::{fs, path::Path},
     tandem_bls::{VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_genesis::gate_ids::TEST_GATE,
-    tandem_lab::harness::{LIMIT, Store},
+    tandem_lab::harness::{LIMIT, Store, write_patched},
     tandem_types::Pubkey,
     tandem_witness::{RecordKind, notarized_slot, read_log},
 };
@@ -37,7 +37,9 @@ fn pair_ends(store: Store, gate: Pubkey, warning: &str) -> Result<(), Failure> {
         config.accounts.remove(&IDLE_GATE);
     })?;
     cluster.node_mut(VOTER_A).program = cluster.dir.join("newer-validator");
-    write_version_that_knows(Path::new(VALIDATOR), gate, &cluster.node(VOTER_A).program);
+    // The copy has another id in its table of gates, so it activates that gate and announces another feature set.
+    let words = Vec::from_iter(IDLE_GATE.as_array().chunks(8).zip(gate.as_array().chunks(8)));
+    write_patched(Path::new(VALIDATOR), &words, &cluster.node(VOTER_A).program)?;
     cluster.start_all()?;
 
     for machine in BOTH {
@@ -64,20 +66,4 @@ fn pair_ends(store: Store, gate: Pubkey, warning: &str) -> Result<(), Failure> {
     }
     cluster.wait(VOTER_A, "gone on without the pair", |status| status.root > BOUNDARY + 8)?;
     cluster.finish_below(BOUNDARY)
-}
-
-/// A copy of the program with another id in its table of gates: it writes the slot into that gate's account, as a newer version does.
-fn write_version_that_knows(ours: &Path, gate: Pubkey, newer: &Path) {
-    let mut program = fs::read(ours).unwrap();
-    // The compiler may have cut the id into words.
-    for (old, new) in IDLE_GATE.as_array().chunks(8).zip(gate.as_array().chunks(8)) {
-        let places = program.windows(8).enumerate().filter(|(_, bytes)| bytes[0] == old[0] && *bytes == old);
-        let places: Vec<usize> = places.map(|(at, _)| at).collect();
-        assert!(!places.is_empty(), "the table of gates has the id");
-        for at in places {
-            program[at..at + 8].copy_from_slice(new);
-        }
-    }
-    fs::write(newer, program).unwrap();
-    fs::set_permissions(newer, fs::Permissions::from_mode(0o755)).unwrap();
 }

@@ -146,6 +146,7 @@ impl Cluster {
             changes: BTreeMap::new(),
             entrypoint: self.nodes.first().map(Node::gossip),
             fetches: spec.has_empty_ledger,
+            keeps_history: true,
             process: None,
             supervisor: None,
             role: spec.role,

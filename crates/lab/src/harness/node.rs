@@ -53,7 +53,7 @@ pub struct Node {
     pub place: Place,
     pub ports: NodePorts,
     pub rpc_address: SocketAddr,
-    /// The flags from the node's spec. These and the next four fields apply from the next start on.
+    /// The flags from the node's spec. These and the next five fields apply from the next start on.
     pub flags: Vec<String>,
     pub store_flags: Vec<String>,
     /// Flags that replace those of the same name, or are added. `None` is a flag without a value.
@@ -61,6 +61,7 @@ pub struct Node {
     pub entrypoint: Option<SocketAddr>,
     /// Whether the node may fetch a snapshot. Without it, a start does not spend time looking for one.
     pub fetches: bool,
+    pub keeps_history: bool,
     /// The running process, unless a supervisor owns it.
     pub process: Option<Process>,
     pub supervisor: Option<Supervisor>,
@@ -110,7 +111,7 @@ impl Node {
             Role::Voter | Role::Standby => add("--vote-account", vote),
             Role::Follower => flags.push("--no-voting".to_owned()),
         }
-        flags.push("--enable-rpc-transaction-history".to_owned());
+        flags.extend(self.keeps_history.then(|| "--enable-rpc-transaction-history".to_owned()));
         flags.extend((!self.fetches).then(|| "--no-snapshot-fetch".to_owned()));
         if is_agave {
             let writes_snapshots = self.flags.iter().any(|flag| flag.ends_with("snapshot-interval-slots"));

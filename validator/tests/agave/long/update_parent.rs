@@ -12,6 +12,7 @@
 
 mod blocks;
 mod driver;
+mod recovery;
 mod report;
 mod transfers;
 

@@ -120,6 +120,17 @@ fn a_slow_download_ends_in_a_voting_node_and_later_starts_apply_increments() -> 
     cluster.start("joiner")?;
     let log = vote_and_stop(&mut cluster)?;
     assert!(log.split_once("the snapshot is loaded").is_some_and(|(_, later)| later.contains(APPLIED)), "{log}");
+
+    // Without a download, the blocks of a long load come from the shreds that it has stored meanwhile.
+    fs::remove_dir_all(ledger.join("accounts")).expect("removed");
+    let (archive, chain) =
+        (fs::File::open(cluster.dir.join("full")).expect("the archive"), cluster.node("server").ledger.clone());
+    let (full, _) = find_newest(&ledger).expect("a folder").expect("an archive");
+    thread::spawn(move || copy_slowly(archive, fs::File::create(full)?, &chain, 40));
+    cluster.node_mut("joiner").fetches = false;
+    cluster.join("joiner")?;
+    let counters = cluster.status("joiner")?.counters;
+    assert!(counters["shreds_from_load"] > 10 * 64 && counters["footers_already_finalized"] > 0, "{counters:?}");
     cluster.finish()
 }
 

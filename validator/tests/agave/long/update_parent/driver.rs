@@ -83,7 +83,7 @@ impl Driver {
 
     /// Finalizes agave's blocks with agave alone, because Tandem starts to vote only when it sees the root advance.
     /// Returns whether Tandem has voted in the window.
-    fn join_window(&mut self, first: Slot) -> Result<bool, Failure> {
+    pub fn join_window(&mut self, first: Slot) -> Result<bool, Failure> {
         let mut is_skipping = false;
         for slot in first.max(1)..first + WINDOW {
             self.wait(VOTE_TIMEOUT, |peer| is_skipping || peer.network.votes(slot)[0].is_some())?;
@@ -99,7 +99,7 @@ impl Driver {
     }
 
     /// `provoke` says whether to make the next leader send a marker, if that is another client.
-    fn run_window(&mut self, first: Slot, provoke: bool) -> Result<(), Failure> {
+    pub fn run_window(&mut self, first: Slot, provoke: bool) -> Result<(), Failure> {
         let lab = Some(self.peer.identity.pubkey());
         let (leader, next_leader) = (self.peer.chain.leader(first), self.peer.chain.leader(first + WINDOW));
         let mut is_skipping = false;
@@ -124,7 +124,7 @@ impl Driver {
     }
 
     /// Returns a client's block in `slot`, if both clients vote for it and the lab validator has replayed it.
-    fn follow(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
+    pub fn follow(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
         let [Some(FirstVote::Notarize(agave)), Some(FirstVote::Notarize(tandem))] =
             self.wait_for_votes(slot, VOTE_TIMEOUT)?
         else {
@@ -208,7 +208,7 @@ impl Driver {
     }
 
     /// Votes for `block`, or to skip the slot, until a client sends the certificate.
-    fn certify(&mut self, slot: Slot, block: Option<Arc<Replayed>>) -> Result<(), Failure> {
+    pub fn certify(&mut self, slot: Slot, block: Option<Arc<Replayed>>) -> Result<(), Failure> {
         let (vote, certificates) = match block.as_ref().map(|replayed| replayed.block.id) {
             Some(block) => (
                 Vote::Notarize { slot, block },
@@ -237,7 +237,7 @@ impl Driver {
         Ok(())
     }
 
-    fn wait_for_votes(&mut self, slot: Slot, timeout: Duration) -> Result<[Option<FirstVote>; 2], Failure> {
+    pub fn wait_for_votes(&mut self, slot: Slot, timeout: Duration) -> Result<[Option<FirstVote>; 2], Failure> {
         self.wait(timeout, |peer| peer.network.votes(slot).iter().all(Option::is_some))?;
         Ok(self.peer.network.votes(slot))
     }
@@ -246,7 +246,7 @@ impl Driver {
         self.peer.wait(REPLAY_TIMEOUT, |peer| Ok(replay_slot(peer, slot)?.is_some()))
     }
 
-    fn wait(&mut self, timeout: Duration, is_done: impl Fn(&Peer<2>) -> bool) -> Result<bool, Failure> {
+    pub fn wait(&mut self, timeout: Duration, is_done: impl Fn(&Peer<2>) -> bool) -> Result<bool, Failure> {
         self.peer.wait(timeout, |peer| Ok(is_done(peer)))
     }
 }
