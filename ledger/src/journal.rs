@@ -113,7 +113,9 @@ impl Facts {
     }
 
     fn len(&self) -> usize {
-        self.iter().count()
+        let Self { roots, dead, bank_hashes, block_times, block_heights, own, purged_below } = self;
+        let by_slot = roots.len() + dead.len() + bank_hashes.len() + block_times.len() + block_heights.len();
+        by_slot + own.len() + usize::from(*purged_below > 0)
     }
 }
 

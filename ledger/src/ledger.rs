@@ -23,7 +23,6 @@ use {
     std::{
         collections::{BTreeMap, BTreeSet, btree_map::Entry},
         fs::{self, File},
-        io,
         path::Path,
         sync::Arc,
     },
@@ -48,7 +47,7 @@ pub struct Ledger {
     /// Slots whose file names are known to be durable.
     names_synced: BTreeSet<Slot>,
     /// With a limit: what counts towards it.
-    kept: Option<Kept>,
+    pub(crate) kept: Option<Kept>,
     pool: Option<Arc<ThreadPool>>,
     strict_from: Option<Slot>,
     _lock: File,
@@ -70,6 +69,7 @@ impl Ledger {
         let shared = Arc::new(Shared::open(slots_dir, facts)?);
         let reader = LedgerReader::new(shared.clone());
         let kept = options.limit.map(|limit| Kept::of(limit, &shared.dir, shared.slots_in(..=root)));
+        let kept = kept.transpose().map_err(LedgerError::io("starting to measure", dir))?;
         let ledger = Ledger {
             kept,
             shared,
@@ -193,9 +193,7 @@ impl Ledger {
             self.drop_code(passed);
         }
         self.shared.slots_in(settled.min(slot)..slot).into_iter().for_each(|passed| self.shared.note_cold(passed));
-        let kept = self.kept.as_mut().filter(|_| is_new);
-        let first = kept.and_then(|kept| kept.add(slot, &self.shared.dir).make_room());
-        first.map_or(Ok(()), |first| self.purge_below(first).map(|_| ()))
+        if is_new { self.keep_within_limit(slot) } else { Ok(()) }
     }
 
     pub fn mark_dead(&mut self, slot: Slot) -> Result<(), LedgerError> {
@@ -329,23 +327,6 @@ impl Ledger {
         if let Some(state) = cell.as_ref().map(|cell| cell.write()).as_mut().and_then(|guard| guard.as_mut()) {
             change(state);
         }
-    }
-
-    fn remove_files(&mut self, slot: Slot) -> Result<(), LedgerError> {
-        self.files.remove(&slot);
-        self.names_synced.remove(&slot);
-        self.recent.remove(&slot);
-        self.code.remove(&slot);
-        let path = slot_file::path(&self.shared.dir, slot);
-        match fs::remove_file(&path) {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(LedgerError::io("removing", path)(error)),
-        }
-        self.shared.remove(slot);
-        // Only an empty folder goes, and a failure leaves nothing worse than an empty folder.
-        path.parent().map(fs::remove_dir);
-        Ok(())
     }
 }
 

@@ -1,58 +1,107 @@
-//! How much of the past is kept: the newest rooted slots, up to a number of data shreds.
+//! Keeps the newest rooted slots, up to a number of data shreds.
+//!
+//! A full ledger has 400,000 files. Measuring and removing them happens on other threads, so that neither a start nor
+//! the shred stage waits for it.
 
 use {
     crate::{options::Limit, slot_file},
-    std::{collections::VecDeque, path::Path},
+    std::{
+        collections::VecDeque,
+        path::{Path, PathBuf},
+        thread::{self, JoinHandle},
+    },
     tandem_types::Slot,
+    tracing::warn,
 };
 
-/// The rooted slots there are, oldest first, each with its data shreds.
 pub struct Kept {
     limit: Limit,
+    dir: PathBuf,
+    /// Lists the rooted slots with their data shreds, oldest first.
     slots: VecDeque<(Slot, u64)>,
     shreds: u64,
+    /// Measures the slots before `slots`. Nothing is removed until they are known.
+    measuring: Option<JoinHandle<Vec<(Slot, u64)>>>,
+    removing: Option<JoinHandle<()>>,
 }
 
 impl Kept {
-    /// `slots` are those that were rooted before, ascending, in the folder `dir`.
-    pub fn of(limit: Limit, dir: &Path, slots: Vec<Slot>) -> Self {
-        let mut kept = Self { limit, slots: VecDeque::new(), shreds: 0 };
-        for slot in slots {
-            kept.add(slot, dir);
+    /// Takes the slots that were rooted before, ascending, whose files are in `dir`.
+    pub fn of(limit: Limit, dir: &Path, slots: Vec<Slot>) -> std::io::Result<Self> {
+        let (slots_known, dir) = (VecDeque::new(), dir.to_owned());
+        let mut kept = Self { limit, dir: dir.clone(), slots: slots_known, shreds: 0, measuring: None, removing: None };
+        if slots.len() <= MEASURED_AT_ONCE_MAX {
+            slots.into_iter().for_each(|slot| kept.add(slot));
+        } else {
+            let measure = move || slots.into_iter().map(|slot| (slot, slot_file::shreds(&dir, slot))).collect();
+            kept.measuring = Some(thread::Builder::new().name("ledger-measure".into()).spawn(measure)?);
         }
-        kept
+        Ok(kept)
     }
 
-    /// A new root.
-    pub fn add(&mut self, slot: Slot, dir: &Path) -> &mut Self {
-        let shreds = slot_file::shreds(dir, slot);
+    /// Adds a new root.
+    pub fn add(&mut self, slot: Slot) {
+        let shreds = slot_file::shreds(&self.dir, slot);
         self.slots.push_back((slot, shreds));
         self.shreds += shreds;
-        self
     }
 
-    /// The first slot that stays, once enough has come together to be worth the work.
+    /// Returns the first slot that stays, once enough is over the limit to be worth the work.
     pub fn make_room(&mut self) -> Option<Slot> {
-        let slack = self.limit.shreds_max / SLACK_PART;
-        if self.shreds <= self.limit.shreds_max + slack {
+        if let Some(measuring) = self.measuring.take_if(|thread| thread.is_finished()) {
+            let older = measuring.join().expect("invariant: measuring files does not panic");
+            self.shreds += older.iter().map(|(_, shreds)| shreds).sum::<u64>();
+            let newer = std::mem::replace(&mut self.slots, older.into());
+            self.slots.extend(newer);
+        }
+        self.removing.take_if(|thread| thread.is_finished());
+        let slack = (self.limit.shreds_max / SLACK_PART).min(SLACK_SHREDS_MAX);
+        if self.measuring.is_some() || self.removing.is_some() || self.shreds <= self.limit.shreds_max + slack {
             return None;
         }
         let mut first = None;
-        while self.shreds > self.limit.shreds_max && self.slots.len() > self.limit.slots_min {
-            let (_, shreds) = self.slots.pop_front()?;
-            self.shreds -= shreds;
+        for _ in 0..REMOVED_AT_ONCE_MAX {
+            if self.shreds <= self.limit.shreds_max || self.slots.len() <= self.limit.slots_min {
+                break;
+            }
+            self.shreds -= self.slots.pop_front()?.1;
             first = self.slots.front().map(|(slot, _)| *slot);
         }
         first
     }
+
+    /// Starts to remove the files of slots that the ledger has forgotten. What a kill leaves is found at the next start.
+    pub fn remove_files(&mut self, slots: Vec<Slot>) -> std::io::Result<()> {
+        let dir = self.dir.clone();
+        let remove = move || {
+            if let Some(error) = slots.into_iter().filter_map(|slot| slot_file::remove(&dir, slot).err()).last() {
+                warn!(%error, "old blocks stay on disk until the next start; check the ledger's disk");
+            }
+        };
+        self.removing = Some(thread::Builder::new().name("ledger-remove".into()).spawn(remove)?);
+        Ok(())
+    }
+}
+
+impl Drop for Kept {
+    /// The next owner of the folder must not list files that are about to go.
+    fn drop(&mut self) {
+        self.removing.take().map(JoinHandle::join);
+    }
 }
 
 const SLACK_PART: u64 = 64;
+/// This is about a hundred full blocks.
+const SLACK_SHREDS_MAX: u64 = 100_000;
+const MEASURED_AT_ONCE_MAX: usize = 1_000;
+/// A ledger that is far over its limit shrinks by this many slots with each root.
+const REMOVED_AT_ONCE_MAX: usize = 1_000;
 
 #[cfg(test)]
 mod tests {
     use {
-        crate::{Ledger, Limit, Options, Source, testing},
+        super::Kept,
+        crate::{Ledger, Limit, Options, Source, slot_file, testing},
         tandem_types::UnixMillis,
     };
 
@@ -68,12 +117,32 @@ mod tests {
                 let made = testing::slot(slot, slot - 1, 1);
                 ledger.insert(made.data, Source::Turbine, UnixMillis(1)).unwrap();
                 ledger.mark_root(slot).unwrap();
+                ledger.kept.as_mut().unwrap().removing.take().map(std::thread::JoinHandle::join);
                 if slot == 20 {
                     drop(ledger);
                     (ledger, reader) = open();
                 }
             }
             assert_eq!((reader.lowest_slot(), reader.root()), (Some(lowest), 39));
+            assert_eq!(slot_file::list(&dir.path().join("slots")).unwrap(), Vec::from_iter(lowest..40));
         }
+    }
+
+    #[test]
+    fn a_large_ledger_is_measured_after_the_start_and_shrinks_in_steps() {
+        let dir = tempfile::tempdir().unwrap();
+        let shreds = testing::slot(1, 0, 1).data.into_iter().take(1).map(|shred| (shred, Source::Turbine));
+        let shreds = Vec::from_iter(shreds);
+        for slot in 0..2_500 {
+            let file = slot_file::open_for_writing(&slot_file::path(dir.path(), slot), slot, UnixMillis(1)).unwrap();
+            slot_file::write(&file, &shreds).unwrap();
+        }
+        let mut kept = Kept::of(Limit { shreds_max: 100, slots_min: 1 }, dir.path(), (0..2_499).collect()).unwrap();
+        kept.add(2_499);
+        assert_eq!(kept.shreds, 1);
+        while !kept.measuring.as_ref().unwrap().is_finished() {
+            std::thread::yield_now();
+        }
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| kept.make_room())), [1_000, 2_000, 2_400]);
     }
 }

@@ -14,6 +14,7 @@
 use {
     crate::{checksum::checksum, error::LedgerError, source::Source},
     std::{
+        ffi::OsString,
         fs::{self, File, OpenOptions},
         io,
         ops::Range,
@@ -43,21 +44,32 @@ pub fn shreds(dir: &Path, slot: Slot) -> u64 {
     bytes.saturating_sub(HEADER_BYTES as u64) / RECORD_BYTES as u64
 }
 
+/// Removes the slot's file if there is one, and its folder if that is empty then.
+pub fn remove(dir: &Path, slot: Slot) -> Result<(), LedgerError> {
+    let path = path(dir, slot);
+    match fs::remove_file(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(LedgerError::io("removing", path)(error)),
+        Ok(()) | Err(_) => {}
+    }
+    // A failure leaves nothing worse than an empty folder.
+    path.parent().map(fs::remove_dir);
+    Ok(())
+}
+
 /// Slots that have a file below `dir`.
 pub fn list(dir: &Path) -> Result<Vec<Slot>, LedgerError> {
     let mut slots = Vec::new();
-    let entries = |path: &Path| -> Result<Vec<PathBuf>, LedgerError> {
-        let read = || fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+    let names = |path: &Path| -> Result<Vec<OsString>, LedgerError> {
+        let read = || fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>();
         read().map_err(LedgerError::io("listing", path))
     };
-    for folder in entries(dir)?.into_iter().filter(|path| path.is_dir()) {
-        for file in entries(&folder)? {
-            let slot = file.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse::<Slot>().ok());
-            // Files that are not ours to name are left alone.
-            if let Some(slot) = slot.filter(|slot| path(dir, *slot) == file) {
-                slots.push(slot);
-            }
-        }
+    // A name that `path` would not make is left alone.
+    let number = |name: &str| name.parse::<Slot>().ok().filter(|_| name == "0" || !name.starts_with(['0', '+']));
+    for name in names(dir)? {
+        let Some(folder) = name.to_str().and_then(number).filter(|_| dir.join(&name).is_dir()) else { continue };
+        let slot = |name: OsString| number(name.to_str()?.strip_suffix(EXTENSION)?.strip_suffix('.')?);
+        let found = names(&dir.join(&name))?.into_iter().filter_map(slot);
+        slots.extend(found.filter(|slot| slot / SLOTS_PER_FOLDER == folder));
     }
     slots.sort_unstable();
     Ok(slots)

@@ -1,0 +1,48 @@
+//! Measures the start of a full ledger, and the longest time that a root takes in it.
+//! Run it with `cargo run --release -p tandem-ledger --example old_ledger -- [SLOTS]`.
+
+use {
+    std::{
+        error::Error,
+        fs::{self, File},
+        path::Path,
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_ledger::{Ledger, Limit, Options},
+    tandem_types::{Hash, Slot},
+};
+
+const SHREDS_A_SLOT: u64 = 500;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let slots: Slot = std::env::args().nth(1).map_or(Ok(400_000), |slots| slots.parse())?;
+    let dir = tempfile::tempdir()?;
+    let (mut ledger, _) = Ledger::open(dir.path(), Options::default())?;
+    for slot in 1..=slots {
+        add_root(&mut ledger, dir.path(), slot)?;
+    }
+    drop(ledger);
+
+    let (limit, began) = (Some(Limit { shreds_max: slots * SHREDS_A_SLOT, slots_min: 1 }), Instant::now());
+    let (mut ledger, reader) = Ledger::open(dir.path(), Options { limit, ..Options::default() })?;
+    println!("opening {slots} slots took {:.0?}", began.elapsed());
+    let mut longest = Duration::ZERO;
+    for slot in slots + 1..slots + 7_000 {
+        longest = longest.max(add_root(&mut ledger, dir.path(), slot)?);
+        thread::sleep(Duration::from_millis(1));
+    }
+    println!("the longest root took {longest:.1?}, and {} slots were removed", reader.purged_below());
+    Ok(())
+}
+
+/// Adds a slot as a sparse file, and returns how long it took to mark it as a root.
+fn add_root(ledger: &mut Ledger, dir: &Path, slot: Slot) -> Result<Duration, Box<dyn Error>> {
+    let folder = dir.join("slots").join((slot / 1_000).to_string());
+    fs::create_dir_all(&folder)?;
+    File::create(folder.join(format!("{slot}.shreds")))?.set_len(64 + SHREDS_A_SLOT * 1_208)?;
+    ledger.set_bank_hash(slot, Hash::default())?;
+    let began = Instant::now();
+    ledger.mark_root(slot)?;
+    Ok(began.elapsed())
+}
