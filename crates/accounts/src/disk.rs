@@ -38,6 +38,7 @@ pub use {
 use {
     crate::{
         Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, VisitIndexed, owners::Owners,
+        prefetch::ReadTime,
     },
     bulk_load::Increment,
     folders::Folders,
@@ -51,6 +52,7 @@ use {
         path::PathBuf,
         sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak},
         thread,
+        time::Instant,
     },
     tandem_env::CommitFile,
     tandem_types::{Pubkey, Slot},
@@ -67,6 +69,7 @@ pub struct DiskStore {
     segments: RwLock<BTreeMap<u32, Arc<Segment>>>,
     owners: Owners,
     cache: ReadCache,
+    read_time: ReadTime,
     segment_bytes_min: u64,
     merge_changes_min: usize,
     load_threads: usize,
@@ -180,9 +183,11 @@ impl DiskStore {
         should_cache: impl FnOnce(&AccountSharedData) -> bool,
     ) -> Option<(AccountSharedData, Slot)> {
         let read = || {
+            let began = Instant::now();
             let Some((place, head, data)) = self.find(key, false)? else { return Ok(None) };
             let (account, slot) = (head.into_account(data), head.slot);
             if should_cache(&account) {
+                self.read_time.add(began.elapsed());
                 // If the account was written in the meantime, the cache has the newer version already.
                 self.index.if_holds(self.index.hashed(key), place, || {
                     self.cache.insert(*key, Cached { account: account.clone(), slot, place });
@@ -265,6 +270,10 @@ impl RootedStore for DiskStore {
 
     fn is_durable(&self) -> bool {
         self.folders.access != Access::Scratch
+    }
+
+    fn has_slow_reads(&self) -> bool {
+        self.read_time.is_slow()
     }
 
     fn read_cache_stats(&self) -> ReadCacheStats {

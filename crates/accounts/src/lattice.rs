@@ -112,6 +112,24 @@ pub struct Change {
     pub after: AccountSharedData,
 }
 
+impl Change {
+    /// Estimates the work of hashing this change.
+    fn bytes(&self) -> usize {
+        let before = self.before.as_ref().map_or(0, |before| before.data().len());
+        before.max(self.after.data().len()) + ELEMENT_BYTES_ESTIMATE
+    }
+}
+
+/// Cuts the changes into parts for threads, so that no large account waits for another.
+fn split_by_bytes(changes: &[Change]) -> Vec<&[Change]> {
+    let mut bytes = 0;
+    let ends_part = |change: &Change| {
+        bytes = if bytes >= PART_BYTES { 0 } else { bytes } + change.bytes();
+        bytes >= PART_BYTES
+    };
+    changes.split_inclusive(ends_part).collect()
+}
+
 /// What a slot adds to its parent's hash.
 #[derive(Clone, Debug)]
 pub struct Delta {
@@ -123,13 +141,14 @@ pub struct Delta {
 impl Delta {
     /// `known` are the elements of accounts as the parent left them, so that nothing large is hashed twice.
     pub fn new(changes: &[Change], known: &HashMap<Pubkey, LtHash>) -> Self {
-        let bytes: usize = changes.iter().map(|change| change.after.data().len() + ELEMENT_BYTES_ESTIMATE).sum();
+        let bytes: usize = changes.iter().map(Change::bytes).sum();
         if bytes < PARALLEL_BYTES_MIN {
             return changes.iter().fold(Self::nothing(), |delta, change| delta.with(change, known));
         }
         // Added up on the way: the elements of a large slot would fill the memory.
-        let parts = changes.par_iter().with_min_len(CHANGES_A_PART_MIN);
-        parts.fold(Self::nothing, |delta, change| delta.with(change, known)).reduce(Self::nothing, Self::and)
+        let parts = split_by_bytes(changes).into_par_iter().with_max_len(1);
+        let sum = |part: &[Change]| part.iter().fold(Self::nothing(), |delta, change| delta.with(change, known));
+        parts.map(sum).reduce(Self::nothing, Self::and)
     }
 
     fn nothing() -> Self {
@@ -172,7 +191,7 @@ fn is_same(before: &AccountSharedData, after: &AccountSharedData) -> bool {
 /// Below about a megabyte one core is done before a second one has woken up.
 const PARALLEL_BYTES_MIN: usize = 1 << 20;
 /// Each part ends in a sum of 2 KB, which has to be added to the others.
-const CHANGES_A_PART_MIN: usize = 32;
+const PART_BYTES: usize = 128 << 10;
 /// Making 2 KB of hash from anything costs as much as hashing this many bytes, or less.
 const ELEMENT_BYTES_ESTIMATE: usize = 4096;
 /// An element is 2 KB itself: keeping it for a smaller account costs more than it saves.
@@ -267,5 +286,16 @@ mod tests {
             after[1] = before[0].clone();
             assert_eq!(back, sum(&after), "a known element stands for the account before");
         }
+    }
+
+    #[test]
+    fn each_large_account_ends_a_part_for_one_thread() {
+        let change = |bytes| Change {
+            key: Pubkey::default(),
+            before: None,
+            after: AccountSharedData::new(1, bytes, &Pubkey::default()),
+        };
+        let changes = [10 << 20, 256 << 10, 0, 0, 1 << 20, 0].map(change);
+        assert_eq!(Vec::from_iter(split_by_bytes(&changes).iter().map(|part| part.len())), [1, 1, 3, 1]);
     }
 }

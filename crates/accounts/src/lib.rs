@@ -13,6 +13,7 @@ mod lattice;
 mod load;
 mod overlay;
 mod owners;
+mod prefetch;
 mod rooted;
 mod store;
 mod totals;

@@ -30,6 +30,11 @@ pub trait RootedStore: Send + Sync {
     /// Whether the next process finds it again.
     fn is_durable(&self) -> bool;
 
+    /// Returns true while reads wait for a disk, so that it pays to make them ahead.
+    fn has_slow_reads(&self) -> bool {
+        false
+    }
+
     /// Returns zeros for a store without a read cache.
     fn read_cache_stats(&self) -> ReadCacheStats {
         ReadCacheStats::default()

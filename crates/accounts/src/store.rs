@@ -52,11 +52,12 @@ impl Accounts {
             written.entry(slot).or_default().extend(accounts.iter().map(|(pubkey, _)| *pubkey));
         }
         let store = |(pubkey, account): &(Pubkey, AccountSharedData)| {
+            let account = without_spare_room(account);
             let mut versions = self.unrooted.entry(*pubkey).or_insert_with(|| Vec::with_capacity(1));
             match versions.binary_search_by_key(&slot, |version| version.slot) {
-                Ok(index) => Some(std::mem::replace(&mut versions[index].account, account.clone())),
+                Ok(index) => Some(std::mem::replace(&mut versions[index].account, account)),
                 Err(index) => {
-                    versions.insert(index, Version { slot, account: account.clone() });
+                    versions.insert(index, Version { slot, account });
                     None
                 }
             }
@@ -202,6 +203,18 @@ impl Accounts {
     }
 }
 
+/// Returns the account in a buffer that fits it. The engine's buffers have room to grow, and keep their size when a
+/// program shrinks the account, but every cache after this point counts the length of the data.
+fn without_spare_room(account: &AccountSharedData) -> AccountSharedData {
+    let data = account.data();
+    if account.capacity() <= data.len() + data.len() / 8 {
+        return account.clone();
+    }
+    let (lamports, owner, is_executable) = (account.lamports(), *account.owner(), account.executable());
+    let data = Arc::new(data.to_vec());
+    AccountSharedData::create_from_existing_shared_data(lamports, data, owner, is_executable, account.rent_epoch())
+}
+
 /// Fewer are looked up before another thread is awake.
 const KEYS_A_THREAD_MIN: usize = 256;
 
@@ -260,6 +273,16 @@ mod tests {
         accounts.root(&[2], &[]).unwrap();
         assert_eq!(lamports(&accounts, 1, &[3]), None);
         assert_eq!(accounts.rooted().len(), 0);
+    }
+
+    #[test]
+    fn an_account_that_was_cut_short_does_not_keep_its_buffer() {
+        let (accounts, mut account) = (Accounts::new(), AccountSharedData::new(1, 10 << 20, &key(200)));
+        account.resize(8, 0);
+        accounts.store(1, &[(key(1), account.clone())]);
+        accounts.root(&[1], &[]).unwrap();
+        let (kept, _) = accounts.load(&key(1), &line(&[2])).unwrap();
+        assert_eq!((kept.capacity(), account.capacity(), kept), (8, 10 << 20, account));
     }
 
     #[test]

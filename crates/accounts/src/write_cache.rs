@@ -125,6 +125,10 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
         self.overlay.base().is_durable()
     }
 
+    fn has_slow_reads(&self) -> bool {
+        self.overlay.base().has_slow_reads()
+    }
+
     fn read_cache_stats(&self) -> ReadCacheStats {
         self.overlay.base().read_cache_stats()
     }

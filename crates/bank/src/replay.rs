@@ -13,8 +13,9 @@ use {
     ahash::AHashSet,
     rayon::prelude::*,
     solana_runtime_transaction::transaction_meta::TransactionMeta,
+    solana_svm_transaction::svm_message::SVMMessage,
     tandem_entry::{Entry, Signed, TOGETHER, are_signed, check_transaction},
-    tandem_types::{Hash, TransactionError, VersionedTransaction},
+    tandem_types::{Hash, Pubkey, TransactionError, VersionedTransaction},
 };
 
 impl Bank {
@@ -38,7 +39,11 @@ impl Bank {
         let opened: Vec<_> = sent.into_par_iter().with_min_len(TOGETHER).map(|tx| self.open(tx)).collect();
         let (txs, signed): (Vec<_>, Vec<_>) = opened.into_iter().collect::<Result<_, _>>()?;
         check_doubles(&txs, &counts)?;
-        let execute = || workers::execute(self, txs);
+        let execute = || {
+            let accounts = &self.forks.accounts;
+            let keys = if accounts.rooted().has_slow_reads() { distinct_keys(&txs) } else { Vec::new() };
+            accounts.prefetch_during(&keys, || workers::execute(self, txs))
+        };
         let check_signatures = || signatures::verify(self.slot, &signed, &verify_batch);
         let replayed = match verify {
             Verify::Done => execute(),
@@ -59,6 +64,12 @@ impl Bank {
         let signed = check_transaction(&tx).and_then(|()| Signed::of(&tx)).map_err(&dead)?;
         Ok((self.resolve(tx, signed.message_hash()).map_err(dead)?, signed))
     }
+}
+
+/// Returns the accounts that the transactions name, in the order of their first use.
+fn distinct_keys(txs: &[PreparedTx]) -> Vec<Pubkey> {
+    let mut seen = AHashSet::new();
+    txs.iter().flat_map(|tx| tx.account_keys().iter().copied()).filter(|key| seen.insert(*key)).collect()
 }
 
 /// No entry has a message twice. `counts`: how many transactions each has.

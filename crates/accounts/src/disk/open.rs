@@ -187,6 +187,7 @@ impl DiskStore {
             segments: RwLock::new(segments),
             owners,
             cache: ReadCache::new(options.cache_bytes_max),
+            read_time: Default::default(),
             segment_bytes_min: options.segment_bytes_min,
             merge_changes_min: options.merge_changes_min,
             load_threads: options.load_threads,

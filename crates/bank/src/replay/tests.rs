@@ -1,3 +1,5 @@
+mod cold_reads;
+
 use {
     super::*,
     crate::tests::{SOL, World, finish, transfer, world},
