@@ -87,8 +87,7 @@ impl Bank {
         // Nobody takes in two.
         let _ = self.footer_votes.set(votes);
         self.write_time(time_ns);
-        // Whoever simulates on this block sees its own time.
-        self.processor.reset_and_fill_sysvar_cache_entries(self);
+        self.refresh_sysvar_cache();
         Ok(())
     }
 

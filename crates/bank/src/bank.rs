@@ -73,6 +73,7 @@ pub struct Bank {
     pub(crate) costs: Mutex<CostTracker>,
     pub(crate) rewards: Mutex<Vec<(Pubkey, RewardInfo)>>,
     pub(crate) running_sum: RunningSum,
+    pub(crate) leader_batches: Mutex<crate::sysvar_refresh::LeaderBatches>,
 
     // The end.
     /// Whoever changes the bank holds this for reading; freezing holds it for writing, and so waits for them.

@@ -3,8 +3,10 @@
 use {
     crate::{Bank, PreparedTx},
     agave_feature_set::{FeatureSet, raise_block_limits_to_100m},
+    solana_account::ReadableAccount,
     solana_cost_model::{cost_model::CostModel, transaction_cost::TransactionCost},
     solana_runtime_transaction::{transaction_meta::TransactionMeta, transaction_with_meta::writable_accounts},
+    solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     solana_transaction_error::TransactionError,
     std::sync::Arc,
     tandem_epoch::CostLimits,
@@ -47,6 +49,23 @@ impl Bank {
             alloc_bytes: cost.allocated_accounts_data_size(),
             asked: RequestedCost { cost, features: self.features.clone() },
         })
+    }
+
+    /// Estimates how many bytes of account data a transaction makes every validator copy or hash. Compute units hardly
+    /// count these bytes. The accounts are read for this, so they are cached when the transaction runs.
+    pub fn copied_bytes(&self, tx: &PreparedTx, asked: &RequestedCost) -> u64 {
+        // Without direct mapping, each instruction gets a copy of its accounts, and is compared with it afterwards.
+        let is_mapped = self.runtime.svm_features.account_data_direct_mapping;
+        let keys = tx.account_keys();
+        let mut uses = Vec::from_iter((0..keys.len()).map(|index| u64::from(tx.is_writable(index))));
+        for instruction in tx.instructions_iter().filter(|_| !is_mapped) {
+            instruction.accounts.iter().for_each(|index| uses[usize::from(*index)] += 1);
+        }
+        let uses_max = uses.iter().copied().max().unwrap_or(0);
+        // The fee payer has no data, or a nonce.
+        let used = keys.iter().zip(uses).skip(1).filter(|(_, uses)| *uses > 0);
+        let bytes = used.filter_map(|(key, uses)| Some(self.load(key)?.0.data().len() as u64 * uses));
+        bytes.sum::<u64>() + asked.cost.allocated_accounts_data_size() * uses_max
     }
 
     /// `None`: it is a vote, or asks for no unit, and says nothing of what others have to pay.

@@ -127,7 +127,8 @@ impl Bank {
             all_or_nothing: is_bundle,
             ..TransactionProcessingConfig::default()
         };
-        let output = self.run(txs, checks, &config);
+        let run = || self.run(txs, checks, &config);
+        let output = if leads { self.as_leader_batch(run) } else { run() };
         let balances = match output.balance_collector {
             Some(collector) => TransactionBalances::split(collector),
             None => txs.iter().map(|_| None).collect(),

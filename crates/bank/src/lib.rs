@@ -38,6 +38,7 @@ mod simulate;
 mod snapshot;
 mod statuses;
 mod store;
+mod sysvar_refresh;
 mod sysvars;
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ use {
         num::NonZero,
         panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
         thread::{self, available_parallelism},
+        time::Instant,
     },
     tandem_env::Doorbell,
 };
@@ -67,6 +68,11 @@ impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
     /// The same, and `None` only when none is out.
     pub fn wait(&mut self) -> Option<Done> {
         (self.out > 0).then(|| self.done.recv().ok()).flatten().map(|done| self.back(done))
+    }
+
+    /// Works like `wait`, but returns `None` at the deadline.
+    pub fn wait_until(&mut self, deadline: Instant) -> Option<Done> {
+        (self.out > 0).then(|| self.done.recv_deadline(deadline).ok()).flatten().map(|done| self.back(done))
     }
 
     /// An assertion that failed in a job ends the stage, and the node with it.

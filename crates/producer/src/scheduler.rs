@@ -106,6 +106,7 @@ struct Entry {
     rank: Rank,
     group: Option<Group>,
     is_waiting: bool,
+    times_late: u8,
 }
 
 struct InFlight {
@@ -144,7 +145,7 @@ impl Scheduler {
         self.arrivals += 1;
         self.messages.extend(unit.message_hash.map(|hash| (hash, id)));
         self.rivals.extend(unit.conflict.map(|conflict| (conflict.key(), id)));
-        self.units.insert(id, Entry { unit, rank, group: None, is_waiting: false });
+        self.units.insert(id, Entry { unit, rank, group: None, is_waiting: false, times_late: 0 });
         self.enqueue(id, None);
     }
 
@@ -208,17 +209,26 @@ impl Scheduler {
         let InFlight { ids, block } = self.in_flight.remove(&batch).expect("invariant: a batch completes once");
         assert_eq!(ids.len(), outcomes.len(), "every unit of a batch has an outcome");
         for (id, outcome) in ids.into_iter().zip(outcomes) {
-            let unit = &self.units[&id].unit;
+            let Entry { unit, times_late, .. } = self.units.get_mut(&id).expect(IS_HELD);
             self.locks.release(unit);
-            if let Some(costs) = self.costs.as_mut().filter(|_| block == self.blocks_begun) {
-                match outcome {
-                    Outcome::Committed { cost } => costs.settle(unit, *cost),
-                    Outcome::Retry | Outcome::NextBlock | Outcome::Dropped => costs.release(unit),
-                }
+            let costs = self.costs.as_mut().filter(|_| block == self.blocks_begun);
+            // A crank is good for its own block only.
+            let is_stale_crank = costs.is_none() && unit.queue == Queue::TipCrank;
+            match (costs, outcome) {
+                (Some(costs), Outcome::Committed { cost }) => costs.settle(unit, *cost),
+                (Some(costs), _) => costs.release(unit),
+                (None, _) => {}
             }
-            match outcome {
+            *times_late += u8::from(*outcome == Outcome::Late);
+            match *outcome {
                 Outcome::Committed { .. } | Outcome::Dropped => self.forget(id),
-                Outcome::Retry => self.put_back(id, None, dropped),
+                _ if is_stale_crank => self.give_up(id, DropReason::Expired, dropped),
+                Outcome::Late if *times_late >= TIMES_LATE_MAX => self.give_up(id, DropReason::TooCostly, dropped),
+                Outcome::Retry | Outcome::Late => self.put_back(id, None, dropped),
+                Outcome::Heavy { copied_bytes } => {
+                    unit.copied_bytes = copied_bytes;
+                    self.put_back(id, None, dropped);
+                }
                 Outcome::NextBlock => self.put_back(id, Some(Group::RefusedBy { block }), dropped),
             }
         }
@@ -270,6 +280,10 @@ impl Scheduler {
         } else {
             return self.enqueue(id, group);
         };
+        self.give_up(id, reason, dropped);
+    }
+
+    fn give_up(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<Dropped>) {
         self.forget(id);
         dropped.push(Dropped { id, reason });
     }
@@ -290,8 +304,7 @@ impl Scheduler {
 
     fn drop_waiting(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<Dropped>) {
         self.dequeue(id);
-        self.forget(id);
-        dropped.push(Dropped { id, reason });
+        self.give_up(id, reason, dropped);
     }
 
     fn forget(&mut self, id: u64) {
@@ -305,4 +318,6 @@ impl Scheduler {
     }
 }
 
+/// A late unit runs again at the start of the next block. If it is late this often, it takes longer than a slot.
+const TIMES_LATE_MAX: u8 = 3;
 const IS_HELD: &str = "invariant: a unit that waits or is in flight is held";

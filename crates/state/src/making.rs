@@ -61,10 +61,20 @@ impl Executed {
         self.first_error.as_ref()
     }
 
-    /// Executes `txs` in order, and says what became of each; those that do not fit or cannot be processed are given back. Batches that share no account
-    /// which one of them writes may be executed at the same time, on as many threads.
-    pub fn of(bank: &Bank, txs: Vec<PreparedTx>, mode: Mode<'_>) -> (Self, Vec<(Fate, Option<PreparedTx>)>) {
+    /// Executes and commits `txs` in order, and returns the fate of each, with those that were not processed. Batches
+    /// without a conflict may run at the same time. If `may_commit` refuses after the execution, the bank is unchanged
+    /// and the error has all transactions.
+    pub fn of(
+        bank: &Bank,
+        txs: Vec<PreparedTx>,
+        mode: Mode<'_>,
+        may_commit: impl FnOnce() -> bool,
+    ) -> Result<(Self, Fates), Vec<PreparedTx>> {
         let executed = bank.execute(&txs, mode);
+        if !may_commit() {
+            drop(executed);
+            return Err(txs);
+        }
         let first_error = executed.first_error().cloned();
         let fates: Vec<Fate> = executed.fates().collect();
         let is_processed = |fate: &Fate| matches!(fate, Fate::Processed { .. });
@@ -79,9 +89,11 @@ impl Executed {
             Some(Err(_)) | None => Some(tx),
         });
         let fates = fates.into_iter().zip(left).collect();
-        (Self { entry, records, first_error }, fates)
+        Ok((Self { entry, records, first_error }, fates))
     }
 }
+
+type Fates = Vec<(Fate, Option<PreparedTx>)>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EndError<E> {

@@ -35,6 +35,8 @@ pub(super) enum Group {
     Block { cost_class: u32 },
     /// These units allocate more account data than was left for a block.
     Allocation { bytes_class: u32 },
+    /// These units copy more account data than was left for a block, or for the account that is named.
+    Copying { key: Option<Pubkey>, bytes_class: u32 },
     /// The bank refused these units in the block with this number.
     RefusedBy { block: u64 },
 }

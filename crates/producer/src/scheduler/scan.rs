@@ -26,6 +26,7 @@ impl Scheduler {
     ) -> (Vec<u64>, Pause) {
         let units_max = if queue.is_atomic() { 1 } else { self.config.batch_units_max };
         let (mut ids, mut batch_cost, mut cursor, mut moves) = (Vec::new(), 0_u64, None, 0);
+        let mut batch_bytes = 0_u64;
         let (has_free_worker, mut best_locked) = (self.in_flight.len() < self.config.workers, None::<Rank>);
         while let Some(rank) = self.queues[queue as usize].next_visible(cursor).filter(|_| ids.len() < units_max) {
             cursor = Some(rank);
@@ -53,7 +54,9 @@ impl Scheduler {
                 None if !ids.is_empty() && batch_cost.saturating_add(entry.unit.cost) > self.config.batch_cost_max => {
                     break;
                 }
+                None if !ids.is_empty() && batch_bytes + entry.unit.copied_bytes > BATCH_COPIED_BYTES_MAX => break,
                 None => {
+                    batch_bytes += entry.unit.copied_bytes;
                     batch_cost += entry.unit.cost;
                     self.costs.as_mut().expect(IS_OPEN).reserve(&entry.unit);
                     self.dequeue(rank.id);
@@ -80,7 +83,8 @@ impl Scheduler {
                 return Some(Obstacle::Limit(refused));
             }
             Some(Group::Account { key, is_written, .. }) => Some((key, is_written)),
-            Some(Group::RefusedBy { .. } | Group::Block { .. } | Group::Allocation { .. }) | None => None,
+            Some(Group::RefusedBy { .. } | Group::Block { .. } | Group::Allocation { .. } | Group::Copying { .. })
+            | None => None,
         };
         let group_of = |(key, is_written): (Pubkey, bool)| Group::Account { key, is_written, cost_class };
         if !costs.fits_block(unit) {
@@ -88,6 +92,9 @@ impl Scheduler {
         }
         if !costs.fits_allocation(unit) {
             return Some(Obstacle::Limit(Group::Allocation { bytes_class: size_class(unit.alloc_bytes) }));
+        }
+        if let Some(key) = costs.copying_obstacle(unit) {
+            return Some(Obstacle::Limit(Group::Copying { key, bytes_class: size_class(unit.copied_bytes) }));
         }
         let (writes, reads) = (unit.writes.iter().map(|key| (*key, true)), unit.reads.iter().map(|key| (*key, false)));
         let mut accounts = own_account.into_iter().chain(writes).chain(reads);
@@ -105,6 +112,8 @@ fn size_class(size: u64) -> u32 {
     size.max(1).ilog2()
 }
 
+/// Copying this much takes a few milliseconds, and a batch keeps all its copies until it is committed.
+const BATCH_COPIED_BYTES_MAX: u64 = 4 << 20;
 /// A scan sets aside or drops at most this many units, which takes about half a millisecond.
 const MOVES_PER_SCAN_MAX: usize = 1_024;
 const IS_OPEN: &str = "invariant: queues are scanned only while a block is open";

@@ -1,9 +1,17 @@
 mod contention;
+mod heavy;
 mod random;
 
 use super::*;
 
-const LIMITS: BlockLimits = BlockLimits { cost: 1000, account_cost: 400, alloc_bytes: 100, entry_bytes: 10_000 };
+const LIMITS: BlockLimits = BlockLimits {
+    cost: 1000,
+    account_cost: 400,
+    alloc_bytes: 100,
+    entry_bytes: 10_000,
+    copied_bytes: 30 << 20,
+    account_copied_bytes: 20 << 20,
+};
 const CONFIG: SchedulerConfig = SchedulerConfig {
     transactions_max: 50,
     votes_max: 10,
@@ -32,6 +40,7 @@ fn unit(id: u64, reward: u64, writes: &[u8], reads: &[u8]) -> Unit {
         cost: 99,
         alloc_bytes: 0,
         entry_bytes: 200,
+        copied_bytes: 0,
         writes: writes.iter().map(|number| key(*number)).collect(),
         reads: reads.iter().map(|number| key(*number)).collect(),
         last_block_height: 100,

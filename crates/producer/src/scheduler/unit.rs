@@ -39,6 +39,9 @@ pub struct Unit {
     pub cost: u64,
     pub alloc_bytes: u64,
     pub entry_bytes: u64,
+    /// The bytes of account data that the unit copies or has hashed, which takes time that compute units do not count.
+    /// This is 0 until a worker has found the unit heavy.
+    pub copied_bytes: u64,
     /// The accounts include programs, and those from lookup tables. None occurs twice in `writes` and `reads` together.
     pub writes: Vec<Pubkey>,
     pub reads: Vec<Pubkey>,
@@ -79,6 +82,7 @@ impl Unit {
             cost,
             alloc_bytes,
             entry_bytes,
+            copied_bytes: 0,
             writes,
             reads,
             last_block_height,
@@ -116,6 +120,10 @@ pub enum Outcome {
     Committed { cost: u64 },
     /// The unit was not run.
     Retry,
+    /// The unit was not run, because it copies more account data than the scheduler has allowed for.
+    Heavy { copied_bytes: u64 },
+    /// The unit was still running when its block ended, and left no trace.
+    Late,
     /// The bank has no room for the unit in this block, whatever the scheduler's own count says.
     NextBlock,
     /// No block can take the unit.
@@ -131,7 +139,7 @@ pub enum DropReason {
     QueueFull,
     /// The unit's blockhash is too old, or its leader window is over.
     Expired,
-    /// The unit exceeds the limits of an empty block.
+    /// The unit exceeds the limits of an empty block, or has been late for several blocks.
     TooCostly,
     /// A later vote of the same account, or a better offer for the same nonce, has come.
     Superseded,

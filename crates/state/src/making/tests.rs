@@ -47,9 +47,11 @@ fn sign(_set: u32, root: &Hash) -> Result<Signature, Infallible> {
 fn execute(making: &mut BlockInProgress, batches: Vec<Vec<PreparedTx>>) {
     let bank = making.bank().clone();
     let executed: Vec<_> = thread::scope(|scope| {
-        let running: Vec<_> =
-            batches.into_iter().map(|txs| scope.spawn(|| Executed::of(&bank, txs, Mode::Leader(&[])))).collect();
-        running.into_iter().map(|batch| batch.join().unwrap()).collect()
+        let running: Vec<_> = batches
+            .into_iter()
+            .map(|txs| scope.spawn(|| Executed::of(&bank, txs, Mode::Leader(&[]), || true)))
+            .collect();
+        running.into_iter().map(|batch| batch.join().unwrap().ok().unwrap()).collect()
     });
     for (executed, fates) in executed {
         assert!(fates.into_iter().all(|fate| matches!(fate, (Fate::Processed { .. }, None))));

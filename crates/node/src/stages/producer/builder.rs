@@ -1,8 +1,8 @@
 //! The block builder hands the scheduler's batches to the workers, turns what they have committed into entries, and
 //! sends signed shreds to the shred stage. The lead shell decides when, and gives the signer (`port.rs`).
 //!
-//! A transaction that a worker has committed to the bank must be recorded in the block. The builder therefore ends a
-//! block only after every worker has returned its batch.
+//! A transaction that a worker has committed to the bank must be recorded in the block. The builder therefore forbids
+//! further commits before it ends a block, and waits for the batches that have committed.
 
 mod dispatch;
 mod early_start;
@@ -219,7 +219,7 @@ impl BlockBuilder {
 
     /// Ends an Alpenglow block with its footer.
     pub(super) fn end_block(&mut self, now: Tick, slot: Slot) -> Result<(), Failure> {
-        self.call_back(now);
+        self.seal(now);
         let Some(Open { making, signer, votes, .. }) = &mut self.open else { return Ok(()) };
         let plain = Footer { time_ns: unix_nanos(), agent: AGENT.into(), ..Footer::default() };
         let footer = votes.take().map_or(plain.clone(), |votes| Footer {
@@ -321,8 +321,8 @@ impl BlockBuilder {
 
     /// Hands a block whose last shreds are sent to replay, as if it had come over the network.
     fn finish(&mut self) -> Result<(), Failure> {
-        let Some(Open { making, begun_at, tips, .. }) = self.open.take() else { return Ok(()) };
-        assert_eq!(self.workers.out(), 0, "all that is committed is in the block");
+        let Some(Open { making, target, begun_at, tips, .. }) = self.open.take() else { return Ok(()) };
+        assert_eq!(target.seal(), 0, "all that is committed is in the block");
         self.pool.end_block();
         self.pacer.iter_mut().for_each(Pacer::end_block);
         let last_root = making.last_root();

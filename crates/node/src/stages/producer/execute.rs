@@ -6,7 +6,7 @@ use {
     solana_svm_transaction::svm_message::SVMMessage,
     solana_transaction_error::TransactionError,
     std::sync::{
-        Arc,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     tandem_bank::{Bank, Fate, Mode, PreparedBy, PreparedTx},
@@ -28,17 +28,47 @@ const WORKERS_MAX: usize = 64;
 pub struct Target {
     bank: Arc<Bank>,
     is_closed: AtomicBool,
+    commits: Mutex<Commits>,
+}
+
+#[derive(Default)]
+struct Commits {
+    is_sealed: bool,
+    /// Counts the batches that have begun to commit and are not in the block yet.
+    unrecorded: usize,
 }
 
 impl Target {
     /// Returns a target that takes batches.
     pub fn new(bank: Arc<Bank>) -> Arc<Self> {
-        Arc::new(Self { bank, is_closed: AtomicBool::new(false) })
+        Arc::new(Self { bank, is_closed: AtomicBool::new(false), commits: Mutex::default() })
     }
 
     /// Keeps the workers from beginning more batches.
     pub fn close(&self) {
         self.is_closed.store(true, Relaxed);
+    }
+
+    /// Keeps running batches from committing. Returns how many have committed and are not recorded yet.
+    pub fn seal(&self) -> usize {
+        let mut commits = self.commits();
+        commits.is_sealed = true;
+        commits.unrecorded
+    }
+
+    /// Notes that a committed batch is in the block.
+    pub fn recorded(&self) {
+        self.commits().unrecorded -= 1;
+    }
+
+    fn begin_commit(&self) -> bool {
+        let mut commits = self.commits();
+        commits.unrecorded += usize::from(!commits.is_sealed);
+        !commits.is_sealed
+    }
+
+    fn commits(&self) -> MutexGuard<'_, Commits> {
+        self.commits.lock().expect("invariant: no panic while the commits are counted")
     }
 }
 
@@ -50,19 +80,21 @@ pub struct Job {
 
 pub struct Done {
     pub completion: Completion,
-    /// This is `None` if the block was closed before the batch began.
+    /// This is `None` if the batch has not committed.
     pub executed: Option<Executed>,
 }
 
 impl Job {
     /// Runs the batch. A unit of which one transaction cannot be prepared any more is dropped whole.
     pub fn run(self) -> Done {
-        let (Target { bank, is_closed }, WorkBatch { id, queue, units }) = (&*self.target, self.batch);
-        if is_closed.load(Relaxed) {
-            let completion = Completion { id, queue, outcomes: vec![Outcome::Retry; units.len()], again: units };
+        let (Target { bank, is_closed, .. }, WorkBatch { id, queue, mut units }) = (&*self.target, self.batch);
+        let mut outcomes = vec![Outcome::Retry; units.len()];
+        let light = if is_closed.load(Relaxed) { 0 } else { weigh(bank, &mut units, &mut outcomes) };
+        outcomes[..light].fill(Outcome::Dropped);
+        let mut completion = Completion { id, queue, outcomes, again: units.split_off(light) };
+        if units.is_empty() {
             return Done { completion, executed: None };
         }
-        let mut completion = Completion { id, queue, outcomes: vec![Outcome::Dropped; units.len()], again: Vec::new() };
         let (mut members, mut txs, mut costs) = (Vec::new(), Vec::new(), Vec::new());
         for (position, mut work) in units.into_iter().enumerate() {
             let first = txs.len();
@@ -75,7 +107,18 @@ impl Job {
             }
         }
         let mode = if queue.is_atomic() { Mode::Bundle(&costs) } else { Mode::Leader(&costs) };
-        let (executed, fates) = Executed::of(bank, txs, mode);
+        let (executed, fates) = match Executed::of(bank, txs, mode, || self.target.begin_commit()) {
+            Ok(committed) => committed,
+            Err(txs) => {
+                let mut late = txs.into_iter().zip(costs);
+                for (position, transactions, mut work) in members {
+                    (work.transactions, work.costs) = late.by_ref().take(transactions).unzip();
+                    completion.outcomes[position] = Outcome::Late;
+                    completion.again.push(Work { prepared_by: bank.prepared_by(), ..work });
+                }
+                return Done { completion, executed: None };
+            }
+        };
         let mut results = fates.into_iter().zip(costs);
         for (position, transactions, mut work) in members {
             let mut used = 0;
@@ -101,6 +144,21 @@ impl Job {
         Done { completion, executed: Some(executed) }
     }
 }
+
+/// Marks the units that copy more than the scheduler has allowed for, and returns how many come before the first one.
+fn weigh(bank: &Bank, units: &mut [Work], outcomes: &mut [Outcome]) -> usize {
+    for (work, outcome) in units.iter_mut().zip(outcomes.iter_mut()) {
+        let copied_bytes =
+            work.transactions.iter().zip(&work.costs).map(|(tx, cost)| bank.copied_bytes(tx, cost)).sum();
+        if copied_bytes > work.copied_bytes + LIGHT_BYTES_MAX {
+            (work.copied_bytes, *outcome) = (copied_bytes, Outcome::Heavy { copied_bytes });
+        }
+    }
+    outcomes.iter().take_while(|outcome| **outcome == Outcome::Retry).count()
+}
+
+/// Copying this much takes about as long as a swap, so it is not worth a second trip through the scheduler.
+const LIGHT_BYTES_MAX: u64 = 256 << 10;
 
 /// Refuses a transaction whose lookup tables name other accounts on this fork than they did on its arrival. The
 /// scheduler has locked the old accounts, and only those were checked for the tip payment program.
@@ -152,10 +210,11 @@ mod tests {
             let others: Vec<_> = (2..=255).map(|number| prepare(number).expect("sound")).collect();
             std::mem::forget(bank.execute(&others, Mode::Leader(&[])));
         };
-        assert_eq!(block(2, &fill), Some((vec![Outcome::NextBlock], 0)));
+        assert_eq!(block(2, &|target| _ = target.seal()), Some((vec![Outcome::Late], 0)));
+        assert_eq!(block(3, &fill), Some((vec![Outcome::NextBlock], 0)));
         assert!(
-            matches!(block(3, &|_| {}), Some((outcomes, 1)) if matches!(outcomes[..], [Outcome::Committed { .. }]))
+            matches!(block(4, &|_| {}), Some((outcomes, 1)) if matches!(outcomes[..], [Outcome::Committed { .. }]))
         );
-        assert_eq!(block(4, &|_| {}), None);
+        assert_eq!(block(5, &|_| {}), None);
     }
 }

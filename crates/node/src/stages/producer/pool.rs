@@ -22,6 +22,8 @@ pub struct TransactionPool {
     next_id: u64,
     /// Counts the bundles that expired since `take_expired_bundles`.
     expired_bundles: u64,
+    /// A block has room for this many chains of transactions that each reach the limit of copied bytes.
+    heavy_chains: u64,
     views: Arc<Views>,
 }
 
@@ -34,6 +36,8 @@ pub struct Work {
     pub prepared_by: PreparedBy,
     /// Names the payer and the fee of an ordinary transaction.
     pub fee: Option<(Pubkey, u64)>,
+    /// The scheduler allows for this many copied bytes.
+    pub copied_bytes: u64,
 }
 
 /// Holds a batch on its way to a worker.
@@ -67,7 +71,8 @@ impl TransactionPool {
             tip_payment_program,
         });
         let (waiting, fees_by_payer) = Default::default();
-        Self { scheduler, waiting, fees_by_payer, next_id: 0, expired_bundles: 0, views }
+        let heavy_chains = (crew.threads as u64 / 2).clamp(1, HEAVY_CHAINS_MAX);
+        Self { scheduler, waiting, fees_by_payer, next_id: 0, expired_bundles: 0, heavy_chains, views }
     }
 
     /// Opens the budget of a block. `shreds_used` counts the slot's data shreds up to an UpdateParent marker: they
@@ -76,7 +81,10 @@ impl TransactionPool {
         let params = bank.slot_params();
         let shreds_left = u64::from(params.data_shreds_max.saturating_sub(shreds_used));
         let limits = bank.block_limits();
+        let account_copied_bytes = bank.ns_per_slot() as u64 * COPIED_BYTES_PER_NS;
         let limits = BlockLimits {
+            copied_bytes: account_copied_bytes * self.heavy_chains,
+            account_copied_bytes,
             cost: limits.block_cost,
             account_cost: limits.account_cost,
             alloc_bytes: limits.allocated_bytes,
@@ -171,5 +179,8 @@ impl TransactionPool {
     }
 }
 
-/// This is a few milliseconds of work, which the end of a block has to wait for.
+/// A core copies into fresh memory about twice as fast, so a full chain takes a follower half of the slot.
+const COPIED_BYTES_PER_NS: u64 = 1;
+const HEAVY_CHAINS_MAX: u64 = 4;
+/// This is a few milliseconds of work.
 const BATCH_COST_MAX: u64 = 2_000_000;

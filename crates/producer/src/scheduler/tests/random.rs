@@ -27,6 +27,8 @@ fn step() -> impl Strategy<Value = Step> {
     let outcome = prop_oneof![
         (0u64..450).prop_map(|cost| Outcome::Committed { cost }),
         Just(Outcome::Retry),
+        Just(Outcome::Late),
+        (0u64..25 << 20).prop_map(|copied_bytes| Outcome::Heavy { copied_bytes }),
         Just(Outcome::NextBlock),
         Just(Outcome::Dropped)
     ];
@@ -82,7 +84,7 @@ proptest! {
                     for (id, outcome) in batch.ids.iter().zip(&outcomes) {
                         match outcome {
                             Outcome::Committed { cost } => committed.push((*id, all[id].cost.min(*cost))),
-                            Outcome::Retry => _ = waiting.insert(*id),
+                            Outcome::Retry | Outcome::Late | Outcome::Heavy { .. } => _ = waiting.insert(*id),
                             Outcome::NextBlock => _ = (waiting.insert(*id), refused.insert(*id)),
                             Outcome::Dropped => {}
                         }

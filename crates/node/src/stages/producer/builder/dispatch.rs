@@ -6,10 +6,10 @@ use {
         execute::{Done, Job},
         schedule::params_of,
     },
-    std::time::Duration,
+    std::time::{Duration, Instant},
     tandem_producer::{
         pacer::Pacer,
-        scheduler::{Pause, paced_cost},
+        scheduler::{Outcome, Pause, paced_cost},
     },
     tandem_types::Tick,
 };
@@ -48,8 +48,16 @@ impl BlockBuilder {
             if completion.queue.is_atomic() {
                 self.note_atomic(completion.queue, completion.outcomes[0], &executed);
             }
-            let open = self.open.as_mut().expect("invariant: a block waits for its workers");
+            let open = self.open.as_mut().expect("invariant: a block waits for the batches that have committed");
             open.making.add(now, executed, self.pacer.as_mut());
+            open.target.recorded();
+        }
+        for outcome in &completion.outcomes {
+            match outcome {
+                Outcome::Heavy { .. } => self.shared.views.counters.add("transactions_heavy", 1),
+                Outcome::Late => self.shared.views.counters.add("transactions_late", 1),
+                Outcome::Committed { .. } | Outcome::Retry | Outcome::NextBlock | Outcome::Dropped => {}
+            }
         }
         self.pool.complete(completion);
     }
@@ -60,9 +68,26 @@ impl BlockBuilder {
         self.wait_for_workers(now);
     }
 
+    /// Gives the running batches a moment, and then waits only for those that have committed. The others finish in vain.
+    pub(super) fn seal(&mut self, now: Tick) {
+        let Some(target) = self.open.as_ref().map(|open| open.target.clone()) else { return };
+        target.close();
+        let end = Instant::now() + GRACE;
+        while let Some(done) = self.workers.wait_until(end) {
+            self.take_back(now, done);
+        }
+        while target.seal() > 0 {
+            let done = self.workers.wait().expect("invariant: a batch that has committed comes back");
+            self.take_back(now, done);
+        }
+    }
+
     pub(super) fn wait_for_workers(&mut self, now: Tick) {
         while let Some(done) = self.workers.wait() {
             self.take_back(now, done);
         }
     }
 }
+
+/// An ordinary batch ends within this time, and its fees are worth the wait.
+const GRACE: Duration = Duration::from_millis(15);

@@ -101,7 +101,7 @@ impl BlockBuilder {
                 tips.bundles.failed += 1;
                 counts.add("failed");
             }
-            (_, Outcome::Retry | Outcome::NextBlock) => {}
+            (_, Outcome::Retry | Outcome::Heavy { .. } | Outcome::Late | Outcome::NextBlock) => {}
         }
     }
 

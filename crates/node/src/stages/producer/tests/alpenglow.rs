@@ -105,7 +105,7 @@ fn a_block_is_filled_by_what_its_transactions_used() {
 }
 
 #[test]
-fn the_footer_waits_for_what_the_workers_have() {
+fn a_block_that_ends_while_workers_run_has_exactly_what_they_committed() {
     let mut case = new_case();
     case.allow(Term(1));
     case.ready(1, case.root());

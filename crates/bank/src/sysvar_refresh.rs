@@ -1,0 +1,62 @@
+//! Refreshes the engine's sysvar cache after a footer, without waiting for a transaction.
+//!
+//! The engine holds that cache while it executes. A leader's batch may still run when its block has ended, and is then
+//! thrown away. In that case the last such batch does the refresh.
+
+use {crate::Bank, std::sync::MutexGuard};
+
+#[derive(Default)]
+pub(crate) struct LeaderBatches {
+    running: usize,
+    is_refresh_due: bool,
+}
+
+impl Bank {
+    /// Runs a batch of our own block.
+    pub(crate) fn as_leader_batch<T>(&self, run: impl FnOnce() -> T) -> T {
+        self.leader_batches().running += 1;
+        let output = run();
+        let mut batches = self.leader_batches();
+        batches.running -= 1;
+        self.refresh_if_due(&mut batches);
+        output
+    }
+
+    /// Lets simulations on this bank see the sysvars as they are now.
+    pub(crate) fn refresh_sysvar_cache(&self) {
+        let mut batches = self.leader_batches();
+        batches.is_refresh_due = true;
+        self.refresh_if_due(&mut batches);
+    }
+
+    fn refresh_if_due(&self, batches: &mut LeaderBatches) {
+        if batches.running == 0 && std::mem::take(&mut batches.is_refresh_due) {
+            self.processor.reset_and_fill_sysvar_cache_entries(self);
+        }
+    }
+
+    fn leader_batches(&self) -> MutexGuard<'_, LeaderBatches> {
+        self.leader_batches.lock().expect("invariant: no panic while the batches are counted")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        crate::{Bank, tests::world},
+        solana_clock::Clock,
+    };
+
+    #[test]
+    fn a_running_batch_delays_the_refresh_and_not_the_footer() {
+        let bank = Bank::child(&world().start, 1);
+        let cached_time = || bank.processor.sysvar_cache().get_clock().unwrap().unix_timestamp;
+        let before = cached_time();
+        bank.as_leader_batch(|| {
+            let _held_by_the_engine = bank.processor.sysvar_cache();
+            bank.write_clock(&Clock { unix_timestamp: before + 7, ..bank.clock() });
+            bank.refresh_sysvar_cache();
+        });
+        assert_eq!(cached_time(), before + 7);
+    }
+}
