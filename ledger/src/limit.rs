@@ -74,7 +74,7 @@ impl Kept {
     pub fn remove_files(&mut self, slots: Vec<Slot>) -> std::io::Result<()> {
         let dir = self.dir.clone();
         let remove = move || {
-            if let Some(error) = slots.into_iter().filter_map(|slot| slot_file::remove(&dir, slot).err()).last() {
+            if let Err(error) = slots.into_iter().try_for_each(|slot| slot_file::remove(&dir, slot)) {
                 warn!(%error, "old blocks stay on disk until the next start; check the ledger's disk");
             }
         };

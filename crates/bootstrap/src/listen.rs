@@ -38,9 +38,11 @@ use {
 #[derive(Default)]
 pub struct Listening {
     listener: Arc<Mutex<Option<Listener>>>,
-    /// The thread that collects shreds ends when the sender is dropped.
-    collector: RefCell<Option<(mpsc::Sender<()>, JoinHandle<Option<Spool>>)>>,
+    collector: RefCell<Option<Collector>>,
 }
+
+/// The thread that collects shreds ends when the sender is dropped.
+type Collector = (mpsc::Sender<()>, JoinHandle<Option<Spool>>);
 
 pub(crate) struct Listener {
     table: Arc<Mutex<Table>>,

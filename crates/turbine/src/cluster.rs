@@ -9,8 +9,8 @@ use {
     std::{
         cmp::Reverse,
         collections::{HashMap, HashSet},
-        net::{IpAddr, Ipv4Addr, SocketAddr},
-        sync::atomic::{AtomicU64, Ordering::Relaxed},
+        net::{IpAddr, SocketAddr, SocketAddrV4},
+        sync::Arc,
     },
     tandem_types::Pubkey,
 };
@@ -36,27 +36,11 @@ pub enum AddressRule {
     OnePerIp,
 }
 
-/// Holds an IPv4 socket address that one thread changes while others read it. Turbine does not use IPv6.
-struct Address(AtomicU64);
-
-impl Address {
-    fn new(tvu: Option<SocketAddr>) -> Self {
-        let address = Self(AtomicU64::new(0));
-        address.set(tvu);
-        address
-    }
-
-    fn set(&self, tvu: Option<SocketAddr>) {
-        let packed = match tvu {
-            Some(SocketAddr::V4(tvu)) => u64::from(tvu.ip().to_bits()) << 16 | u64::from(tvu.port()),
-            Some(SocketAddr::V6(_)) | None => 0,
-        };
-        self.0.store(packed, Relaxed);
-    }
-
-    fn get(&self) -> Option<SocketAddr> {
-        let packed = self.0.load(Relaxed);
-        (packed != 0).then(|| (Ipv4Addr::from_bits((packed >> 16) as u32), packed as u16).into())
+/// Turbine does not use IPv6.
+fn ipv4(tvu: Option<SocketAddr>) -> Option<SocketAddrV4> {
+    match tvu? {
+        SocketAddr::V4(tvu) => Some(tvu),
+        SocketAddr::V6(_) => None,
     }
 }
 
@@ -70,19 +54,21 @@ pub struct Room([[Order; IN_STEP]; 2]);
 pub struct Loopback;
 
 /// All nodes with stake or with a known address and ourselves, in the order every node agrees on.
+/// A clone shares everything but the addresses.
+#[derive(Clone)]
 pub struct ClusterNodes {
     me: Pubkey,
     cipher: Cipher,
     rule: AddressRule,
     /// Holds each node's identity and stake.
-    nodes: Vec<(Pubkey, u64)>,
-    addresses: Vec<Address>,
+    nodes: Arc<Vec<(Pubkey, u64)>>,
+    addresses: Vec<Option<SocketAddrV4>>,
     /// So many of them have stake.
     staked: usize,
-    places: HashMap<Pubkey, usize>,
-    shuffle: WeightedShuffle,
+    places: Arc<HashMap<Pubkey, usize>>,
+    shuffle: Arc<WeightedShuffle>,
     /// Without us: a leader does not send to itself.
-    broadcast: WeightedShuffle,
+    broadcast: Arc<WeightedShuffle>,
 }
 
 impl ClusterNodes {
@@ -119,7 +105,9 @@ impl ClusterNodes {
             broadcast.remove(*place);
         }
         let staked = nodes.partition_point(|node| node.stake > 0);
-        let (nodes, addresses) = nodes.iter().map(|node| ((node.pubkey, node.stake), Address::new(node.tvu))).unzip();
+        let (nodes, addresses) = nodes.iter().map(|node| ((node.pubkey, node.stake), ipv4(node.tvu))).unzip();
+        let (nodes, places) = (Arc::new(nodes), Arc::new(places));
+        let [shuffle, broadcast] = [shuffle, broadcast].map(Arc::new);
         Self { me, cipher, rule, nodes, addresses, staked, places, shuffle, broadcast }
     }
 
@@ -135,31 +123,31 @@ impl ClusterNodes {
 
     /// Returns the current TVU addresses of the nodes that `retransmit_children` has named.
     pub fn addresses<'a>(&'a self, children: &'a [usize]) -> impl Iterator<Item = SocketAddr> {
-        children.iter().filter_map(|index| self.addresses[*index].get())
+        children.iter().filter_map(|index| self.addresses[*index]).map(SocketAddr::V4)
     }
 
-    /// Changes a node's TVU address in place, also for the trees that are already drawn. One thread may call it.
+    /// Changes a node's TVU address, also for the trees that are already drawn.
     ///
     /// Returns false if a cluster that is built anew could differ from this one: a node without stake has come or
     /// gone, or another node may now have or lose an IP address.
-    pub fn set_address(&self, pubkey: &Pubkey, tvu: Option<SocketAddr>) -> bool {
+    pub fn set_address(&mut self, pubkey: &Pubkey, tvu: Option<SocketAddr>) -> bool {
         let Some(&index) = self.places.get(pubkey) else { return tvu.is_none() };
-        let ip_of = |address: &Address| address.get().map(|tvu| tvu.ip());
+        let ip_of = |address: &Option<SocketAddrV4>| address.map(|tvu| IpAddr::V4(*tvu.ip()));
         let ip = tvu.map(|tvu| tvu.ip());
         if self.rule == AddressRule::Any || ip == ip_of(&self.addresses[index]) {
-            self.addresses[index].set(tvu);
+            self.addresses[index] = ipv4(tvu);
             return tvu.is_some() || index < self.staked;
         }
         // Of the nodes with one IP address, only the first one is sent to.
         let holder = ip.and_then(|ip| self.addresses.iter().position(|address| ip_of(address) == Some(ip)));
-        self.addresses[index].set(tvu.filter(|_| holder.is_none_or(|holder| holder > index)));
-        holder.filter(|holder| *holder > index).into_iter().for_each(|holder| self.addresses[holder].set(None));
+        self.addresses[index] = ipv4(tvu).filter(|_| holder.is_none_or(|holder| holder > index));
+        holder.filter(|holder| *holder > index).into_iter().for_each(|holder| self.addresses[holder] = None);
         false
     }
 
     fn node(&self, index: usize) -> Node {
         let (pubkey, stake) = self.nodes[index];
-        Node { pubkey, stake, tvu: self.addresses[index].get() }
+        Node { pubkey, stake, tvu: self.addresses[index].map(SocketAddr::V4) }
     }
 
     /// As leader: the one node a shred of ours goes to. It may have no address, then the shred goes to nobody.

@@ -22,8 +22,8 @@ impl UdpPort {
         self.send_messages(&Vec::from_iter(datagrams.chunks(1)))
     }
 
-    /// Sends the datagrams in any order, and uses segmentation offload for those with the same address. A packet capture
-    /// on this machine shows such a group as one packet, so this is not for anything that `validator audit` must see.
+    /// Sends the datagrams in any order, and uses segmentation offload for those with the same address. A packet
+    /// capture here shows such a group as one packet, so this is not for anything that `validator audit` must see.
     pub fn send_grouped(&self, datagrams: &mut [Datagram<'_>]) -> Sent {
         if !self.has_offload.load(Relaxed) {
             return self.send_many(datagrams);

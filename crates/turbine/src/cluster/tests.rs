@@ -158,7 +158,7 @@ fn a_changed_address_gives_the_cluster_that_is_built_anew_or_says_that_it_may_no
     {
         let mut contacts = HashMap::from([(1, 1), (2, 2), (3, 1), (4, 3), (5, 2)].map(|(n, ip)| (key(n), address(ip))));
         let build = |contacts| ClusterNodes::new(key(9), None, &stakes, contacts, Cipher::ChaCha8, rule);
-        let changed = build(contacts.clone());
+        let mut changed = build(contacts.clone());
         let is_exact = changed.set_address(&node, tvu);
         contacts.remove(&node);
         contacts.extend(tvu.map(|tvu| (node, tvu)));

@@ -106,9 +106,11 @@ impl Turbine {
         if !Arc::ptr_eq(&before, &self.peers) {
             for node in self.peers.changed_since(&before).filter(|node| **node != me) {
                 let tvu = self.peers.get(node).and_then(|peer| peer.socket(SocketTag::Tvu));
-                for cluster in self.clusters.values().filter(|cluster| !cluster.set_address(node, tvu)) {
-                    let is_large = cluster.nodes().len() >= AHEAD_NODES_MIN;
-                    self.rebuild_at.get_or_insert(if is_large { now + REBUILD_AFTER } else { now });
+                for cluster in self.clusters.values_mut().map(Arc::make_mut) {
+                    if !cluster.set_address(node, tvu) {
+                        let is_large = cluster.nodes().len() >= AHEAD_NODES_MIN;
+                        self.rebuild_at.get_or_insert(if is_large { now + REBUILD_AFTER } else { now });
+                    }
                 }
             }
         }
