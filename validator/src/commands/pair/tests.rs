@@ -254,6 +254,7 @@ fn a_public_cluster_is_filled_in_however_it_is_named() {
             assert_eq!(flags.entrypoint.len(), if how.contains(':') { 1 } else { 3 }, "{how}");
             assert_eq!(flags.expected_genesis_hash, published.expected_genesis_hash);
             assert_eq!(flags.fetch.known_validator, published.fetch.known_validator);
+            assert_eq!(flags.snapshot.full_snapshot_interval_slots.get(), 200_000);
         }
     }
 }
