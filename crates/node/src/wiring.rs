@@ -220,7 +220,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         signals::on_reload(Box::new(move || etcd.reload_certificates()));
     }
 
-    let stranded = stranded::Watch::new(config.clone(), kv.clone(), &views, writers.role.waits());
+    let stranded = stranded::Watch::new(config.clone(), kv.clone(), &views, (role.configured, writers.role.waits()));
 
     // Stages, from the wire inwards. A stage may be fed before its reader runs: links hold.
     let parts = Parts {

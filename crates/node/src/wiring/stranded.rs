@@ -22,7 +22,7 @@ use {
     tandem_bootstrap::{Fetch, Here, Listening, Network, Observer, Wanted},
     tandem_env::{Waits, exit::Failure},
     tandem_net::ip_echo,
-    tandem_role::event::RoleState,
+    tandem_role::{OnRestart, config::ConfiguredRole, event::RoleState},
     tandem_snapshot::find_highest,
     tandem_telemetry::logging,
     tandem_types::Slot,
@@ -35,6 +35,7 @@ pub struct Watch {
     store: Store,
     views: Weak<Views>,
     role: Waits<RoleInput>,
+    configured: ConfiguredRole,
     lag: LagWatch,
     /// The next search for a snapshot, and the next question to the entrypoints, begin no sooner.
     search_at: Instant,
@@ -43,12 +44,17 @@ pub struct Watch {
 
 impl Watch {
     /// Prepares the watch. It does nothing until it is started.
-    pub fn new(config: Arc<Config>, store: Store, views: &Arc<Views>, role: Waits<RoleInput>) -> Self {
+    pub fn new(
+        config: Arc<Config>,
+        store: Store,
+        views: &Arc<Views>,
+        (configured, role): (ConfiguredRole, Waits<RoleInput>),
+    ) -> Self {
         // If a snapshot did not help, as with a closed repair port, the node must not download one after another.
         let has_restarted = env::var_os(RESTARTED).is_some();
         let search_at = Instant::now() + if has_restarted { PAUSE_AFTER_RESTART } else { Duration::ZERO };
         let (views, lag) = (Arc::downgrade(views), LagWatch::new(config.fetch.local_age_max));
-        Self { config, store, views, role, lag, search_at, ask_at: Instant::now() }
+        Self { config, store, views, role, configured, lag, search_at, ask_at: Instant::now() }
     }
 
     /// Starts the thread, which ends after the node's views are dropped.
@@ -117,7 +123,8 @@ impl Watch {
         views.figures.problems.raise(ProblemKind::CannotCatchUp, what, remedy.to_owned());
         let Some(folder) = folder.ok().filter(|_| Instant::now() >= self.search_at) else { return };
         match self.download(views, &folder, status.tip) {
-            // Replay may have gone on during the download.
+            // The identity may have been released, and replay may have gone on, during the download.
+            Ok(_) if self.snapshots_folder(&views.status.load()).is_err() => {}
             Ok(Some(slot)) if slot > views.status.load().tip => {
                 tracing::warn!(slot, "a newer snapshot is here: the node restarts from it unless it owns the identity");
                 let _the_node_is_ending = self.role.send(RoleInput::RestartIfStandby);
@@ -131,6 +138,7 @@ impl Watch {
     /// Returns the folder for a snapshot, or the operator's remedy if this node must not get one by itself.
     fn snapshots_folder(&self, status: &NodeStatus) -> Result<PathBuf, &'static str> {
         let config = &self.config;
+        let is_owned_elsewhere = status.owner.as_ref().is_some_and(|owner| owner.host != config.roles.host);
         match &config.snapshots {
             _ if config.transaction_history => {
                 Err("restart it from a newer snapshot; its transaction history will lack the blocks in between")
@@ -141,6 +149,10 @@ impl Watch {
             }
             Some(_) if status.role != RoleState::Standby.to_string() => {
                 Err("hand the identity over, or restart it with --maximum-local-snapshot-age 0")
+            }
+            Some(_) if would_claim_unasked(self.configured, config.roles.on_restart, is_owned_elsewhere) => {
+                Err("make sure that nobody else votes with the identity, because a start claims it; then restart it \
+                     with --maximum-local-snapshot-age 0")
             }
             Some(_) if !config.may_restart => Err("restart it with --maximum-local-snapshot-age 0"),
             Some(folder) => Ok(folder.clone()),
@@ -174,6 +186,12 @@ impl Watch {
         tandem_bootstrap::fetch(&here, &rules, (&network, &Listening::default()), &runtime::start()?)?;
         Ok(newest().filter(|slot| Some(*slot) > before))
     }
+}
+
+/// Returns true if a restart would undo `set-identity` to an unstaked key. The operator may have moved the identity to a
+/// validator that does not use our vote store, and both would then vote.
+fn would_claim_unasked(role: ConfiguredRole, on_restart: OnRestart, is_owned_elsewhere: bool) -> bool {
+    role == ConfiguredRole::Primary && on_restart == OnRestart::ByRole && !is_owned_elsewhere
 }
 
 struct Unobserved;
@@ -210,3 +228,16 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_secs(10);
 const SEARCH_EVERY: Duration = Duration::from_secs(30);
 const PAUSE_AFTER_RESTART: Duration = Duration::from_secs(600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_primary_does_not_restart_itself_into_an_identity_that_it_has_released() {
+        assert!(would_claim_unasked(ConfiguredRole::Primary, OnRestart::ByRole, false));
+        assert!(!would_claim_unasked(ConfiguredRole::Primary, OnRestart::ByRole, true));
+        assert!(!would_claim_unasked(ConfiguredRole::Primary, OnRestart::Resume, false));
+        assert!(!would_claim_unasked(ConfiguredRole::Secondary, OnRestart::ByRole, false));
+    }
+}
