@@ -212,8 +212,8 @@ impl Scheduler {
             let Entry { unit, times_late, .. } = self.units.get_mut(&id).expect(IS_HELD);
             self.locks.release(unit);
             let costs = self.costs.as_mut().filter(|_| block == self.blocks_begun);
-            // A crank is good for its own block only.
-            let is_stale_crank = costs.is_none() && unit.queue == Queue::TipCrank;
+            // A crank is good for its own block only, and a bundle must not outlive a leader window that has ended.
+            let is_stale = costs.is_none() && unit.queue.is_atomic();
             match (costs, outcome) {
                 (Some(costs), Outcome::Committed { cost }) => costs.settle(unit, *cost),
                 (Some(costs), _) => costs.release(unit),
@@ -222,7 +222,7 @@ impl Scheduler {
             *times_late += u8::from(*outcome == Outcome::Late);
             match *outcome {
                 Outcome::Committed { .. } | Outcome::Dropped => self.forget(id),
-                _ if is_stale_crank => self.give_up(id, DropReason::Expired, dropped),
+                _ if is_stale => self.give_up(id, DropReason::Expired, dropped),
                 Outcome::Late if *times_late >= TIMES_LATE_MAX => self.give_up(id, DropReason::TooCostly, dropped),
                 Outcome::Retry | Outcome::Late => self.put_back(id, None, dropped),
                 Outcome::Heavy { copied_bytes } => {

@@ -43,14 +43,14 @@ fn a_unit_beyond_the_limit_still_runs_if_it_comes_first() {
 }
 
 #[test]
-fn a_unit_that_outlasts_three_blocks_is_dropped_and_a_crank_after_one() {
+fn a_unit_that_outlasts_three_blocks_is_dropped_and_a_crank_or_bundle_after_one() {
     let mut run = Run::new(CONFIG);
-    run.add([Unit { queue: Queue::TipCrank, ..unit(1, 0, &[1], &[]) }, unit(2, 1, &[2], &[])]);
-    for id in [1, 2, 2, 2] {
+    run.add([Unit { queue: Queue::TipCrank, ..unit(1, 0, &[1], &[]) }, unit(2, 1, &[2], &[]), bundle(3, 1, &[3])]);
+    for id in [1, 3, 2, 2, 2] {
         let batch = run.next(&[id]);
         run.next_block();
         run.done(batch, &[Outcome::Late]);
     }
-    run.dropped(&[(1, DropReason::Expired), (2, DropReason::TooCostly)]);
+    run.dropped(&[(1, DropReason::Expired), (3, DropReason::Expired), (2, DropReason::TooCostly)]);
     assert_eq!(run.used(), BlockUse::default());
 }
