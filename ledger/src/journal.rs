@@ -2,7 +2,8 @@
 //!
 //! A file that is only appended to, fixed-size records with checksums. Half a record at its end (a process killed while
 //! writing) is cut off at opening. A damaged record is reported and skipped, and a commit file beside the journal shows
-//! when records are missing at its end. The journal is compacted when most of it is out of date.
+//! when records are missing at its end. Whoever syncs the journal also compacts it when most of it is out of
+//! date, and the writer goes on meanwhile.
 
 use {
     crate::{checksum::checksum, error::LedgerError},
@@ -10,7 +11,9 @@ use {
         collections::{BTreeMap, BTreeSet},
         fs::{self, File, OpenOptions},
         io::Write,
+        os::unix::fs::FileExt,
         path::{Path, PathBuf},
+        sync::{Arc, Mutex, MutexGuard, PoisonError},
     },
     tandem_env::{CommitFile, LogEnd, LogId},
     tandem_types::{Hash, Slot, UnixTimestamp},
@@ -87,14 +90,14 @@ impl Facts {
                 self.purged_below = self.purged_below.max(slot);
                 // The newest root stays even if it is below: it is where the ledger stands.
                 let root = self.roots.last().copied();
-                self.roots = self.roots.split_off(&slot);
-                self.roots.extend(root);
-                self.dead = self.dead.split_off(&slot);
-                self.bank_hashes = self.bank_hashes.split_off(&slot);
-                self.block_times = self.block_times.split_off(&slot);
-                self.block_heights = self.block_heights.split_off(&slot);
+                // Splitting a tree would count all that stays, which takes milliseconds in a full ledger.
+                self.roots.extract_if(..slot, |old| Some(*old) != root).for_each(drop);
+                self.dead.extract_if(..slot, |_| true).for_each(drop);
+                self.bank_hashes.extract_if(..slot, |_, _| true).for_each(drop);
+                self.block_times.extract_if(..slot, |_, _| true).for_each(drop);
+                self.block_heights.extract_if(..slot, |_, _| true).for_each(drop);
                 // Nothing is begun below `purged_below` any more, so these marks have done their duty.
-                self.own = self.own.split_off(&slot);
+                self.own.extract_if(..slot, |_| true).for_each(drop);
             }
         }
     }
@@ -165,67 +168,82 @@ impl Contents {
     }
 }
 
+/// One thread appends to the journal, and others may sync it.
 pub struct Journal {
     path: PathBuf,
-    file: File,
     commit_file: CommitFile,
+    tail: Mutex<Tail>,
+    syncing: Mutex<()>,
+}
+
+#[derive(Clone)]
+struct Tail {
+    file: Arc<File>,
     records: usize,
+    /// Counts the records that a compaction would keep.
+    live: usize,
 }
 
 impl Journal {
     /// Opens or creates `path`, and returns its facts and its damage. Damaged records stay in the file.
     pub fn open(path: PathBuf) -> Result<(Self, Facts, Option<JournalDamage>), LedgerError> {
         let Contents { facts, damage, records } = Contents::read(&path)?;
-        let file = append_to(&path)?;
+        let file = Arc::new(append_to(&path)?);
         let end = end_of(records);
         file.set_len(end.at).and_then(|()| file.sync_data()).map_err(LedgerError::io("truncating", &path))?;
         let commit_file = CommitFile::create(&commit_path(&path), LOG_ID, end)?;
-        let mut journal = Self { path, file, commit_file, records };
-        if damage.is_none() {
-            journal.shrink(&facts)?;
-        }
-        Ok((journal, facts, damage))
+        let tail = Mutex::new(Tail { file, records, live: facts.len() });
+        Ok((Self { path, commit_file, tail, syncing: Mutex::default() }, facts, damage))
     }
 
-    /// Appends and applies. A killed process keeps what was appended; a lost machine only what was synced.
-    pub fn add(&mut self, facts: &mut Facts, fact: Fact) -> Result<(), LedgerError> {
-        self.file.write_all(&encode(fact)).map_err(LedgerError::io("appending to", &self.path))?;
-        self.records += 1;
+    /// Appends a fact and applies it. A killed process keeps what was appended, and a power cut what was synced.
+    pub fn add(&self, facts: &mut Facts, fact: Fact) -> Result<(), LedgerError> {
+        let mut tail = self.tail();
+        tail.file.as_ref().write_all(&encode(fact)).map_err(LedgerError::io("appending to", &self.path))?;
         facts.apply(fact);
-        self.commit_file.set_written(end_of(self.records))?;
-        if matches!(fact, Fact::PurgedBelow(_)) {
-            self.shrink(facts)?;
-        }
-        Ok(())
+        (tail.records, tail.live) = (tail.records + 1, facts.len());
+        Ok(self.commit_file.set_written(end_of(tail.records))?)
     }
 
+    /// Makes the facts so far durable, after a compaction if one is due.
     pub fn sync(&self) -> Result<(), LedgerError> {
-        self.file.sync_data().map_err(LedgerError::io("syncing", &self.path))?;
-        Ok(self.commit_file.set_synced(end_of(self.records))?)
+        let _alone = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.tail().clone();
+        if before.records >= before.live.saturating_mul(2).saturating_add(RECORDS_SPARE) {
+            self.compact(&before)?;
+        }
+        let Tail { file, records, .. } = self.tail().clone();
+        file.sync_data().map_err(LedgerError::io("syncing", &self.path))?;
+        Ok(self.commit_file.set_synced(end_of(records))?)
     }
 
-    fn shrink(&mut self, facts: &Facts) -> Result<(), LedgerError> {
-        let live = facts.len();
-        if self.records < live.saturating_mul(2).saturating_add(RECORDS_SPARE) {
-            return Ok(());
-        }
+    /// Rewrites the records up to `old`. The writer waits only while those that it has added since are copied.
+    fn compact(&self, old: &Tail) -> Result<(), LedgerError> {
         // The commit file must hold for the old journal and for the shorter new one, whichever a crash leaves.
-        self.commit_file.set_written(end_of(0))?;
         self.commit_file.set_synced(end_of(0))?;
-        let fresh = self.path.with_extension("new");
-        let bytes: Vec<u8> = facts.iter().flat_map(encode).collect();
-        let write = || {
-            let mut file = File::create(&fresh)?;
-            file.write_all(&bytes)?;
-            file.sync_all()?;
-            fs::rename(&fresh, &self.path)
+        let read = |from: usize, to: usize| {
+            let mut bytes = vec![0; (to - from) * RECORD_BYTES];
+            old.file.read_exact_at(&mut bytes, end_of(from).at).map(|()| bytes)
         };
-        write().map_err(LedgerError::io("rewriting", &self.path))?;
-        sync_folder_of(&self.path)?;
-        self.file = append_to(&self.path)?;
-        self.records = live;
-        self.commit_file.set_written(end_of(live))?;
-        Ok(self.commit_file.set_synced(end_of(live))?)
+        let (fresh, failed) = (self.path.with_extension("new"), || LedgerError::io("rewriting", &self.path));
+        let (records, mut facts) = (read(0, old.records).map_err(failed())?, Facts::default());
+        records.chunks_exact(RECORD_BYTES).filter_map(decode).for_each(|fact| facts.apply(fact));
+        let mut file = append_to(&fresh)?;
+        let bytes: Vec<u8> = facts.iter().flat_map(encode).collect();
+        file.set_len(0).and_then(|()| file.write_all(&bytes)).and_then(|()| file.sync_all()).map_err(failed())?;
+
+        let mut tail = self.tail();
+        read(old.records, tail.records).and_then(|newer| file.write_all(&newer)).map_err(failed())?;
+        let records = facts.len() + tail.records - old.records;
+        self.commit_file.set_written(end_of(records))?;
+        fs::rename(&fresh, &self.path).map_err(failed())?;
+        (tail.file, tail.records) = (Arc::new(file), records);
+        drop(tail);
+        sync_folder_of(&self.path)
+    }
+
+    fn tail(&self) -> MutexGuard<'_, Tail> {
+        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -244,7 +262,7 @@ pub fn sync_folder_of(path: &Path) -> Result<(), LedgerError> {
 }
 
 fn append_to(path: &Path) -> Result<File, LedgerError> {
-    OpenOptions::new().append(true).create(true).open(path).map_err(LedgerError::io("opening", path))
+    OpenOptions::new().read(true).append(true).create(true).open(path).map_err(LedgerError::io("opening", path))
 }
 
 fn encode(fact: Fact) -> [u8; RECORD_BYTES] {

@@ -8,7 +8,7 @@ use {
     crate::{
         error::LedgerError,
         insert::SlotInsert,
-        journal::{self, Fact, Journal, sync_folder_of},
+        journal::{self, Fact, Journal},
         limit::Kept,
         options::Options,
         reader::LedgerReader,
@@ -17,6 +17,7 @@ use {
         slot_file::{self, Record},
         source::Source,
         state::SlotState,
+        syncer::LedgerSyncer,
     },
     folder::{check_format, lock_folder},
     rayon::ThreadPool,
@@ -34,7 +35,7 @@ use {
 pub struct Ledger {
     shared: Arc<Shared>,
     options: Options,
-    journal: Journal,
+    journal: Arc<Journal>,
     /// Conflicts told already.
     told: BTreeSet<(Slot, ConflictKind)>,
     /// Files of the slots written last; opening one for every batch would cost more than writing it.
@@ -44,8 +45,6 @@ pub struct Ledger {
     code: BTreeMap<Slot, usize>,
     /// Slots begun as our own by this process.
     own_open: BTreeSet<Slot>,
-    /// Slots whose file names are known to be durable.
-    names_synced: BTreeSet<Slot>,
     /// With a limit: what counts towards it.
     pub(crate) kept: Option<Kept>,
     pool: Option<Arc<ThreadPool>>,
@@ -61,12 +60,14 @@ impl Ledger {
         fs::create_dir_all(&slots_dir).map_err(LedgerError::io("creating", &slots_dir))?;
         let lock = lock_folder(dir)?;
         check_format(dir)?;
-        let (journal, facts, damage) = Journal::open(dir.join(journal::FILE_NAME))?;
+        let (opened, slots) =
+            rayon::join(|| Journal::open(dir.join(journal::FILE_NAME)), || slot_file::list(&slots_dir));
+        let (journal, facts, damage) = opened?;
         if let Some(damage) = damage {
             error!("{damage}; check the disk. The node goes on, but JSON-RPC may leave out some blocks");
         }
         let root = facts.root();
-        let shared = Arc::new(Shared::open(slots_dir, facts)?);
+        let shared = Arc::new(Shared::open(slots_dir, slots?, facts)?);
         let reader = LedgerReader::new(shared.clone());
         let kept = options.limit.map(|limit| Kept::of(limit, &shared.dir, shared.slots_in(..=root)));
         let kept = kept.transpose().map_err(LedgerError::io("starting to measure", dir))?;
@@ -74,13 +75,12 @@ impl Ledger {
             kept,
             shared,
             options,
-            journal,
+            journal: Arc::new(journal),
             told: BTreeSet::new(),
             files: BTreeMap::new(),
             recent: BTreeMap::new(),
             code: BTreeMap::new(),
             own_open: BTreeSet::new(),
-            names_synced: BTreeSet::new(),
             pool: None,
             strict_from: None,
             _lock: lock,
@@ -94,7 +94,7 @@ impl Ledger {
     }
 
     /// Inserts verified shreds that passed `tandem_shred::Policy`. When it returns, a killed process does not lose what it
-    /// accepted (a machine that loses power may, without `sync_slot`).
+    /// accepted (a machine that loses power may, without a sync).
     pub fn insert(&mut self, shreds: Vec<Shred>, source: Source, now: UnixMillis) -> Result<InsertReport, LedgerError> {
         let mut report = InsertReport::default();
         let mut by_slot: BTreeMap<Slot, Vec<Shred>> = BTreeMap::new();
@@ -147,30 +147,14 @@ impl Ledger {
         }
     }
 
-    /// Makes the slot's shreds survive the machine's sudden end.
-    pub fn sync_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
-        let path = slot_file::path(&self.shared.dir, slot);
-        let file = match self.files.get(&slot) {
-            Some(file) => file,
-            None => &File::open(&path).map_err(LedgerError::io("opening", &path))?,
-        };
-        file.sync_data().map_err(LedgerError::io("syncing", &path))?;
-        if self.names_synced.insert(slot) {
-            sync_folder_of(&path)?;
-            path.parent().map_or(Ok(()), sync_folder_of)?;
-        }
-        Ok(())
+    /// Returns a handle with which other threads make blocks durable.
+    pub fn syncer(&self) -> LedgerSyncer {
+        LedgerSyncer { shared: self.shared.clone(), journal: self.journal.clone() }
     }
 
-    /// The same for everything from the root on, and all facts: for an orderly end.
-    pub fn sync(&mut self) -> Result<(), LedgerError> {
-        let settled = self.shared.settled();
-        for slot in self.shared.slots_in(settled..) {
-            if slot_file::path(&self.shared.dir, slot).exists() {
-                self.sync_slot(slot)?;
-            }
-        }
-        self.journal.sync()
+    /// Makes everything from the root on durable, for an orderly exit.
+    pub fn sync(&self) -> Result<(), LedgerError> {
+        self.syncer().sync(self.shared.settled()..)
     }
 
     /// From a root before the ledger's: of the blocks between, a power cut or damage may have taken shreds. They are accepted again, until
@@ -188,7 +172,6 @@ impl Ledger {
         }
         self.told = self.told.split_off(&(slot, ConflictKind::Root));
         self.own_open = self.own_open.split_off(&slot);
-        self.names_synced = self.names_synced.split_off(&slot);
         for passed in self.code.keys().copied().take_while(|held| *held <= slot).collect::<Vec<_>>() {
             self.drop_code(passed);
         }
@@ -220,7 +203,7 @@ impl Ledger {
         let cell = self.shared.cell_or_new(slot, now);
         let mut guard = cell.write();
         if guard.is_none() {
-            *guard = Some(self.shared.load(slot)?);
+            *guard = Some(Box::new(self.shared.load(slot)?));
         }
         let state = guard.as_mut().expect("invariant: loaded three lines above");
         let path = slot_file::path(&self.shared.dir, slot);

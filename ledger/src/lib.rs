@@ -26,6 +26,7 @@ mod slot_file;
 mod source;
 mod state;
 mod strict;
+mod syncer;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -44,5 +45,6 @@ pub use {
     source::Source,
     state::SlotMeta,
     strict::{FecCheckError, InvalidFecSet},
+    syncer::LedgerSyncer,
     update_parent::{ParentUpdate, UpdateParentError},
 };

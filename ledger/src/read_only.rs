@@ -7,6 +7,7 @@ use {
         ledger::folder::{has_format, lock_folder_shared},
         reader::LedgerReader,
         shared::Shared,
+        slot_file,
     },
     std::{fs::File, path::Path, sync::Arc},
 };
@@ -27,7 +28,9 @@ impl ReadOnlyLedger {
         if let Some(damage) = &damage {
             tracing::warn!("{damage}");
         }
-        let reader = LedgerReader::new(Arc::new(Shared::open(dir.join("slots"), facts)?));
+        let slots_dir = dir.join("slots");
+        let slots = if slots_dir.exists() { slot_file::list(&slots_dir)? } else { Vec::new() };
+        let reader = LedgerReader::new(Arc::new(Shared::open(slots_dir, slots, facts)?));
         Ok(Self { reader, journal_damage: damage, _lock: lock })
     }
 

@@ -145,11 +145,13 @@ impl LedgerReader {
     }
 
     pub fn lowest_slot(&self) -> Option<Slot> {
-        self.shared.slots_in(..).into_iter().find(|slot| self.has_shreds(*slot))
+        let from = |slot: Slot| self.shared.ends_of(slot..).map(|(first, _)| first);
+        std::iter::successors(from(0), |slot| from(slot.checked_add(1)?)).find(|slot| self.has_shreds(*slot))
     }
 
     pub fn highest_slot(&self) -> Option<Slot> {
-        self.shared.slots_in(..).into_iter().rev().find(|slot| self.has_shreds(*slot))
+        let up_to = |slot: Slot| self.shared.ends_of(..=slot).map(|(_, last)| last);
+        std::iter::successors(up_to(Slot::MAX), |slot| up_to(slot.checked_sub(1)?)).find(|slot| self.has_shreds(*slot))
     }
 
     /// Everything below was dropped, by `Ledger::purge_below`.

@@ -43,29 +43,28 @@ pub(crate) struct Shared {
 
 /// `None`: what is known of the slot must be read from its file first.
 pub(crate) struct Cell {
-    state: RwLock<Option<SlotState>>,
+    state: RwLock<Option<Box<SlotState>>>,
 }
 
 impl Cell {
-    pub fn write(&self) -> RwLockWriteGuard<'_, Option<SlotState>> {
+    pub fn write(&self) -> RwLockWriteGuard<'_, Option<Box<SlotState>>> {
         unpoisoned(self.state.write())
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Option<SlotState>> {
+    fn read(&self) -> RwLockReadGuard<'_, Option<Box<SlotState>>> {
         unpoisoned(self.state.read())
     }
 }
 
 impl Shared {
-    /// Lists the slot files in `dir`, and loads the slots from the root on.
-    pub fn open(dir: PathBuf, facts: Facts) -> Result<Self, LedgerError> {
-        let slots = if dir.exists() { slot_file::list(&dir)? } else { Vec::new() };
+    /// Takes the slots that have a file in `dir`, and loads those from the root on.
+    pub fn open(dir: PathBuf, slots: Vec<Slot>, facts: Facts) -> Result<Self, LedgerError> {
         let root = facts.root();
         let shared = Self::new(dir, slots, facts);
         for slot in shared.slots_in(root..) {
             let state = shared.load(slot)?;
             if let Some(cell) = shared.cell(slot) {
-                *cell.write() = Some(state);
+                *cell.write() = Some(Box::new(state));
             }
         }
         Ok(shared)
@@ -116,7 +115,7 @@ impl Shared {
         if let Some(cell) = self.cell(slot) {
             return cell;
         }
-        let cell = Arc::new(Cell { state: RwLock::new(Some(SlotState::new(slot, now))) });
+        let cell = Arc::new(Cell { state: RwLock::new(Some(Box::new(SlotState::new(slot, now)))) });
         unpoisoned(self.slots.write()).insert(slot, cell.clone());
         cell
     }
@@ -125,9 +124,15 @@ impl Shared {
         unpoisoned(self.slots.read()).range(range).map(|(slot, _)| *slot).collect()
     }
 
+    /// Returns the first and the last slot in the range.
+    pub fn ends_of(&self, range: impl std::ops::RangeBounds<Slot> + Clone) -> Option<(Slot, Slot)> {
+        let slots = unpoisoned(self.slots.read());
+        Some((*slots.range(range.clone()).next()?.0, *slots.range(range).next_back()?.0))
+    }
+
     pub fn remove(&self, slot: Slot) {
         let removed = unpoisoned(self.slots.write()).remove(&slot);
-        if let Some(parent) = removed.and_then(|cell| cell.read().as_ref().and_then(SlotState::replay_parent)) {
+        if let Some(parent) = removed.and_then(|cell| cell.read().as_deref().and_then(SlotState::replay_parent)) {
             self.remove_child(parent, slot);
         }
     }
@@ -172,7 +177,7 @@ impl Shared {
             let mut guard = cell.write();
             let state = match &mut *guard {
                 Some(state) => state,
-                empty => empty.insert(self.report_error(slot, self.load(slot))?),
+                empty => empty.insert(Box::new(self.report_error(slot, self.load(slot))?)),
             };
             look(state)
         };

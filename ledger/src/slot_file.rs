@@ -13,6 +13,7 @@
 
 use {
     crate::{checksum::checksum, error::LedgerError, source::Source},
+    rayon::prelude::*,
     std::{
         ffi::OsString,
         fs::{self, File, OpenOptions},
@@ -58,19 +59,22 @@ pub fn remove(dir: &Path, slot: Slot) -> Result<(), LedgerError> {
 
 /// Slots that have a file below `dir`.
 pub fn list(dir: &Path) -> Result<Vec<Slot>, LedgerError> {
-    let mut slots = Vec::new();
     let names = |path: &Path| -> Result<Vec<OsString>, LedgerError> {
         let read = || fs::read_dir(path)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>();
         read().map_err(LedgerError::io("listing", path))
     };
     // A name that `path` would not make is left alone.
     let number = |name: &str| name.parse::<Slot>().ok().filter(|_| name == "0" || !name.starts_with(['0', '+']));
-    for name in names(dir)? {
-        let Some(folder) = name.to_str().and_then(number).filter(|_| dir.join(&name).is_dir()) else { continue };
+    let in_folder = |name: OsString| {
+        let Some(folder) = name.to_str().and_then(number).filter(|_| dir.join(&name).is_dir()) else {
+            return Ok(Vec::new());
+        };
         let slot = |name: OsString| number(name.to_str()?.strip_suffix(EXTENSION)?.strip_suffix('.')?);
         let found = names(&dir.join(&name))?.into_iter().filter_map(slot);
-        slots.extend(found.filter(|slot| slot / SLOTS_PER_FOLDER == folder));
-    }
+        Ok(found.filter(|slot| slot / SLOTS_PER_FOLDER == folder).collect())
+    };
+    let mut slots =
+        names(dir)?.into_par_iter().map(in_folder).collect::<Result<Vec<Vec<Slot>>, LedgerError>>()?.concat();
     slots.sort_unstable();
     Ok(slots)
 }

@@ -234,7 +234,7 @@ fn our_own_slot_is_begun_once_and_never_over_foreign_shreds() {
     assert!(matches!(refused, Err(LedgerError::OwnSlotNotBegun { slot: 10 })));
     run.ledger().begin_own_slot(10).unwrap();
     assert_eq!(run.ledger().insert_own(10, made.data[..32].to_vec(), NOW).unwrap().accepted, 32);
-    run.ledger().sync_slot(10).unwrap();
+    run.ledger().syncer().sync(10..).unwrap();
     run.ledger().insert_own(10, all(&made)[32..].to_vec(), NOW).unwrap();
     run.assert_holds(10, &made);
     let again = run.ledger().insert_own(10, testing::version_of(10, 9, 2, 7).data, NOW);

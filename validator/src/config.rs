@@ -10,6 +10,7 @@ mod ownership;
 pub(crate) mod read_cache;
 mod snapshots;
 mod store;
+mod threads;
 
 pub use {
     log::start_log,
@@ -77,6 +78,8 @@ fn read_with_keys(
     };
     let (network, of_network) = network::read(args)?;
     let (read_cache_bytes, ignored_limit) = read_cache::read(args);
+    let (write_cache_bytes, of_write_cache) = read_cache::write_cache(args);
+    let (threads, of_threads) = threads::read(&args.threads);
     let (leading, of_leading) = leading::read(&args.leading, !args.no_voting && vote_account.is_some())?;
     Ok(Config {
         commit: crate::args::commit(),
@@ -84,6 +87,8 @@ fn read_with_keys(
         incremental_archives: args.snapshot.incremental_snapshot_archive_path.clone(),
         leading,
         read_cache_bytes,
+        write_cache_bytes,
+        threads,
         snapshots,
         archives,
         write_snapshots: snapshots::read(&args.snapshot)?,
@@ -120,6 +125,8 @@ fn read_with_keys(
             .into_iter()
             .chain(of_network)
             .chain(ignored_limit)
+            .chain(of_write_cache)
+            .chain(of_threads)
             .chain(of_leading)
             .collect(),
         keys,

@@ -26,6 +26,13 @@ use {
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// By default jemalloc returns each buffer of 8 MiB or more to the kernel at once, and every write to a large account
+/// would then fault its copy in again.
+#[cfg(feature = "jemalloc")]
+// SAFETY: jemalloc reads this symbol as a pointer to a C string, and nothing else defines it.
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static MALLOC_CONF: &[u8; 21] = b"oversize_threshold:0\0";
+
 fn main() -> ExitCode {
     signals::hold();
     args::set_commit(env!("TANDEM_COMMIT"));

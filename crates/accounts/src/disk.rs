@@ -5,6 +5,7 @@
 //!   00000017.idx   hash of K -> segment 3, byte 4096                 one mapped file for each shard of the index
 //!   index          the index checkpoint: the shards' files, their changes, and a position in the log
 //!   committed      how far the log was written, so that damage is never taken for a crash
+//!   reserve        empty space, which lets compaction work on a full disk
 //! ```
 //! After a kill or a power cut, everything that was committed before the last sync is there, in whole batches.
 //! docs/decisions/accounts-store.md explains the design.
@@ -14,6 +15,7 @@ mod checkpoint;
 mod compaction;
 mod error;
 mod folders;
+mod full_disk;
 mod index;
 mod open;
 mod progress;
@@ -37,8 +39,8 @@ pub use {
 
 use {
     crate::{
-        Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, VisitIndexed, owners::Owners,
-        prefetch::ReadTime,
+        Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, VisitIndexed, WriteStats,
+        owners::Owners, prefetch::ReadTime,
     },
     bulk_load::Increment,
     folders::Folders,
@@ -54,7 +56,7 @@ use {
         thread,
         time::Instant,
     },
-    tandem_env::CommitFile,
+    tandem_env::{CommitFile, LogEnd},
     tandem_types::{Pubkey, Slot},
     walk::Replaced,
     write::Written,
@@ -75,9 +77,15 @@ pub struct DiskStore {
     load_threads: usize,
     increment: Option<Increment>,
     writer: Mutex<Writer>,
+    /// This is apart from `writer`, so that a scrape of the metrics never waits for a flush.
+    write_stats: Mutex<WriteStats>,
+    /// Only one compaction runs at a time.
+    compacting: Mutex<()>,
+    /// Only one sync runs at a time, because Linux reports a lost page to one caller only.
+    syncing: Mutex<()>,
     /// Merges and checkpoints take this lock, because a checkpoint removes the index files that it does not name.
     maintenance: Mutex<()>,
-    /// Holds the first error of a read. Whatever was computed after it may be wrong.
+    /// Holds the first error of a read or a sync. Whatever was computed after it may be wrong.
     broken: OnceLock<StoreError>,
 }
 
@@ -134,8 +142,10 @@ struct Writer {
     checkpoint_bytes: u64,
     /// The size of the index files that were written since the last checkpoint.
     merged_bytes: u64,
-    /// Segments before this one are durable.
-    synced_before: u32,
+    /// The log is durable up to this position.
+    synced: LogEnd,
+    /// Compaction appends to this segment, which lies before the checkpoint's position in the log.
+    cold: Option<Arc<Segment>>,
     walks: Vec<Weak<Replaced>>,
 }
 
@@ -148,6 +158,9 @@ struct Usage {
 
 impl DiskStore {
     fn ensure_writable(&self) -> Result<(), StoreError> {
+        if let Some(StoreError::Unusable(why)) = self.broken.get() {
+            return Err(StoreError::Unusable(why));
+        }
         match self.folders.access {
             Access::ReadWrite | Access::Scratch => Ok(()),
             Access::ReadOnly => Err(StoreError::ReadOnly { folder: self.folders.main().to_owned() }),
@@ -214,6 +227,10 @@ impl DiskStore {
         let _the_first_counts = self.broken.set(error);
     }
 
+    fn stats(&self) -> MutexGuard<'_, WriteStats> {
+        self.write_stats.lock().expect(NO_PANIC)
+    }
+
     fn writer(&self) -> MutexGuard<'_, Writer> {
         self.writer.lock().expect(NO_PANIC)
     }
@@ -235,7 +252,15 @@ impl RootedStore for DiskStore {
     }
 
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        self.write(batch)
+        self.with_room(write::batch_bytes(batch), || self.write(batch))
+    }
+
+    fn flush(&self, _sync_blocks: &dyn Fn(Slot)) -> Result<(), StoreError> {
+        if self.is_durable() { self.sync_log().map(drop) } else { Ok(()) }
+    }
+
+    fn write_stats(&self) -> WriteStats {
+        *self.stats()
     }
 
     fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
@@ -295,7 +320,7 @@ impl RootedStore for DiskStore {
     }
 
     fn tend(&self) -> Result<(), StoreError> {
-        if self.is_durable() { self.sync_and_compact() } else { Ok(()) }
+        if self.is_durable() { self.with_room(0, || self.sync_and_compact()) } else { Ok(()) }
     }
 }
 
@@ -307,5 +332,7 @@ fn note_key(name: &str) -> Pubkey {
 }
 
 const NO_PANIC: &str = "invariant: no panic while this is held";
+/// Says why a store is broken. The error itself goes to the caller of the sync.
+const SYNC_FAILED: &str = "their disk has failed a sync";
 const SEGMENTS_ABOUT: u64 = 64;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

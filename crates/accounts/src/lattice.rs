@@ -2,17 +2,18 @@
 
 use {
     blake3::Hasher,
-    rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount},
-    std::{collections::HashMap, fmt},
+    std::fmt,
     tandem_types::{Hash, Pubkey},
 };
 
+mod elements;
 mod running;
 mod sum;
 #[cfg(target_arch = "x86_64")]
 mod wide;
 
+pub use elements::ElementCache;
 pub use running::RunningSum;
 pub use sum::LatticeSum;
 
@@ -37,12 +38,12 @@ impl LtHash {
         }
         let mut hasher = Hasher::new();
         parts.iter().for_each(|part| _ = hasher.update(part));
-        Self::from_hasher(&hasher)
+        Self::from_output(hasher.finalize_xof())
     }
 
-    fn from_hasher(hasher: &Hasher) -> Self {
+    fn from_output(mut output: blake3::OutputReader) -> Self {
         let mut bytes = [0; Self::BYTES];
-        hasher.finalize_xof().fill(&mut bytes);
+        output.fill(&mut bytes);
         Self::from_bytes(&bytes)
     }
 
@@ -104,99 +105,6 @@ fn message_tail(pubkey: &Pubkey, account: &impl ReadableAccount) -> [u8; 65] {
     tail
 }
 
-/// An account a slot wrote: as the parent saw it and as it is now.
-#[derive(Clone, Debug)]
-pub struct Change {
-    pub key: Pubkey,
-    pub before: Option<AccountSharedData>,
-    pub after: AccountSharedData,
-}
-
-impl Change {
-    /// Estimates the work of hashing this change.
-    fn bytes(&self) -> usize {
-        let before = self.before.as_ref().map_or(0, |before| before.data().len());
-        before.max(self.after.data().len()) + ELEMENT_BYTES_ESTIMATE
-    }
-}
-
-/// Cuts the changes into parts for threads, so that no large account waits for another.
-fn split_by_bytes(changes: &[Change]) -> Vec<&[Change]> {
-    let mut bytes = 0;
-    let ends_part = |change: &Change| {
-        bytes = if bytes >= PART_BYTES { 0 } else { bytes } + change.bytes();
-        bytes >= PART_BYTES
-    };
-    changes.split_inclusive(ends_part).collect()
-}
-
-/// What a slot adds to its parent's hash.
-#[derive(Clone, Debug)]
-pub struct Delta {
-    pub sum: LtHash,
-    /// Elements of the larger accounts as they are now, for the slot's children to pass as `known`.
-    pub elements: HashMap<Pubkey, LtHash>,
-}
-
-impl Delta {
-    /// `known` are the elements of accounts as the parent left them, so that nothing large is hashed twice.
-    pub fn new(changes: &[Change], known: &HashMap<Pubkey, LtHash>) -> Self {
-        let bytes: usize = changes.iter().map(Change::bytes).sum();
-        if bytes < PARALLEL_BYTES_MIN {
-            return changes.iter().fold(Self::nothing(), |delta, change| delta.with(change, known));
-        }
-        // Added up on the way: the elements of a large slot would fill the memory.
-        let parts = split_by_bytes(changes).into_par_iter().with_max_len(1);
-        let sum = |part: &[Change]| part.iter().fold(Self::nothing(), |delta, change| delta.with(change, known));
-        parts.map(sum).reduce(Self::nothing, Self::and)
-    }
-
-    fn nothing() -> Self {
-        Self { sum: LtHash::identity(), elements: HashMap::new() }
-    }
-
-    fn with(mut self, change: &Change, known: &HashMap<Pubkey, LtHash>) -> Self {
-        let Change { key, before, after } = change;
-        if before.as_ref().is_some_and(|before| is_same(before, after)) {
-            return self;
-        }
-        match (before, known.get(key)) {
-            (Some(_), Some(element)) => self.sum.mix_out(element),
-            (Some(before), None) => self.sum.mix_out(&account_element(key, before)),
-            (None, _) => {}
-        }
-        let element = account_element(key, after);
-        self.sum.mix_in(&element);
-        if after.data().len() >= KEPT_DATA_BYTES_MIN {
-            self.elements.insert(*key, element);
-        }
-        self
-    }
-
-    fn and(mut self, other: Self) -> Self {
-        self.sum.mix_in(&other.sum);
-        self.elements.extend(other.elements);
-        self
-    }
-}
-
-/// Whether two versions have one element.
-fn is_same(before: &AccountSharedData, after: &AccountSharedData) -> bool {
-    before.lamports() == after.lamports()
-        && before.owner() == after.owner()
-        && before.executable() == after.executable()
-        && before.data() == after.data()
-}
-
-/// Below about a megabyte one core is done before a second one has woken up.
-const PARALLEL_BYTES_MIN: usize = 1 << 20;
-/// Each part ends in a sum of 2 KB, which has to be added to the others.
-const PART_BYTES: usize = 128 << 10;
-/// Making 2 KB of hash from anything costs as much as hashing this many bytes, or less.
-const ELEMENT_BYTES_ESTIMATE: usize = 4096;
-/// An element is 2 KB itself: keeping it for a smaller account costs more than it saves.
-const KEPT_DATA_BYTES_MIN: usize = 2048;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -242,60 +150,5 @@ mod tests {
         let element = account_element(&Pubkey::new_from_array([3; 32]), &account(5, b"abc"));
         assert_eq!(LtHash::from_bytes(&element.to_bytes()), element);
         assert_eq!(element.to_bytes()[..2], element.0[0].to_le_bytes());
-    }
-
-    #[test]
-    fn a_delta_leads_from_the_parents_sum_to_the_childs() {
-        let key = |n: u16| Pubkey::new_from_array([n as u8, (n >> 8) as u8].repeat(16).try_into().unwrap());
-        let sum = |accounts: &[(u16, AccountSharedData)]| {
-            let mut sum = LtHash::identity();
-            accounts.iter().for_each(|(n, account)| sum.mix_in(&account_element(&key(*n), account)));
-            sum
-        };
-        // 1 is new, 2 changes, 3 goes, 4 stays as it is although it was written; then enough accounts for several threads.
-        for extra in [0u16, 600] {
-            let mut before = vec![(2, account(1, &[1; 5000])), (3, account(1, b"gone")), (4, account(7, b"same"))];
-            let mut after = vec![
-                (1, account(9, b"new")),
-                (2, account(1, &[2; 5000])),
-                (3, account(0, b"")),
-                (4, account(7, b"same")),
-            ];
-            for n in 10..10 + extra {
-                before.push((n, account(u64::from(n), &[1; 100])));
-                after.push((n, account(u64::from(n) + 1, &[1; 100])));
-            }
-            let changes: Vec<Change> = after
-                .iter()
-                .map(|(n, after)| Change {
-                    key: key(*n),
-                    before: before.iter().find(|(m, _)| m == n).map(|(_, account)| account.clone()),
-                    after: after.clone(),
-                })
-                .collect();
-            let delta = Delta::new(&changes, &HashMap::new());
-            let mut moved = sum(&before);
-            moved.mix_in(&delta.sum);
-            assert_eq!(moved, sum(&after), "{extra} more accounts");
-            assert_eq!(delta.elements.keys().collect::<Vec<_>>(), [&key(2)]);
-
-            let undo = [Change { key: key(2), before: Some(after[1].1.clone()), after: before[0].1.clone() }];
-            let undone = Delta::new(&undo, &delta.elements);
-            let mut back = sum(&after);
-            back.mix_in(&undone.sum);
-            after[1] = before[0].clone();
-            assert_eq!(back, sum(&after), "a known element stands for the account before");
-        }
-    }
-
-    #[test]
-    fn each_large_account_ends_a_part_for_one_thread() {
-        let change = |bytes| Change {
-            key: Pubkey::default(),
-            before: None,
-            after: AccountSharedData::new(1, bytes, &Pubkey::default()),
-        };
-        let changes = [10 << 20, 256 << 10, 0, 0, 1 << 20, 0].map(change);
-        assert_eq!(Vec::from_iter(split_by_bytes(&changes).iter().map(|part| part.len())), [1, 1, 3, 1]);
     }
 }

@@ -25,11 +25,13 @@ pub use disk::{
     Damage, DiskStore, Progress, READ_CACHE_BYTES_MIN, ReadCacheStats, StoreError, StoreOptions,
     bypass_read_cache_on_this_thread, default_read_cache_bytes, index_bytes,
 };
-pub use lattice::{Change, Delta, LatticeSum, LtHash, RunningSum, account_element};
+pub use lattice::{ElementCache, LatticeSum, LtHash, RunningSum, account_element};
 pub use load::{AccountChunk, Chunks, Filled};
 pub use overlay::OverlayStore;
 pub use owners::OwnerFilter;
-pub use rooted::{Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitIndexed, VisitRef};
+pub use rooted::{
+    Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitIndexed, VisitRef, WriteStats,
+};
 pub use store::Accounts;
 pub use totals::Totals;
 pub use write_cache::WriteCache;

@@ -1,7 +1,7 @@
 //! Fills an empty store from versions that come in any order, as the files of a snapshot do: the newest of each account counts.
 
 use {
-    crate::{AccountRef, Batch, Change, RootedStore, StoreError, Totals, Version},
+    crate::{AccountRef, Batch, RootedStore, StoreError, Totals, Version},
     solana_account::{AccountSharedData, ReadableAccount},
     std::collections::HashMap,
     tandem_types::{Pubkey, Slot},
@@ -100,10 +100,9 @@ impl<'a, S: RootedStore + ?Sized> Loader<'a, S> {
     fn flush(&mut self) -> Result<(), StoreError> {
         let slot = self.versions.iter().map(|version| version.slot).max().unwrap_or_default();
         let batch = Batch { slot, accounts: &self.versions, notes: &[] };
-        let pairs = self.versions.iter().zip(self.before.drain(..));
-        let changes: Vec<Change> =
-            pairs.map(|(now, before)| Change { key: now.key, before, after: now.account.clone() }).collect();
-        let (committed, ()) = rayon::join(|| self.store.commit(&batch), || self.totals.change(&changes));
+        let replace = || self.totals.replace(&self.before, &self.versions);
+        let (committed, ()) = rayon::join(|| self.store.commit(&batch), replace);
+        self.before.clear();
         committed?;
         self.versions.clear();
         self.places.clear();

@@ -1,16 +1,16 @@
-//! A store that keeps its commits in memory, on top of another store.
+//! A store that keeps its commits in memory, on top of another store. A read of an account takes no global lock.
 
 use {
     crate::{
         AccountRef, Batch, FrozenAccounts, Note, RootedStore, StoreError, Version, Visit, VisitIndexed, VisitRef,
         rooted::Keys,
     },
+    dashmap::DashMap,
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         collections::{BTreeMap, HashMap},
-        mem,
         ops::ControlFlow,
-        sync::{RwLock, RwLockReadGuard},
+        sync::{Mutex, MutexGuard},
     },
     tandem_types::{Pubkey, Slot},
 };
@@ -18,15 +18,27 @@ use {
 /// Lets a tool replay some blocks on a stopped validator's accounts without writing to them.
 pub struct OverlayStore<S> {
     base: S,
-    changes: RwLock<Changes>,
+    /// An account without lamports hides the one in the base.
+    accounts: DashMap<Pubkey, Changed<(AccountSharedData, Slot)>, ahash::RandomState>,
+    /// A commit holds this lock, so whoever holds it sees whole commits.
+    state: Mutex<State>,
 }
 
-struct Changes {
-    /// An account without lamports hides the one in the base.
-    accounts: Accounts,
-    notes: HashMap<String, Option<Vec<u8>>>,
+/// Holds a value, and the number of the commit that wrote it.
+struct Changed<T> {
+    value: T,
+    commit: u64,
+}
+
+#[derive(Default)]
+struct State {
+    notes: HashMap<String, Changed<Option<Vec<u8>>>>,
     /// Counts the accounts of both layers together.
     len: usize,
+    /// Counts the memory of the changes.
+    bytes: u64,
+    commits: u64,
+    newest_slot: Slot,
 }
 
 type Accounts = HashMap<Pubkey, (AccountSharedData, Slot), ahash::RandomState>;
@@ -34,58 +46,74 @@ type Accounts = HashMap<Pubkey, (AccountSharedData, Slot), ahash::RandomState>;
 impl<S: RootedStore> OverlayStore<S> {
     /// Creates an empty overlay on `base`, which must not change while the overlay exists.
     pub fn new(base: S) -> Self {
-        let changes = Changes { accounts: HashMap::default(), notes: HashMap::new(), len: base.len() };
-        Self { base, changes: RwLock::new(changes) }
+        let state = Mutex::new(State { len: base.len(), ..State::default() });
+        Self { base, accounts: DashMap::default(), state }
     }
 
     pub(crate) fn base(&self) -> &S {
         &self.base
     }
 
-    /// Commits all changes to the base as one batch, whose newest slot is `slot`. Nobody else may commit meanwhile.
-    pub(crate) fn flush(&self, slot: Slot) -> Result<(), StoreError> {
-        let (accounts, notes): (Vec<Version>, Vec<Note>) = {
-            let changes = self.changes();
-            let version = |(key, (account, slot)): (&Pubkey, &(AccountSharedData, Slot))| Version {
-                key: *key,
-                account: account.clone(),
-                slot: *slot,
-            };
-            (changes.accounts.iter().map(version).collect(), changes.notes.clone().into_iter().collect())
-        };
+    /// Returns the memory that the changes take.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.state().bytes
+    }
+
+    /// Moves the commits so far into the base as one batch, while later ones go on. `before` gets the batch's slot
+    /// before the base changes. Only one call may run at a time.
+    pub(crate) fn move_to_base(&self, before: &dyn Fn(Slot)) -> Result<(), StoreError> {
+        let state = self.state();
+        let (slot, commit) = (state.newest_slot, state.commits);
+        let version = |(key, (account, slot))| Version { key, account, slot };
+        let accounts: Vec<Version> = self.changed().map(version).collect();
+        let notes: Vec<Note> = state.notes.iter().map(|(name, note)| (name.clone(), note.value.clone())).collect();
+        drop(state);
+        if accounts.is_empty() && notes.is_empty() {
+            return Ok(());
+        }
+        before(slot);
         self.base.commit(&Batch { slot, accounts: &accounts, notes: &notes })?;
-        self.reset();
+        let mut state = self.state();
+        for Version { key, account, .. } in &accounts {
+            if self.accounts.remove_if(key, |_, changed| changed.commit <= commit).is_some() {
+                state.bytes -= account_bytes(account);
+            }
+        }
+        let moved: u64 = state.notes.extract_if(|_, it| it.commit <= commit).map(|(_, it)| note_bytes(&it.value)).sum();
+        state.bytes -= moved;
         Ok(())
     }
 
-    /// Drops all changes, and counts the accounts of the base again.
-    pub(crate) fn reset(&self) {
-        let empty = Changes { accounts: HashMap::default(), notes: HashMap::new(), len: self.base.len() };
-        let _freed_without_the_lock = mem::replace(&mut *self.changes.write().expect(NO_PANIC), empty);
+    /// Counts the accounts again after the base was filled. The overlay must be empty.
+    pub(crate) fn count_base(&self) {
+        self.state().len = self.base.len();
     }
 
-    fn changes(&self) -> RwLockReadGuard<'_, Changes> {
-        self.changes.read().expect(NO_PANIC)
+    fn changed(&self) -> impl Iterator<Item = (Pubkey, (AccountSharedData, Slot))> {
+        self.accounts.iter().map(|entry| (*entry.key(), entry.value().value.clone()))
+    }
+
+    fn get(&self, key: &Pubkey) -> Option<(AccountSharedData, Slot)> {
+        self.accounts.get(key).map(|changed| changed.value.clone())
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect(NO_PANIC)
     }
 }
 
 impl<S: RootedStore> RootedStore for OverlayStore<S> {
     fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
-        let changed = self.changes().accounts.get(pubkey).cloned();
-        changed.or_else(|| self.base.load(pubkey)).filter(|(account, _)| account.lamports() > 0)
+        self.get(pubkey).or_else(|| self.base.load(pubkey)).filter(|(account, _)| account.lamports() > 0)
     }
 
     fn load_uncached(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
-        let changed = self.changes().accounts.get(pubkey).cloned();
-        changed.or_else(|| self.base.load_uncached(pubkey)).filter(|(account, _)| account.lamports() > 0)
+        self.get(pubkey).or_else(|| self.base.load_uncached(pubkey)).filter(|(account, _)| account.lamports() > 0)
     }
 
     fn read_many(&self, keys: &[Pubkey], visit: &VisitIndexed<'_>) {
-        let changed: BTreeMap<usize, AccountSharedData> = {
-            let changes = self.changes();
-            let changed = |(index, key)| Some((index, changes.accounts.get(key)?.0.clone()));
-            keys.iter().enumerate().filter_map(changed).collect()
-        };
+        let changed = |(index, key)| Some((index, self.get(key)?.0));
+        let changed: BTreeMap<usize, AccountSharedData> = keys.iter().enumerate().filter_map(changed).collect();
         self.base.read_many(keys, &|index, account| {
             if !changed.contains_key(&index) {
                 visit(index, account);
@@ -97,47 +125,60 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
     }
 
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        // The base is read before the lock is taken, so that no reader waits for the disk.
+        // The base is read before the lock is taken, so that nobody waits for the disk.
         let exists = |version: &Version| self.load_uncached(&version.key).is_some();
         let existed: Vec<bool> = batch.accounts.iter().map(exists).collect();
-        let mut changes = self.changes.write().expect(NO_PANIC);
+        let mut state = self.state();
+        (state.commits, state.newest_slot) = (state.commits + 1, state.newest_slot.max(batch.slot));
+        let commit = state.commits;
         for (Version { key, account, slot }, existed) in batch.accounts.iter().zip(existed) {
-            let before = changes.accounts.insert(*key, (account.clone(), *slot));
-            let existed = before.map_or(existed, |(before, _)| before.lamports() > 0);
-            changes.len = changes.len + usize::from(account.lamports() > 0) - usize::from(existed);
+            if account.lamports() == 0 && !existed && !self.accounts.contains_key(key) {
+                continue;
+            }
+            let before = self.accounts.insert(*key, Changed { value: (account.clone(), *slot), commit });
+            let before = before.map(|before| before.value.0);
+            let existed = before.as_ref().map_or(existed, |before| before.lamports() > 0);
+            state.len = state.len + usize::from(account.lamports() > 0) - usize::from(existed);
+            state.bytes = state.bytes + account_bytes(account) - before.as_ref().map_or(0, account_bytes);
         }
-        changes.notes.extend(batch.notes.iter().cloned());
+        for (name, note) in batch.notes {
+            let before = state.notes.insert(name.clone(), Changed { value: note.clone(), commit });
+            state.bytes = state.bytes + note_bytes(note) - before.map_or(0, |before| note_bytes(&before.value));
+        }
         Ok(())
     }
 
     fn note(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        let changed = self.changes().notes.get(name).cloned();
+        let changed = self.state().notes.get(name).map(|note| note.value.clone());
         changed.map_or_else(|| self.base.note(name), Ok)
     }
 
     fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
-        let of_base = self.base.keys_of(owner)?;
+        // The changes come first, because an account leaves them only after the base has it.
         let is_owned = |account: &AccountSharedData| account.lamports() > 0 && account.owner() == owner;
         let changed: HashMap<Pubkey, bool> =
-            self.changes().accounts.iter().map(|(key, (account, _))| (*key, is_owned(account))).collect();
+            self.accounts.iter().map(|entry| (*entry.key(), is_owned(&entry.value().value.0))).collect();
+        let of_base = self.base.keys_of(owner)?;
         let owned: Vec<Pubkey> = changed.iter().filter(|(_, is_owned)| **is_owned).map(|(key, _)| *key).collect();
         Some(Box::new(of_base.filter(move |key| !changed.contains_key(key)).chain(owned)))
     }
 
     fn for_each(&self, visit: &mut Visit<'_>) {
-        let changed = self.changes().accounts.clone();
+        let state = self.state();
+        let changed: Accounts = self.changed().collect();
+        drop(state);
         if visit_changed(&changed, None, visit).is_continue() {
             self.base.for_each(&mut unless_changed(&changed, visit));
         }
     }
 
     fn frozen(&self) -> Box<dyn FrozenAccounts> {
-        let changes = self.changes();
-        Box::new(Frozen { base: self.base.frozen(), changed: changes.accounts.clone(), len: changes.len })
+        let state = self.state();
+        Box::new(Frozen { base: self.base.frozen(), changed: self.changed().collect(), len: state.len })
     }
 
     fn len(&self) -> usize {
-        self.changes().len
+        self.state().len
     }
 
     fn check(&self) -> Result<(), &StoreError> {
@@ -147,6 +188,14 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
     fn is_durable(&self) -> bool {
         false
     }
+}
+
+fn account_bytes(account: &AccountSharedData) -> u64 {
+    account.capacity() as u64 + ENTRY_OVERHEAD_BYTES
+}
+
+fn note_bytes(note: &Option<Vec<u8>>) -> u64 {
+    note.as_ref().map_or(0, Vec::len) as u64 + ENTRY_OVERHEAD_BYTES
 }
 
 struct Frozen {
@@ -198,6 +247,7 @@ fn unless_changed(
     }
 }
 
+const ENTRY_OVERHEAD_BYTES: u64 = 192;
 const NO_PANIC: &str = "invariant: no panic while the changes are held";
 
 #[cfg(test)]

@@ -1,14 +1,16 @@
-//! Reads the accounts of a block ahead, on many threads, while its transactions run.
+//! Reads accounts ahead of the transactions that name them, on many threads.
 //!
 //! A chain of transactions would otherwise wait for one disk read after the other. Reading ahead costs processor time,
 //! so it happens only while reads really wait for the disk.
 
 use {
-    crate::Accounts,
+    crate::{Accounts, RootedStore},
+    ahash::AHashSet,
     rayon::{ThreadPool, ThreadPoolBuilder},
+    solana_account::ReadableAccount,
     std::{
         sync::{
-            LazyLock,
+            Arc, LazyLock,
             atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
         },
         time::Duration,
@@ -17,21 +19,35 @@ use {
 };
 
 impl Accounts {
-    /// Calls `work`, and meanwhile brings these accounts into the read cache, in their order.
-    pub fn prefetch_during<T>(&self, keys: &[Pubkey], work: impl FnOnce() -> T) -> T {
-        let (threads, next) = (READS_AT_ONCE.min(keys.len() / KEYS_A_READER_MIN), AtomicUsize::new(0));
-        let Some(readers) = (threads > 0).then(|| READERS.as_ref()).flatten() else { return work() };
-        let read = || {
-            while let Some(key) = keys.get(next.fetch_add(1, Relaxed)) {
-                self.rooted().load(key);
-            }
-        };
-        readers.in_place_scope(|scope| {
-            (0..threads).for_each(|_| scope.spawn(|_| read()));
-            let output = work();
-            next.store(keys.len(), Relaxed);
-            output
-        })
+    /// Starts to bring these accounts into the read cache, in their order, and returns at once. It does not look at
+    /// `keys` while reads are fast, or while too many wait already.
+    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Pubkey>) {
+        if !self.rooted.has_slow_reads() {
+            return;
+        }
+        let Some(readers) = READERS.as_ref() else { return };
+        let (mut seen, room) = (AHashSet::new(), WAITING_MAX.saturating_sub(WAITING.load(Relaxed)));
+        let keys: Vec<Pubkey> = keys.copied().filter(|key| seen.insert(*key)).take(room).collect();
+        WAITING.fetch_add(keys.len(), Relaxed);
+        let job = Arc::new((keys, AtomicUsize::new(0)));
+        for _ in 0..READS_AT_ONCE.min(job.0.len().div_ceil(KEYS_A_READER_MIN)) {
+            let (job, store) = (job.clone(), Arc::downgrade(&self.rooted));
+            readers.spawn_fifo(move || {
+                while let Some(key) = job.0.get(job.1.fetch_add(1, Relaxed)) {
+                    store.upgrade().into_iter().for_each(|store| read(&*store, key));
+                    WAITING.fetch_sub(1, Relaxed);
+                }
+            });
+        }
+    }
+}
+
+/// Reads an account, and the code of an upgradeable program with it.
+fn read(store: &dyn RootedStore, key: &Pubkey) {
+    // Such a program's account has a tag of 4 bytes, and the address of its program data.
+    let program = store.load(key).filter(|(account, _)| account.executable());
+    if let Some(address) = program.and_then(|(account, _)| Pubkey::try_from(account.data().get(4..)?).ok()) {
+        store.load(&address);
     }
 }
 
@@ -59,6 +75,11 @@ static READERS: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
     ThreadPoolBuilder::new().num_threads(READS_AT_ONCE).thread_name(|number| format!("prefetch-{number}")).build().ok()
 });
 
+/// Counts the keys that wait for a reader.
+static WAITING: AtomicUsize = AtomicUsize::new(0);
+
+/// A full block names about this many accounts.
+const WAITING_MAX: usize = 65_536;
 const READS_AT_ONCE: usize = 32;
 const KEYS_A_READER_MIN: usize = 4;
 /// The page cache answers in a few microseconds, and an NVMe disk in about a hundred.

@@ -65,12 +65,23 @@ pub trait RootedStore: Send + Sync {
         Ok(())
     }
 
-    /// Makes every commit so far survive a power cut, and saves what makes the next start fast.
+    /// Makes every commit so far survive a power cut. A write cache first calls `sync_blocks` with the newest slot
+    /// that it is about to write, so that the accounts on disk are never ahead of their blocks.
+    fn flush(&self, _sync_blocks: &dyn Fn(Slot)) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Returns zeros for a store that writes no files.
+    fn write_stats(&self) -> WriteStats {
+        WriteStats::default()
+    }
+
+    /// Saves what makes the next start fast. It does not flush a write cache.
     fn close(&self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Makes it durable and gives space back. May take long: for a thread of its own, every few seconds.
+    /// Compacts the log, merges the index and writes a checkpoint where that is due. This may take long.
     fn tend(&self) -> Result<(), StoreError> {
         Ok(())
     }
@@ -78,6 +89,17 @@ pub trait RootedStore: Send + Sync {
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+/// Counts the bytes that a store has written since it was opened, by their cause.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteStats {
+    /// The memory of the roots that wait in the write cache.
+    pub unflushed_bytes: u64,
+    pub root_bytes: u64,
+    pub compaction_bytes: u64,
+    /// The bytes of the index's shard files and checkpoints.
+    pub index_bytes: u64,
 }
 
 /// All rooted accounts as they were at one moment.

@@ -9,7 +9,9 @@
 //! not grow with the length of the fork.
 
 use {
-    crate::{Ancestors, Batch, MemoryStore, Note, RootedStore, StoreError, rooted::Version as RootedVersion},
+    crate::{
+        Ancestors, Batch, ElementCache, MemoryStore, Note, RootedStore, StoreError, rooted::Version as RootedVersion,
+    },
     ahash::RandomState,
     dashmap::DashMap,
     rayon::prelude::*,
@@ -17,7 +19,10 @@ use {
     std::{
         collections::{HashMap, HashSet},
         ops::ControlFlow,
-        sync::{Arc, Mutex, OnceLock},
+        sync::{
+            Arc, Mutex, OnceLock,
+            atomic::{AtomicU64, Ordering::Relaxed},
+        },
     },
     tandem_types::{Pubkey, Slot},
 };
@@ -26,7 +31,10 @@ pub struct Accounts {
     /// Versions by unrooted slots, ascending by slot.
     unrooted: DashMap<Pubkey, Vec<Version>, RandomState>,
     written: Mutex<HashMap<Slot, HashSet<Pubkey, RandomState>>>,
-    rooted: Arc<dyn RootedStore>,
+    /// Counts the data of the unrooted versions.
+    unrooted_bytes: AtomicU64,
+    pub(crate) rooted: Arc<dyn RootedStore>,
+    elements: ElementCache,
     broken: OnceLock<StoreError>,
 }
 
@@ -41,7 +49,18 @@ impl Accounts {
     }
 
     pub fn over(rooted: Arc<dyn RootedStore>) -> Self {
-        Self { unrooted: DashMap::default(), written: Mutex::new(HashMap::new()), rooted, broken: OnceLock::new() }
+        let (unrooted, written, unrooted_bytes, elements, broken) = Default::default();
+        Self { unrooted, written, unrooted_bytes, rooted, elements, broken }
+    }
+
+    /// Returns the memory of the account data that unrooted slots have written.
+    pub fn unrooted_bytes(&self) -> u64 {
+        self.unrooted_bytes.load(Relaxed)
+    }
+
+    /// Returns the lattice hashes of recently written accounts, which all forks share.
+    pub fn elements(&self) -> &ElementCache {
+        &self.elements
     }
 
     /// Writes accounts in an unrooted slot; a later write of the same slot replaces an earlier one. Returns what each has replaced so.
@@ -51,8 +70,10 @@ impl Accounts {
             let mut written = self.written.lock().expect("invariant: no panic while the list of keys is held");
             written.entry(slot).or_default().extend(accounts.iter().map(|(pubkey, _)| *pubkey));
         }
+        let mut added = 0;
         let store = |(pubkey, account): &(Pubkey, AccountSharedData)| {
             let account = without_spare_room(account);
+            added += account.capacity() as u64;
             let mut versions = self.unrooted.entry(*pubkey).or_insert_with(|| Vec::with_capacity(1));
             match versions.binary_search_by_key(&slot, |version| version.slot) {
                 Ok(index) => Some(std::mem::replace(&mut versions[index].account, account)),
@@ -62,7 +83,10 @@ impl Accounts {
                 }
             }
         };
-        accounts.iter().map(store).collect()
+        let replaced: Vec<Option<AccountSharedData>> = accounts.iter().map(store).collect();
+        let freed: u64 = replaced.iter().flatten().map(|account| account.capacity() as u64).sum();
+        self.unrooted_bytes.fetch_add(added.wrapping_sub(freed), Relaxed);
+        replaced
     }
 
     /// The account as a block on `ancestors` sees it, with the slot that wrote it. An account without lamports does not exist.
@@ -197,7 +221,9 @@ impl Accounts {
 
     fn remove_version(&self, pubkey: &Pubkey, slot: Slot) {
         self.unrooted.remove_if_mut(pubkey, |_, versions| {
-            versions.retain(|version| version.slot != slot);
+            for removed in versions.extract_if(.., |version| version.slot == slot) {
+                self.unrooted_bytes.fetch_sub(removed.account.capacity() as u64, Relaxed);
+            }
             versions.is_empty()
         });
     }
@@ -280,7 +306,9 @@ mod tests {
         let (accounts, mut account) = (Accounts::new(), AccountSharedData::new(1, 10 << 20, &key(200)));
         account.resize(8, 0);
         accounts.store(1, &[(key(1), account.clone())]);
+        assert_eq!(accounts.unrooted_bytes(), 8);
         accounts.root(&[1], &[]).unwrap();
+        assert_eq!(accounts.unrooted_bytes(), 0);
         let (kept, _) = accounts.load(&key(1), &line(&[2])).unwrap();
         assert_eq!((kept.capacity(), account.capacity(), kept), (8, 10 << 20, account));
     }

@@ -1,9 +1,10 @@
 //! What all accounts add up to.
 
 use {
-    crate::{AccountRef, Change, Delta, LtHash, lattice::LatticeSum},
+    crate::{AccountRef, LtHash, Version, lattice::LatticeSum},
+    rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount},
-    std::{collections::HashMap, sync::mpsc, thread},
+    std::{sync::mpsc, thread},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -55,10 +56,13 @@ impl Totals {
         self.accounts = self.accounts.wrapping_add(other.accounts);
     }
 
-    /// Each account once.
-    pub(crate) fn change(&mut self, changes: &[Change]) {
-        self.lattice.mix_in(&Delta::new(changes, &HashMap::new()).sum);
-        for Change { before, after, .. } in changes {
+    /// Replaces each account of `before` by the version at the same position.
+    pub(crate) fn replace(&mut self, before: &[Option<AccountSharedData>], versions: &[Version]) {
+        let pairs = || versions.par_iter().zip(before);
+        self.lattice.mix_in(&lattice_of(versions.par_iter().map(|version| (&version.key, &version.account))));
+        self.lattice
+            .mix_out(&lattice_of(pairs().filter_map(|(version, before)| Some((&version.key, before.as_ref()?)))));
+        for (Version { account: after, .. }, before) in versions.iter().zip(before) {
             let before = before.as_ref().map_or(0, ReadableAccount::lamports);
             // Versions that are replaced later may say anything; wrapping, they leave no trace in the end.
             self.lamports = self.lamports.wrapping_sub(before).wrapping_add(after.lamports());
@@ -70,10 +74,12 @@ impl Totals {
     pub fn of(walk: impl FnOnce(&mut dyn FnMut(&Pubkey, &AccountSharedData, Slot))) -> Self {
         let (mut lamports, mut accounts) = (0_u64, 0);
         let lattice = thread::scope(|scope| {
-            let (visited, parts) = mpsc::sync_channel::<Vec<Change>>(1);
+            let (visited, parts) = mpsc::sync_channel::<Vec<(Pubkey, AccountSharedData)>>(1);
             let sum = scope.spawn(move || {
                 let mut sum = LtHash::identity();
-                parts.iter().for_each(|part| sum.mix_in(&Delta::new(&part, &HashMap::new()).sum));
+                parts
+                    .iter()
+                    .for_each(|part| sum.mix_in(&lattice_of(part.par_iter().map(|(key, account)| (key, account)))));
                 sum
             });
             let (mut part, mut bytes) = (Vec::new(), 0);
@@ -81,7 +87,7 @@ impl Totals {
                 lamports = lamports.saturating_add(account.lamports());
                 accounts += 1;
                 bytes += account.data().len();
-                part.push(Change { key: *key, before: None, after: account.clone() });
+                part.push((*key, account.clone()));
                 if part.len() == ACCOUNTS_PER_SUM || bytes > BYTES_PER_SUM {
                     // Fails when the other thread has panicked, which is told below.
                     let _is_taken = visited.send(std::mem::take(&mut part));
@@ -94,6 +100,17 @@ impl Totals {
         });
         Self { lattice, lamports, accounts }
     }
+}
+
+fn lattice_of<'a>(accounts: impl ParallelIterator<Item = (&'a Pubkey, &'a AccountSharedData)>) -> LtHash {
+    let add = |mut sum: LatticeSum, (key, account): (&Pubkey, &AccountSharedData)| {
+        sum.add(key, account);
+        sum
+    };
+    accounts.fold(LatticeSum::default, add).map(LatticeSum::finish).reduce(LtHash::identity, |mut sum, more| {
+        sum.mix_in(&more);
+        sum
+    })
 }
 
 /// Enough for every core to have its share, few enough not to hold a second copy of all accounts.

@@ -1,88 +1,65 @@
-//! Collects busy roots in memory, so that an account that changes in every slot is written once for many slots.
+//! Keeps roots in memory until they are flushed, so that an account that changes in every slot is written once for
+//! many slots.
 //!
-//! A kill takes back the roots that are only in memory, as a power cut does with those that are not synced. The ledger
-//! has their blocks, and the next start replays them.
+//! A kill or a power cut takes back the roots that are not flushed. The blockstore has their blocks, and the next start
+//! replays them.
 
 use {
     crate::{
         Batch, Chunks, Filled, FrozenAccounts, Keys, OverlayStore, ReadCacheStats, RootedStore, StoreError, Visit,
-        VisitIndexed,
+        VisitIndexed, WriteStats,
     },
-    solana_account::{AccountSharedData, ReadableAccount},
-    std::sync::{Mutex, MutexGuard},
+    solana_account::AccountSharedData,
+    std::sync::Mutex,
     tandem_types::{Pubkey, Slot},
 };
 
+/// Puts a write cache in front of a store. Its owner decides when it is flushed.
 pub struct WriteCache<S> {
     overlay: OverlayStore<S>,
-    /// Commits and flushes take this lock, so that one of them runs at a time.
-    pending: Mutex<Pending>,
-}
-
-/// Counts the batches that are only in memory.
-#[derive(Default)]
-struct Pending {
-    batches: usize,
-    /// An account that was written several times counts each time, so this is an upper bound of the memory.
-    bytes: usize,
-    newest_slot: Slot,
+    flushing: Mutex<()>,
 }
 
 impl<S: RootedStore> WriteCache<S> {
     /// Puts an empty write cache in front of `store`.
     pub fn new(store: S) -> Self {
-        Self { overlay: OverlayStore::new(store), pending: Mutex::default() }
+        Self { overlay: OverlayStore::new(store), flushing: Mutex::default() }
     }
 
-    /// Writes all cached roots to the store, and returns the store.
+    /// Writes all cached roots to the store without syncing it, and returns the store.
     pub fn flushed(&self) -> Result<&S, StoreError> {
-        self.flush(&mut self.pending()).map(|()| self.overlay.base())
+        self.move_to_store(&|_| {})
     }
 
-    fn flush(&self, pending: &mut Pending) -> Result<(), StoreError> {
-        if pending.batches > 0 {
-            self.overlay.flush(pending.newest_slot)?;
-            *pending = Pending::default();
-        }
-        Ok(())
-    }
-
-    fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().expect("invariant: no panic while a root is committed")
+    fn move_to_store(&self, before: &dyn Fn(Slot)) -> Result<&S, StoreError> {
+        let _alone = self.flushing.lock().expect("invariant: no panic during a flush");
+        self.overlay.move_to_base(before).map(|()| self.overlay.base())
     }
 }
 
 impl<S: RootedStore> RootedStore for WriteCache<S> {
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        let mut pending = self.pending();
-        // The flush comes first, so that a full disk refuses this batch and changes nothing.
-        if pending.batches >= BATCHES_MAX || pending.bytes >= BYTES_MAX {
-            self.flush(&mut pending)?;
-        }
-        let bytes: usize = batch.accounts.iter().map(|version| version.account.data().len() + HEADER_BYTES).sum();
-        if pending.batches == 0 && bytes < BUSY_BYTES {
-            self.overlay.base().commit(batch)?;
-            self.overlay.reset();
-            return Ok(());
-        }
-        self.overlay.commit(batch)?;
-        let newest_slot = pending.newest_slot.max(batch.slot);
-        *pending = Pending { batches: pending.batches + 1, bytes: pending.bytes + bytes, newest_slot };
-        Ok(())
+        self.overlay.commit(batch)
+    }
+
+    fn flush(&self, sync_blocks: &dyn Fn(Slot)) -> Result<(), StoreError> {
+        self.move_to_store(sync_blocks)?.flush(sync_blocks)
+    }
+
+    fn write_stats(&self) -> WriteStats {
+        WriteStats { unflushed_bytes: self.overlay.bytes(), ..self.overlay.base().write_stats() }
     }
 
     fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
-        self.flushed()?.fill(chunks).inspect(|_| self.overlay.reset())
+        self.flushed()?.fill(chunks).inspect(|_| self.overlay.count_base())
     }
 
     fn close(&self) -> Result<(), StoreError> {
-        self.flushed()?.close()
+        self.overlay.base().close()
     }
 
     fn tend(&self) -> Result<(), StoreError> {
-        // Compaction frees space, so it also runs when the disk has no room for the flush.
-        let flushed = self.flushed();
-        self.overlay.base().tend().and(flushed.map(drop))
+        self.overlay.base().tend()
     }
 
     fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
@@ -137,9 +114,3 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
         self.overlay.base().warm_up(is_cancelled)
     }
 }
-
-const BATCHES_MAX: usize = 32;
-const BYTES_MAX: usize = 512 << 20;
-/// A smaller root is written at once, because delaying it would save next to nothing.
-const BUSY_BYTES: usize = 256 << 10;
-const HEADER_BYTES: usize = 96;

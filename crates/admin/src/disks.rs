@@ -29,6 +29,9 @@ pub struct DiskUsage {
     pub watched_seconds: u64,
     /// Forecasts the time until the disk is full. There is none in the first hour, or if the usage does not grow.
     pub full_in_seconds: Option<u64>,
+    /// The rate at which the whole process has written to all disks since it was loaded. Only the ledger has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written_bytes_per_day: Option<u64>,
 }
 
 impl DiskUsage {

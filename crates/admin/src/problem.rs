@@ -85,11 +85,13 @@ pub enum ProblemKind {
     NewerRelease,
     /// A feature gate whose rules this version lacks activates with the next epoch.
     FeatureUnsupported,
+    /// The identity has voted for blocks that neither this node nor its peers have, as after a power cut of all.
+    VotedBlocksMissing,
 }
 
 impl ProblemKind {
     /// Lists every kind, for the metric that has one series for each.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -106,6 +108,7 @@ impl ProblemKind {
         Self::WrongShredVersion,
         Self::NewerRelease,
         Self::FeatureUnsupported,
+        Self::VotedBlocksMissing,
     ];
 
     /// Returns the name used in JSON and as a metric label.
@@ -127,6 +130,7 @@ impl ProblemKind {
             Self::WrongShredVersion => "wrong_shred_version",
             Self::NewerRelease => "newer_release",
             Self::FeatureUnsupported => "feature_unsupported",
+            Self::VotedBlocksMissing => "voted_blocks_missing",
         }
     }
 
@@ -140,7 +144,7 @@ impl ProblemKind {
             Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
             Self::BlockEngineDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => false,
             // Both machines see a partition of the cluster, and neither would be the better owner.
-            Self::StakeUnreachable => false,
+            Self::StakeUnreachable | Self::VotedBlocksMissing => false,
         }
     }
 }

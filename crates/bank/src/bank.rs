@@ -17,7 +17,7 @@ use {
     solana_rent::Rent,
     solana_svm::transaction_processor::TransactionBatchProcessor,
     std::{
-        collections::{BTreeMap, HashMap},
+        collections::BTreeMap,
         fmt,
         sync::{Arc, Mutex, OnceLock, RwLock, atomic::AtomicU64},
     },
@@ -73,6 +73,7 @@ pub struct Bank {
     pub(crate) costs: Mutex<CostTracker>,
     pub(crate) rewards: Mutex<Vec<(Pubkey, RewardInfo)>>,
     pub(crate) running_sum: RunningSum,
+    pub(crate) work: crate::replay::BankWork,
     pub(crate) leader_batches: Mutex<crate::sysvar_refresh::LeaderBatches>,
 
     // The end.
@@ -82,7 +83,7 @@ pub struct Bank {
     pub(crate) frozen: OnceLock<Hash>,
     /// Under Alpenglow, once the footer was taken in.
     pub(crate) footer_votes: OnceLock<FooterVotes>,
-    pub(crate) lattice: OnceLock<Lattice>,
+    pub(crate) lattice: OnceLock<LtHash>,
     pub(crate) block_id: RwLock<Option<BlockId>>,
     /// What a child has computed that began an epoch, for those of other forks.
     pub(crate) next_epoch: NextEpoch,
@@ -108,13 +109,6 @@ pub struct EpochEntry {
     /// Made when first asked for: reading thousands of keys takes a while.
     ranks: OnceLock<Ranks>,
     pub(crate) proven: Proven,
-}
-
-/// The lattice hash of a frozen bank.
-pub(crate) struct Lattice {
-    pub(crate) sum: LtHash,
-    /// Elements of the larger accounts this slot wrote: a child that writes them again need not hash them again.
-    pub(crate) elements: HashMap<Pubkey, LtHash>,
 }
 
 impl EpochEntry {

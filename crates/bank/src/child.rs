@@ -85,6 +85,7 @@ impl Bank {
             ),
             rewards: Mutex::new(Vec::new()),
             running_sum: Default::default(),
+            work: Default::default(),
             leader_batches: Default::default(),
             next_epoch: Default::default(),
             gate: RwLock::new(()),

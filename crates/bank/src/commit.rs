@@ -2,7 +2,7 @@
 
 use {
     crate::{Bank, ExecutedBatch, PreparedTx, statuses::Processed},
-    solana_account::AccountSharedData,
+    solana_account::{AccountSharedData, ReadableAccount},
     solana_fee_structure::FeeDetails,
     solana_message::inner_instruction::InnerInstructionsList,
     solana_runtime_transaction::transaction_meta::TransactionMeta,
@@ -124,6 +124,7 @@ impl Bank {
             };
             accounts.extend(rollback.into_iter().cloned());
         }
+        self.work.copied_bytes.fetch_add(accounts.iter().map(|(_, it)| it.data().len() as u64).sum(), Relaxed);
         self.write(&accounts);
         self.update_stakes(txs, results);
     }
@@ -219,7 +220,6 @@ impl From<SvmTokenInfo> for TokenBalance {
 }
 
 fn is_stake_or_vote(account: &AccountSharedData) -> bool {
-    use solana_account::ReadableAccount;
     solana_sdk_ids::vote::check_id(account.owner()) || solana_sdk_ids::stake::check_id(account.owner())
 }
 

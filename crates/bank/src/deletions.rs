@@ -117,8 +117,14 @@ impl Forks {
         if self.deletions().is_none() {
             return Vec::new();
         }
-        let is_deleted =
-            |key: &Pubkey, slot| self.accounts.written_in(key, slot).is_some_and(|now| now.lamports() == 0);
+        let lamports = |key: &Pubkey, slot: Slot| self.accounts.written_in(key, slot).map(|it| it.lamports());
+        // An account that did not outlive its block is in no snapshot, unless an earlier deletion has been noted.
+        let has_existed = |key: &Pubkey, slot: Slot| {
+            let mut earlier = rooted.iter().rev().filter(|earlier| **earlier < slot);
+            let written = earlier.find_map(|earlier| lamports(key, *earlier));
+            written.map_or_else(|| self.accounts.rooted().load_uncached(key).is_some(), |lamports| lamports > 0)
+        };
+        let is_deleted = |key: &Pubkey, slot: Slot| lamports(key, slot) == Some(0) && has_existed(key, slot);
         let deleted = rooted.iter().map(|slot| {
             let keys = self.accounts.keys_written_in(*slot).into_iter().filter(|key| is_deleted(key, *slot));
             (*slot, keys.collect::<Vec<_>>())

@@ -16,7 +16,9 @@ use {
             TransactionProcessingEnvironment,
         },
     },
+    solana_svm_timings::ExecuteTimingType,
     solana_transaction_error::TransactionError,
+    std::sync::atomic::Ordering::Relaxed,
     tandem_epoch::gate_ids::PROGRAM_DATA_FLOOR,
     tandem_types::VersionedTransaction,
 };
@@ -129,6 +131,9 @@ impl Bank {
         };
         let run = || self.run(txs, checks, &config);
         let output = if leads { self.as_leader_batch(run) } else { run() };
+        self.work
+            .compile_micros
+            .fetch_add(output.execute_timings.metrics[ExecuteTimingType::ProgramCacheUs].0, Relaxed);
         let balances = match output.balance_collector {
             Some(collector) => TransactionBalances::split(collector),
             None => txs.iter().map(|_| None).collect(),

@@ -74,12 +74,14 @@ impl Forks {
         Ok(self.finish_root(bank))
     }
 
-    /// For who has `set_root`'s writing done by another thread, this comes first: drops every fork that `bank` is not on, and returns its slots. While
-    /// the root is written they would see its accounts.
-    pub fn keep_line_of(&self, bank: &Bank) -> Vec<Slot> {
+    /// Drops every fork that `bank` is not on. This comes before `write_root`, whose accounts those forks would see.
+    /// `before_purge` gets each slot, and must stop whatever still executes in it.
+    pub fn keep_line_of(&self, bank: &Bank, mut before_purge: impl FnMut(Slot)) {
         let dropped = self.tree.read().expect("invariant: no panic while the tree is held").dropped_by(bank.slot());
-        dropped.iter().rev().for_each(|slot| self.purge(*slot));
-        dropped
+        for slot in dropped.into_iter().rev() {
+            before_purge(slot);
+            self.purge(slot);
+        }
     }
 
     /// The part of `set_root` that waits for the disk; what descends from `bank` may be executed meanwhile. Before the next one, `finish_root`.

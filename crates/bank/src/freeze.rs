@@ -1,16 +1,13 @@
 //! The end of a block: its ticks, its last writes, its hash (protocol.md 6.5-6.8; bank.rs:freeze, hash_internal_state).
 
 use {
-    crate::{Bank, bank::Lattice},
+    crate::Bank,
     sha2::{Digest, Sha256},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_sdk_ids::incinerator,
-    std::{
-        collections::HashMap,
-        sync::{Arc, RwLockReadGuard, atomic::Ordering::Relaxed},
-    },
-    tandem_accounts::{Change, Delta, LtHash},
-    tandem_types::{Hash, Pubkey},
+    std::sync::{Arc, RwLockReadGuard, atomic::Ordering::Relaxed},
+    tandem_accounts::{LatticeSum, LtHash},
+    tandem_types::Hash,
 };
 
 impl Bank {
@@ -46,10 +43,10 @@ impl Bank {
         self.write_slot_history();
         self.empty_incinerator();
         let lattice = self.lattice_hash();
-        let hash = self.bank_hash(&lattice.sum);
+        let hash = self.bank_hash(&lattice);
         tracing::debug!(
             slot = self.slot, %hash, signatures = self.signature_count(), capitalization = self.capitalization.load(Relaxed),
-            checksum = %lattice.sum.checksum(), "bank frozen"
+            checksum = %lattice.checksum(), "bank frozen"
         );
         if self.slot == 0 {
             // The forks' root is slot 0 from the beginning, so its children look for its accounts among the rooted ones.
@@ -70,25 +67,17 @@ impl Bank {
 
     /// The lattice hash computed anew from every account this bank sees: slow, for checks of the running sum.
     pub fn recomputed_lt_hash_checksum(&self) -> Hash {
-        let changes: Vec<Change> = self
-            .scan_accounts(|_, _| true)
-            .into_iter()
-            .map(|(key, after)| Change { key, before: None, after })
-            .collect();
-        Delta::new(&changes, &HashMap::new()).sum.checksum()
+        let mut sum = LatticeSum::default();
+        self.scan_accounts(|_, _| true).iter().for_each(|(key, account)| sum.add(key, account));
+        sum.finish().checksum()
     }
 
-    /// The parent's sum and what this slot changed.
-    fn lattice_hash(&self) -> Lattice {
-        let parent = self.parent();
-        let parent_lattice = parent.as_ref().and_then(|parent| parent.lattice.get());
-        let no_elements = HashMap::new();
-        let known = parent_lattice.map_or(&no_elements, |lattice| &lattice.elements);
-        let last = |key: &Pubkey| self.forks.accounts.written_in(key, self.slot);
-        let Delta { sum: change, elements } = self.running_sum.end(last, known);
-        let mut sum = parent_lattice.map_or(LtHash::identity(), |lattice| lattice.sum.clone());
-        sum.mix_in(&change);
-        Lattice { sum, elements }
+    /// Returns the parent's lattice hash with this slot's changes.
+    fn lattice_hash(&self) -> LtHash {
+        let accounts = &self.forks.accounts;
+        let mut sum = self.running_sum.end(|key| accounts.written_in(key, self.slot), accounts.elements());
+        self.parent().iter().filter_map(|parent| parent.lattice.get()).for_each(|parent| sum.mix_in(parent));
+        sum
     }
 
     pub(crate) fn bank_hash(&self, accounts: &LtHash) -> Hash {

@@ -126,6 +126,7 @@ impl Bank {
             costs: Mutex::new(CostTracker::default()),
             rewards: Mutex::new(Vec::new()),
             running_sum: Default::default(),
+            work: Default::default(),
             leader_batches: Default::default(),
             next_epoch: Default::default(),
             gate: RwLock::new(()),

@@ -56,7 +56,7 @@ pub use fees::LeaderFees;
 pub use forks::{Forks, RootReport, SlotTree};
 pub use gates::{Gate, Rules};
 pub use prepare::{PreparedBy, Verify};
-pub use replay::ReplayedTx;
+pub use replay::{BlockExecution, ReplayTimings, ReplayedTx};
 pub use restart::{RestartChanges, RestartError};
 pub use restore::{RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes};
 pub use save::SavedBank;

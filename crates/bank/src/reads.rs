@@ -273,7 +273,7 @@ impl Bank {
 
     /// The lattice hash in the short form agave logs; `None` until frozen.
     pub fn lt_hash_checksum(&self) -> Option<Hash> {
-        self.lattice.get().map(|lattice| lattice.sum.checksum())
+        self.lattice.get().map(tandem_accounts::LtHash::checksum)
     }
 
     // Stakes.

@@ -1,12 +1,16 @@
-//! Executing a run of a block's entries with all cores.
+//! Executes the entries of another leader's block as they arrive.
+//!
+//! The calling thread prepares the transactions, which needs no lock, and adds them to the block's dependency graph.
+//! Workers execute each as soon as the earlier ones that it conflicts with are committed.
 
-mod order;
 mod signatures;
 #[cfg(test)]
 mod tests;
+mod timings;
 mod workers;
 
-pub use workers::ReplayedTx;
+pub(crate) use timings::BankWork;
+pub use {timings::ReplayTimings, workers::ReplayedTx};
 
 use {
     crate::{Bank, DeadBlock, PreparedTx, Verify},
@@ -14,48 +18,91 @@ use {
     rayon::prelude::*,
     solana_runtime_transaction::transaction_meta::TransactionMeta,
     solana_svm_transaction::svm_message::SVMMessage,
+    std::{
+        sync::Arc,
+        time::{Duration, Instant},
+    },
     tandem_entry::{Entry, Signed, TOGETHER, are_signed, check_transaction},
-    tandem_types::{Hash, Pubkey, TransactionError, VersionedTransaction},
+    tandem_types::{Hash, TransactionError, VersionedTransaction},
+    workers::{VerifyBatch, Workers},
 };
 
-impl Bank {
-    /// Executes the next entries of another's block and counts its ticks; the outcome is that of running them in order. Signatures are checked, if
-    /// they shall be, beside the execution: after an error the bank may have what nobody has signed, and is good for nothing.
-    pub fn execute_entries(&self, entries: Vec<Entry>, verify: Verify) -> Result<Vec<ReplayedTx>, DeadBlock> {
-        self.execute_entries_with(entries, verify, |batch| are_signed(batch.iter()))
+/// Runs the transactions of one block, with the outcome of running them in order. Dropping it stops the workers and
+/// waits for them, which must happen before the bank's slot is purged.
+pub struct BlockExecution {
+    bank: Arc<Bank>,
+    workers: Workers,
+    preparing: Duration,
+}
+
+impl BlockExecution {
+    /// Prepares to execute a block in `bank`.
+    pub fn new(bank: &Arc<Bank>) -> Self {
+        Self::with_verifier(bank, |batch| are_signed(batch.iter()))
     }
 
     /// Takes the batch signature verifier as an argument, so that a test can pass a faulty one.
-    fn execute_entries_with(
-        &self,
+    fn with_verifier(bank: &Arc<Bank>, verify_batch: VerifyBatch) -> Self {
+        Self { bank: bank.clone(), workers: Workers::new(bank, verify_batch), preparing: Duration::ZERO }
+    }
+
+    /// Starts to execute the next entries, and counts their ticks. Returns the next transactions that have finished, in
+    /// their order. It waits for the others only at the block's last tick, or to find the first fault.
+    ///
+    /// Signatures are verified beside the execution. After an error the bank may hold what nobody has signed.
+    pub fn feed(&mut self, entries: Vec<Entry>, verify: Verify) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        let ticks: Vec<Hash> = entries.iter().filter(|entry| entry.is_tick()).map(|entry| entry.hash).collect();
+        let began = Instant::now();
+        let prepared = self.bank.prepare_entries(entries);
+        self.preparing += began.elapsed();
+        match prepared {
+            Ok((txs, signed)) => self.workers.add(txs, if verify == Verify::Signatures { signed } else { Vec::new() }),
+            Err(dead) => return self.wait().and(Err(dead)),
+        }
+        // Transactions see no tick but the last, which registers the blockhash.
+        let is_last = self.bank.tick_height() + ticks.len() as u64 >= self.bank.max_tick_height();
+        let finished = if is_last { self.wait() } else { self.workers.finished() }?;
+        ticks.iter().for_each(|hash| self.bank.register_tick(hash));
+        Ok(finished)
+    }
+
+    /// Waits for everything that was fed, and returns the transactions that `feed` has not. No worker touches the bank
+    /// afterwards, until the next `feed`.
+    pub fn wait(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        self.workers.wait()
+    }
+
+    /// Returns where the time has gone so far.
+    pub fn timings(&self) -> ReplayTimings {
+        ReplayTimings { prepare: self.preparing, ..self.workers.timings() }.with_work(&self.bank.work)
+    }
+}
+
+impl Bank {
+    /// Executes the next entries of another leader's block to their end.
+    pub fn execute_entries(
+        self: &Arc<Self>,
         entries: Vec<Entry>,
         verify: Verify,
-        verify_batch: impl Fn(&[Signed]) -> Vec<bool> + Sync,
     ) -> Result<Vec<ReplayedTx>, DeadBlock> {
-        let ticks: Vec<Hash> = entries.iter().filter(|entry| entry.is_tick()).map(|entry| entry.hash).collect();
+        let mut execution = BlockExecution::new(self);
+        let mut replayed = execution.feed(entries, verify)?;
+        replayed.extend(execution.wait()?);
+        Ok(replayed)
+    }
+
+    /// Sanitizes the transactions and resolves their lookup tables, and starts to read their accounts.
+    fn prepare_entries(&self, entries: Vec<Entry>) -> Result<(Vec<PreparedTx>, Vec<Signed>), DeadBlock> {
         let counts: Vec<usize> = entries.iter().map(|entry| entry.transactions.len()).collect();
         let sent: Vec<_> = entries.into_iter().flat_map(|entry| entry.transactions).collect();
-        // What a block does to a lookup table holds from the next one on, so none has to wait.
-        let opened: Vec<_> = sent.into_par_iter().with_min_len(TOGETHER).map(|tx| self.open(tx)).collect();
+        let lookups = sent.iter().flat_map(|tx| tx.message.address_table_lookups().unwrap_or_default());
+        self.forks.accounts.prefetch(lookups.map(|lookup| &lookup.account_key));
+        // What a block adds to a lookup table holds from the next one on, so no transaction has to wait for that.
+        let opened: Vec<_> = sent.into_par_iter().with_min_len(OPENED_A_THREAD_MIN).map(|tx| self.open(tx)).collect();
         let (txs, signed): (Vec<_>, Vec<_>) = opened.into_iter().collect::<Result<_, _>>()?;
         check_doubles(&txs, &counts)?;
-        let execute = || {
-            let accounts = &self.forks.accounts;
-            let keys = if accounts.rooted().has_slow_reads() { distinct_keys(&txs) } else { Vec::new() };
-            accounts.prefetch_during(&keys, || workers::execute(self, txs))
-        };
-        let check_signatures = || signatures::verify(self.slot, &signed, &verify_batch);
-        let replayed = match verify {
-            Verify::Done => execute(),
-            Verify::Signatures if signed.len() < TOGETHER => check_signatures().and_then(|()| execute()),
-            Verify::Signatures => {
-                let (replayed, checked) = rayon::join(execute, check_signatures);
-                checked.and(replayed)
-            }
-        }?;
-        // Transactions see no tick but the last, which registers the blockhash, and none comes after that one.
-        ticks.iter().for_each(|hash| self.register_tick(hash));
-        Ok(replayed)
+        self.forks.accounts.prefetch(txs.iter().flat_map(|tx| tx.account_keys().iter()));
+        Ok((txs, signed))
     }
 
     /// Its form first: a message is written out again for its signatures, and a leader can send anything.
@@ -64,12 +111,6 @@ impl Bank {
         let signed = check_transaction(&tx).and_then(|()| Signed::of(&tx)).map_err(&dead)?;
         Ok((self.resolve(tx, signed.message_hash()).map_err(dead)?, signed))
     }
-}
-
-/// Returns the accounts that the transactions name, in the order of their first use.
-fn distinct_keys(txs: &[PreparedTx]) -> Vec<Pubkey> {
-    let mut seen = AHashSet::new();
-    txs.iter().flat_map(|tx| tx.account_keys().iter().copied()).filter(|key| seen.insert(*key)).collect()
 }
 
 /// No entry has a message twice. `counts`: how many transactions each has.
@@ -86,3 +127,6 @@ fn check_doubles(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> 
     }
     Ok(())
 }
+
+/// The pool may be busy with earlier transactions, so a few are prepared sooner without it.
+const OPENED_A_THREAD_MIN: usize = 8 * TOGETHER;

@@ -6,7 +6,7 @@ mod check;
 use {
     crate::{
         Bank, BankError, BeyondUs, BlockhashQueue, Forks, SnapshotStatuses,
-        bank::{Chain, EpochEntry, Lattice},
+        bank::{Chain, EpochEntry},
         gates,
         runtime::{self, RuntimeCaches},
     },
@@ -186,8 +186,7 @@ impl Bank {
         self.forks.accounts.check().map_err(|error| StoreError::Unreadable(error.to_string()))?;
         let Said { statuses, lt_hash, .. } = said;
         self.forks.statuses.write().expect("invariant: the forks are new").restore(statuses);
-        let lattice = Lattice { sum: lt_hash, elements: HashMap::new() };
-        assert!(self.lattice.set(lattice).is_ok() && self.frozen.set(hash).is_ok(), "a bank is frozen once");
+        assert!(self.lattice.set(lt_hash).is_ok() && self.frozen.set(hash).is_ok(), "a bank is frozen once");
         self.processor.fill_missing_sysvar_cache_entries(self);
         Ok(())
     }
@@ -332,6 +331,7 @@ impl RestoredState {
             costs: Mutex::new(CostTracker::default()),
             rewards: Mutex::new(Vec::new()),
             running_sum: Default::default(),
+            work: Default::default(),
             leader_batches: Default::default(),
             next_epoch: Default::default(),
             gate: RwLock::new(()),

@@ -22,6 +22,7 @@ use {
     solana_svm_callback::{AccountLoadCallback, InvokeContextCallback, TransactionProcessingCallback},
     solana_svm_feature_set::SVMFeatureSet,
     solana_syscalls::create_program_runtime_environment,
+    std::sync::atomic::Ordering::Relaxed,
     tandem_epoch::gate_ids::SINGLE_RUNTIME_ENV,
     tandem_types::{Epoch, Pubkey},
 };
@@ -191,6 +192,21 @@ impl Bank {
         entries.iter().map(|(_, entry)| bytes(entry)).sum()
     }
 
+    /// Compiles the account if it is a program that the program cache lacks. No transaction may write it meanwhile.
+    pub(crate) fn compile_ahead(&self, key: &Pubkey) {
+        let cache = &self.processor.global_program_cache;
+        let insertions = || {
+            let stats = &cache.read().expect(CACHE_IS_WHOLE).stats;
+            stats.insertions.load(Relaxed) + stats.reloads.load(Relaxed)
+        };
+        let (before, environment) = (insertions(), &self.processor.program_runtime_environment);
+        self.processor.prepare_one_program_for_upcoming_feature_set(self, environment, key, &Default::default());
+        // The engine makes room only after a batch that had to compile, and these transactions will not have to.
+        if insertions() != before {
+            cache.write().expect(CACHE_IS_WHOLE).evict_using_random_selection(EVICTED_TO_PERCENT, self.slot);
+        }
+    }
+
     /// Frees the compiled code of the programs that a batch has closed, which would otherwise stay until the cache is
     /// full. The SVM reads from the accounts whether a program exists, so a fork that still has it compiles it again.
     pub(crate) fn evict_closed_programs(&self, results: &[TransactionProcessingResult]) {
@@ -266,6 +282,10 @@ fn native_account(data: Vec<u8>) -> AccountSharedData {
     }
     .into()
 }
+
+/// The engine evicts down to the same share of the cache.
+const EVICTED_TO_PERCENT: u8 = 90;
+const CACHE_IS_WHOLE: &str = "invariant: no panic while the program cache is held";
 
 #[cfg(test)]
 mod tests;

@@ -103,12 +103,15 @@ impl Forks {
         saved.epochs = epochs;
 
         let statuses = self.statuses.read().expect("invariant: no panic while the statuses are held");
-        notes.extend(rooted.iter().map(|slot| (statuses_note(*slot), Some(encode(&statuses.processed_in(*slot))))));
-        let (roots, outdated) = statuses.roots_with(rooted);
+        let processed = Vec::from_iter(rooted.iter().map(|slot| (*slot, statuses.processed_in(*slot))));
+        let ((roots, outdated), before) = (statuses.roots_with(rooted), statuses.before());
+        // Every commit of a transaction needs this lock, so nothing is encoded under it.
+        drop(statuses);
+        notes.extend(processed.into_iter().map(|(slot, list)| (statuses_note(slot), Some(encode(&list())))));
         notes.extend(outdated.into_iter().map(|slot| (statuses_note(slot), None)));
-        let has_before = !statuses.before().is_empty();
+        let has_before = !before.is_empty();
         if has_before != saved.statuses_before {
-            notes.push((STATUSES_BEFORE.to_owned(), has_before.then(|| encode(statuses.before()))));
+            notes.push((STATUSES_BEFORE.to_owned(), has_before.then(|| encode(&*before))));
             saved.statuses_before = has_before;
         }
         notes.push((BANK.to_owned(), Some(encode(&SavedBank::of(bank, roots)))));
@@ -138,7 +141,7 @@ impl SavedBank {
             fees: bank.fees.clone(),
             inflation: bank.inflation,
             blockhashes: BlockhashQueue::clone(&bank.blockhashes.read().expect("invariant: no panic while held")),
-            lt_hash: lattice.sum.to_bytes().to_vec(),
+            lt_hash: lattice.to_bytes().to_vec(),
             epochs: bank.epoch_stakes.keys().copied().collect(),
             roots,
             unix_timestamp: bank.clock().unix_timestamp,

@@ -37,7 +37,7 @@ impl RootView {
 impl Bank {
     /// Of the whole state; `None` until the bank is frozen.
     pub fn lt_hash(&self) -> Option<&LtHash> {
-        self.lattice.get().map(|lattice| &lattice.sum)
+        self.lattice.get()
     }
 
     /// As they are once this block has its last tick.

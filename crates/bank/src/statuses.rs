@@ -116,8 +116,10 @@ impl Statuses {
         self.slots.with_signature(signature).find(|(slot, _)| self.is_on(*slot, ancestors))
     }
 
-    pub(crate) fn processed_in(&self, slot: Slot) -> Vec<Ended> {
-        self.slots.of(slot).map(|of_slot| of_slot.ended().collect()).unwrap_or_default()
+    /// Returns a function that lists a slot's transactions, and that needs no lock on the status cache.
+    pub(crate) fn processed_in(&self, slot: Slot) -> impl FnOnce() -> Vec<Ended> + use<> {
+        let of_slot = self.slots.of(slot).cloned();
+        move || of_slot.map(|of_slot| of_slot.ended().collect()).unwrap_or_default()
     }
 
     /// The roots that `add_roots` will leave, and those it will forget.
@@ -132,8 +134,8 @@ impl Statuses {
     }
 
     /// Of before the first process on this chain of roots.
-    pub(crate) fn before(&self) -> &SnapshotStatuses {
-        &self.restored
+    pub(crate) fn before(&self) -> Arc<SnapshotStatuses> {
+        self.restored.clone()
     }
 
     pub fn add_roots(&mut self, roots: impl IntoIterator<Item = Slot>) {

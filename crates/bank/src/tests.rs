@@ -78,7 +78,7 @@ pub(crate) fn genesis_with(accounts: Vec<(Pubkey, AccountSharedData)>) -> Genesi
     genesis
 }
 
-fn vote_account(identity: Pubkey) -> AccountSharedData {
+pub(crate) fn vote_account(identity: Pubkey) -> AccountSharedData {
     let state = VoteStateV4 {
         node_pubkey: identity,
         block_revenue_collector: identity,
@@ -95,7 +95,7 @@ fn vote_account(identity: Pubkey) -> AccountSharedData {
     account
 }
 
-fn stake_account(vote: Pubkey) -> AccountSharedData {
+pub(crate) fn stake_account(vote: Pubkey) -> AccountSharedData {
     let delegation =
         Delegation { voter_pubkey: vote, stake: 1000 * SOL, activation_epoch: u64::MAX, ..Delegation::default() };
     let state = StakeStateV2::Stake(Meta::default(), Stake { delegation, credits_observed: 0 }, StakeFlags::empty());

@@ -186,7 +186,7 @@ fn stands_on(parents: &BTreeMap<Slot, Slot>, mut slot: Slot, root: Slot) -> bool
 }
 
 /// The same checks as a running node's. How many transactions there were.
-fn execute(bank: &Bank, last_hash: Hash, entries: Vec<Entry>, how: How) -> Result<usize, String> {
+fn execute(bank: &Arc<Bank>, last_hash: Hash, entries: Vec<Entry>, how: How) -> Result<usize, String> {
     let mut ticks = TickVerifier::new(bank.max_tick_height() - bank.tick_height(), bank.hashes_per_tick());
     ticks.check(&entries, true).map_err(|error| error.to_string())?;
     if matches!(how.verify, Verify::Signatures) && !verify_chain(&last_hash, &entries) {

@@ -9,13 +9,13 @@
 //! ```
 //! Files of our own, as the ledger has them, for the same reasons: written once, deleted by slot, nothing to compact, nothing in memory.
 //!
-//! A block is written when it is frozen. The node writes a root's accounts only after its blocks, unless this disk is
-//! full or slow, so a killed process loses only blocks that its next start replays.
-//! What lies above the root at a start is thrown away; replay brings it again. Only the files of `index` are synced, so that this writer never
-//! makes the disk busy while a vote waits for it: a power cut may leave gaps of half a minute.
+//! A block is written when it is frozen. The node syncs the blocks up to a root before it writes that root's accounts,
+//! unless this disk is full or slow. A kill or a power cut therefore loses only blocks that the next start replays, and
+//! whatever lies above the root at a start is thrown away.
 
 mod block_file;
 mod index;
+mod merge;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -73,6 +73,8 @@ struct State {
     /// What is below does not count any more.
     purged_below: Slot,
     first: Option<Slot>,
+    /// The final blocks up to this slot are durable.
+    synced: Slot,
     samples: Vec<Sample>,
 }
 
@@ -110,6 +112,15 @@ impl Disk {
         self.read().first
     }
 
+    /// Makes the final blocks up to `slot` durable. All of them must have been written.
+    pub fn sync(&self, slot: Slot) -> Result<(), tandem_env::DiskError> {
+        let synced = self.read().synced;
+        let slots = self.slots(synced..slot.saturating_add(1), usize::MAX);
+        tandem_env::sync_files(slots.into_iter().map(|slot| self.path(slot, FINAL)))?;
+        self.change(|state| state.synced = state.synced.max(slot));
+        Ok(())
+    }
+
     /// Oldest first.
     pub fn samples(&self) -> Vec<Sample> {
         self.read().samples.clone()
@@ -130,7 +141,8 @@ impl Disk {
     /// The newest transactions that name `address` and have their places in `range`, newest first, at most `limit`.
     pub fn of_address(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<Found> {
         let key = key(address.as_ref());
-        let mut range = (key, place(range.start))..(key, place(range.end));
+        // A merged file may list many purged blocks, which would each be looked for in vain.
+        let mut range = (key, place(range.start.max((self.read().purged_below, 0))))..(key, place(range.end));
         let mut found: Vec<Found> = Vec::new();
         let mut open: Option<(Slot, Option<BlockFile>)> = None;
         // Places whose block cannot be read, or that name another address, are made up for by older ones.
@@ -151,19 +163,40 @@ impl Disk {
         found
     }
 
-    /// Of all runs together.
+    /// Searches all runs. It searches again if a merge has replaced some of their files meanwhile.
     fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> Vec<Pair> {
-        let (runs, tail) = {
-            let state = self.read();
-            (state.runs.clone(), state.tail.pairs(table, range.clone(), limit, from))
+        loop {
+            let (runs, tail) = {
+                let state = self.read();
+                (state.runs.clone(), state.tail.pairs(table, range.clone(), limit, from))
+            };
+            let mut errors = Vec::new();
+            let found = Self::search((&runs, tail), table, range.clone(), (limit, from), &mut errors);
+            if errors.is_empty() || Arc::ptr_eq(&runs, &self.read().runs) {
+                errors.iter().for_each(|error| tracing::warn!("reading {error}"));
+                return found;
+            }
+        }
+    }
+
+    fn search(
+        (runs, tail): (&[Run], Vec<Pair>),
+        table: Table,
+        range: Range<Pair>,
+        (limit, from): (usize, End),
+        errors: &mut Vec<String>,
+    ) -> Vec<Pair> {
+        let slots = match table {
+            Table::Slots => range.start.0..range.end.0,
+            Table::Signatures | Table::Addresses => of_place(range.start.1).0..of_place(range.end.1).0 + 1,
         };
-        let of_run = |run: &Run, limit| {
-            let is_outside = matches!(table, Table::Slots) && (run.last < range.start.0 || run.first >= range.end.0);
+        let mut of_run = |run: &Run, limit| {
+            let is_outside = run.last < slots.start || run.first >= slots.end;
             if limit == 0 || is_outside {
                 return Vec::new();
             }
             run.pairs(table, range.clone(), limit, from).unwrap_or_else(|error| {
-                tracing::warn!("reading {}: {error}", run.path.display());
+                errors.push(format!("{}: {error}", run.path.display()));
                 Vec::new()
             })
         };

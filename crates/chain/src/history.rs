@@ -230,6 +230,13 @@ impl History {
         inner.unfiled.first().and_then(|slot| inner.blocks.get(slot)).cloned()
     }
 
+    /// Makes the final blocks up to `slot` durable, as far as they are on disk. Returns whether all of them are.
+    pub fn sync(&self, slot: Slot) -> Result<bool, tandem_env::DiskError> {
+        let Some(disk) = &self.disk else { return Ok(true) };
+        let missing = self.read().unfiled.first().copied().filter(|missing| *missing <= slot);
+        disk.sync(missing.map_or(slot, |missing| missing.saturating_sub(1))).map(|()| missing.is_none())
+    }
+
     /// Now it is.
     pub fn filed(&self, slot: Slot) {
         self.write().unfiled.remove(&slot);

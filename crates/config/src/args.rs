@@ -21,6 +21,7 @@ mod run;
 mod shadow;
 mod snapshots;
 mod store;
+mod threads;
 mod tower;
 
 #[cfg(test)]
@@ -37,7 +38,7 @@ use {
 };
 
 pub use {
-    agave::{AgaveArgs, Fate, is_ignored_with_value},
+    agave::{AUTO, AgaveArgs, Fate, stand_in_value},
     audit::AuditArgs,
     certs::{CertsCommand, CertsInitArgs, CertsRenewArgs, CertsShowArgs},
     cluster::PublicCluster,
@@ -64,6 +65,7 @@ pub use {
     shadow::ShadowArgs,
     snapshots::{ArchiveFormat, SnapshotArgs},
     store::{StoreArgs, TowerStorageKind},
+    threads::ThreadArgs,
     tower::{
         TowerCommand, TowerDiffArgs, TowerExportArgs, TowerFormat, TowerImportArgs, TowerPlaceArgs, TowerShowArgs,
         TowerVerifyArgs,

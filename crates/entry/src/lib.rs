@@ -7,6 +7,7 @@
 
 mod chain;
 mod codec;
+mod dependencies;
 mod entry;
 mod marked;
 mod poh;
@@ -19,6 +20,7 @@ mod written;
 pub use {
     chain::{hash_transactions, next_hash, verify_chain},
     codec::{DecodeError, ENTRY_BYTES_MIN, EncodeError, decode_entries, encode_entries},
+    dependencies::DependencyGraph,
     entry::{Entry, create_ticks, tick_count, transaction_count},
     marked::{Aggregate, Finalized, Footer, Header, MarkedError, MarkedPart, MarkedReader, SlotVotes, UpdateParent},
     poh::{Poh, PohEntry},

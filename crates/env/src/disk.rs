@@ -2,6 +2,7 @@
 
 use {
     std::{
+        collections::BTreeSet,
         fs::{self, File, OpenOptions, TryLockError},
         io::{self, Read, Seek, Write},
         os::unix::fs::OpenOptionsExt,
@@ -51,6 +52,19 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
 pub fn sync_folder(folder: &Path) -> Result<(), DiskError> {
     let sync = || File::open(folder)?.sync_all();
     sync().map_err(|source| DiskError::Io { action: "making durable", path: folder.to_owned(), source })
+}
+
+/// Makes the files durable, with their names and the names of their folders. A missing file is skipped.
+pub fn sync_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<(), DiskError> {
+    let mut folders = BTreeSet::new();
+    for path in paths {
+        match File::open(&path).and_then(|file| file.sync_data()) {
+            Ok(()) => folders.extend([parent(&path), parent(&parent(&path))]),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(source) => return Err(DiskError::Io { action: "making durable", path, source }),
+        }
+    }
+    folders.iter().try_for_each(|folder| sync_folder(folder))
 }
 
 /// The sole right to a folder, as long as this value lives. The kernel gives it back when the process ends, however

@@ -16,7 +16,7 @@ mod pulse;
 pub use {
     clock::{MonotonicClock, unix_nanos, wall_clock},
     commit_file::{CommitFile, LogEnd, LogId},
-    disk::{DiskError, FolderLock, disk_remedy, is_disk_full, sync_folder, write_durably},
+    disk::{DiskError, FolderLock, disk_remedy, is_disk_full, sync_files, sync_folder, write_durably},
     doorbell::Doorbell,
     entropy::{random_instance_id, random_seed},
     link::{Drops, Owes, Refused, Rx, Tx, Waits, link},

@@ -153,16 +153,18 @@ impl StakesCache {
     /// account whose owner changes stays in the cache, as in agave (stakes.rs: check_and_store).
     pub fn update(&mut self, key: &Pubkey, account: &AccountSharedData, rules: &CacheRules) {
         if vote::check_id(account.owner()) {
-            match VoteAccount::parse(account) {
-                Ok(parsed) if account.lamports() > 0 => {
-                    let delegated = self.delegated.get(key).copied().unwrap_or_default();
-                    self.vote_accounts.upsert(*key, parsed, delegated);
-                }
-                Ok(_) | Err(_) => self.vote_accounts.remove(key),
-            }
+            self.update_vote_account(key, VoteAccount::parse(account).ok());
         } else if stake::check_id(account.owner()) {
             let kept = StakeAccount::parse(account).filter(|stake| self.is_kept(stake.delegation(), rules));
             self.replace_delegation(key, kept, &rules.math);
+        }
+    }
+
+    /// Takes in an account of the vote program that is parsed already. `None` stands for one that cannot be parsed.
+    pub fn update_vote_account(&mut self, key: &Pubkey, account: Option<VoteAccount>) {
+        match account.filter(|account| account.lamports() > 0) {
+            Some(account) => self.vote_accounts.upsert(*key, account, || self.delegated.get(key).copied().unwrap_or(0)),
+            None => self.vote_accounts.remove(key),
         }
     }
 

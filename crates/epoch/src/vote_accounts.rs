@@ -80,8 +80,8 @@ impl VoteAccounts {
         candidates.into_iter().map(|(vote, stake, account)| (*vote, (stake, account.clone()))).collect()
     }
 
-    pub(crate) fn upsert(&mut self, vote: Pubkey, account: VoteAccount, stake_if_new: u64) {
-        let stake = self.accounts.get(&vote).map_or(stake_if_new, |(stake, _)| *stake);
+    pub(crate) fn upsert(&mut self, vote: Pubkey, account: VoteAccount, stake_if_new: impl FnOnce() -> u64) {
+        let stake = self.accounts.get(&vote).map_or_else(stake_if_new, |(stake, _)| *stake);
         self.accounts.insert(vote, (stake, account));
     }
 

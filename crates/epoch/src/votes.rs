@@ -1,7 +1,7 @@
 //! What Alpenglow writes into a vote account: no program does, but the blocks themselves, by the certificates in their footers.
 
 use {
-    solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
+    solana_account::{AccountSharedData, ReadableAccount},
     solana_vote_interface::state::{
         BlockTimestamp, LandedVote, Lockout, MAX_EPOCH_CREDITS_HISTORY, VoteStateV4, VoteStateVersions,
     },
@@ -68,13 +68,11 @@ impl VoteRecord {
 
     /// The account as it is to be stored: of the same size, what is left of it zero.
     pub fn into_account(self) -> AccountSharedData {
-        let Self { mut account, state } = self;
-        let mut data =
-            bincode::serialize(&VoteStateVersions::V4(state)).expect("invariant: it has no unserializable parts");
-        data.resize(account.data().len(), 0);
-        account.set_data_from_slice(&data);
-        account.set_rent_epoch(u64::MAX);
-        account
+        let Self { account, state } = self;
+        let mut data = vec![0; account.data().len()];
+        let _a_full_state_fits = VoteStateV4::serialize(&VoteStateVersions::V4(state), &mut data);
+        let (lamports, owner, is_executable) = (account.lamports(), *account.owner(), account.executable());
+        AccountSharedData::create_from_existing_shared_data(lamports, data.into(), owner, is_executable, u64::MAX)
     }
 }
 

@@ -8,6 +8,7 @@ pub use files::{FileCommand, VoteFiles, Written};
 
 use {
     crate::orders::StoreCommand,
+    tandem_bls::Vote,
     tandem_env::exit::Failure,
     tandem_fence::records::Preference,
     tandem_identity::VoteKeys,
@@ -54,6 +55,24 @@ pub struct StoreRequest {
     pub(crate) task: Task,
 }
 
+impl StoreRequest {
+    /// Returns the slots whose blocks this request votes for.
+    pub fn voted_blocks(&self) -> Vec<Slot> {
+        match &self.task {
+            Task::Write { votes, .. } => {
+                votes.iter().flat_map(|votes| &votes.casts).filter_map(|cast| voted_block(&cast.vote)).collect()
+            }
+            Task::TowerVote(decision) => vec![decision.slot],
+            Task::OpenHistory { .. } | Task::Command(_) => Vec::new(),
+        }
+    }
+}
+
+/// Returns the slot of a vote that says that the voter has replayed that slot's block.
+fn voted_block(vote: &Vote) -> Option<Slot> {
+    if let Vote::Notarize { slot, .. } = vote { Some(*slot) } else { None }
+}
+
 pub(crate) enum Task {
     /// Claims leader slots and records Alpenglow votes in one transaction.
     Write {
@@ -95,6 +114,16 @@ pub enum StoreResult {
 }
 
 impl StoreResult {
+    /// Returns the newest block that an earlier owner or run has voted for, if this result opens their votes.
+    pub fn block_voted_before(&self) -> Option<Slot> {
+        match self {
+            Self::HistoryOpened { recorded, .. } => recorded.votes.iter().filter_map(voted_block).max(),
+            Self::Claimed(claim) if claim.votes.is_none() => claim.facts().last_vote,
+            Self::Claimed(_) | Self::Written { .. } | Self::TowerVote(_) => None,
+            Self::Event(_) | Self::Answered { .. } | Self::Failed(_) | Self::Done => None,
+        }
+    }
+
     /// Returns the term under which the store has accepted a write for this request. A request that wrote nothing has none.
     pub fn written_under(&self) -> Option<Term> {
         match self {

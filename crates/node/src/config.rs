@@ -23,6 +23,28 @@ use {
     tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
 };
 
+/// Sets the sizes of the thread pools.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Threads {
+    pub replay: usize,
+    /// These execute the transactions of our own blocks.
+    pub block_production: usize,
+    /// These verify the signatures of transactions that are sent to us.
+    pub sigverify: usize,
+    pub retransmit: usize,
+    pub rpc: usize,
+}
+
+impl Default for Threads {
+    /// Mainnet's blocks have a parallelism of under 3, and one thread schedules our own, so pools of more than 16
+    /// threads only add wake-ups. JSON-RPC leaves one core to the others.
+    fn default() -> Self {
+        let cores = crate::workers::cores();
+        let (replay, block_production, sigverify) = (cores.min(16), cores.min(16), cores.min(16));
+        Self { replay, block_production, sigverify, retransmit: (cores / 2).clamp(1, 8), rpc: (cores - 1).max(1) }
+    }
+}
+
 /// How to run the validator.
 #[derive(Debug)]
 pub struct Config {
@@ -48,6 +70,9 @@ pub struct Config {
     pub other_accounts: Vec<PathBuf>,
     /// The size of the accounts read cache.
     pub read_cache_bytes: u64,
+    /// The size of the accounts write cache.
+    pub write_cache_bytes: u64,
+    pub threads: Threads,
     /// What JSON-RPC finds accounts by.
     pub account_index: AccountIndex,
     /// Data shreds of rooted slots that the ledger keeps; `None`: all.

@@ -7,6 +7,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod config;
+mod durable;
 mod leading;
 mod parting;
 mod priority;

@@ -11,12 +11,13 @@
 //! TERM, PWR and XCPU a standby with `--failover auto` takes over, because a host that shuts down sends TERM too.
 //!
 //! Signals are held back from all threads, and one thread waits for them: no handler runs in the middle of anything. Those
-//! that a fault raises (SEGV, BUS, ILL, FPE, ABRT, TRAP, SYS) keep their meaning.
+//! that a fault raises (SEGV, BUS, ILL, FPE, ABRT, TRAP, SYS) keep their meaning, and BUS is explained first.
 
 use {
     crate::topology::RoleInput,
     std::{
         mem::MaybeUninit,
+        path::Path,
         sync::{
             Mutex, OnceLock, PoisonError,
             atomic::{AtomicBool, Ordering::SeqCst},
@@ -85,6 +86,29 @@ pub fn answer() -> Result<(), Failure> {
         })
         .map(drop)
         .map_err(|error| Failure::failed(format!("starting the signal thread: {error}")))
+}
+
+/// Makes the process name the accounts disk before it dies of SIGBUS, which an unreadable page of the index raises.
+pub(crate) fn explain_bus_errors(accounts: &Path) {
+    static MESSAGE: OnceLock<String> = OnceLock::new();
+    extern "C" fn explain(signal: libc::c_int) {
+        let message = MESSAGE.get().map_or("", String::as_str);
+        // SAFETY: these calls are allowed in a signal handler, and the message lives as long as the process.
+        unsafe {
+            libc::write(libc::STDERR_FILENO, message.as_ptr().cast(), message.len());
+            libc::signal(signal, libc::SIG_DFL);
+            libc::raise(signal);
+        }
+    }
+    MESSAGE.get_or_init(|| {
+        format!(
+            "error: a mapped file cannot be read (SIGBUS), most likely the accounts index in {}; check that disk and \
+             the kernel's log, and start again\n",
+            accounts.display()
+        )
+    });
+    // SAFETY: the handler takes no lock and does not allocate.
+    unsafe { libc::signal(libc::SIGBUS, explain as *const () as libc::sighandler_t) };
 }
 
 /// From now on the wish to end is the role stage's: it may have claimed.

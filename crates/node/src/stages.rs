@@ -1,6 +1,6 @@
 //! The shells: each owns its ends of links and the machines or stores behind them.
 
-pub mod accounts;
+pub(crate) mod accounts;
 pub mod block_engine;
 pub mod courier;
 pub mod earnings;
@@ -14,7 +14,7 @@ pub mod relay;
 pub mod repair;
 pub mod replay;
 pub mod role;
-pub mod roots;
+pub(crate) mod roots;
 pub mod shreds;
 pub mod signer;
 pub mod snapshots;

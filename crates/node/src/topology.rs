@@ -45,7 +45,7 @@ pub struct Bells {
     pub courier: Doorbell,
     /// Nothing rings it but the node's end.
     pub accounts: Doorbell,
-    /// This stage polls for blocks to write. The root stage rings when a root waits for one of them.
+    /// This stage polls for blocks to write. The durable point rings when it waits for one of them.
     pub history: Doorbell,
     pub snapshots: Doorbell,
     /// No link leads to this stage. Its client rings, and so does a change of ownership or of the settings.
@@ -274,4 +274,5 @@ pub struct Shared {
     pub probe: crate::shadow::Probe,
     pub relay: crate::stages::relay::Relay,
     pub leading: Arc<crate::leading::LeadingState>,
+    pub threads: crate::config::Threads,
 }

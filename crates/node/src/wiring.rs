@@ -87,6 +87,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         tracing::info!("--portable-crypto: the hand-written SIMD code is off");
     }
     tandem_bank::allow_unknown_features(&config.allowed_features);
+    runtime::start_replay_pool(config.threads.replay);
+    signals::explain_bus_errors(&config.accounts);
     let clock = MonotonicClock::start();
     let began = clock.now();
     let runtime = runtime::start()?;
@@ -102,7 +104,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let startup = Startup::default();
     startup.begin("opening the accounts");
     let announcer = announce::Announcer::start(&config.ledger, &startup, runtime.handle())?;
-    let clients = runtime::start_for_clients()?;
+    let clients = runtime::start_for_clients(config.threads.rpc)?;
     let page = Arc::new(dashboard::Content::new(startup.clone()));
     dashboard::serve(&config, page.clone(), &clients)?;
     start::link_incremental_archives(&config)?;
@@ -194,6 +196,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         probe,
         leading: leading.clone(),
         relay: Default::default(),
+        threads: config.threads,
     };
     let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
     let desk = kv.desk((genesis.hash, fork), whose.clone(), &config).map(Arc::new);
@@ -244,7 +247,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         history,
         pair: pair_view.clone(),
     };
-    let stages = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
+    let (stages, durable) = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
     logging::write_first_line();
     files::tell(&files);
     notify::start(&config, &views)?;
@@ -297,6 +300,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     for stage in stages {
         stage.join();
     }
+    durable.close();
     for receiver in receivers {
         // A receiver that panicked has already been reported.
         let _ = receiver.join();

@@ -239,6 +239,11 @@ impl Scheduler {
         self.queues[queue as usize].transactions()
     }
 
+    /// Returns the waiting units of `queue`, the best one first.
+    pub fn front(&self, queue: Queue) -> impl Iterator<Item = &Unit> {
+        self.queues[queue as usize].iter().map(|rank| &self.units[&rank.id].unit)
+    }
+
     /// Checks that `unit` may be queued, and drops what it replaces.
     fn make_room(&mut self, unit: &Unit, rank: Rank, dropped: &mut Vec<Dropped>) -> Result<(), DropReason> {
         let names = |program: Pubkey| unit.reads.contains(&program) || unit.writes.contains(&program);

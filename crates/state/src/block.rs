@@ -2,8 +2,11 @@
 
 use {
     crate::{marked::Marked, strict_shreds::check_fec_sets},
-    std::sync::Arc,
-    tandem_bank::{Bank, DeadBlock, FooterError, Verify},
+    std::{
+        sync::Arc,
+        time::{Duration, Instant},
+    },
+    tandem_bank::{Bank, BlockExecution, DeadBlock, FooterError, ReplayTimings, ReplayedTx, Verify},
     tandem_chain::TransactionRecord,
     tandem_entry::{DecodeError, Entry, Footer, MarkedError, MarkedPart, TickError, TickVerifier, verify_chain},
     tandem_ledger::{LedgerReader, UpdateParentError},
@@ -40,9 +43,11 @@ pub fn replay_block_at_fork(parent: &Arc<Bank>, slot: Slot, ledger: &LedgerReade
     building.finish(ledger)
 }
 
-/// A block begun on its parent.
+/// Holds a block that is being replayed. Its transactions run in the background until it ends or is dropped.
 pub struct Building {
     bank: Arc<Bank>,
+    execution: BlockExecution,
+    footer_time: Duration,
     rules: Rules,
     parent_id: Option<BlockId>,
     last_hash: Hash,
@@ -113,6 +118,8 @@ impl Building {
         let (last_hash, parent_id) = (parent.last_blockhash(), parent.block_id());
         let (records, own_tower_votes) = (Vec::new(), Vec::new());
         Self {
+            execution: BlockExecution::new(&bank),
+            footer_time: Duration::ZERO,
             bank,
             rules,
             parent_id,
@@ -150,6 +157,8 @@ impl Building {
             return Ok(());
         }
         let Err(dead) = self.execute_components(components, hears) else { return Ok(()) };
+        // A transaction that came earlier may still turn out to be invalid.
+        let dead = self.execution.wait().map_or_else(Dead::from, |_| dead);
         let is_last = components.last().is_some_and(|component| component.last_in_slot);
         match &self.rules {
             Rules::Alpenglow(marked) if !is_last && marked.may_be_discarded(&self.bank) => {
@@ -190,11 +199,14 @@ impl Building {
     /// The footer's certificates are checked while the last transactions run.
     fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), Dead> {
         let (bank, verify) = (self.bank.clone(), self.finalized_id.map_or(self.verify(), |_| Verify::Done));
-        let votes = || bank.votes_of(footer, shred_version(&bank.genesis_hash(), &bank.hard_forks_before()), verify);
-        let (ran, votes) =
-            if entries.is_empty() { (Ok(()), votes()) } else { rayon::join(|| self.run(entries), votes) };
-        ran?;
-        Ok(bank.apply_votes(footer.time_ns, votes?)?)
+        self.run(entries)?;
+        let votes = bank.votes_of(footer, shred_version(&bank.genesis_hash(), &bank.hard_forks_before()), verify);
+        let replayed = self.execution.wait()?;
+        self.record(replayed);
+        let began = Instant::now();
+        bank.apply_votes(footer.time_ns, votes?)?;
+        self.footer_time = began.elapsed();
+        Ok(())
     }
 
     fn run(&mut self, entries: Vec<Entry>) -> Result<(), Dead> {
@@ -203,14 +215,19 @@ impl Building {
             return Err(Dead::Chain);
         }
         self.last_hash = last.hash;
-        for (tx, info) in self.bank.execute_entries(entries, self.verify())? {
+        let replayed = self.execution.feed(entries, self.verify())?;
+        self.record(replayed);
+        Ok(())
+    }
+
+    fn record(&mut self, replayed: Vec<ReplayedTx>) {
+        for (tx, info) in replayed {
             let record = TransactionRecord::new(tx, info);
             if self.vote_account.is_some_and(|account| record.names(&account)) {
                 self.own_tower_votes.push(record.transaction());
             }
             self.records.push(record);
         }
-        Ok(())
     }
 
     /// Returns the bank that the block is being executed in.
@@ -229,6 +246,7 @@ impl Building {
         }
         let bank = self.bank.clone();
         if !bank.is_complete() {
+            self.execution.wait()?;
             return Err(Dead::Ticks(TickError::TooFewTicks));
         }
         let id = match &self.rules {
@@ -239,13 +257,15 @@ impl Building {
         if self.checked_before.is_none() {
             check_fec_sets(&bank, ledger)?;
         }
+        let began = Instant::now();
         bank.freeze();
+        let timings = ReplayTimings { footer: self.footer_time, freeze: began.elapsed(), ..self.execution.timings() };
         if let Rules::Alpenglow(marked) = &self.rules {
             marked.check_hash(bank.hash())?;
         }
         bank.set_block_id(id);
         let (records, own_tower_votes) = (std::mem::take(&mut self.records), std::mem::take(&mut self.own_tower_votes));
-        Ok(Finished { bank, records, own_tower_votes, hash_before: self.checked_before })
+        Ok(Finished { bank, records, own_tower_votes, hash_before: self.checked_before, timings })
     }
 }
 
@@ -262,6 +282,7 @@ pub struct Finished {
     pub own_tower_votes: Vec<VersionedTransaction>,
     /// What freezing it gave the last time.
     pub hash_before: Option<Hash>,
+    pub timings: ReplayTimings,
 }
 
 #[cfg(test)]

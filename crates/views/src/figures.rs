@@ -10,7 +10,7 @@ use {
         strip::Strip,
     },
     arc_swap::ArcSwap,
-    std::sync::Arc,
+    std::sync::{Arc, atomic::AtomicU64},
     tandem_admin::{disks::DiskUsage, health::HealthInputs},
     tandem_telemetry::{Histogram, Tally},
     tandem_types::{Epoch, Pubkey},
@@ -21,7 +21,9 @@ pub struct Figures {
     pub shreds: Histogram,
     /// From its last shred until it was frozen.
     pub replay: Histogram,
-    /// From then until a vote for it was handed to the store.
+    /// Measures the parts of a block's replay, in the order of `ReplayTimings::named`.
+    pub replay_parts: [Histogram; 8],
+    /// From a frozen block until a vote for it was handed to the store.
     pub decide: Histogram,
     /// The store's commit.
     pub record: Histogram,
@@ -49,6 +51,8 @@ pub struct Figures {
     pub problems: Problems,
     /// Holds the latest measurement of the disks.
     pub disks: ArcSwap<Vec<DiskUsage>>,
+    /// The newest root that survives a power cut.
+    pub durable_slot: AtomicU64,
     pub health_inputs: Arc<HealthInputs>,
     pub scheduler: SchedulerFigures,
     pub earnings: Earnings,
@@ -59,6 +63,8 @@ impl Default for Figures {
         Self {
             shreds: Histogram::of_times(),
             replay: Histogram::of_times(),
+            replay_parts: std::array::from_fn(|_| Histogram::of_times()),
+            durable_slot: AtomicU64::new(0),
             decide: Histogram::of_times(),
             record: Histogram::of_times(),
             send: Histogram::of_times(),

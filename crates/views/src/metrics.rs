@@ -64,6 +64,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     status.etcd.iter().for_each(|etcd| etcd_members(&mut page, etcd));
     storage::disks(&mut page, &views.figures.disks.load());
     storage::read_cache(&mut page, &root);
+    storage::writes(&mut page, &root, views.figures.durable_slot.load(Relaxed));
     caches::add(&mut page, &root, &views.history);
     earnings::add(&mut page, &views.figures, &status);
     show_links(&mut page, links);
@@ -115,6 +116,9 @@ fn slots(page: &mut Page, figures: &Figures) {
     let block = [("shreds", &figures.shreds), ("replay", &figures.replay), ("build", &figures.build)];
     let block_help = "Blocks by stage: from the first shred to the last, from there until frozen; our own until frozen";
     page.histograms_by("block_seconds", block_help, "stage", &block);
+    let names = tandem_bank::ReplayTimings::default().named().map(|(name, _)| name);
+    let parts = Vec::from_iter(names.into_iter().zip(&figures.replay_parts));
+    page.histograms_by("replay_seconds", "Time of each part of a block's replay, summed over threads", "part", &parts);
     let vote = [("decide", &figures.decide), ("record", &figures.record), ("send", &figures.send)];
     let vote_help = "Votes by stage: from a frozen block to the decision, until it was in the store, until it was sent";
     page.histograms_by("vote_seconds", vote_help, "stage", &vote);

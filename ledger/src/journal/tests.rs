@@ -25,7 +25,7 @@ fn all() -> Vec<Fact> {
 fn what_was_added_is_there_again() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("facts");
-    let (mut journal, mut facts, _) = Journal::open(path.clone()).unwrap();
+    let (journal, mut facts, _) = Journal::open(path.clone()).unwrap();
     for fact in all() {
         journal.add(&mut facts, fact).unwrap();
     }
@@ -58,7 +58,7 @@ fn a_torn_end_is_cut_off_and_written_over() {
     for keep in 0..=bytes.len() {
         fs::write(&path, &bytes[..keep]).unwrap();
         let _none_at_first = fs::remove_file(commit_path(&path));
-        let (mut journal, mut facts, damage) = Journal::open(path.clone()).unwrap();
+        let (journal, mut facts, damage) = Journal::open(path.clone()).unwrap();
         assert_eq!(damage, None);
         journal.add(&mut facts, Fact::Root(100)).unwrap();
         let (_, again, damage) = Journal::open(path.clone()).unwrap();
@@ -83,7 +83,7 @@ fn a_damaged_record_costs_only_itself() {
 fn purging_keeps_the_root_and_shrinks_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("facts");
-    let (mut journal, mut facts, _) = Journal::open(path.clone()).unwrap();
+    let (journal, mut facts, _) = Journal::open(path.clone()).unwrap();
     journal.add(&mut facts, Fact::Own(3)).unwrap();
     journal.add(&mut facts, Fact::Own(7000)).unwrap();
     for slot in 0..6000 {
@@ -92,6 +92,7 @@ fn purging_keeps_the_root_and_shrinks_the_file() {
     journal.add(&mut facts, Fact::PurgedBelow(7000)).unwrap();
     assert_eq!(facts.roots, BTreeSet::from([5999]));
     assert_eq!(facts.own, BTreeSet::from([7000]));
+    journal.sync().unwrap();
     assert!(fs::metadata(&path).unwrap().len() < 1000);
     let (_, again, _) = Journal::open(path).unwrap();
     assert_eq!(again, facts);
@@ -103,18 +104,34 @@ fn missing_records_are_damage_unless_a_power_cut_took_them_before_a_sync() {
     {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("facts");
-        let (mut journal, mut facts, _) = Journal::open(path.clone()).unwrap();
+        let (journal, mut facts, _) = Journal::open(path.clone()).unwrap();
         for slot in 1..=10 {
             journal.add(&mut facts, Fact::Root(slot)).unwrap();
             if slot == 5 {
                 journal.sync().unwrap();
             }
         }
-        journal.file.set_len(end_of(records_kept).at).unwrap();
+        journal.tail().file.set_len(end_of(records_kept).at).unwrap();
         if is_rebooted {
             CommitFile::simulate_reboot(&commit_path(&path)).unwrap();
         }
         let (_, facts, damage) = Journal::open(path).unwrap();
         assert_eq!((facts.root(), damage.map(|damage| damage.records)), (records_kept as u64, lost));
     }
+}
+
+#[test]
+fn facts_that_come_during_a_compaction_are_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("facts");
+    let (journal, mut facts, _) = Journal::open(path.clone()).unwrap();
+    let old = [Fact::Root(1), Fact::Root(2), Fact::Dead(7), Fact::PurgedBelow(2)];
+    old.into_iter().for_each(|fact| journal.add(&mut facts, fact).unwrap());
+    let before = journal.tail().clone();
+    all().into_iter().for_each(|fact| journal.add(&mut facts, fact).unwrap());
+    journal.compact(&before).unwrap();
+    journal.add(&mut facts, Fact::Root(11)).unwrap();
+    assert_eq!(fs::metadata(&path).unwrap().len(), end_of(3 + all().len() + 1).at);
+    let (_, again, damage) = Journal::open(path).unwrap();
+    assert_eq!((again, damage), (facts, None));
 }

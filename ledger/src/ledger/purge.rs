@@ -49,7 +49,6 @@ impl Ledger {
 
     fn forget(&mut self, slot: Slot) {
         self.files.remove(&slot);
-        self.names_synced.remove(&slot);
         self.recent.remove(&slot);
         self.code.remove(&slot);
         self.shared.remove(slot);

@@ -193,7 +193,16 @@ pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
             return Err(Failure::refused(format!("slot {below} is after the last root {root}"))
                 .remedy("the validator needs what comes after its root: name an earlier slot"));
         }
-        (Some(below), _) => writer.purge_below(below).map_err(failed)?,
+        (Some(below), _) => {
+            let needed = writer.syncer().durable_root().map(|durable| durable + 1).filter(|needed| *needed < below);
+            if let Some(needed) = needed {
+                eprintln!(
+                    "warning: the blocks from slot {needed} on stay, because the validator was not stopped in order and \
+                     its next start replays them; start it, stop it, and purge again"
+                );
+            }
+            writer.purge_below(needed.unwrap_or(below)).map_err(failed)?
+        }
         (None, Some(slot)) => {
             meta(&reader, slot)?;
             writer.purge_slot(slot).map_err(failed)?;

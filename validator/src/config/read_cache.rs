@@ -1,32 +1,46 @@
-//! The size of the accounts read cache.
+//! The sizes of the accounts read cache and write cache.
 
-use {crate::args::RunArgs, bytesize::ByteSize, tandem_accounts::default_read_cache_bytes, tandem_env::machine};
+use {
+    crate::args::{AUTO, RunArgs},
+    bytesize::ByteSize,
+    tandem_accounts::default_read_cache_bytes,
+    tandem_env::machine,
+};
 
 /// Returns the size in bytes, and a warning if a flag had to be ignored. Earlier versions accepted these flags with any
 /// value, so a bad value does not stop the start.
 pub fn read(args: &RunArgs) -> (u64, Option<String>) {
+    let in_mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20);
+    let given = match (args.accounts_db_read_cache_limit.last(), args.accounts_db_read_cache_limit_mb.last()) {
+        (Some(text), _) => Some(("--accounts-db-read-cache-limit", text, high_watermark(text, in_bytes))),
+        (None, Some(text)) => Some(("--accounts-db-read-cache-limit-mb", text, high_watermark(text, in_mebibytes))),
+        (None, None) => None,
+    };
+    size_of("read", given)
+}
+
+/// Works like `read` for the write cache, which has the same default size.
+pub fn write_cache(args: &RunArgs) -> (u64, Option<String>) {
+    let given = args.accounts_db_write_cache_limit.as_ref().filter(|text| *text != AUTO);
+    size_of("write", given.map(|text| ("--accounts-db-write-cache-limit", text, high_watermark(text, in_bytes))))
+}
+
+/// Takes the flag that was given, its text and its value.
+fn size_of(cache: &str, given: Option<(&str, &String, Option<u64>)>) -> (u64, Option<String>) {
     let memory = machine::total_memory();
     let default = default_read_cache_bytes(memory.unwrap_or(0));
-    let in_bytes = |text: &str| text.parse::<ByteSize>().ok().map(|size| size.0);
-    let in_mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20);
-    let (flag, text, bytes) =
-        match (args.accounts_db_read_cache_limit.last(), args.accounts_db_read_cache_limit_mb.last()) {
-            (Some(text), _) => ("--accounts-db-read-cache-limit", text, high_watermark(text, in_bytes)),
-            (None, Some(text)) => ("--accounts-db-read-cache-limit-mb", text, high_watermark(text, in_mebibytes)),
-            (None, None) => return (default, None),
-        };
+    let Some((flag, text, bytes)) = given else { return (default, None) };
     let fault = match bytes {
         None => "it is not a size or a pair of sizes",
         Some(bytes) if memory.is_some_and(|memory| bytes > memory) => "the machine has less memory",
         Some(bytes) => return (bytes, None),
     };
-    (
-        default,
-        Some(format!(
-            "{flag} {text} is ignored, because {fault}; the read cache has {}",
-            machine::format_size(default)
-        )),
-    )
+    let size = machine::format_size(default);
+    (default, Some(format!("{flag} {text} is ignored, because {fault}; the {cache} cache has {size}")))
+}
+
+fn in_bytes(text: &str) -> Option<u64> {
+    text.parse::<ByteSize>().ok().map(|size| size.0)
 }
 
 /// Agave takes a low and a high watermark. The cache here evicts as it goes, so the higher one is its limit.

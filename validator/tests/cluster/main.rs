@@ -16,6 +16,7 @@ mod notify;
 mod operator;
 mod partition;
 mod ports;
+mod power_cuts;
 mod slow_transactions;
 mod stranded;
 mod unattended;

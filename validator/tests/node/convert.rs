@@ -61,8 +61,9 @@ fn whatever_has_an_equivalent_is_converted() {
     for (text, parts) in [
         (script("--snapshots /s --incremental-snapshot-archive-path /i"), &["archive-path = \"/i\""][..]),
         (script("--snapshots $S"), &["snapshots = \"/a\"", "`-d /proc` is true on this machine"]),
-        (script("--rpc-threads=$(nproc)"), &["`nproc` is ", "# rpc-threads: "]),
-        (script("--rpc-threads $(cat /etc/threads)"), &["# rpc-threads: "]),
+        (script("--rpc-threads=$(nproc)"), &["`nproc` is ", "\nrpc-threads = "]),
+        (script("--rpc-threads $(cat /etc/threads)"), &["rpc-threads = \"auto\""]),
+        (script("--rayon-global-threads $(cat /etc/threads)"), &["# rayon-global-threads: "]),
         (script("--rpc-bigtable-timeout 180"), &["# rpc-bigtable-timeout: BigTable is not enabled"]),
         (firedancer("[snapshots]\npath = \"/s\"\nincremental_path = \"/s/\""), &["snapshots = \"/s\"\n"]),
         (firedancer("[paths]\naccounts = \"/mnt/accounts/accounts.db\""), &["accounts = [\"/mnt/accounts\"]"]),

@@ -327,6 +327,10 @@ fn the_ledger_of_a_stopped_validator_is_looked_at_and_made_smaller() {
     let mut node = bench.start("");
     node.wait_until("it has a root", || bench.status().is_some_and(|status| status.root > 2));
     bench.fails("-l @ledger ledger slots", 1, &["used by another running validator"]);
+    let durable = || fs::read_to_string(bench.path("ledger/durable-root")).ok()?.trim().parse::<u64>().ok();
+    node.wait_until("some roots are not on disk", || {
+        durable().zip(bench.status()).is_some_and(|(durable, status)| durable > 2 && status.root > durable + 3)
+    });
     node.kill();
 
     let ledger = |line: &str| bench.json(&format!("-l @ledger ledger {line}"));
@@ -366,7 +370,8 @@ fn the_ledger_of_a_stopped_validator_is_looked_at_and_made_smaller() {
 
     bench.fails(&format!("-l @ledger ledger purge --below {}", root + 1), REFUSED, &["after the last root"]);
     let purged = ledger(&format!("purge --below {root}"));
-    assert_eq!((purged["lowest_slot"].as_u64(), purged["purged"].as_u64() > Some(1)), (Some(root), true), "{purged}");
+    let lowest = durable().map(|durable| root.min(durable + 1));
+    assert_eq!((purged["lowest_slot"].as_u64(), purged["purged"].as_u64() > Some(1)), (lowest, true), "{purged}");
     assert_eq!(ledger("stats")["damaged"], serde_json::json!([]));
     let mut node = bench.start("");
     node.wait_until("it goes on", || bench.status().is_some_and(|status| status.root > root));

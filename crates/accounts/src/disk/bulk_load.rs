@@ -16,7 +16,7 @@ use {
     rayon::prelude::*,
     std::{
         collections::{BTreeMap, HashMap},
-        mem,
+        io, mem,
         sync::{Arc, Mutex},
         thread,
     },
@@ -80,7 +80,10 @@ impl DiskStore {
             shards.iter_mut().zip(worker.entries).for_each(|(shard, entries)| shard.push(entries));
         }
         let index = |(shard, parts): (usize, Vec<Vec<Entry>>)| self.index_shard(shard, parts.concat(), &order);
-        let indexed: Vec<Filled> = shards.into_par_iter().enumerate().map(index).collect::<Result<_, _>>()?;
+        // The process's own pool is sized for replay, which uses fewer cores than a load can.
+        let pool = rayon::ThreadPoolBuilder::new().num_threads(self.load_threads.max(1)).build();
+        let pool = pool.map_err(io::Error::other).map_err(StoreError::io("starting to index", self.folders.main()))?;
+        let indexed = pool.install(|| shards.into_par_iter().enumerate().map(index).collect::<Result<Vec<_>, _>>())?;
         let mut deleted = HashMap::new();
         for shard in indexed {
             totals.add_totals(&shard.totals);

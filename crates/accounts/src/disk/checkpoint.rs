@@ -17,8 +17,9 @@ pub(super) use read::Checkpoint;
 
 use {
     super::{
-        DiskStore, NO_PANIC, StoreError, Usage, Writer,
+        DiskStore, NO_PANIC, SYNC_FAILED, StoreError, Usage, Writer,
         index::{SHARDS, ShardState},
+        record::Place,
     },
     crate::OwnerFilter,
     std::{
@@ -42,7 +43,7 @@ impl DiskStore {
     pub(super) fn is_checkpoint_due(&self) -> bool {
         let writer = self.writer();
         let freed = writer.retired.len() as u64 * self.segment_bytes(&writer.usage) + writer.merged_bytes;
-        writer.since_checkpoint + freed > 4 * writer.checkpoint_bytes.max(self.segment_bytes_min)
+        writer.since_checkpoint + freed > (8 * writer.checkpoint_bytes).max(4 * self.segment_bytes_min)
     }
 
     /// Writes a checkpoint, and removes the segments and index files that it makes unnecessary.
@@ -62,6 +63,7 @@ impl DiskStore {
             (writer.log_end(), segments, shards, writer.retired.clone(), writer.since_checkpoint)
         };
         let bytes = self.replace_checkpoint_file(position, &segments, &shards)?;
+        self.stats().index_bytes += bytes;
         {
             let mut writer = self.writer();
             writer.retired.retain(|number| !retired.contains(number));
@@ -157,25 +159,44 @@ impl DiskStore {
 
     /// Makes the log durable up to its current end, records that in the commit file, and returns that end.
     pub(super) fn sync_log(&self) -> Result<LogEnd, StoreError> {
+        let _alone = self.syncing.lock().expect(NO_PANIC);
         self.ensure_writable()?;
-        let (end, since) = {
+        let (end, since, cold) = {
             let writer = self.writer();
-            (writer.log_end(), writer.synced_before)
+            (writer.log_end(), writer.synced, writer.cold.clone())
         };
-        let segments: Vec<_> = self
-            .segments
-            .read()
-            .expect(NO_PANIC)
-            .range(since..=end.segment)
-            .map(|(_, segment)| segment.clone())
-            .collect();
-        segments.iter().try_for_each(|segment| segment.sync())?;
+        let open = self.segments.read().expect(NO_PANIC);
+        let segments: Vec<_> = open.range(since.segment..=end.segment).map(|(_, segment)| segment.clone()).collect();
+        drop(open);
+        segments
+            .iter()
+            .chain(&cold)
+            .try_for_each(|segment| segment.sync())
+            .inspect_err(|_| self.drop_unsynced(since))?;
         if segments.len() > 1 {
             self.folders.sync()?;
         }
-        self.writer().synced_before = end.segment;
+        self.writer().synced = end;
         self.commit_file.get().map_or(Ok(()), |file| file.set_synced(end))?;
         Ok(end)
+    }
+
+    /// Ends the use of the store after a failed sync, and cuts the log at its last sync. Linux may have dropped the
+    /// later pages, and would report the next sync as a success, even to the next process.
+    fn drop_unsynced(&self, synced: LogEnd) {
+        let _the_first_counts = self.broken.set(StoreError::Unusable(SYNC_FAILED));
+        let _no_write_meanwhile = self.writer();
+        let Some((file, segment)) = self.commit_file.get().zip(self.segment(Place::new(synced.segment, 0))) else {
+            return;
+        };
+        let cut = || {
+            file.set_written(synced)?;
+            self.folders.remove_segments_unless(|number| number <= synced.segment)?;
+            segment.cut(synced.at)
+        };
+        if let Err(error) = cut() {
+            tracing::error!("restart the machine before the validator, because unsynced accounts remain: {error}");
+        }
     }
 }
 

@@ -1,11 +1,13 @@
 //! Runs the store's background work: compaction of the log, merges of the index, and checkpoints.
 //!
-//! Compaction copies the live records of a segment that is mostly garbage to the end of the log. The segment's file is
-//! removed after the next checkpoint. A commit waits for one piece of the copy at most.
+//! Compaction waits until the log has a certain share of garbage, so that accounts that change often have died by
+//! then. It copies the survivors to a cold segment, where no fresh record lies beside them, so an account that rests is
+//! copied once. The cold segment lies before the checkpoint's position, and no start replays it. The next checkpoint
+//! therefore commits the move, and only then is the old segment removed.
 
 use {
     super::{
-        DiskStore, NO_PANIC, StoreError, Usage, Written,
+        DiskStore, NO_PANIC, StoreError, Usage, Writer,
         index::SHARDS,
         record::{Head, Kind, Place},
         segment::Segment,
@@ -24,9 +26,13 @@ impl DiskStore {
     /// Syncs the log first, because the disk may have no room for the rest.
     pub(super) fn sync_and_compact(&self) -> Result<(), StoreError> {
         self.sync_log()?;
-        while let Some(segment) = self.most_wasteful() {
-            self.compact(&segment)?;
+        {
+            let _alone = self.compacting.lock().expect(NO_PANIC);
+            while let Some(segment) = self.due_for_compaction() {
+                self.compact(&segment)?;
+            }
         }
+        self.keep_reserve();
         {
             let _no_checkpoint_meanwhile = self.maintenance.lock().expect(NO_PANIC);
             let mut due: Vec<usize> = (0..SHARDS).filter(|shard| self.is_merge_due(*shard)).collect();
@@ -49,23 +55,31 @@ impl DiskStore {
     /// Writes a new file for a shard of the index. The caller holds `maintenance`, or is the store's only user.
     pub(super) fn merge(&self, shard: usize) -> Result<(), StoreError> {
         self.index.merge(shard, |entries| self.folders.write_shard_file(self.index.seed(), shard, entries))?;
-        self.writer().merged_bytes += 8 * self.index.shard_len(shard) as u64;
+        let bytes = 8 * self.index.shard_len(shard) as u64;
+        self.writer().merged_bytes += bytes;
+        self.stats().index_bytes += bytes;
         Ok(())
     }
 
-    /// Returns the segment with the smallest share of live records, if that share is below a half.
-    fn most_wasteful(&self) -> Option<Arc<Segment>> {
+    /// Returns a segment without live records, or one that is mostly garbage if the log has too much of that.
+    fn due_for_compaction(&self) -> Option<Arc<Segment>> {
         let writer = self.writer();
-        let is_half_empty = |usage: &Usage| usage.live * 2 < usage.total;
-        let (number, _) = writer
-            .usage
-            .range(..writer.tail.number)
-            .filter(|(_, usage)| is_half_empty(usage))
-            .min_by_key(|(_, usage)| usage.live.saturating_mul(1_000) / usage.total.max(1))?;
-        self.segments.read().expect(NO_PANIC).get(number).cloned()
+        let (segment, usage) = self.most_wasteful(&writer)?;
+        let (live, total) = writer.usage.values().fold((0, 0), |sum, usage| (sum.0 + usage.live, sum.1 + usage.total));
+        let garbage_max = (live / LIVE_BYTES_PER_GARBAGE).max(GARBAGE_SEGMENTS * self.segment_bytes(&writer.usage));
+        (usage.live == 0 || (total > live + garbage_max && 2 * usage.live < usage.total)).then_some(segment)
     }
 
-    fn compact(&self, segment: &Segment) -> Result<(), StoreError> {
+    /// Returns the segment with the smallest share of live records, among those that are not written any more.
+    pub(super) fn most_wasteful(&self, writer: &Writer) -> Option<(Arc<Segment>, Usage)> {
+        let cold = writer.cold.as_ref().map(|cold| cold.number);
+        let sealed = writer.usage.range(..writer.tail.number).filter(|(number, _)| Some(**number) != cold);
+        let (number, usage) = sealed.min_by_key(|(_, usage)| (usage.live * 1_000).div_ceil(usage.total.max(1)))?;
+        Some((self.segments.read().expect(NO_PANIC).get(number)?.clone(), *usage))
+    }
+
+    /// Moves the live records out of a segment. The caller holds `compacting`.
+    pub(super) fn compact(&self, segment: &Segment) -> Result<(), StoreError> {
         let total = self.writer().usage.get(&segment.number).map_or(0, |usage| usage.total);
         let (mut piece, mut piece_bytes) = (Vec::new(), 0);
         let walked = segment.walk(0, total, |place, head, data| {
@@ -76,39 +90,72 @@ impl DiskStore {
             }
             if piece_bytes >= PIECE_BYTES {
                 piece_bytes = 0;
-                self.copy_to_end(std::mem::take(&mut piece))?;
+                self.move_to_cold(std::mem::take(&mut piece))?;
             }
             Ok(())
         })?;
         if let Some(damage) = walked.damage {
             return Err(segment.damaged(walked.end, damage));
         }
-        self.copy_to_end(piece)?;
+        self.move_to_cold(piece)?;
         let mut writer = self.writer();
         writer.usage.remove(&segment.number);
         writer.retired.push(segment.number);
         Ok(())
     }
 
-    fn copy_to_end(&self, piece: Vec<LiveRecord>) -> Result<(), StoreError> {
+    fn move_to_cold(&self, piece: Vec<LiveRecord>) -> Result<(), StoreError> {
+        if piece.is_empty() {
+            return Ok(());
+        }
+        let cold = self.cold_segment()?;
         let mut writer = self.writer();
-        let (mut buffer, mut copied) = (Vec::new(), Vec::new());
+        let (begin, mut buffer, mut moved) = (writer.usage[&cold.number].total, Vec::new(), Vec::new());
         for LiveRecord { head, place, data } in piece {
             // A commit may have replaced the record since it was read.
             if self.index.holds(self.index.hashed(&head.key), place)? {
-                copied.push((buffer.len() as u64, head.write(&data, &mut buffer)));
+                let to = Place::new(cold.number, begin + buffer.len() as u64);
+                moved.push((head.write(&data, &mut buffer), place, to));
+                cold.reaches(head.slot);
             }
         }
-        let Some(slot) = copied.iter().map(|(_, head)| head.slot).max() else { return Ok(()) };
-        Head::commit(slot, copied.len()).write(&[], &mut buffer);
-        let (segment, end) = self.append(&mut writer, &buffer, slot)?;
-        for (begin, head) in copied {
-            self.apply(&mut writer, Written { head, place: Place::new(segment, end + begin), account: None })?;
+        let bytes = buffer.len() as u64;
+        cold.write(&buffer, begin)?;
+        cold.start_writeback(begin..begin + bytes);
+        let usage = writer.usage.entry(cold.number).or_default();
+        *usage = Usage { live: usage.live + bytes, total: begin + bytes };
+        self.stats().compaction_bytes += bytes;
+        for (head, from, to) in moved {
+            writer.forget(from, head.record_bytes());
+            self.index.replace(self.index.hashed(&head.key), Some(from), Some(to), || {
+                if !head.is_note() {
+                    self.cache.moved(head.key, to);
+                }
+            });
         }
         Ok(())
     }
+
+    /// Returns a cold segment that has room. A new one is an empty segment of the log that a checkpoint has passed.
+    fn cold_segment(&self) -> Result<Arc<Segment>, StoreError> {
+        let mut writer = self.writer();
+        let has_room = |cold: &Arc<Segment>| writer.usage[&cold.number].total < self.segment_bytes(&writer.usage);
+        if let Some(cold) = writer.cold.clone().filter(has_room) {
+            return Ok(cold);
+        }
+        self.begin_segment(&mut writer)?;
+        let cold = writer.tail.clone();
+        self.begin_segment(&mut writer)?;
+        drop(writer);
+        self.write_checkpoint()?;
+        self.writer().cold = Some(cold.clone());
+        Ok(cold)
+    }
 }
 
+/// The log may have an eighth of its live bytes as garbage, or this many segments if that is more.
+const LIVE_BYTES_PER_GARBAGE: u64 = 8;
+const GARBAGE_SEGMENTS: u64 = 2;
 /// Writing a piece of this size takes some milliseconds.
 const PIECE_BYTES: u64 = 1 << 20;
 /// A shard is merged when it has one change for so many entries. The changes then take 0.2 bytes an account.

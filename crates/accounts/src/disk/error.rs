@@ -13,6 +13,12 @@ use {
 pub enum StoreError {
     #[error("{action} {}: {source}{}", path.display(), disk_remedy(source))]
     Io { action: &'static str, path: PathBuf, source: io::Error },
+    #[error(
+        "syncing {} has failed: {source}; the disk may have lost those writes. Check the disk and its free space, and \
+         start again: the node replays its blocks from the last sync",
+        path.display()
+    )]
+    Sync { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error(
@@ -25,6 +31,8 @@ pub enum StoreError {
         first.display(), second.display()
     )]
     Twice { first: PathBuf, second: PathBuf },
+    #[error("the accounts cannot be used any more, because {0}")]
+    Unusable(&'static str),
     #[error("an account could not be read: {0}")]
     Unreadable(String),
     #[error("a note of {bytes} bytes is larger than a record can be")]
@@ -51,6 +59,10 @@ impl StoreError {
         move |source| Self::Io { action, path: path.to_owned(), source }
     }
 
+    pub(super) fn sync(path: &Path) -> impl FnOnce(io::Error) -> Self + '_ {
+        move |source| Self::Sync { path: path.to_owned(), source }
+    }
+
     pub(super) fn damaged(path: &Path, at: u64, damage: Damage) -> Self {
         Self::Damaged { path: path.to_owned(), at, account: None, damage }
     }
@@ -68,8 +80,10 @@ impl StoreError {
         match self {
             Self::Io { source, .. } | Self::Disk(DiskError::Io { source, .. }) => is_disk_full(source),
             Self::Disk(DiskError::Locked { .. })
+            | Self::Sync { .. }
             | Self::Damaged { .. }
             | Self::Twice { .. }
+            | Self::Unusable(_)
             | Self::Unreadable(_)
             | Self::ReadOnly { .. }
             | Self::TooLarge { .. } => false,

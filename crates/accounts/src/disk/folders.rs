@@ -64,6 +64,10 @@ impl Folders {
         &self.paths[0]
     }
 
+    pub(super) fn all(&self) -> impl Iterator<Item = &Path> {
+        self.paths.iter().map(PathBuf::as_path)
+    }
+
     /// Lists the other folders in the first one, so that the ledger tools need only be told of that one.
     pub(super) fn write_list(&self) -> Result<(), StoreError> {
         let mut list = Vec::new();

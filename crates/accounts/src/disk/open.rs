@@ -19,7 +19,7 @@ use {
         path::Path,
         sync::{Arc, Mutex, OnceLock, RwLock},
     },
-    tandem_env::{CommitFile, LogId, random_seed},
+    tandem_env::{CommitFile, LogEnd, LogId, random_seed},
 };
 
 impl DiskStore {
@@ -154,7 +154,14 @@ impl DiskStore {
         self.remove_unused_segments()?;
         self.remove_unused_shard_files()?;
         let writer = self.writer();
-        if writer.tail.bytes()? > writer.end { writer.tail.cut(writer.end) } else { Ok(()) }
+        // Besides the tail, a compaction that no checkpoint has committed leaves a segment too long.
+        for (number, segment) in self.segments.read().expect(NO_PANIC).iter() {
+            let end = writer.usage.get(number).map_or(u64::MAX, |usage| usage.total);
+            if segment.bytes()? > end {
+                segment.cut(end)?;
+            }
+        }
+        Ok(())
     }
 
     fn remove_unused_segments(&self) -> Result<(), StoreError> {
@@ -193,6 +200,9 @@ impl DiskStore {
             load_threads: options.load_threads,
             increment: None,
             writer: Mutex::new(writer),
+            write_stats: Mutex::default(),
+            compacting: Mutex::default(),
+            syncing: Mutex::default(),
             maintenance: Mutex::new(()),
             broken: OnceLock::new(),
         }
@@ -235,7 +245,8 @@ fn log_id([low, high]: Seed) -> LogId {
 impl Writer {
     fn new(tail: Arc<Segment>, usage: BTreeMap<u32, Usage>) -> Self {
         Self {
-            synced_before: tail.number,
+            synced: LogEnd { segment: tail.number, at: 0 },
+            cold: None,
             tail,
             end: 0,
             usage,

@@ -10,6 +10,7 @@ use {
     std::{
         cell::Cell,
         cmp::Reverse,
+        collections::BinaryHeap,
         sync::atomic::{AtomicU64, Ordering::Relaxed},
     },
     tandem_types::{Pubkey, Slot},
@@ -95,16 +96,30 @@ impl ReadCache {
         self.accounts.insert(key, cached);
     }
 
-    /// Drops an account that was deleted or moved.
+    /// Notes the new place of an account that compaction has moved, without counting that as a use.
+    pub fn moved(&self, key: Pubkey, place: Place) {
+        if let Some(cached) = self.peek(&key) {
+            let _evicted_meanwhile = self.accounts.replace(key, Cached { place, ..cached }, true);
+        }
+    }
+
+    /// Drops an account that was deleted.
     pub fn remove(&self, key: &Pubkey) {
         self.accounts.remove(key);
     }
 
-    /// Returns the keys of the cached accounts, the largest account first.
-    pub fn keys_by_size(&self) -> Vec<Pubkey> {
-        let mut sizes: Vec<_> = self.accounts.iter().map(|(key, cached)| (cached.account.data().len(), key)).collect();
-        sizes.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
-        sizes.into_iter().map(|(_, key)| key).collect()
+    /// Returns the keys of the `count` largest cached accounts, the largest first.
+    pub fn largest_keys(&self, count: usize) -> Vec<Pubkey> {
+        let mut largest = BinaryHeap::with_capacity(count);
+        for (key, cached) in self.accounts.iter() {
+            let entry = Reverse((cached.account.data().len(), key));
+            if largest.len() < count {
+                largest.push(entry);
+            } else if let Some(mut smallest) = largest.peek_mut().filter(|smallest| entry.0.0 > smallest.0.0) {
+                *smallest = entry;
+            }
+        }
+        largest.into_sorted_vec().into_iter().map(|Reverse((_, key))| key).collect()
     }
 
     /// Returns the current size and the counters.
@@ -124,7 +139,7 @@ struct DataBytes;
 
 impl Weighter<Pubkey, Cached> for DataBytes {
     fn weight(&self, _key: &Pubkey, cached: &Cached) -> u64 {
-        cached.account.data().len() as u64 + ENTRY_OVERHEAD_BYTES
+        cached.account.capacity() as u64 + ENTRY_OVERHEAD_BYTES
     }
 }
 

@@ -99,7 +99,9 @@ impl Segment {
     }
 
     pub(super) fn sync(&self) -> Result<(), StoreError> {
-        self.file.sync_data().map_err(StoreError::io("making durable", &self.path))
+        #[cfg(test)]
+        super::tests::failed_syncs::fail_if_asked().map_err(StoreError::sync(&self.path))?;
+        self.file.sync_data().map_err(StoreError::sync(&self.path))
     }
 
     pub(super) fn newest_slot(&self) -> Slot {
@@ -111,9 +113,14 @@ impl Segment {
         self.newest_slot.fetch_max(slot, Relaxed);
     }
 
-    /// Records the newest slot that a checkpoint or a complete read has found.
+    /// Records the newest slot that a checkpoint has, or from which a replay of the log begins.
     pub(super) fn set_newest_slot(&self, newest: Slot) {
         self.newest_slot.store(newest, Relaxed);
+    }
+
+    /// Records the newest slot that a complete read has found, unless it is known.
+    pub(super) fn learn_newest_slot(&self, newest: Slot) {
+        let _known = self.newest_slot.compare_exchange(Slot::MAX, newest, Relaxed, Relaxed);
     }
 
     /// The head alone, unchecked: enough to know whose record it is.
@@ -185,7 +192,8 @@ impl Segment {
         mut visit: impl FnMut(Place, &Head, &[u8]) -> Result<ControlFlow<()>, StoreError>,
     ) -> Result<Walked, StoreError> {
         let reading = |source| StoreError::io("reading", &self.path)(source);
-        let mut reader = BufReader::with_capacity(WALK_BUFFER_BYTES, ReadFrom { file: &self.file, at: from });
+        let source = ReadFrom { file: &self.file, at: from, is_uncached: until - from >= UNCACHED_BYTES_MIN };
+        let mut reader = BufReader::with_capacity(WALK_BUFFER_BYTES, source);
         let (mut at, mut head_bytes, mut data) = (from, [0; HEAD_BYTES], Vec::new());
         while at < until {
             let cut_off = |damage| Ok(Walked { end: at, damage: Some(damage) });
@@ -232,11 +240,16 @@ pub(super) struct Walked {
 struct ReadFrom<'a> {
     file: &'a File,
     at: u64,
+    /// What was read leaves the page cache again, so that a long read does not evict the index.
+    is_uncached: bool,
 }
 
 impl Read for ReadFrom<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read_at(buffer, self.at)?;
+        if let Some(bytes) = NonZeroU64::new(count as u64).filter(|_| self.is_uncached) {
+            let _only_a_hint = fadvise(self.file, self.at, Some(bytes), Advice::DontNeed);
+        }
         self.at += count as u64;
         Ok(count)
     }
@@ -249,5 +262,7 @@ pub(super) fn start_writeback(file: &File, range: Range<u64>) {
 }
 
 const EXTENSION: &str = "log";
+/// Only a store of 32 GiB or more has such segments. A smaller one may well stay in the page cache.
+const UNCACHED_BYTES_MIN: u64 = 512 << 20;
 const WALK_BUFFER_BYTES: usize = 1 << 20;
 pub(super) const FIRST_READ_BYTES: usize = 512;

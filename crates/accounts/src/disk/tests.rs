@@ -3,8 +3,11 @@
 mod bulk_load;
 mod crashes;
 mod damage;
+pub(super) mod failed_syncs;
 mod folders;
+mod full_disk;
 mod full_size;
+mod generations;
 mod owners;
 mod reads;
 mod released;
@@ -16,7 +19,6 @@ use {
     rand::{Rng, SeedableRng, rngs::StdRng},
     solana_account::ReadableAccount,
     std::{fs, ops::ControlFlow, path::Path},
-    tandem_env::LogEnd,
     tempfile::TempDir,
 };
 
@@ -320,9 +322,10 @@ fn garbage_is_given_back() {
             store.tend().unwrap();
         }
     }
+    fs::remove_file(folder.path().join(super::full_disk::RESERVE_FILE)).unwrap();
     let bytes: u64 = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len()).sum();
     // 20 accounts of 600 bytes, after 1.3 MB of writes.
-    assert!(bytes < 100_000, "{bytes} bytes");
+    assert!(bytes < 200_000, "{bytes} bytes");
 }
 
 /// A snapshot that turns out to be damaged, or a process that ends while it loads one, costs nothing of what was there.

@@ -113,7 +113,7 @@ impl Frozen {
         if flow.is_continue() {
             self.replaced.passed(segment.number);
             if segment.number < self.replaced.end.0 {
-                segment.set_newest_slot(newest);
+                segment.learn_newest_slot(newest);
             }
         }
         Ok(flow)

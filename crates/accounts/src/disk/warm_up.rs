@@ -12,8 +12,8 @@ impl DiskStore {
         if self.cache.stats().bytes < CACHED_BYTES_MIN {
             return Ok(());
         }
-        let keys = self.cache.keys_by_size().into_iter().take(KEYS_MAX).flat_map(|key| key.to_bytes()).collect();
-        self.commit(&Batch { slot: 0, accounts: &[], notes: &[(NOTE.to_owned(), Some(keys))] })
+        let keys = self.cache.largest_keys(KEYS_MAX).into_iter().flat_map(|key| key.to_bytes()).collect();
+        self.write(&Batch { slot: 0, accounts: &[], notes: &[(NOTE.to_owned(), Some(keys))] })
     }
 
     /// Reads the accounts that the last run had cached into the read cache, and then the files of the index.

@@ -2,14 +2,15 @@
 
 use {
     super::{
-        DiskStore, NO_PANIC, StoreError, Writer, note_key,
+        DiskStore, NO_PANIC, StoreError, Usage, Writer, note_key,
         read_cache::Cached,
         record::{self, HEAD_BYTES, Head, Kind, Place, record_bytes},
+        segment::Segment,
     },
     crate::{Batch, Version},
     solana_account::{AccountSharedData, ReadableAccount},
     std::sync::Arc,
-    tandem_types::{Pubkey, Slot},
+    tandem_types::Pubkey,
 };
 
 /// Describes the record that a new one replaces.
@@ -28,50 +29,44 @@ pub(super) struct Written<'a> {
     pub(super) account: Option<&'a AccountSharedData>,
 }
 
+/// Returns the bytes that a batch takes in the log.
+pub(super) fn batch_bytes(batch: &Batch<'_>) -> u64 {
+    let bytes = |(_, data, _): Record<'_>| (HEAD_BYTES + data.len()).next_multiple_of(8) as u64;
+    records(batch).map(bytes).sum::<u64>() + HEAD_BYTES as u64
+}
+
+/// Holds a record's header and data, and the account if it is one.
+type Record<'a> = (Head, &'a [u8], Option<&'a AccountSharedData>);
+
+fn records<'a>(batch: &Batch<'a>) -> impl Iterator<Item = Record<'a>> + use<'a> {
+    let accounts = batch.accounts.iter().map(|Version { key, account, slot }| {
+        let head = Head::account(*key, account, *slot);
+        (head, if head.kind == Kind::Deletion { &[][..] } else { account.data() }, Some(account))
+    });
+    let slot = batch.slot;
+    accounts.chain(batch.notes.iter().map(move |(name, note)| {
+        (Head::note(note_key(name), slot, note.is_some()), note.as_deref().unwrap_or_default(), None)
+    }))
+}
+
 impl DiskStore {
+    /// Appends a batch and applies it. A failed write leaves the log as it was.
     pub(super) fn write(&self, batch: &Batch<'_>) -> Result<(), StoreError> {
-        let mut buffer = Vec::new();
-        let mut records = Vec::with_capacity(batch.accounts.len() + batch.notes.len());
-        for Version { key, account, slot } in batch.accounts {
-            let head = Head::account(*key, account, *slot);
-            let data = if head.kind == Kind::Deletion { &[] } else { account.data() };
-            records.push((buffer.len() as u64, head.write(data, &mut buffer), Some(account)));
+        let mut sizes = batch.notes.iter().filter_map(|(_, note)| note.as_ref().map(Vec::len));
+        if let Some(bytes) = sizes.find(|bytes| *bytes > record::DATA_BYTES_MAX as usize) {
+            return Err(StoreError::TooLarge { bytes });
         }
-        for (key, note) in batch.notes {
-            let data = note.as_deref().unwrap_or_default();
-            if data.len() > record::DATA_BYTES_MAX as usize {
-                return Err(StoreError::TooLarge { bytes: data.len() });
-            }
-            let head = Head::note(note_key(key), batch.slot, note.is_some());
-            records.push((buffer.len() as u64, head.write(data, &mut buffer), None));
-        }
-        Head::commit(batch.slot, records.len()).write(&[], &mut buffer);
-
-        let mut writer = self.writer();
-        let (segment, begin) = self.append(&mut writer, &buffer, batch.slot)?;
-        for (at, head, account) in records {
-            let place = Place::new(segment, begin + at);
-            self.apply(&mut writer, Written { head, place, account })?;
-        }
-        Ok(())
-    }
-
-    /// Appends a batch whose newest record is of `slot`, and returns its position. A failure leaves the log as it was.
-    pub(super) fn append(&self, writer: &mut Writer, buffer: &[u8], slot: Slot) -> Result<(u32, u64), StoreError> {
+        let (bytes, mut writer) = (batch_bytes(batch), self.writer());
         self.ensure_writable()?;
-        let bytes = buffer.len() as u64;
-        if writer.end > 0 && writer.end + bytes > self.segment_bytes(&writer.usage) {
-            let next = Arc::new(self.folders.create_segment(writer.tail.number + 1)?.begin(writer.end)?);
-            self.segments.write().expect(NO_PANIC).insert(next.number, next.clone());
-            (writer.tail, writer.end) = (next, HEAD_BYTES as u64);
+        if writer.end > HEAD_BYTES as u64 && writer.end + bytes > self.segment_bytes(&writer.usage) {
+            self.begin_segment(&mut writer)?;
         }
-        let (segment, begin) = (writer.tail.number, writer.end);
-        writer.tail.reaches(slot);
-        if let Err(error) = writer.tail.write(buffer, begin) {
-            // What lies behind the end is cut off at the next start anyway.
-            let _whatever_remains = writer.tail.cut(begin);
-            return Err(error);
-        }
+        writer.tail.reaches(batch.slot);
+        let written = append(&writer.tail, writer.end, batch).inspect_err(|_| {
+            let _the_next_start_cuts_it_otherwise = writer.tail.cut(writer.end);
+        })?;
+        let segment = writer.tail.number;
+        self.stats().root_bytes += bytes;
         writer.end += bytes;
         writer.since_checkpoint += bytes;
         writer.usage.entry(segment).or_default().total = writer.end;
@@ -79,7 +74,16 @@ impl DiskStore {
             // The batch is in the log, and an older position in the commit file is still true.
             tracing::warn!("{error}");
         }
-        Ok((segment, begin))
+        written.into_iter().try_for_each(|record| self.apply(&mut writer, record))
+    }
+
+    /// Continues the log in a new segment.
+    pub(super) fn begin_segment(&self, writer: &mut Writer) -> Result<(), StoreError> {
+        let next = Arc::new(self.folders.create_segment(writer.tail.number + 1)?.begin(writer.end)?);
+        self.segments.write().expect(NO_PANIC).insert(next.number, next.clone());
+        writer.usage.insert(next.number, Usage { live: 0, total: HEAD_BYTES as u64 });
+        (writer.tail, writer.end) = (next, HEAD_BYTES as u64);
+        Ok(())
     }
 
     /// Makes the index name a record instead of the one before it.
@@ -133,6 +137,27 @@ impl DiskStore {
         Ok(None)
     }
 }
+
+/// Writes a batch from `at` on, in pieces, so that a flush needs no second copy of its accounts.
+fn append<'a>(segment: &Segment, mut at: u64, batch: &Batch<'a>) -> Result<Vec<Written<'a>>, StoreError> {
+    let (mut buffer, mut written) = (Vec::new(), Vec::with_capacity(batch.accounts.len() + batch.notes.len()));
+    for (head, data, account) in records(batch) {
+        let place = Place::new(segment.number, at + buffer.len() as u64);
+        written.push(Written { head: head.write(data, &mut buffer), place, account });
+        if buffer.len() >= PIECE_BYTES {
+            let end = at + buffer.len() as u64;
+            segment.write(&buffer, at)?;
+            // The disk gets a steady stream, and no burst at the sync that a vote's own sync would wait behind.
+            segment.start_writeback(at..end);
+            at = end;
+            buffer.clear();
+        }
+    }
+    Head::commit(batch.slot, written.len()).write(&[], &mut buffer);
+    segment.write(&buffer, at).map(|()| written)
+}
+
+const PIECE_BYTES: usize = 4 << 20;
 
 impl Writer {
     /// Counts a record of `bytes` as garbage. This must come before the index drops it.

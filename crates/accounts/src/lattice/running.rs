@@ -1,94 +1,116 @@
-//! What a slot adds to its parent's lattice hash, added up by whoever writes an account: at the block's end a vote, or the last shreds, wait for what is left.
+//! Sums what a slot adds to its parent's lattice hash while the block runs, so that little is left for its end.
 //!
-//! ```text
-//!   a small account, first write     the parent's version out, this one in     most accounts of a block: nothing is left
-//!   its second write                 the first version out                     left: its last version
-//!   a large account                  nothing                                   left: all, for the parent may have kept its element
-//! ```
-//! So an account that every transaction writes is hashed four times at most.
+//! Whoever writes a small account for the first time hashes it at once, which covers most accounts of a block. Any
+//! other write only marks the account. Idle threads hash the marked accounts, and the end of the block does the rest.
 
 use {
-    super::{Change, Delta, KEPT_DATA_BYTES_MIN, LtHash, account_element, is_same},
+    super::{
+        ElementCache, LtHash, account_element,
+        elements::{Threads, is_cached},
+    },
     ahash::AHashMap,
     rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount},
-    std::{
-        collections::{HashMap, hash_map::Entry},
-        sync::{Mutex, MutexGuard},
-    },
+    std::sync::{Mutex, MutexGuard},
     tandem_types::Pubkey,
 };
 
-/// Of one slot. Threads may tell it of writes at the same time, but not of the same account.
+/// Holds the sum of one slot. Threads may report writes at the same time, but not of the same account.
 #[derive(Default)]
 pub struct RunningSum(Mutex<SoFar>);
 
 #[derive(Default)]
 struct SoFar {
-    /// Nothing before the first write and after the end: frozen banks are many.
+    /// This is `None` before the first write and after the end, because frozen banks are many.
     sum: Option<Box<LtHash>>,
-    /// Accounts whose last version is not in the sum, each with the version that has yet to leave it.
-    left: AHashMap<Pubkey, Option<AccountSharedData>>,
+    deferred: AHashMap<Pubkey, Deferred>,
+    /// Lists the deferred accounts that were written since they were last hashed.
+    stale: Vec<Pubkey>,
+}
+
+/// Describes an account whose hashing is deferred.
+struct Deferred {
+    /// The sum stands for this version of the account.
+    summed: Option<AccountSharedData>,
+    is_stale: bool,
+    is_being_hashed: bool,
 }
 
 impl RunningSum {
-    /// The slot has written these. `replaced`: for each what the slot itself had written there before. `parent` reads as the parent sees it.
+    /// Notes writes of the slot. `replaced` has for each what the slot itself had written there before, and `parent`
+    /// reads an account as the parent sees it.
     pub fn wrote(
         &self,
         accounts: &[(Pubkey, AccountSharedData)],
         replaced: Vec<Option<AccountSharedData>>,
         parent: impl Fn(&Pubkey) -> Option<AccountSharedData>,
     ) {
-        let mut sum = LtHash::identity();
+        let (mut sum, mut deferred) = (LtHash::identity(), Vec::new());
         for ((key, after), replaced) in accounts.iter().zip(replaced) {
-            match replaced {
-                None => self.write_first(key, parent(key), after, &mut sum),
-                Some(replaced) if self.leave(key, None) => sum.mix_out(&account_element(key, &replaced)),
-                Some(_) => {}
+            let is_first = replaced.is_none();
+            let before = replaced.or_else(|| parent(key));
+            if !is_first || before.iter().chain([after]).any(is_cached) {
+                deferred.push((*key, before));
+            } else if before.as_ref().is_none_or(|before| !is_same(before, after)) {
+                before.iter().for_each(|before| sum.mix_out(&account_element(key, before)));
+                sum.mix_in(&account_element(key, after));
             }
         }
-        self.so_far().sum.get_or_insert_with(|| Box::new(LtHash::identity())).mix_in(&sum);
-    }
-
-    /// Nothing more is written. `last` reads what the slot wrote last; `known`: see `Delta::new`.
-    pub fn end(
-        &self,
-        last: impl Fn(&Pubkey) -> Option<AccountSharedData> + Sync,
-        known: &HashMap<Pubkey, LtHash>,
-    ) -> Delta {
-        let SoFar { sum, left } = std::mem::take(&mut *self.so_far());
-        let left = Vec::from_iter(left).into_par_iter().with_min_len(LOOKS_A_THREAD_MIN);
-        let changes: Vec<_> =
-            left.filter_map(|(key, before)| Some(Change { key, before, after: last(&key)? })).collect();
-        let mut delta = Delta::new(&changes, known);
-        sum.iter().for_each(|sum| delta.sum.mix_in(sum));
-        delta
-    }
-
-    fn write_first(
-        &self,
-        key: &Pubkey,
-        before: Option<AccountSharedData>,
-        after: &AccountSharedData,
-        sum: &mut LtHash,
-    ) {
-        if before.iter().chain([after]).any(|account| account.data().len() >= KEPT_DATA_BYTES_MIN) {
-            self.leave(key, before);
-        } else if before.as_ref().is_none_or(|before| !is_same(before, after)) {
-            before.iter().for_each(|before| sum.mix_out(&account_element(key, before)));
-            sum.mix_in(&account_element(key, after));
-        }
-    }
-
-    /// False: it was left for the end before.
-    fn leave(&self, key: &Pubkey, before: Option<AccountSharedData>) -> bool {
-        match self.so_far().left.entry(*key) {
-            Entry::Occupied(_) => false,
-            Entry::Vacant(place) => {
-                place.insert(before);
-                true
+        let so_far = &mut *self.so_far();
+        so_far.add(&sum);
+        // An account without an entry is in the sum with the version before this write.
+        for (key, summed) in deferred {
+            let entry = Deferred { summed, is_stale: false, is_being_hashed: false };
+            if !std::mem::replace(&mut so_far.deferred.entry(key).or_insert(entry).is_stale, true) {
+                so_far.stale.push(key);
             }
         }
+    }
+
+    /// Takes one marked account for which `is_final` holds. The caller must pass it to `catch_up`.
+    pub fn take_stale(&self, is_final: impl Fn(&Pubkey) -> bool) -> Option<Pubkey> {
+        let SoFar { deferred, stale, .. } = &mut *self.so_far();
+        let mut newest = stale.iter().enumerate().rev().take(CANDIDATES_MAX);
+        let (at, _) = newest.find(|(_, key)| !deferred[*key].is_being_hashed && is_final(key))?;
+        let key = stale.swap_remove(at);
+        let entry = deferred.get_mut(&key)?;
+        (entry.is_stale, entry.is_being_hashed) = (false, true);
+        Some(key)
+    }
+
+    /// Moves the sum to `newest`, a version that was read after `take_stale`. This must not run beside `end`.
+    pub fn catch_up(&self, key: &Pubkey, newest: AccountSharedData, cache: &ElementCache) {
+        let Some(summed) = self.so_far().deferred.get(key).map(|entry| entry.summed.clone()) else { return };
+        let mut sum = LtHash::identity();
+        cache.replace(&mut sum, key, summed.as_ref(), &newest, Threads::One);
+        let mut so_far = self.so_far();
+        so_far.add(&sum);
+        let entry = so_far.deferred.get_mut(key).expect("invariant: the end waits for this");
+        (entry.summed, entry.is_being_hashed) = (Some(newest), false);
+    }
+
+    /// Returns the slot's sum after its last write. `newest` reads what the slot wrote last.
+    pub fn end(&self, newest: impl Fn(&Pubkey) -> Option<AccountSharedData> + Sync, cache: &ElementCache) -> LtHash {
+        let SoFar { sum, deferred, .. } = std::mem::take(&mut *self.so_far());
+        let rest = Vec::from_iter(deferred.into_iter().filter(|(_, entry)| entry.is_stale || entry.is_being_hashed));
+        let bytes = |(_, entry): &(Pubkey, Deferred)| entry.summed.as_ref().map_or(0, |it| it.data().len());
+        let is_small =
+            rest.iter().map(|entry| bytes(entry) + ELEMENT_BYTES_ESTIMATE).sum::<usize>() < PARALLEL_BYTES_MIN;
+        let add = |mut sum: LtHash, (key, entry): (Pubkey, Deferred)| {
+            if let Some(after) = newest(&key) {
+                cache.replace(&mut sum, &key, entry.summed.as_ref(), &after, Threads::All);
+            }
+            sum
+        };
+        let merge = |mut sum: LtHash, more: LtHash| {
+            sum.mix_in(&more);
+            sum
+        };
+        let rest = match is_small {
+            true => rest.into_iter().fold(LtHash::identity(), add),
+            false => rest.into_par_iter().fold(LtHash::identity, add).reduce(LtHash::identity, merge),
+        };
+        sum.into_iter().fold(rest, |sum, more| merge(sum, *more))
     }
 
     fn so_far(&self) -> MutexGuard<'_, SoFar> {
@@ -96,14 +118,33 @@ impl RunningSum {
     }
 }
 
-/// Fewer accounts are looked up before another thread is awake.
-const LOOKS_A_THREAD_MIN: usize = 256;
+impl SoFar {
+    fn add(&mut self, more: &LtHash) {
+        self.sum.get_or_insert_with(|| Box::new(LtHash::identity())).mix_in(more);
+    }
+}
+
+/// Returns whether two versions have the same hash.
+fn is_same(before: &AccountSharedData, after: &AccountSharedData) -> bool {
+    before.lamports() == after.lamports()
+        && before.owner() == after.owner()
+        && before.executable() == after.executable()
+        && before.data() == after.data()
+}
+
+/// Below about a megabyte one core is done before a second one has woken up.
+const PARALLEL_BYTES_MIN: usize = 1 << 20;
+/// Making 2 KB of hash from anything costs as much as hashing this many bytes, or less.
+const ELEMENT_BYTES_ESTIMATE: usize = 4_096;
+/// An idle thread looks at this many marked accounts, so that it holds the lock only briefly.
+const CANDIDATES_MAX: usize = 128;
 
 #[cfg(test)]
 mod tests {
     use {
         super::*,
         rand::{Rng, SeedableRng, rngs::StdRng},
+        std::collections::HashMap,
     };
 
     type State = HashMap<Pubkey, AccountSharedData>;
@@ -116,7 +157,7 @@ mod tests {
 
     /// Few keys and few contents, so that accounts are written again, come back to what they were, grow, shrink and go.
     fn any_write(rng: &mut StdRng) -> (Pubkey, AccountSharedData) {
-        let bytes = [0, 10, KEPT_DATA_BYTES_MIN][rng.random_range(0..3)];
+        let bytes = [0, 10, 2_048, 40_000][rng.random_range(0..4)];
         let account = AccountSharedData::new(rng.random_range(0..3), bytes, &Pubkey::default());
         (Pubkey::new_from_array([rng.random_range(0..8); 32]), account)
     }
@@ -124,17 +165,22 @@ mod tests {
     #[test]
     fn it_is_the_sum_of_all_accounts_whatever_was_written_on_the_way() {
         let mut rng = StdRng::seed_from_u64(1);
-        let (mut state, mut sum, mut known) = (State::new(), LtHash::identity(), HashMap::new());
-        for slot in 0..300 {
-            let (running, mut written) = (RunningSum::default(), State::new());
-            for _batch in 0..rng.random_range(0..5) {
+        let (mut state, mut sum, cache) = (State::new(), LtHash::identity(), ElementCache::default());
+        for slot in 0..600 {
+            let (running, mut written, mut hashing) = (RunningSum::default(), State::new(), Vec::new());
+            for _batch in 0..rng.random_range(0..8) {
                 let batch: Vec<_> = (0..rng.random_range(0..5)).map(|_| any_write(&mut rng)).collect();
                 let replaced = batch.iter().map(|(key, account)| written.insert(*key, account.clone())).collect();
                 running.wrote(&batch, replaced, |key| state.get(key).filter(|it| it.lamports() > 0).cloned());
+                // Idle threads begin at any time, and end before later writes, after them, or not before the end.
+                while let Some(key) = rng.random_bool(0.6).then(|| running.take_stale(|_| true)).flatten() {
+                    hashing.push((key, written[&key].clone()));
+                }
+                for (key, newest) in hashing.extract_if(.., |_| rng.random()) {
+                    running.catch_up(&key, newest, &cache);
+                }
             }
-            let delta = running.end(|key| written.get(key).cloned(), &known);
-            sum.mix_in(&delta.sum);
-            known = delta.elements;
+            sum.mix_in(&running.end(|key| written.get(key).cloned(), &cache));
             state.extend(written);
             assert_eq!(sum, sum_of(&state), "slot {slot}");
         }
@@ -145,7 +191,7 @@ mod tests {
         let written = [(Pubkey::default(), AccountSharedData::new(1, 165, &Pubkey::default()))];
         let running = RunningSum::default();
         running.wrote(&written, vec![None], |_| None);
-        let delta = running.end(|key| panic!("{key} is looked at again"), &HashMap::new());
-        assert_eq!(delta.sum, sum_of(&written.into()));
+        let sum = running.end(|key| panic!("{key} is looked at again"), &ElementCache::default());
+        assert_eq!(sum, sum_of(&written.into()));
     }
 }

@@ -58,7 +58,7 @@ macro_rules! turn {
     }};
 }
 
-/// Returns what `LtHash::from_hasher` returns for the concatenated parts. Returns `None` if the portable code is
+/// Returns what the portable hash returns for the concatenated parts. Returns `None` if the portable code is
 /// selected, or if this backend would not be faster on this processor.
 pub(super) fn hash(parts: [&[u8]; 3]) -> Option<LtHash> {
     // SAFETY: `is_faster` has checked that the processor has AVX2.
@@ -248,7 +248,7 @@ mod tests {
         let message: Vec<u8> = (0..70_000_u64).map(|at| (at * at / 251) as u8).collect();
         for length in (0..=2 * CHUNK_LEN + 1).chain([3 * CHUNK_LEN, 4 * CHUNK_LEN + 64, 16_384, 65_537, 70_000]) {
             let message = &message[..length];
-            let expected = LtHash::from_hasher(Hasher::new().update(message));
+            let expected = LtHash::from_output(Hasher::new().update(message).finalize_xof());
             for (first, second) in [(0, 0), (length.min(8), length), (length / 3, length / 2), (length, length)] {
                 let parts = [&message[..first], &message[first..second], &message[second..]];
                 // SAFETY: the processor has AVX2, as checked above.

@@ -39,6 +39,7 @@ impl Trend {
             free_bytes,
             watched_seconds: watched.as_secs(),
             full_in_seconds,
+            written_bytes_per_day: None,
         }
     }
 

@@ -7,10 +7,10 @@ use {
     },
     crate::{Bank, Verify, bank::EpochEntry},
     rayon::prelude::*,
-    std::collections::{BTreeMap, BTreeSet},
+    std::collections::BTreeSet,
     tandem_bls::{Certified, Vote},
     tandem_entry::{Aggregate, Finalized, Footer},
-    tandem_epoch::{Ranks, VoteRecord},
+    tandem_epoch::{Ranks, VoteAccount, VoteRecord},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -106,50 +106,64 @@ impl Bank {
         self.epoch_stakes.get(&epoch).map(AsRef::as_ref).ok_or(FooterError::Voters(slot))
     }
 
-    /// Into the vote accounts. Of what a validator earns it gets one half, and this block's leader the other.
+    /// Writes the votes into the vote accounts, on all cores. A voter gets half of what it earns, and this block's
+    /// leader gets the other half. After an error nothing is written.
     pub(super) fn record_votes(&self, votes: &FooterVotes, time_ns: i64) -> Result<(), FooterError> {
         let changed_in = self.chain.epoch_schedule.get_epoch(self.tower_until.unwrap_or(0));
-        let time_of = |slot: Slot| {
+        let with_time = |votes| {
+            let SlotVoters { slot, voters }: &SlotVoters = votes;
             let since = self.slot_params.duration_ns(slot.saturating_add(1), self.slot);
-            time_ns.saturating_sub(i64::try_from(since).unwrap_or(i64::MAX))
+            (*slot, voters, time_ns.saturating_sub(i64::try_from(since).unwrap_or(i64::MAX)))
         };
-        let prize = votes.paid.as_ref().map(|paid| self.prize_of(paid.slot)).transpose()?;
-        let mut records: BTreeMap<Pubkey, VoteRecord> = BTreeMap::new();
-        let mut for_leader = 0_u64;
-        let all = [&votes.paid, &votes.finalized].into_iter().flatten().flat_map(|votes| &votes.voters);
-        for vote in all.collect::<BTreeSet<_>>() {
-            let Some(mut record) = self.vote_record(vote) else { continue };
-            if let (Some(paid), Some(prize)) = (&votes.paid, &prize)
-                && paid.voters.contains(vote)
+        let (paid, finalized) = (votes.paid.as_ref().map(with_time), votes.finalized.as_ref().map(with_time));
+        let prize = paid.map(|(slot, ..)| Ok((self.prize_of(slot)?, &self.entry_of(slot)?.stakes))).transpose()?;
+        let accounts = self.stakes.read().expect(STAKES_ARE_WHOLE).vote_accounts().clone();
+        // This returns the account with its votes, and the leader's share of what they earn.
+        let with_votes = |vote: &Pubkey| {
+            let (mut record, mut lamports) = (VoteRecord::read(vote, accounts.get(vote)?.account())?, 0);
+            if let Some(((slot, _, time), (prize, stakes))) = paid.filter(|it| it.1.contains(vote)).zip(prize.as_ref())
             {
-                record.voted(paid.slot, time_of(paid.slot));
-                let lamports = prize.of(self.entry_of(paid.slot)?.stakes.vote_account_stake(vote));
-                for_leader = for_leader.saturating_add(lamports - lamports / 2);
+                record.voted(slot, time);
+                lamports = prize.of(stakes.vote_account_stake(vote));
                 if lamports / 2 > 0 {
                     record.earned(lamports / 2, self.epoch, changed_in);
                 }
             }
-            if let Some(finalized) = votes.finalized.as_ref().filter(|finalized| finalized.voters.contains(vote)) {
-                record.rooted(finalized.slot);
-                record.voted(finalized.slot, time_of(finalized.slot));
+            if let Some((slot, _, time)) = finalized.filter(|(_, voters, _)| voters.contains(vote)) {
+                record.rooted(slot);
+                record.voted(slot, time);
             }
-            records.insert(*vote, record);
-        }
-        let leader = self.leader.vote;
-        if for_leader > 0
-            && let Some(mut record) = records.remove(&leader).or_else(|| self.vote_record(&leader))
-        {
-            record.earned(for_leader, self.epoch, changed_in);
-            records.insert(leader, record);
-        }
-        let accounts: Vec<_> = records.into_iter().map(|(vote, record)| (vote, record.into_account())).collect();
-        self.store(&accounts);
-        Ok(())
-    }
+            Some((record, lamports - lamports / 2))
+        };
+        let (leader, nobody) = (self.leader.vote, BTreeSet::new());
+        let [first, second] = [paid, finalized].map(|votes| votes.map_or(&nobody, |(_, voters, _)| voters));
+        let others: Vec<&Pubkey> = first.union(second).filter(|vote| **vote != leader).collect();
+        let write_part = |part: &[&Pubkey]| {
+            let (mut written, mut for_leader) = (Vec::with_capacity(part.len()), 0_u64);
+            for (vote, (record, share)) in part.iter().filter_map(|vote| Some((**vote, with_votes(vote)?))) {
+                written.push((vote, record.into_account()));
+                for_leader = for_leader.saturating_add(share);
+            }
+            self.write(&written);
+            (
+                Vec::from_iter(written.iter().map(|(vote, account)| (*vote, VoteAccount::parse(account).ok()))),
+                for_leader,
+            )
+        };
+        let (parsed, shares): (Vec<_>, Vec<u64>) = others.par_chunks(VOTERS_A_PART).map(write_part).unzip();
+        let mut stakes = self.stakes.write().expect(STAKES_ARE_WHOLE);
+        parsed.into_iter().flatten().for_each(|(vote, account)| stakes.update_vote_account(&vote, account));
+        drop(stakes);
 
-    fn vote_record(&self, vote: &Pubkey) -> Option<VoteRecord> {
-        let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
-        VoteRecord::read(vote, stakes.vote_accounts().get(vote)?.account())
+        let Some((mut record, own_share)) = with_votes(&leader) else { return Ok(()) };
+        let for_leader = shares.into_iter().fold(own_share, u64::saturating_add);
+        if for_leader > 0 {
+            record.earned(for_leader, self.epoch, changed_in);
+        }
+        if for_leader > 0 || first.contains(&leader) || second.contains(&leader) {
+            self.store(&[(leader, record.into_account())]);
+        }
+        Ok(())
     }
 
     fn prize_of(&self, slot: Slot) -> Result<Prize, FooterError> {
@@ -186,6 +200,12 @@ fn proofs(said: &Finalized) -> Vec<Sum<'_>> {
     }
 }
 
+/// A part takes longer than waking a thread.
+const VOTERS_A_PART: usize = 64;
+const STAKES_ARE_WHOLE: &str = "invariant: no panic while the stakes are held";
 const SPARE_FROM_THREADS: usize = 4;
 /// Slots from a vote to the block that pays it (reward_certificate.rs: NUM_SLOTS_FOR_REWARD).
 const PAID_AFTER: u64 = 8;
+
+#[cfg(test)]
+mod tests;

@@ -4,24 +4,16 @@
 //! that the cluster accepts. So ed25519-dalek verifies each rejected transaction again, and its answer decides.
 
 use {
+    super::workers::VerifyBatch,
     crate::DeadBlock,
-    rayon::prelude::*,
-    tandem_entry::{Signed, TOGETHER},
+    tandem_entry::Signed,
     tandem_types::{Slot, TransactionError},
 };
 
-/// Fails with the first transaction that both `verify_batch` and ed25519-dalek reject. `verify_batch` returns, for
-/// each transaction, whether all of its signatures are valid.
-pub(super) fn verify(
-    slot: Slot,
-    transactions: &[Signed],
-    verify_batch: impl Fn(&[Signed]) -> Vec<bool> + Sync,
-) -> Result<(), DeadBlock> {
-    let first_invalid = |batch: &[Signed]| {
-        let rejected = batch.iter().zip(verify_batch(batch)).filter(|(_, is_valid)| !is_valid);
-        rejected.map(|(transaction, _)| transaction).find(|tx| is_confirmed_invalid(slot, tx)).map(Signed::signature)
-    };
-    match transactions.par_chunks(TOGETHER).find_map_first(first_invalid) {
+/// Fails with the first transaction that both `verify_batch` and ed25519-dalek reject.
+pub(super) fn verify(slot: Slot, batch: &[Signed], verify_batch: VerifyBatch) -> Result<(), DeadBlock> {
+    let mut rejected = batch.iter().zip(verify_batch(batch)).filter(|(_, is_valid)| !is_valid).map(|(tx, _)| tx);
+    match rejected.find(|tx| is_confirmed_invalid(slot, tx)).map(Signed::signature) {
         Some(signature) => Err(DeadBlock::Transaction { signature, error: TransactionError::SignatureFailure }),
         None => Ok(()),
     }

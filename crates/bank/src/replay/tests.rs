@@ -1,9 +1,10 @@
 mod cold_reads;
+mod streaming;
 
 use {
     super::*,
     crate::tests::{SOL, World, finish, transfer, world},
-    tandem_types::{Keypair, Signer},
+    tandem_types::{Keypair, Pubkey, Signer},
 };
 
 /// Two hundred transfers among eight payers, so large that it depends on their order which of them fail.
@@ -12,7 +13,7 @@ fn crowded(bank: &Bank, payers: &[Keypair]) -> Vec<VersionedTransaction> {
     (0..200).map(pays).collect()
 }
 
-fn replay_on(threads: usize, bank: &Bank, txs: &[VersionedTransaction]) -> Result<Vec<ReplayedTx>, DeadBlock> {
+fn replay_on(threads: usize, bank: &Arc<Bank>, txs: &[VersionedTransaction]) -> Result<Vec<ReplayedTx>, DeadBlock> {
     let entries = txs.chunks(7).map(|txs| Entry { num_hashes: 1, hash: Hash::default(), transactions: txs.to_vec() });
     let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
     pool.install(|| bank.execute_entries(entries.collect(), Verify::Signatures))
@@ -26,7 +27,7 @@ fn any_number_of_threads_gives_what_one_after_the_other_gives() {
         |tx: &VersionedTransaction| bank.execute_entry(vec![tx.clone()], Verify::Done).unwrap().remove(0).status;
     let expected = (txs.iter().map(alone).collect::<Vec<_>>(), finish(&bank));
     assert!(expected.0.iter().any(Result::is_ok) && expected.0.iter().any(Result::is_err));
-    for threads in 1..=16 {
+    for threads in (1..=16).chain([48]) {
         start.forks().purge(1);
         let bank = Bank::child(&start, 1);
         let statuses = replay_on(threads, &bank, &txs).unwrap().into_iter().map(|(_, info)| info.status).collect();
@@ -56,16 +57,17 @@ fn the_first_fault_among_many_transactions_is_the_one_named() {
 }
 
 /// Replays the transactions with a batch verifier that wrongly rejects all of them.
-fn replay_with_faulty_verifier(bank: &Bank, txs: &[VersionedTransaction]) -> Result<Vec<ReplayedTx>, DeadBlock> {
+fn replay_with_faulty_verifier(bank: &Arc<Bank>, txs: &[VersionedTransaction]) -> Result<Vec<ReplayedTx>, DeadBlock> {
     let entry = Entry { num_hashes: 1, hash: Hash::default(), transactions: txs.to_vec() };
-    bank.execute_entries_with(vec![entry], Verify::Signatures, |batch| vec![false; batch.len()])
+    let mut execution = BlockExecution::with_verifier(bank, |batch| vec![false; batch.len()]);
+    let finished = execution.feed(vec![entry], Verify::Signatures)?;
+    Ok(finished.into_iter().chain(execution.wait()?).collect())
 }
 
 #[test]
 fn a_block_survives_when_only_the_simd_verifier_rejects_its_signatures() {
     let World { start, payers, .. } = world();
     let txs = crowded(&start, &payers);
-    // Few transactions are verified before they are executed, and many while they are executed.
     for txs in [&txs[..3], &txs[..]] {
         let bank = Bank::child(&start, 1);
         replay_on(2, &bank, txs).unwrap();

@@ -1,72 +1,338 @@
-//! Threads that take transactions as their order allows. None waits for work: it goes back to the pool, and is called again when there is some.
+//! The workers that execute a block's transactions as its dependency graph allows.
+//!
+//! A worker runs on the process's thread pool and returns to it when there is no work. It takes transactions first,
+//! then signatures. With nothing else to do, it compiles the programs of waiting transactions and hashes the accounts
+//! that no waiting transaction writes.
 
 use {
-    super::order::Order,
+    super::{ReplayTimings, signatures},
     crate::{Bank, CommitInfo, DeadBlock, PreparedTx},
-    rayon::Scope,
+    ahash::AHashSet,
     solana_svm_transaction::svm_message::SVMMessage,
-    std::sync::{Mutex, MutexGuard},
+    std::{
+        any::Any,
+        collections::VecDeque,
+        panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+        sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+        time::{Duration, Instant},
+    },
+    tandem_entry::{DependencyGraph, Signed, TOGETHER},
+    tandem_types::Pubkey,
 };
 
 /// A transaction of a block, and what became of it.
 pub type ReplayedTx = (PreparedTx, CommitInfo);
 
-/// Executes and commits all of them, with the outcome of running them in their order.
-pub(super) fn execute(bank: &Bank, txs: Vec<PreparedTx>) -> Result<Vec<ReplayedTx>, DeadBlock> {
-    let accounts = txs.iter().map(|tx| tx.account_keys().iter().enumerate().map(|(at, key)| (key, tx.is_writable(at))));
-    let order = Order::of(accounts);
-    let threads = rayon::current_num_threads().min(txs.len().div_ceil(TRANSACTIONS_A_THREAD_MIN)).max(1);
-    let results = txs.iter().map(|_| None).collect();
-    let board = Board { order, txs: txs.into_iter().map(Some).collect(), results, idle: threads - 1 };
-    let workers = Workers { bank, threads, board: Mutex::new(board) };
-    rayon::in_place_scope(|scope| workers.work(scope));
-    let results = std::mem::take(&mut workers.board().results);
-    results.into_iter().map(|result| result.expect("invariant: all up to the first fault have run")).collect()
-}
+/// Returns for each transaction whether all of its signatures are valid.
+pub(super) type VerifyBatch = fn(&[Signed]) -> Vec<bool>;
 
-struct Workers<'a> {
-    bank: &'a Bank,
-    threads: usize,
+pub(super) struct Workers(Arc<Shared>);
+
+struct Shared {
     board: Mutex<Board>,
+    /// Wakes the caller when the last worker has left.
+    has_left: Condvar,
+    threads: usize,
+    verify_batch: VerifyBatch,
 }
 
+#[derive(Default)]
 struct Board {
-    order: Order,
-    /// Until they are taken.
-    txs: Vec<Option<PreparedTx>>,
-    results: Vec<Option<Result<ReplayedTx, DeadBlock>>>,
-    /// Threads that could be called.
-    idle: usize,
+    /// This is taken away at the end, so that a worker that starts late holds no bank.
+    bank: Option<Arc<Bank>>,
+    graph: DependencyGraph,
+    /// Has a place for each node of the graph.
+    places: Vec<Place>,
+    /// The places before this one were returned to the caller.
+    returned: usize,
+    /// Each batch has the number of its first transaction.
+    unverified: VecDeque<(usize, Vec<Signed>)>,
+    bad_signature: Option<(usize, DeadBlock)>,
+    /// These read-only accounts of waiting transactions may be programs.
+    uncompiled: VecDeque<Pubkey>,
+    named: AHashSet<Pubkey>,
+    running: usize,
+    /// Counts the workers that were called and have not started.
+    called: usize,
+    /// The caller waits or has waited, so no optional work is begun.
+    is_awaited: bool,
+    panic: Option<Box<dyn Any + Send>>,
+    /// A moving average of the time that a transaction takes.
+    usual_time: Option<Duration>,
+    timings: ReplayTimings,
+    unattended_since: Option<Instant>,
 }
 
-impl Workers<'_> {
-    fn work<'scope>(&'scope self, scope: &Scope<'scope>) {
-        let mut board = self.board();
-        while board.order.ready() > 0 {
-            let places = board.order.take(self.threads);
-            let take = |place: &usize| board.txs[*place].take().expect("invariant: each is handed out once");
-            let txs: Vec<PreparedTx> = places.iter().map(take).collect();
-            let called = board.idle.min(board.order.ready());
-            board.idle -= called;
+enum Place {
+    Waiting(Box<PreparedTx>),
+    Running,
+    Finished(Box<Result<ReplayedTx, DeadBlock>>),
+    /// The node is no transaction, or it was returned.
+    Empty,
+}
+
+enum Task {
+    Execute(Vec<usize>, Vec<PreparedTx>),
+    Verify(usize, Vec<Signed>),
+    Compile(usize, Pubkey),
+    Hash(Pubkey),
+}
+
+enum Outcome {
+    Executed(Vec<usize>, Vec<Result<ReplayedTx, DeadBlock>>),
+    Verified(usize, Result<(), DeadBlock>),
+    Compiled(usize),
+    Hashed,
+}
+
+impl Workers {
+    pub fn new(bank: &Arc<Bank>, verify_batch: VerifyBatch) -> Self {
+        let board = Mutex::new(Board { bank: Some(bank.clone()), ..Board::default() });
+        Self(Arc::new(Shared { board, has_left: Condvar::new(), threads: rayon::current_num_threads(), verify_batch }))
+    }
+
+    /// Adds transactions, and their signatures if those are to be verified.
+    pub fn add(&self, txs: Vec<PreparedTx>, signed: Vec<Signed>) {
+        let (mut txs, mut signed) = (txs.into_iter(), signed.into_iter());
+        // The workers need the lock too, and they can begin with the first part.
+        while txs.len() > 0 {
+            let mut board = self.0.board();
+            board.is_awaited = false;
+            for _ in 0..BATCHES_ADDED_AT_ONCE {
+                let (first, batch) = (board.places.len(), Vec::from_iter(signed.by_ref().take(TOGETHER)));
+                board.unverified.extend((!batch.is_empty()).then_some((first, batch)));
+                txs.by_ref().take(TOGETHER).for_each(|tx| board.add(tx));
+            }
+            board.time_unattended();
+            self.0.call_workers(board);
+        }
+    }
+
+    /// Returns the next transactions that have finished. After a fault it works like `wait`.
+    pub fn finished(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        let mut board = self.0.board();
+        if !board.graph.has_failed() {
+            return board.take_finished();
+        }
+        drop(board);
+        self.wait()
+    }
+
+    /// Works until everything is done, and returns the rest of the transactions or the first fault.
+    pub fn wait(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        let mut board = self.0.board();
+        board.is_awaited = true;
+        board.time_unattended();
+        // The caller may be the pool's only thread, so it must be able to do the work itself.
+        loop {
+            board = self.0.work(board);
+            if board.running == 0 {
+                break;
+            }
+            board = self.0.has_left.wait(board).unwrap_or_else(PoisonError::into_inner);
+        }
+        if let Some(panic) = board.panic.take() {
             drop(board);
-            (0..called).for_each(|_| scope.spawn(|scope| self.work(scope)));
-            let results = self.bank.execute_in_turn(&txs);
+            resume_unwind(panic);
+        }
+        board.bad_signature.clone().map_or_else(|| board.take_finished(), |(_, dead)| Err(dead))
+    }
+
+    pub fn timings(&self) -> ReplayTimings {
+        let board = self.0.board();
+        ReplayTimings { critical_path: board.graph.critical_path(), ..board.timings }
+    }
+}
+
+impl Drop for Workers {
+    fn drop(&mut self) {
+        let mut board = self.0.board();
+        let _dropped_without_the_lock = board.bank.take();
+        drop(self.0.has_left.wait_while(board, |board| board.running > 0));
+    }
+}
+
+impl Shared {
+    /// Takes tasks as long as there are any, unless enough workers run already.
+    fn work<'a>(self: &'a Arc<Self>, mut board: MutexGuard<'a, Board>) -> MutexGuard<'a, Board> {
+        if board.running >= self.threads {
+            return board;
+        }
+        board.running += 1;
+        while let Some((bank, task)) = board.next_task(self.threads) {
+            board.time_unattended();
+            self.call_workers(board);
+            let began = Instant::now();
+            let outcome = catch_unwind(AssertUnwindSafe(|| task.run(&bank, self.verify_batch)));
+            let took = began.elapsed();
+            drop(bank);
             board = self.board();
-            for ((place, tx), result) in places.into_iter().zip(txs).zip(results) {
-                match result {
-                    Ok(_) => board.order.done(place),
-                    Err(_) => board.order.failed(place),
+            match outcome {
+                Ok(outcome) => board.note(outcome, took),
+                Err(panic) => {
+                    board.graph.failed(0);
+                    board.panic = Some(panic);
                 }
-                board.results[place] = Some(result.map(|info| (tx, info)));
             }
         }
-        board.idle += 1;
+        board.running -= 1;
+        board.time_unattended();
+        if board.running == 0 {
+            self.has_left.notify_all();
+        }
+        board
     }
 
+    /// Calls as many workers as there are tasks for, and releases the lock.
+    fn call_workers(self: &Arc<Self>, mut board: MutexGuard<'_, Board>) {
+        let optional = usize::from(!board.is_awaited && !board.uncompiled.is_empty());
+        let tasks = board.graph.ready().div_ceil(board.batch_max()) + board.unverified.len().max(optional);
+        let count = tasks.min(self.threads.saturating_sub(board.running)).saturating_sub(board.called);
+        board.called += count;
+        drop(board);
+        for shared in std::iter::repeat_n(self, count).cloned() {
+            rayon::spawn(move || {
+                let mut board = shared.board();
+                board.called -= 1;
+                drop(shared.work(board));
+            });
+        }
+    }
+
+    /// A task's panic is caught without the lock, so the board is whole even if the lock is poisoned.
     fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().expect("invariant: no panic while the board is held")
+        self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// For fewer, another thread takes longer to wake up than they take.
-const TRANSACTIONS_A_THREAD_MIN: usize = 4;
+impl Board {
+    fn add(&mut self, tx: PreparedTx) {
+        let accounts = || tx.account_keys().iter().enumerate().map(|(at, key)| (key, tx.is_writable(at)));
+        if self.graph.add(accounts()) {
+            let read_only = accounts().filter(|(_, is_written)| !is_written).map(|(key, _)| *key);
+            self.uncompiled.extend(read_only.filter(|key| self.named.insert(*key)));
+        }
+        self.places.push(Place::Waiting(Box::new(tx)));
+    }
+
+    fn next_task(&mut self, threads: usize) -> Option<(Arc<Bank>, Task)> {
+        let bank = self.bank.clone()?;
+        let task = if self.graph.ready() > 0 {
+            let numbers = self.graph.take(threads, self.batch_max());
+            let take = |number: &usize| match std::mem::replace(&mut self.places[*number], Place::Running) {
+                Place::Waiting(tx) => *tx,
+                Place::Running | Place::Finished(_) | Place::Empty => unreachable!("a transaction is taken once"),
+            };
+            let txs = numbers.iter().map(take).collect();
+            Task::Execute(numbers, txs)
+        } else if let Some((first, signed)) = self.unverified.pop_front() {
+            Task::Verify(first, signed)
+        } else if self.is_awaited || self.graph.has_failed() {
+            return None;
+        } else if let Some(task) = self.next_program() {
+            task
+        } else {
+            Task::Hash(bank.running_sum.take_stale(|key| !self.graph.has_writer(key))?)
+        };
+        Some((bank, task))
+    }
+
+    /// A program is compiled under a read lock on its account, as it would be by a transaction.
+    fn next_program(&mut self) -> Option<Task> {
+        let mut keys = std::iter::from_fn(|| self.uncompiled.pop_front());
+        let task = keys.find_map(|key| Some(Task::Compile(self.graph.begin_read(&key)?, key)))?;
+        self.places.push(Place::Empty);
+        Some(task)
+    }
+
+    fn note(&mut self, outcome: Outcome, took: Duration) {
+        match outcome {
+            Outcome::Executed(numbers, results) => {
+                let each = took / numbers.len() as u32;
+                self.usual_time = Some(self.usual_time.map_or(each, |usual| (3 * usual + each) / 4));
+                self.timings.execute += took;
+                for (number, result) in numbers.into_iter().zip(results) {
+                    match result {
+                        Ok(_) => self.graph.done(number, each),
+                        Err(_) => self.graph.failed(number),
+                    }
+                    self.places[number] = Place::Finished(Box::new(result));
+                }
+            }
+            Outcome::Verified(first, result) => {
+                self.timings.signatures += took;
+                if let Err(dead) = result
+                    && self.bad_signature.as_ref().is_none_or(|(known, _)| first < *known)
+                {
+                    self.graph.failed(first);
+                    self.bad_signature = Some((first, dead));
+                }
+            }
+            Outcome::Compiled(number) => {
+                self.timings.compile += took;
+                self.graph.done(number, Duration::ZERO);
+            }
+            Outcome::Hashed => self.timings.hash += took,
+        }
+    }
+
+    fn take_finished(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        let mut finished = Vec::new();
+        while let Some(place @ (Place::Finished(_) | Place::Empty)) = self.places.get_mut(self.returned) {
+            if let Place::Finished(result) = &*place
+                && let Err(dead) = &**result
+            {
+                return Err(dead.clone());
+            }
+            if let Place::Finished(result) = std::mem::replace(place, Place::Empty) {
+                finished.extend(*result);
+            }
+            self.returned += 1;
+        }
+        Ok(finished)
+    }
+
+    /// The engine's set-up for a batch costs as much as a transfer, but whoever waits for one transaction of a batch
+    /// waits for all of them. So only fast transactions are batched.
+    fn batch_max(&self) -> usize {
+        let fitting = self.usual_time.map_or(1, |usual| BATCH_TIME.as_nanos() / usual.as_nanos().max(1));
+        (fitting as usize).clamp(1, BATCH_MAX)
+    }
+
+    fn time_unattended(&mut self) {
+        if self.running > 0 && !self.is_awaited {
+            self.unattended_since.get_or_insert_with(Instant::now);
+        } else if let Some(since) = self.unattended_since.take() {
+            self.timings.unattended += since.elapsed();
+        }
+    }
+}
+
+impl Task {
+    fn run(self, bank: &Bank, verify_batch: VerifyBatch) -> Outcome {
+        match self {
+            Self::Execute(numbers, txs) => {
+                let results = bank.execute_in_turn(&txs);
+                let replayed = txs.into_iter().zip(results).map(|(tx, result)| result.map(|info| (tx, info)));
+                Outcome::Executed(numbers, replayed.collect())
+            }
+            Self::Verify(first, signed) => {
+                Outcome::Verified(first, signatures::verify(bank.slot, &signed, verify_batch))
+            }
+            Self::Compile(number, key) => {
+                bank.compile_ahead(&key);
+                Outcome::Compiled(number)
+            }
+            Self::Hash(key) => {
+                let accounts = &bank.forks.accounts;
+                let newest = accounts.written_in(&key, bank.slot).expect("invariant: the slot has written the account");
+                bank.running_sum.catch_up(&key, newest, accounts.elements());
+                Outcome::Hashed
+            }
+        }
+    }
+}
+
+const BATCH_MAX: usize = 16;
+const BATCH_TIME: Duration = Duration::from_micros(200);
+const BATCHES_ADDED_AT_ONCE: usize = 4;

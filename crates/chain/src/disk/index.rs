@@ -2,7 +2,7 @@
 //!
 //! Three tables of pairs of numbers, each in order: slot and time; signature and place; address and place. Of signatures and addresses the first
 //! eight bytes stand for the rest: whoever finds a place looks there. The newest run is in memory; one that has grown enough becomes a file, which
-//! is searched where it lies. So memory does not grow with the history.
+//! is searched where it lies. So memory does not grow with the history. `merge.rs` keeps the files few.
 
 use {
     super::checksum_of,
@@ -82,27 +82,12 @@ impl Tail {
         }
     }
 
-    /// As a file in `folder`, whole and durable before it has its name.
+    /// Writes the run to a file in `folder`.
     pub fn write(&self, folder: &Path) -> io::Result<Option<Run>> {
         let ends = self.0[0].first().zip(self.0[0].last());
         let Some(((first, _), (last, _))) = ends else { return Ok(None) };
-        let run = Run {
-            path: folder.join(format!("{first}-{last}")),
-            first: *first,
-            last: *last,
-            counts: self.0.each_ref().map(|table| table.len() as u64),
-        };
-        let unfinished = run.path.with_extension("new");
-        let mut file = BufWriter::new(File::create(&unfinished)?);
-        file.write_all(&run.head())?;
-        for (one, other) in self.0.iter().flatten() {
-            file.write_all(&one.to_le_bytes())?;
-            file.write_all(&other.to_le_bytes())?;
-        }
-        file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
-        fs::rename(&unfinished, &run.path)?;
-        File::open(folder)?.sync_all()?;
-        Ok(Some(run))
+        let counts = self.0.each_ref().map(|table| table.len() as u64);
+        Run::write(folder, (*first, *last), counts, self.0.iter().flatten().copied().map(Ok)).map(Some)
     }
 }
 
@@ -112,7 +97,7 @@ pub struct Run {
     pub path: PathBuf,
     pub first: Slot,
     pub last: Slot,
-    counts: [u64; 3],
+    pub counts: [u64; 3],
 }
 
 impl Run {
@@ -131,38 +116,50 @@ impl Run {
         Ok(Some(run).filter(|run| run.head() == head && bytes == file.metadata().ok().map(|file| file.len())))
     }
 
+    /// Writes the three tables, one after the other. The file is whole and durable before it has its name.
+    pub fn write(
+        folder: &Path,
+        (first, last): (Slot, Slot),
+        counts: [u64; 3],
+        pairs: impl Iterator<Item = io::Result<Pair>>,
+    ) -> io::Result<Self> {
+        let run = Self { path: folder.join(format!("{first}-{last}")), first, last, counts };
+        let unfinished = run.path.with_extension(UNFINISHED);
+        let write = || {
+            let mut file = BufWriter::with_capacity(1 << 20, File::create(&unfinished)?);
+            file.write_all(&run.head())?;
+            for (number, pair) in (1_u64..).zip(pairs) {
+                file.write_all(<[u64; 2]>::from(pair?).map(u64::to_le_bytes).as_flattened())?;
+                if number.is_multiple_of(PAIRS_A_SYNC) {
+                    file.get_ref().sync_data()?;
+                }
+            }
+            file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
+            fs::rename(&unfinished, &run.path)
+        };
+        write().inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
+        File::open(folder)?.sync_all()?;
+        Ok(run)
+    }
+
+    /// Returns the size of the run's file.
+    pub fn bytes(&self) -> u64 {
+        self.counts.iter().sum::<u64>() * PAIR_BYTES as u64
+    }
+
+    /// Returns at most `limit` pairs of the range, beginning at one of its ends.
     pub fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> io::Result<Vec<Pair>> {
-        let file = File::open(&self.path)?;
-        let (start, end) = (self.find(&file, table, range.start)?, self.find(&file, table, range.end)?);
+        let mut reader = TableReader::open(self, table)?;
+        let (start, end) = (reader.find(range.start)?, reader.find(range.end)?);
         let limit = limit as u64;
         match from {
-            End::Oldest => self.read(&file, table, start..end.min(start.saturating_add(limit))),
+            End::Oldest => reader.read(start..end.min(start.saturating_add(limit))),
             End::Newest => {
-                let mut pairs = self.read(&file, table, start.max(end.saturating_sub(limit))..end)?;
+                let mut pairs = reader.read(start.max(end.saturating_sub(limit))..end)?;
                 pairs.reverse();
                 Ok(pairs)
             }
         }
-    }
-
-    /// The number of the first pair that is not below `wanted`.
-    fn find(&self, file: &File, table: Table, wanted: Pair) -> io::Result<u64> {
-        let (mut low, mut high) = (0, self.counts[table as usize]);
-        while high - low > PAIRS_AT_ONCE {
-            let middle = low + (high - low) / 2;
-            let pair = self.read(file, table, middle..middle + 1)?;
-            if pair.first().is_some_and(|pair| *pair < wanted) { low = middle + 1 } else { high = middle }
-        }
-        let rest = self.read(file, table, low..high)?;
-        Ok(low + rest.partition_point(|pair| *pair < wanted) as u64)
-    }
-
-    fn read(&self, file: &File, table: Table, numbers: Range<u64>) -> io::Result<Vec<Pair>> {
-        let before: u64 = self.counts[..table as usize].iter().sum();
-        let count = usize::try_from(numbers.end.saturating_sub(numbers.start)).map_err(io::Error::other)?;
-        let mut bytes = vec![0; count * PAIR_BYTES];
-        file.read_exact_at(&mut bytes, HEAD_BYTES as u64 + (before + numbers.start) * PAIR_BYTES as u64)?;
-        Ok(bytes.chunks_exact(PAIR_BYTES).map(|pair| (key(pair), key(&pair[8..]))).collect())
     }
 
     fn head(&self) -> [u8; HEAD_BYTES] {
@@ -178,13 +175,69 @@ impl Run {
     }
 }
 
+/// Reads one table of a run's file.
+pub struct TableReader {
+    file: File,
+    /// The number of the table's first pair in the file.
+    begin: u64,
+    pub count: u64,
+    /// Holds the pairs that the last search has read, and the number of the first.
+    window: (u64, Vec<Pair>),
+}
+
+impl TableReader {
+    /// Opens the file of `run`.
+    pub fn open(run: &Run, table: Table) -> io::Result<Self> {
+        let (begin, count) = (run.counts[..table as usize].iter().sum(), run.counts[table as usize]);
+        Ok(Self { file: File::open(&run.path)?, begin, count, window: (0, Vec::new()) })
+    }
+
+    /// Returns the pairs with these numbers.
+    pub fn read(&self, numbers: Range<u64>) -> io::Result<Vec<Pair>> {
+        let count = usize::try_from(numbers.end.saturating_sub(numbers.start)).map_err(io::Error::other)?;
+        let mut bytes = vec![0; count * PAIR_BYTES];
+        self.file.read_exact_at(&mut bytes, HEAD_BYTES as u64 + (self.begin + numbers.start) * PAIR_BYTES as u64)?;
+        Ok(bytes.chunks_exact(PAIR_BYTES).map(|pair| (key(pair), key(&pair[8..]))).collect())
+    }
+
+    /// Returns the number of the first pair that is not below `wanted`. Signatures are spread evenly, so their place
+    /// can be guessed. After a few guesses the search bisects, which bounds it for any other keys.
+    fn find(&mut self, wanted: Pair) -> io::Result<u64> {
+        let (mut low, mut high, mut keys) = (0, self.count, (0, u64::MAX));
+        for step in 0.. {
+            let (start, pairs) = (self.window.0, &self.window.1);
+            let below = pairs.partition_point(|pair| *pair < wanted);
+            if let Some(last_below) = below.checked_sub(1) {
+                (low, keys.0) = (start + below as u64, pairs[last_below].0);
+            }
+            if let Some(first_other) = pairs.get(below) {
+                (high, keys.1) = (start + below as u64, first_other.0);
+            }
+            if low >= high {
+                break;
+            }
+            let share = u128::from(wanted.0.saturating_sub(keys.0)) * u128::from(high - low);
+            let guess = (share / (u128::from(keys.1.saturating_sub(keys.0)) + 1)) as u64;
+            let middle = low + if step < GUESSES_MAX { guess } else { (high - low) / 2 };
+            let start = middle.saturating_sub(PAIRS_AT_ONCE / 2).min(high.saturating_sub(PAIRS_AT_ONCE)).max(low);
+            self.window = (start, self.read(start..high.min(start + PAIRS_AT_ONCE))?);
+        }
+        Ok(low)
+    }
+}
+
+/// The extension of a run's file while it is written.
+pub const UNFINISHED: &str = "new";
 /// Of a place: 16 million transactions in a block, and slots for 13,000 years.
 const INDEX_BITS: u32 = 24;
 const MAGIC: &[u8; 8] = b"TNDFIND1";
 const HEAD_BYTES: usize = 64;
 const PAIR_BYTES: usize = 16;
-/// 4 kB: what a disk reads anyway.
-const PAIRS_AT_ONCE: u64 = 256;
+/// A first guess in the file of one run is rarely off by more than half of this.
+const PAIRS_AT_ONCE: u64 = 1_024;
+const GUESSES_MAX: u32 = 4;
+/// A merge syncs after each 16 MiB, so that no vote's sync waits behind gigabytes.
+const PAIRS_A_SYNC: u64 = 1 << 20;
 /// What makes a run full: 25 MB of memory, or as many blocks as are quickly read again at a start.
 const ADDRESSES_MAX: usize = 1 << 20;
 const SLOTS_MAX: usize = 4_096;

@@ -1,3 +1,4 @@
+mod merges;
 mod released;
 
 use {

@@ -1,14 +1,16 @@
-//! The one who writes.
+//! Writes the history's blocks and its index, and removes the old ones.
 
 use {
     super::{
         BLOCKS, Disk, DiskError, FINAL, FORMAT, FROZEN, INDEX, SAMPLES, SLOTS_A_FOLDER, State,
         block_file::{self, BlockFile},
         folder,
-        index::{Run, Tail},
+        index::{Run, Tail, UNFINISHED},
+        merge::Merging,
     },
     crate::{record::BlockRecord, samples::Sample},
     std::{
+        cmp::Reverse,
         collections::BTreeSet,
         fs, io,
         path::{Path, PathBuf},
@@ -23,6 +25,7 @@ pub struct DiskWriter {
     /// Blocks on disk that are not final.
     frozen: BTreeSet<Slot>,
     samples: Vec<Sample>,
+    merging: Option<Merging>,
 }
 
 impl DiskWriter {
@@ -42,10 +45,11 @@ impl DiskWriter {
             tail: Tail::default(),
             purged_below: 0,
             first: None,
+            synced: root,
             samples: samples.clone(),
         };
         let disk = Arc::new(Disk { dir: dir.to_owned(), state: RwLock::new(state) });
-        let mut writer = Self { disk, frozen: BTreeSet::new(), samples };
+        let mut writer = Self { disk, frozen: BTreeSet::new(), samples, merging: None };
         let above = indexed.map_or(0, |last| last + 1);
         for (slot, path) in blocks_from(dir, above, FINAL)? {
             let block = BlockFile::open(&path, slot).and_then(BlockFile::block);
@@ -109,6 +113,26 @@ impl DiskWriter {
         let first = self.disk.slots(0..Slot::MAX, 1).first().copied();
         self.disk.change(|state| state.first = first);
         Ok(())
+    }
+
+    /// Takes in a finished merge of index files, and starts the next one. Returns whether one is running.
+    pub fn merge_index(&mut self) -> Result<bool, DiskError> {
+        let folder = self.disk.dir.join(INDEX);
+        if let Some(merging) = &mut self.merging {
+            let Some(merged) = merging.take_result() else { return Ok(true) };
+            self.merging = None;
+            let merged = merged.map_err(DiskError::io("merging files in", &folder))?;
+            let is_source = |run: &Run| merged.first <= run.first && run.last <= merged.last;
+            let (sources, mut runs): (Vec<_>, Vec<_>) = self.disk.read().runs.iter().cloned().partition(is_source);
+            runs.insert(runs.partition_point(|run| run.first < merged.first), merged);
+            self.disk.change(|state| state.runs = Arc::new(runs));
+            sources.iter().try_for_each(|run| remove(&run.path))?;
+        }
+        // A start drops every file that reaches beyond its root, so only files that no start can fall behind are merged.
+        let state = self.disk.read();
+        let durable = &state.runs[..state.runs.partition_point(|run| run.last + RESTART_SLOTS_MAX <= state.synced)];
+        self.merging = Merging::start(&folder, durable).map_err(DiskError::io("merging files in", &folder))?;
+        Ok(self.merging.is_some())
     }
 
     /// Keeps these, oldest first, if they are others than before.
@@ -176,12 +200,17 @@ fn open_runs(folder: &Path, root: Slot) -> Result<Vec<Run>, DiskError> {
     let mut runs = Vec::new();
     for path in list(folder)? {
         match Run::open(path.clone()).map_err(DiskError::io("reading", &path))? {
-            Some(run) if run.last <= root => runs.push(run),
+            Some(run) if run.last <= root && path.extension().is_none_or(|it| it != UNFINISHED) => runs.push(run),
             Some(_) | None => remove(&path)?,
         }
     }
-    runs.sort_by_key(|run| run.first);
-    Ok(runs)
+    runs.sort_by_key(|run| (run.first, Reverse(run.last)));
+    let mut kept: Vec<Run> = Vec::new();
+    for run in runs {
+        // The process has ended between a merge and the removal of its sources.
+        if kept.last().is_some_and(|merged| run.last <= merged.last) { remove(&run.path)? } else { kept.push(run) }
+    }
+    Ok(kept)
 }
 
 /// Files of blocks from `slot` on, ascending.
@@ -222,3 +251,6 @@ fn check_format(dir: &Path) -> Result<(), DiskError> {
         other => Err(DiskError::Format { dir: dir.to_owned(), found: other.to_owned() }),
     }
 }
+
+/// The accounts on disk are at most this far behind the synced blocks, unless their own disk is full.
+const RESTART_SLOTS_MAX: Slot = 1_024;

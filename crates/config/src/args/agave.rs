@@ -6,7 +6,10 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use clap::{Arg, ArgAction, ArgMatches, Command, parser::ValueSource};
+use {
+    super::ThreadArgs,
+    clap::{Arg, ArgAction, ArgMatches, Command, parser::ValueSource},
+};
 
 #[derive(Debug)]
 pub struct Group {
@@ -56,11 +59,21 @@ impl AgaveArgs {
     }
 }
 
-/// Returns true if `word` is a flag of agave that takes a value and has no effect here.
-pub fn is_ignored_with_value(word: &str) -> bool {
+/// Returns the value that stands in for one that a start script computes in an unknown way, if `word` is a flag that
+/// has no effect here or only sets a size.
+pub fn stand_in_value(word: &str) -> Option<&'static str> {
+    let name = word.strip_prefix("--")?;
     let mut ignored = table::GROUPS.iter().filter(|group| group.fate == Fate::Unneeded).flat_map(Group::flags);
-    ignored.any(|(name, values)| word.strip_prefix("--") == Some(name) && !matches!(values, Values::None))
+    let is_ignored = ignored.any(|(other, values)| other == name && !matches!(values, Values::None));
+    let is_size = name == "accounts-db-write-cache-limit"
+        || <ThreadArgs as clap::Args>::augment_args(Command::new(""))
+            .get_arguments()
+            .any(|arg| arg.get_long() == Some(name));
+    is_ignored.then_some("0").or(is_size.then_some(AUTO))
 }
+
+/// A flag for a size takes this in place of a number.
+pub const AUTO: &str = "auto";
 
 impl clap::Args for AgaveArgs {
     fn augment_args(command: Command) -> Command {

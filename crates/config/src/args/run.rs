@@ -2,7 +2,7 @@
 
 use {
     super::{
-        AgaveArgs, FetchArgs, IndexArgs, LeadingArgs, NotifyArgs, PublicCluster, SnapshotArgs, StoreArgs,
+        AgaveArgs, FetchArgs, IndexArgs, LeadingArgs, NotifyArgs, PublicCluster, SnapshotArgs, StoreArgs, ThreadArgs,
         store::VOTE_STORE,
     },
     clap::{Args, ValueEnum},
@@ -250,6 +250,12 @@ pub struct RunArgs {
     #[arg(long, value_name = "MIB", allow_hyphen_values = true, help_heading = MACHINE)]
     pub accounts_db_read_cache_limit_mb: Vec<String>,
 
+    /// Memory for rooted accounts that are not on disk yet, such as 4GB. They are written when they take half of it, and
+    /// at least once a minute [default: a sixteenth of the memory, at least 256MiB]
+    #[arg(long, value_name = "SIZE|auto", allow_hyphen_values = true, help_heading = MACHINE)]
+    #[arg(overrides_with = "accounts_db_write_cache_limit")]
+    pub accounts_db_write_cache_limit: Option<String>,
+
     /// Slot of a cluster restart. The node refuses to start from an earlier state, and neither votes nor produces
     /// blocks until 80 % of the stake is in gossip
     #[arg(long, value_name = "SLOT", help_heading = CLUSTER)]
@@ -288,6 +294,9 @@ pub struct RunArgs {
 
     #[command(flatten)]
     pub index: IndexArgs,
+
+    #[command(flatten)]
+    pub threads: ThreadArgs,
 
     #[command(flatten)]
     pub notify: NotifyArgs,

@@ -129,7 +129,7 @@ impl Chain {
     }
 
     /// Executes a whole block on its new bank and freezes the bank. Returns the block's tick.
-    pub(super) fn execute(&self, bank: &Bank, entries: Vec<Entry>, footer: &Footer) -> Result<Entry, Failure> {
+    pub(super) fn execute(&self, bank: &Arc<Bank>, entries: Vec<Entry>, footer: &Footer) -> Result<Entry, Failure> {
         let last_hash = entries.last().map_or_else(|| bank.last_blockhash(), |entry| entry.hash);
         let tick = Entry::after(&last_hash, 1, Vec::new());
         bank.execute_entries(entries, Verify::Signatures).map_err(Failure::failed)?;

@@ -122,6 +122,11 @@ impl Probe {
         Some(ReplayTimer { probe: self.clone(), slot: *slot, started: Instant::now() })
     }
 
+    /// Reports time that the workers have spent on a block while the stage did something else.
+    pub(crate) fn worked(&self, slot: Slot, time: Duration) {
+        self.send(|| Observation::Worked { slot, time });
+    }
+
     /// Waits while the link is full, so that the checker misses no block.
     fn send(&self, observation: impl FnOnce() -> Observation) {
         if let Some(sender) = &self.0 {

@@ -1,5 +1,5 @@
 //! Writes the transaction history to disk. Replay adds its blocks to `History`, which bounds their memory, and this
-//! stage polls for them. Only the root stage waits for it, and for a limited time (see `roots.rs`).
+//! stage polls for them. Only the durable point waits for it, and for a limited time.
 
 #[cfg(test)]
 mod tests;
@@ -40,6 +40,11 @@ impl HistoryStage {
             let mut samples = views.history.samples(usize::MAX);
             samples.reverse();
             self.writer.keep_samples(samples)?;
+            if let Err(error) = self.writer.merge_index() {
+                let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+                tracing::warn!("searches in the history stay slower than they need be: {error}{cause}");
+                views.counters.add("history_write_errors", 1);
+            }
         }
         if let Some(block) = views.history.unwritten() {
             self.writer.write(&block)?;

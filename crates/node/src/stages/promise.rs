@@ -130,6 +130,7 @@ impl PromisePort for Wires {
             // The vote is noted as ours before it can come back in a certificate.
             self.shared.views.own_votes.releases(*vote);
             self.senders.alpenglow.iter().for_each(|voters| voters.send(bytes.clone()));
+            tracing::debug!(?vote, "vote sent");
             self.shared.views.counters.add("votes_released", 1);
         }
         Ok(())

@@ -12,6 +12,7 @@ pub(crate) mod snapshots;
 mod standing;
 #[cfg(test)]
 mod tests;
+mod timings;
 mod update_parent;
 
 use {
@@ -68,6 +69,8 @@ pub struct ReplayStage {
     roots: Roots,
     pace: Pace,
     rules: Rules,
+    /// Counts the read cache's misses up to the last replayed block.
+    cold_reads: u64,
 }
 
 impl ReplayStage {
@@ -93,6 +96,7 @@ impl ReplayStage {
             roots: Roots::default(),
             pace: Pace::default(),
             rules: Rules::default(),
+            cold_reads: 0,
             frozen: BTreeMap::from([(root.slot(), root)]),
             shared,
             out,
@@ -261,7 +265,7 @@ impl ReplayStage {
     }
 
     fn take_finished(&mut self, finished: Finished) -> Result<(), Failure> {
-        let Finished { bank, records, own_tower_votes, hash_before } = finished;
+        let Finished { bank, records, own_tower_votes, hash_before, timings } = finished;
         if let Some(before) = hash_before.filter(|before| *before != bank.hash()) {
             let what = format!(
                 "replaying slot {} of this node's own ledger gives bank hash {}, but it was rooted with {before}",
@@ -276,7 +280,9 @@ impl ReplayStage {
         self.note_own_votes(&bank, &own_tower_votes);
         self.shared.probe.frozen(&bank);
         // Published before the machine speaks of it: a dump has to come after.
+        let (slot, transactions) = (bank.slot(), records.len());
         self.publish(bank, records)?;
+        self.report_timings(slot, transactions, &timings);
         self.handle(event);
         Ok(())
     }
@@ -363,7 +369,7 @@ impl Stage for ReplayStage {
             taken += 1;
         }
         // One piece of work, then a look at the links: roots must not wait until a long catch-up is over.
-        let effect = self.todo.pop_front_if(|_| !self.roots.is_far_behind());
+        let effect = self.todo.pop_front_if(|_| !self.roots.is_far_behind(self.forks.accounts()));
         let is_busy = taken > 0 || effect.is_some();
         if let Some(effect) = effect {
             let _timer = self.shared.probe.time(&effect);

@@ -79,6 +79,7 @@ impl ShredStage {
         let pool = Arc::new(pool.thread_name(|number| format!("shreds-{number}")).build().map_err(io::Error::other)?);
         ledger.recover_on(pool.clone());
         Ok(Self {
+            turbine: Turbine::new(ports, rule, bell, shared.threads.retransmit)?,
             shared,
             out,
             packets,
@@ -86,7 +87,6 @@ impl ShredStage {
             ledger,
             admission: Admission::new(pool),
             deduper: Deduper::new(DEDUP_MAX),
-            turbine: Turbine::new(ports, rule, bell)?,
             own: BTreeMap::new(),
             begun: BTreeMap::new(),
             complete: BTreeMap::new(),
@@ -367,7 +367,7 @@ impl Stage for ShredStage {
 
     fn stop(&mut self) {
         if let Err(error) = self.ledger.sync() {
-            tracing::error!("the ledger's last words are not on disk: {error}");
+            tracing::error!("the blockstore's newest blocks may not survive a power cut: {error}");
         }
     }
 }

@@ -6,6 +6,7 @@ mod tests;
 use {
     crate::{
         config::WriteSnapshots,
+        durable::DurablePoint,
         priority::{NICENESS, step_back},
         stage::{ExitLatch, Progress, Stage},
         stages::replay::snapshots::Due,
@@ -42,6 +43,7 @@ pub struct SnapshotStage {
     is_ready: bool,
     /// Says whether this machine is the owner, and a standby could write the snapshots.
     pub has_ready_standby: Box<dyn Fn() -> bool + Send>,
+    pub(crate) durable: Option<Arc<DurablePoint>>,
 }
 
 /// The archives that this node has made or started from, and so can vouch for: the newest full one, and the newest on top of it. What else lies in
@@ -87,7 +89,7 @@ impl SnapshotStage {
     ) -> Self {
         let (vouched, told, is_ready) = (began_with, None, false);
         let has_ready_standby = Box::new(|| false);
-        Self { shared, out, inbox, exit, forks, folder, how, vouched, told, is_ready, has_ready_standby }
+        Self { shared, out, inbox, exit, forks, folder, how, vouched, told, is_ready, has_ready_standby, durable: None }
     }
 
     /// On the thread of the stage.
@@ -132,6 +134,8 @@ impl SnapshotStage {
                 None => return Ok(()),
             },
         };
+        // A start prefers an archive that is newer than the accounts, and would then not replay the blocks between.
+        self.keep(self.durable.as_ref().map_or(Ok(()), |durable| durable.advance()))?;
         let started = Instant::now();
         match self.write(root, base) {
             Ok(Written { path, bytes, accounts }) => {
@@ -191,6 +195,10 @@ impl SnapshotStage {
         self.vouched = Some(vouched);
         self.keep(vouched.keep(&self.forks))?;
         self.keep(self.forks.forget_deletions(vouched.full.slot))?;
+        // The next run must know of a new full archive, because the old one may be removed now.
+        if vouched.incremental.is_none() {
+            self.keep(self.durable.as_ref().map_or(Ok(()), |durable| durable.advance()))?;
+        }
         match self.how.retention.apply(&self.folder, name.slot) {
             Ok(removed) => removed.iter().for_each(|path| tracing::info!("removed {}", path.display())),
             Err(error) => tracing::warn!("removing old snapshots from {}: {error}", self.folder.display()),

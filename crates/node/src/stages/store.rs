@@ -3,8 +3,9 @@
 
 mod judge;
 mod vote_file;
+mod voted_blocks;
 
-pub use {judge::Judge, vote_file::FileSetup};
+pub use {judge::Judge, vote_file::FileSetup, voted_blocks::VotedBlocks};
 
 use {
     crate::{
@@ -23,17 +24,23 @@ pub struct StoreStage {
     worker: StoreWorker,
     out: StoreOut,
     shared: Option<Shared>,
+    blocks: Option<VotedBlocks>,
 }
 
 impl StoreStage {
     /// Opens the store of the identity, if that is known. Fails if the node must not start with that store.
     pub fn new(out: StoreOut, requests: Rx<StoreRequest>, setup: StoreSetup) -> Result<Self, Failure> {
-        Ok(Self { requests, worker: StoreWorker::new(setup)?, out, shared: None })
+        Ok(Self { requests, worker: StoreWorker::new(setup)?, out, shared: None, blocks: None })
     }
 
     /// Lets the stage exchange votes with agave through a file in the ledger folder.
     pub fn with_files(self, setup: FileSetup) -> Self {
         Self { worker: self.worker.with_files(Box::new(vote_file::LedgerFiles::new(setup))), ..self }
+    }
+
+    /// Lets the stage keep the blocks that it records votes for.
+    pub fn keeping(self, blocks: VotedBlocks) -> Self {
+        Self { blocks: Some(blocks), ..self }
     }
 
     /// Lets the stage publish each write that proves ownership, which a login to the block engine needs.
@@ -44,8 +51,15 @@ impl StoreStage {
 
 impl Stage for StoreStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        let Some(request) = self.requests.pop() else { return Ok(Progress::Idle(None)) };
+        let Some(request) = self.requests.pop() else {
+            self.blocks.iter_mut().for_each(|blocks| blocks.look_for_missing(now));
+            return Ok(Progress::Idle(None));
+        };
+        self.blocks.iter_mut().try_for_each(|blocks| blocks.before_votes(&request.voted_blocks()))?;
         let result = self.worker.perform(request)?;
+        if let Some((blocks, slot)) = self.blocks.as_mut().zip(result.block_voted_before()) {
+            blocks.expect(slot, now);
+        }
         if let (Some(term), Some(Shared { leading, .. })) = (result.written_under(), &self.shared) {
             leading.newest_write.store(Some(Arc::new(AcceptedWrite { term, submitted_at: now })));
             leading.bell.ring();

@@ -39,7 +39,7 @@ impl TpuStage {
         transactions: Rx<TpuPacket>,
         votes: Rx<Packet>,
     ) -> Result<Self, ThreadPoolBuildError> {
-        Ok(Self { shared, out, transactions, votes, seen: Seen::new(SEEN_MAX), door: door()? })
+        Ok(Self { door: door(shared.threads.sigverify)?, shared, out, transactions, votes, seen: Seen::new(SEEN_MAX) })
     }
 
     fn take_transactions(&mut self, bank: &Bank) -> bool {
@@ -110,8 +110,8 @@ impl Stage for TpuStage {
 
 /// Signatures of strangers' transactions are checked on threads of their own, and with what the others leave: a flood takes nothing from whoever makes and
 /// executes blocks.
-fn door() -> Result<ThreadPool, ThreadPoolBuildError> {
-    let builder = ThreadPoolBuilder::new().thread_name(|number| format!("door-{number}"));
+fn door(threads: usize) -> Result<ThreadPool, ThreadPoolBuildError> {
+    let builder = ThreadPoolBuilder::new().num_threads(threads).thread_name(|number| format!("door-{number}"));
     builder.start_handler(|_| step_back(NICENESS, "who checks transactions")).build()
 }
 
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_flood_at_the_door_takes_nothing_from_who_makes_blocks() {
         let here = crate::priority::niceness();
-        assert_eq!([door().expect("threads").install(crate::priority::niceness), here], [NICENESS, here]);
+        assert_eq!([door(2).expect("threads").install(crate::priority::niceness), here], [NICENESS, here]);
     }
 
     fn vote(payer: &Keypair, voter: &Keypair, slot: u64) -> VersionedTransaction {

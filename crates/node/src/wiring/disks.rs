@@ -49,16 +49,28 @@ fn run(folders: &Folders, etcd: Option<&EtcdKv>, views: &Weak<Views>) {
     }
     let started = Instant::now();
     let mut trends: BTreeMap<String, Trend> = BTreeMap::new();
+    let written_before = written_bytes();
     loop {
         let record = |(name, location, space): (String, _, _)| {
             trends.entry(name.clone()).or_default().record(started.elapsed(), &name, location, space)
         };
-        let disks: Vec<DiskUsage> = measure(folders, etcd).into_iter().map(record).collect();
+        let mut disks: Vec<DiskUsage> = measure(folders, etcd).into_iter().map(record).collect();
+        if let Some(ledger) = disks.iter_mut().find(|disk| disk.name == "ledger") {
+            let written = written_bytes().zip(written_before).map(|(now, before)| now.saturating_sub(before));
+            let seconds = Some(started.elapsed()).filter(|time| *time >= MEASURE_EVERY).map(|time| time.as_secs());
+            ledger.written_bytes_per_day = written.zip(seconds).map(|(bytes, seconds)| bytes / seconds * 86_400);
+        }
         let Some(views) = views.upgrade() else { return };
         views.figures.disks.store(Arc::new(disks));
         drop(views);
         thread::sleep(MEASURE_EVERY);
     }
+}
+
+/// Returns what this process has sent to storage, by the kernel's count.
+fn written_bytes() -> Option<u64> {
+    let counters = std::fs::read_to_string("/proc/self/io").ok()?;
+    counters.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
 }
 
 fn measure(folders: &Folders, etcd: Option<&EtcdKv>) -> Vec<(String, String, Space)> {

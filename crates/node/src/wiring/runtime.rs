@@ -1,4 +1,4 @@
-//! The threads of everything that waits on sockets.
+//! Starts the thread pools of the process: that of replay, and those of everything that waits on sockets.
 
 use {
     crate::{
@@ -10,6 +10,15 @@ use {
     tandem_rpc::SCANS_RUNNING_MAX,
     tokio::runtime::{Builder, Runtime},
 };
+
+/// Starts the pool that replays blocks, and that does other parallel work such as an epoch's rewards.
+pub fn start_replay_pool(threads: usize) {
+    let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).thread_name(|number| format!("replay-{number}"));
+    // A tool that has done parallel work before it starts a node has a pool already.
+    if let Err(error) = pool.build_global() {
+        tracing::debug!("replay has the default number of threads: {error}");
+    }
+}
 
 /// Gives each kind of QUIC traffic its own threads. A flood of transactions then delays no vote and no admin command,
 /// and incoming votes do not wait while one of ours is sent to thousands of voters.
@@ -42,11 +51,10 @@ pub fn start() -> Result<Runtime, Failure> {
     )
 }
 
-/// For JSON-RPC alone. However many ask, blocks are replayed and votes sent first: with the same priority for all, a block took several times as long while
-/// clients asked as much as they could. And one core is left to the others: a thread too many waits for its turn, and the requests in its hands with it.
-pub fn start_for_clients() -> Result<Runtime, Failure> {
+/// Starts the threads for JSON-RPC. They have a low priority, so that replay and votes come first however many ask.
+pub fn start_for_clients(threads: usize) -> Result<Runtime, Failure> {
     let builder = &mut Builder::new_multi_thread();
-    builder.thread_name("tandem-rpc").worker_threads(cores().saturating_sub(1).max(1));
+    builder.thread_name("tandem-rpc").worker_threads(threads);
     builder.max_blocking_threads(BLOCKING_THREADS_MAX + SCANS_RUNNING_MAX);
     build(builder.on_thread_start(|| {
         step_back(NICENESS, "JSON-RPC");
@@ -67,7 +75,7 @@ mod tests {
 
     #[test]
     fn clients_wait_for_the_validator_and_not_it_for_them() {
-        let (node, clients) = (start().unwrap(), start_for_clients().unwrap());
+        let (node, clients) = (start().unwrap(), start_for_clients(1).unwrap());
         let of = |runtime: &Runtime| {
             let asked = [runtime.spawn(async { niceness() }), runtime.spawn_blocking(niceness)];
             asked.map(|asked| runtime.block_on(asked).unwrap())

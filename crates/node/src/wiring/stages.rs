@@ -9,6 +9,7 @@ use {
     },
     crate::{
         config::Config,
+        durable::DurablePoint,
         stage::{ExitLatch, Stage, StageThread},
         stages::{
             accounts::AccountsStage,
@@ -26,7 +27,7 @@ use {
             roots::RootStage,
             shreds::ShredStage,
             snapshots::{SnapshotStage, Vouched},
-            store::{FileSetup, Judge, StoreStage},
+            store::{FileSetup, Judge, StoreStage, VotedBlocks},
             tower::{TowerLinks, TowerStage},
             tpu::TpuStage,
             votor::{VotorLinks, VotorPorts, VotorStage},
@@ -84,7 +85,7 @@ impl Parts<'_> {
         reader: &LedgerReader,
         (root, archives): (Arc<Bank>, Option<Vouched>),
         ports: &Ports,
-    ) -> Result<Vec<StageThread>, Failure> {
+    ) -> Result<(Vec<StageThread>, Arc<DurablePoint>), Failure> {
         let Parts {
             config,
             pair,
@@ -142,7 +143,9 @@ impl Parts<'_> {
             adopts: config.roles.adopt_chain_tower,
         };
         let store = StoreStage::new(StoreOut::of(writers), readers.store, setup)?;
-        spawn("store", Box::new(store.with_files(files).publishing_writes(shared.clone())), &bells.store)?;
+        let store = store.with_files(files).publishing_writes(shared.clone());
+        let store = store.keeping(VotedBlocks::new(shared.views.clone(), ledger.syncer()));
+        spawn("store", Box::new(store), &bells.store)?;
         let senders = VoteSenders { tower: ports.vote_sender.clone(), alpenglow: voters.clone() };
         let promise = PromiseStage::new(shared.clone(), PromiseOut::of(writers), readers.promise, senders, keys);
         spawn("promise", Box::new(promise), &bells.promise)?;
@@ -207,10 +210,12 @@ impl Parts<'_> {
         spawn("block-engine", Box::new(engine), &bells.block_engine)?;
         let earnings = EarningsStage { views: shared.views.clone(), ledger: config.ledger.clone() };
         spawn("earnings", Box::new(earnings), &bells.earnings)?;
-        let roots =
-            RootStage::new(readers.roots, RootsOut::of(writers), shared.views.history.clone(), bells.history.clone());
+        let (forks, views, bell) = (root.forks().clone(), shared.views.clone(), bells.history.clone());
+        let durable = DurablePoint::new(forks.clone(), views.clone(), ledger.syncer(), bell, config.write_cache_bytes);
+        let durable = Arc::new(durable);
+        let roots = RootStage { orders: readers.roots, out: RootsOut::of(writers), durable: durable.clone() };
         spawn("roots", Box::new(roots), &bells.roots)?;
-        spawn("accounts", Box::new(AccountsStage::new(root.forks().clone(), exit.clone())), &bells.accounts)?;
+        spawn("accounts", Box::new(AccountsStage::new(forks, views, durable.clone(), exit.clone())), &bells.accounts)?;
         if let Some(writer) = history {
             spawn("history", Box::new(HistoryStage::new(shared.clone(), writer)), &bells.history)?;
         }
@@ -219,6 +224,7 @@ impl Parts<'_> {
             let forks = root.forks().clone();
             let mut stage = SnapshotStage::new(shared.clone(), links, exit.clone(), forks, place, archives);
             stage.has_ready_standby = Box::new(move || pair.has_ready_standby());
+            stage.durable = Some(durable.clone());
             spawn("snapshots", Box::new(stage), &bells.snapshots)?;
         }
         let due = config.write_snapshots.map(|how| how.intervals);
@@ -266,7 +272,7 @@ impl Parts<'_> {
             !config.network.entrypoints.is_empty(),
         );
         spawn("gossip", Box::new(gossip), &bells.gossip)?;
-        Ok(threads)
+        Ok((threads, durable))
     }
 }
 

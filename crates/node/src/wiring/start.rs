@@ -173,7 +173,8 @@ pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut
         tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is active, and is taken to have no rules");
     }
     // Logs and balances are for JSON-RPC alone, now or after a later start.
-    root.forks().record_transactions(config.network.rpc.is_some() || config.transaction_history);
+    let has_full_rpc = config.network.rpc.is_some() && !config.network.minimal_rpc_api;
+    root.forks().record_transactions(has_full_rpc || config.transaction_history);
     let shred_version = shred_version(&genesis.hash, &root.hard_forks());
     if let Some(expected) = config.expected_shred_version.filter(|expected| *expected != shred_version) {
         return Err(Failure::refused(format!(

@@ -55,6 +55,10 @@ impl WaitingQueue {
         self.transactions
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Rank> {
+        self.all.iter()
+    }
+
     pub(super) fn worst(&self) -> Option<Rank> {
         self.all.last().copied()
     }

@@ -177,6 +177,7 @@ fn the_last_root_needs_no_blocks() {
         chain.entries(parent, slot).iter().for_each(|entry| bank.register_tick(&entry.hash));
         bank.freeze();
         bank.forks().set_root(&bank).unwrap();
+        bank.forks().accounts().rooted().flush(&|_| {}).unwrap();
         bank
     };
     let one = grow(&root, 7);
@@ -210,7 +211,9 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
         Kept::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {}).unwrap().begin_again().unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
     let (ledger, reader) = Ledger::open(&order.ledger, Options::default()).unwrap();
-    drop((replay(&root, 1, false, &reader).unwrap(), root, ledger, reader));
+    let replayed = replay(&root, 1, false, &reader).unwrap();
+    root.forks().accounts().rooted().flush(&|_| {}).unwrap();
+    drop((replayed, root, ledger, reader));
     let files = || {
         let paths = fs::read_dir(&order.accounts).unwrap().map(|entry| entry.unwrap().path());
         paths.map(|path| (fs::read(&path).unwrap(), path)).collect::<std::collections::BTreeSet<_>>()
@@ -237,6 +240,7 @@ fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
     chain.entries(&root, 2).iter().for_each(|entry| abandoned.register_tick(&entry.hash));
     abandoned.freeze();
     abandoned.forks().set_root(&abandoned).unwrap();
+    abandoned.forks().accounts().rooted().flush(&|_| {}).unwrap();
     drop((root, abandoned));
     let made = make(&Order { slot: Some(3), is_restart: true, ..order });
     assert_eq!((made.from, made.blocks, made.bank.hard_forks()), (0, 2, vec![(3, 1)]));

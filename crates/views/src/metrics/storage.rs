@@ -1,4 +1,4 @@
-//! The metrics of the disks and of the accounts read cache.
+//! The metrics of the disks and of the accounts store.
 
 use {tandem_admin::disks::DiskUsage, tandem_bank::Bank, tandem_telemetry::Page};
 
@@ -37,4 +37,14 @@ pub fn read_cache(page: &mut Page, bank: &Bank) {
         "Data of the accounts that were read from disk",
         stats.missed_bytes,
     );
+}
+
+/// Adds what the accounts store has written and has yet to write.
+pub fn writes(page: &mut Page, bank: &Bank, durable_slot: u64) {
+    let stats = bank.forks().accounts().rooted().write_stats();
+    let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+    page.gauge("durable_slot", "Newest root that survives a power cut", signed(durable_slot));
+    page.gauge("accounts_write_cache_bytes", "Memory of the roots that are not on disk", signed(stats.unflushed_bytes));
+    let causes = [("roots", stats.root_bytes), ("compaction", stats.compaction_bytes), ("index", stats.index_bytes)];
+    page.counters_by("accounts_written_bytes", "Bytes that the accounts store has written", "cause", &causes);
 }

@@ -42,6 +42,7 @@ pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Fi
             free_bytes,
             watched_seconds: watched.map_or(0, |usage| usage.watched_seconds),
             full_in_seconds: watched.and_then(|usage| usage.full_in_seconds),
+            written_bytes_per_day: None,
         };
         let sharing = named.iter().filter(|(_, other)| device(other) == device(path)).map(|(name, _)| name.as_str());
         let holds = sharing.collect::<Vec<_>>().join(", ");
@@ -51,6 +52,10 @@ pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Fi
         } else {
             judge(subject, fact, &usage)
         });
+    }
+    if let Some(bytes) = reported.iter().find_map(|usage| usage.written_bytes_per_day) {
+        let fact = format!("{:.2} TB a day since the start, on all disks together", bytes as f64 / 1e12);
+        findings.push(Finding::ok("disk writes".to_owned(), fact));
     }
     if let Some(quota) = reported.iter().find(|usage| usage.name == ETCD) {
         let (free, size) = (format_size(quota.free_bytes), format_size(quota.size_bytes));
@@ -119,6 +124,7 @@ mod tests {
             free_bytes: 100,
             watched_seconds,
             full_in_seconds,
+            written_bytes_per_day: None,
         };
         let filling = usage(3_600, Some(4 * 86_400));
         assert_eq!(outlook(&filling, 1_709_251_200), "50 %, full on 2024-03-05 at the present rate");

@@ -116,7 +116,8 @@ fn a_restart_of_the_cluster_without_a_hard_fork() {
     node.wait_until("it has a root", || root() > 4);
     let slot = root();
     node.wait_until("the chain goes on", || root() > slot + 4);
-    node.kill();
+    node.signal(Signal::TERM);
+    assert_eq!(node.ends(ENDS_WITHIN), Some(0));
     let made = bench.json(&format!("-l @ledger ledger create-snapshot --slot {slot} --to @made"));
     let (hash, version) = (made["bank_hash"].as_str().unwrap(), &made["shred_version"]);
     let flags = format!(

@@ -12,7 +12,7 @@ use {
     super::{Entry, Seed},
     crate::disk::{Damage, StoreError, record::Place, segment::start_writeback},
     ahash::RandomState,
-    memmap2::Mmap,
+    memmap2::{Advice, Mmap},
     std::{
         collections::HashMap,
         fs::File,
@@ -82,6 +82,8 @@ impl ShardFile {
     fn map(file: &File, path: PathBuf, id: ShardId) -> Result<Self, StoreError> {
         // SAFETY: the file is never changed after it was written, and the folder's lock keeps other validators out.
         let map = unsafe { Mmap::map(file) }.map_err(StoreError::io("mapping", &path))?;
+        // A lookup of an evicted page then reads that page alone.
+        let _only_a_hint = map.advise(Advice::Random);
         let layout = Layout::read(&map, id).map_err(|damage| StoreError::damaged(&path, 0, damage))?;
         if map.len() < layout.entries_at() + 8 * layout.entries {
             return Err(StoreError::damaged(&path, map.len() as u64, Damage::Short));
@@ -92,7 +94,7 @@ impl ShardFile {
     pub(in crate::disk) fn sync(&self) -> Result<(), StoreError> {
         if !self.is_synced.load(Relaxed) {
             let synced = File::open(&self.path).and_then(|file| file.sync_data());
-            synced.map_err(StoreError::io("making durable", &self.path))?;
+            synced.map_err(StoreError::sync(&self.path))?;
             self.is_synced.store(true, Relaxed);
         }
         Ok(())
@@ -112,6 +114,7 @@ impl ShardFile {
 
     /// Returns all entries in their order.
     pub(super) fn entries(&self) -> Result<Vec<Entry>, StoreError> {
+        self.read_ahead();
         let mut entries = Vec::with_capacity(self.len() + self.len() / 32);
         for bucket in 0..self.layout.buckets() {
             entries.extend(self.bucket(bucket)?.map(|packed| self.layout.unpack(bucket, packed)));
@@ -121,7 +124,15 @@ impl ShardFile {
 
     /// Verifies every bucket, which also brings the file into the page cache.
     pub(in crate::disk) fn verify(&self) -> Result<(), StoreError> {
+        self.read_ahead();
         (0..self.layout.buckets()).try_for_each(|bucket| self.bucket(bucket).map(drop))
+    }
+
+    /// Asks for the whole file in pieces, because the kernel reads only one readahead window for each request.
+    fn read_ahead(&self) {
+        for at in (0..self.map.len()).step_by(READ_AHEAD_BYTES) {
+            let _only_a_hint = self.map.advise_range(Advice::WillNeed, at, READ_AHEAD_BYTES.min(self.map.len() - at));
+        }
     }
 
     fn bucket(&self, bucket: usize) -> Result<impl Iterator<Item = u64>, StoreError> {
@@ -235,6 +246,7 @@ fn bucket_checksum(bucket: usize, entries: &[u8]) -> u32 {
     checksum.finalize()
 }
 
+const READ_AHEAD_BYTES: usize = 128 << 10;
 const MAGIC: &[u8; 8] = b"TDMSHRD1";
 /// A bucket holds 16 to 32 entries on average, so the directory adds at most half a byte for each.
 const BUCKET_ENTRIES_MIN: usize = 16;

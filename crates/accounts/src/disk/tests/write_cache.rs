@@ -29,21 +29,33 @@ fn assert_is_at(store: &dyn RootedStore, slot: Slot) {
 }
 
 #[test]
-fn an_account_that_every_root_changes_is_written_once_for_32_roots() {
+fn an_account_that_every_root_changes_is_held_and_written_once() {
     let folder = TempDir::new().unwrap();
     let store = open_cached(folder.path());
     for slot in 1..=100 {
         root(&store, slot);
         assert_is_at(&store, slot);
     }
-    drop(store);
-    assert_eq!(fs::metadata(Segment::path(folder.path(), 0)).unwrap().len() >> 20, 3);
-    let store = open_cached(folder.path());
-    assert_is_at(&store, 96);
-    root(&store, 97);
+    assert_eq!(store.write_stats().unflushed_bytes >> 20, 1);
+    store.flush(&|slot| assert_eq!((slot, store.write_stats().root_bytes), (100, 0))).unwrap();
+    assert_eq!((store.write_stats().unflushed_bytes, store.write_stats().root_bytes >> 20), (0, 1));
+    root(&store, 101);
     store.close().unwrap();
     drop(store);
-    assert_is_at(&open_cached(folder.path()), 97);
+    assert_is_at(&open_cached(folder.path()), 100);
+}
+
+#[test]
+fn a_root_that_comes_during_a_flush_stays_for_the_next_one() {
+    let folder = TempDir::new().unwrap();
+    let store = open_cached(folder.path());
+    for slot in [1, 3] {
+        root(&store, slot);
+        store.flush(&|_| root(&store, slot + 1)).unwrap();
+        assert_is_at(&store, slot + 1);
+    }
+    drop(store);
+    assert_is_at(&open_cached(folder.path()), 3);
 }
 
 #[test]
@@ -53,6 +65,7 @@ fn a_start_reads_what_the_last_run_had_cached() {
     let account = AccountSharedData::new(1, 1 << 20, &owner(2));
     let accounts: Vec<_> = (0..40).map(|n| Version { key: key(n), account: account.clone(), slot: 1 }).collect();
     store.commit(&Batch { slot: 1, accounts: &accounts, notes: &[] }).unwrap();
+    store.flush(&|_| {}).unwrap();
     store.close().unwrap();
     drop(store);
     let store = open_cached(folder.path());

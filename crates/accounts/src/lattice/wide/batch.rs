@@ -149,7 +149,7 @@ mod tests {
             for length in &lengths {
                 let message: Vec<u8> = (0..*length).map(|_| rng.random()).collect();
                 batch.add([&message[..length / 3], &message[length / 3..length / 2], &message[length / 2..]]);
-                expected.mix_in(&LtHash::from_hasher(blake3::Hasher::new().update(&message)));
+                expected.mix_in(&LtHash::from_output(blake3::Hasher::new().update(&message).finalize_xof()));
             }
             assert_eq!(
                 batch.finish(),

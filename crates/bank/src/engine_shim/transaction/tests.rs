@@ -141,7 +141,7 @@ fn start(simd_0596: GateState, lock_limit_128: GateState) -> Arc<Bank> {
 }
 
 /// Replays a block that holds `tx`, and returns the error that makes the block dead.
-fn replay(bank: &Bank, tx: VersionedTransaction) -> Result<(), TransactionError> {
+fn replay(bank: &std::sync::Arc<Bank>, tx: VersionedTransaction) -> Result<(), TransactionError> {
     match bank.execute_entries(vec![Entry::after(&Hash::default(), 1, vec![tx])], Verify::Signatures) {
         Ok(replayed) => {
             assert_eq!(replayed[0].1.status, Ok(()));

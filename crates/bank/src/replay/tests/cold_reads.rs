@@ -22,10 +22,13 @@ fn cold_key(n: usize) -> Pubkey {
     key.into()
 }
 
+/// Every read of such an account takes `SLEEP`, so that a transaction that names one sleeps.
+pub(super) const SLEEPY: Pubkey = Pubkey::new_from_array([0x51; 32]);
+pub(super) const SLEEP: Duration = Duration::from_millis(2);
 const COLD: u8 = 0xc0;
 
 #[derive(Default)]
-struct SlowDisk {
+pub(super) struct SlowDisk {
     store: MemoryStore,
     cached: Vec<OnceLock<()>>,
     reading: AtomicUsize,
@@ -41,11 +44,14 @@ impl RootedStore for SlowDisk {
                 self.reading.fetch_sub(1, SeqCst);
             });
         }
+        if *key == SLEEPY {
+            std::thread::sleep(SLEEP);
+        }
         self.store.load(key)
     }
 
     fn has_slow_reads(&self) -> bool {
-        true
+        !self.cached.is_empty()
     }
 
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError> {

@@ -133,7 +133,7 @@ fn forks_on_either_side_of_the_boundary_keep_their_own_rules() {
         assert_eq!(rules_in_effect(bank), []);
     });
     let (before, after) = (Bank::child(&parent, BOUNDARY - 1), Bank::child(&parent, BOUNDARY));
-    let replay = |bank: &Bank| {
+    let replay = |bank: &Arc<Bank>| {
         let transactions = vec![transaction(bank, &[extend_nothing()], UNITS_MAX)];
         let signature = transactions[0].signatures[0];
         let entry = Entry { num_hashes: 1, hash: Hash::default(), transactions };

@@ -6,16 +6,16 @@ use super::{Fate, Group};
 pub const GROUPS: &[Group] = &[
     Group {
         fate: Fate::Unneeded,
-        why: "thread and queue sizes are automatic",
+        why: "these thread and queue sizes are automatic",
         flags: "accounts-db-background-threads= accounts-db-clean-threads= accounts-db-foreground-threads= accounts-db-hash-threads= \
-             accounts-index-flush-threads= accountsdb-repl-threads= block-production-num-workers= experimental-poh-pinned-cpu-core= \
+             accounts-index-flush-threads= accountsdb-repl-threads= experimental-poh-pinned-cpu-core= \
              experimental-replay-arenas= ip-echo-server-threads= num-quic-endpoints= num-votor-endpoints= poh-hashes-per-batch= \
              poh-pinned-cpu-core= rayon-global-threads= replay-forks-threads= replay-slots-concurrently \
              replay-transactions-threads= rocksdb-compaction-threads= rocksdb-flush-threads= rpc-blocking-threads= \
-             rpc-niceness-adjustment= rpc-pubsub-notification-threads= rpc-pubsub-worker-threads= rpc-threads= tpu-coalesce-ms= \
-             tpu-connection-pool-size= tpu-sigverify-threads= tpu-transaction-forward-receive-threads= \
+             rpc-niceness-adjustment= rpc-pubsub-notification-threads= rpc-pubsub-worker-threads= tpu-coalesce-ms= \
+             tpu-connection-pool-size= tpu-transaction-forward-receive-threads= \
              tpu-transaction-receive-threads= tpu-vote-transaction-receive-threads= tvu-bls-shred-sigverify-threads= \
-             tvu-receive-threads= tvu-retransmit-threads= tvu-shred-sigverify-threads= unified-scheduler-handler-threads=",
+             tvu-receive-threads= tvu-shred-sigverify-threads=",
     },
     Group {
         fate: Fate::Unneeded,
@@ -26,7 +26,7 @@ pub const GROUPS: &[Group] = &[
              accounts-db-max-ancient-storages= \
              accounts-db-scan-filter-for-shrinking= accounts-db-snapshots-use-experimental-accumulator-hash \
              accounts-db-test-hash-calculation accounts-db-verify-experimental-accumulator-hash accounts-db-verify-index \
-             accounts-db-verify-refcounts accounts-db-write-cache-limit= accounts-hash-cache-path= accounts-index-bins= \
+             accounts-db-verify-refcounts accounts-hash-cache-path= accounts-index-bins= \
              accounts-index-initial-accounts-count= accounts-index-limit= accounts-index-memory-limit-mb= accounts-index-path=+ \
              accounts-index-scan-results-limit-mb= accounts-shrink-optimize-total-space= accounts-shrink-ratio= \
              disable-accounts-disk-index enable-accounts-disk-index no-accounts-db-experimental-accumulator-hash \

@@ -97,6 +97,7 @@ fn the_table_has_no_flag_that_agave_never_had() {
 const DIFFERENT: &[(&str, &str)] = &[
     ("accounts-db-read-cache-limit", "only the high watermark counts; default: a sixteenth of the memory"),
     ("accounts-db-read-cache-limit-mb", "the same in MiB"),
+    ("accounts-db-write-cache-limit", "the cache is flushed when it is half full; default: a sixteenth of the memory"),
     ("bind-address", "only the first address is used"),
     ("block-production-pacing-fill-time-millis", "default: three quarters of the block's time"),
     ("do-not-require-vote-history", "without a vote history, acts as `--adopt-chain-tower`"),

@@ -2,7 +2,7 @@
 
 use {
     super::{FOLDER, Outcome, STEP, Shell, Value, wrappers::unwrap_command},
-    crate::args::is_ignored_with_value,
+    crate::args::stand_in_value,
     crate::flags_file::{
         arguments::is_subcommand,
         firedancer,
@@ -220,12 +220,9 @@ impl Shell {
             self.skip(&[Ok(Word::new(program, &self.place))]);
             return Ok(());
         }
-        // An unknown value of an ignored flag changes nothing.
-        let known = |(index, field): (usize, &Field)| match field {
-            Err(unknown) if index > 0 && is_ignored_with_value(text_of(&arguments[index - 1])) => {
-                Ok(Word::new("0", &unknown.place))
-            }
-            other => other.clone(),
+        let known = |(index, field): (usize, &Field)| {
+            let stand_in = || stand_in_value(text_of(&arguments[index.checked_sub(1)?]));
+            field.clone().or_else(|unknown| stand_in().map(|value| Word::new(value, &unknown.place)).ok_or(unknown))
         };
         let words = arguments.iter().enumerate().map(known).collect::<Result<Vec<_>, _>>()?;
         let folder = match self.state.get(FOLDER, &self.place) {

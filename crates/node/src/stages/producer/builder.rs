@@ -83,7 +83,7 @@ struct Open {
 impl BlockBuilder {
     /// Creates a builder that can build on `root`. `bell` rings when a worker is done.
     pub fn new(shared: Shared, out: ProducerOut, bell: &Doorbell, root: Arc<Bank>) -> io::Result<Self> {
-        let crew = execute::crew();
+        let crew = execute::crew(shared.threads.block_production);
         let tip_payment_program = shared.leading.tips.map(|programs| programs.config.payment_program);
         Ok(Self {
             pool: TransactionPool::new(crew, tip_payment_program, shared.views.clone()),

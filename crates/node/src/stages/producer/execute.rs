@@ -2,7 +2,7 @@
 
 use {
     super::pool::{Completion, Work, WorkBatch},
-    crate::workers::{Crew, cores},
+    crate::workers::Crew,
     solana_svm_transaction::svm_message::SVMMessage,
     solana_transaction_error::TransactionError,
     std::sync::{
@@ -15,14 +15,10 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Returns one worker for each core. A second batch may wait for each, because the stage cuts shreds meanwhile.
-pub fn crew() -> Crew {
-    let threads = cores().min(WORKERS_MAX);
+/// Describes the workers. A second batch may wait for each, because the stage cuts shreds meanwhile.
+pub fn crew(threads: usize) -> Crew {
     Crew { name: "execute", threads, room: 2 * threads }
 }
-
-/// The stage cannot feed more workers than this.
-const WORKERS_MAX: usize = 64;
 
 /// Shows the block in production to the workers.
 pub struct Target {
@@ -184,7 +180,7 @@ mod tests {
     fn what_did_not_get_into_a_block_is_there_for_the_next() {
         let (world, _readers, _ledger) = world();
         let (root, payer, mut pool) =
-            (&world.root, leader(), TransactionPool::new(crew(), None, world.shared.views.clone()));
+            (&world.root, leader(), TransactionPool::new(crew(2), None, world.shared.views.clone()));
         let call = |number| {
             let call = Instruction::new_with_bytes(Pubkey::new_from_array([7; 32]), &[number], Vec::new());
             let blockhash = root.last_blockhash();

@@ -38,6 +38,7 @@ pub struct Work {
     pub fee: Option<(Pubkey, u64)>,
     /// The scheduler allows for this many copied bytes.
     pub copied_bytes: u64,
+    pub is_prefetched: bool,
 }
 
 /// Holds a batch on its way to a worker.
@@ -103,6 +104,20 @@ impl TransactionPool {
     pub fn expire(&mut self, bank: &Bank) {
         self.schedule(|scheduler, dropped| scheduler.expire(bank.block_height(), dropped));
         self.views.figures.scheduler.set_waiting(self.scheduler.waiting(Queue::Transactions));
+    }
+
+    /// Starts to read the accounts of the units that will run next, so that none waits for the disk under its locks.
+    pub fn prefetch(&mut self, bank: &Bank) {
+        let accounts = bank.forks().accounts();
+        if !accounts.rooted().has_slow_reads() {
+            return;
+        }
+        let queues = [Queue::Bundles, Queue::Transactions];
+        let front = queues.into_iter().flat_map(|queue| self.scheduler.front(queue).take(PREFETCHED_UNITS_MAX));
+        let is_new = |unit: &&Unit| {
+            self.waiting.get_mut(&unit.id).is_some_and(|work| !std::mem::replace(&mut work.is_prefetched, true))
+        };
+        accounts.prefetch(front.filter(is_new).flat_map(|unit| unit.writes.iter().chain(&unit.reads)));
     }
 
     /// Drops all that waits in `queue`.
@@ -181,6 +196,8 @@ impl TransactionPool {
 
 /// A core copies into fresh memory about twice as fast, so a full chain takes a follower half of the slot.
 const COPIED_BYTES_PER_NS: u64 = 1;
+/// Only the best offers are read ahead, so that a flood of cheap ones cannot empty the read cache.
+const PREFETCHED_UNITS_MAX: usize = 256;
 const HEAVY_CHAINS_MAX: u64 = 4;
 /// This is a few milliseconds of work.
 const BATCH_COST_MAX: u64 = 2_000_000;

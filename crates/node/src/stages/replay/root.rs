@@ -9,7 +9,7 @@ use {
     },
     crate::topology::ShredInput,
     std::sync::{Arc, atomic::Ordering::Relaxed},
-    tandem_accounts::StoreError,
+    tandem_accounts::{Accounts, READ_CACHE_BYTES_MIN, StoreError},
     tandem_bank::Bank,
     tandem_env::exit::{Failure, Status},
     tandem_replay::Event,
@@ -33,10 +33,14 @@ struct Writing {
 }
 
 impl Roots {
-    /// Whether replay has to wait: what is not written is in memory. Not for a disk that is full, which would be for ever.
-    pub fn is_far_behind(&self) -> bool {
-        let writing = self.writing.as_ref().filter(|writing| !writing.is_stuck);
-        writing.zip(self.wanted).is_some_and(|(writing, wanted)| wanted.slot > writing.bank.slot() + UNWRITTEN_MAX)
+    /// Returns whether replay has to wait for the root that is being written, because all later blocks are in memory.
+    /// A full disk may take hours, so it stops replay only when that memory is twice the size of the read cache.
+    pub fn is_far_behind(&self, accounts: &Accounts) -> bool {
+        self.writing.as_ref().zip(self.wanted).is_some_and(|(writing, wanted)| {
+            let bytes_max = 2 * accounts.rooted().read_cache_stats().bytes_max.max(READ_CACHE_BYTES_MIN);
+            accounts.unrooted_bytes() > bytes_max
+                || !writing.is_stuck && wanted.slot > writing.bank.slot() + UNWRITTEN_MAX
+        })
     }
 
     /// Whether the block of this slot is rooted, and its accounts are still among those of the forks.
@@ -62,7 +66,7 @@ impl ReplayStage {
                 tracing::error!(
                     root,
                     blocks_in_memory = self.frozen.len(),
-                    "the accounts of a new root cannot be written: {error}. After {UNROOTED_MAX} blocks this node votes no more until they can"
+                    "the accounts of a new root cannot be written: {error}. After {UNROOTED_MAX} blocks, or sooner if they are large, this node votes no more until they can"
                 );
                 self.shared.views.counters.add("roots_not_written", 1);
                 self.roots.writing = Some(Writing { is_out: false, is_stuck: true, ..writing });
@@ -107,10 +111,10 @@ impl ReplayStage {
 
     /// Their banks must not be used any more, whatever is still to be done about them.
     fn leave_other_forks(&mut self, root: &Bank) {
-        for slot in self.forks.keep_line_of(root) {
+        self.forks.keep_line_of(root, |slot| {
             self.frozen.remove(&slot);
             self.building.remove(&slot);
-        }
+        });
         self.frozen = self.frozen.split_off(&root.slot());
         self.handle(Event::Root(root.slot()));
     }

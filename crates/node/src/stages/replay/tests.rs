@@ -7,6 +7,7 @@ mod update_parent;
 use {
     super::*,
     crate::{
+        durable::DurablePoint,
         stages::{
             roots::RootStage,
             testing::{VOTE, World, leader, settle, world, world_of},
@@ -49,8 +50,9 @@ impl Case {
     fn of((world, readers, ledger): (World, Readers, Ledger)) -> Self {
         let Readers { replay, shreds, vote, repair, role, snapshots: orders, roots, ballots: votes, producer, .. } =
             readers;
-        let (history, history_bell) = (world.shared.views.history.clone(), world.bells.history.clone());
-        let roots = RefCell::new(RootStage::new(roots, RootsOut::of(&world.writers), history, history_bell));
+        let (forks, views) = (world.root.forks().clone(), world.shared.views.clone());
+        let durable = Arc::new(DurablePoint::new(forks, views, ledger.syncer(), Default::default(), u64::MAX));
+        let roots = RefCell::new(RootStage { orders: roots, out: RootsOut::of(&world.writers), durable });
         Self {
             world,
             ledger,

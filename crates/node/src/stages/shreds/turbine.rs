@@ -7,7 +7,7 @@ use {
     super::{admission::is_in_force, ahead::Ahead},
     crate::{
         leading::LeadingState,
-        workers::{Crew, Workers, cores},
+        workers::{Crew, Workers},
     },
     agave_feature_set::switch_to_chacha8_turbine,
     std::{
@@ -77,8 +77,12 @@ struct Drawn {
 
 impl Turbine {
     /// With threads of its own.
-    pub fn new((port, worker_port): (UdpPort, UdpPort), rule: AddressRule, bell: &Doorbell) -> io::Result<Self> {
-        let threads = (cores() / 2).clamp(1, WORKERS_MAX);
+    pub fn new(
+        (port, worker_port): (UdpPort, UdpPort),
+        rule: AddressRule,
+        bell: &Doorbell,
+        threads: usize,
+    ) -> io::Result<Self> {
         let crew = Crew { name: "turbine", threads, room: JOBS_A_WORKER * threads };
         let workers = Workers::start(crew, bell, Job::run)?;
         Ok(Self {
@@ -314,7 +318,6 @@ fn send<'a>(port: &UdpPort, shreds: impl Iterator<Item = (SocketAddr, &'a Shred)
 
 const EPOCHS_MAX: usize = 4;
 const REBUILD_AFTER: Duration = Duration::from_secs(5);
-const WORKERS_MAX: usize = 8;
 /// A few milliseconds of work at most: a shred that waits for a worker is late for all behind us.
 const SHREDS_A_JOB: usize = 16;
 const JOBS_A_WORKER: usize = 2;

@@ -53,6 +53,8 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         accounts: "accounts".into(),
         other_accounts: Vec::new(),
         read_cache_bytes: 1 << 20,
+        write_cache_bytes: 1 << 20,
+        threads: Default::default(),
         account_index: Default::default(),
         ledger_shreds_max: None,
         transaction_history: false,

@@ -16,7 +16,10 @@ use {
 
 impl BlockBuilder {
     pub(super) fn expire(&mut self) {
-        working_bank(self.open.as_ref(), &self.banks).into_iter().for_each(|bank| self.pool.expire(bank));
+        if let Some(bank) = working_bank(self.open.as_ref(), &self.banks) {
+            self.pool.expire(bank);
+            self.pool.prefetch(bank);
+        }
     }
 
     /// Gives batches to the workers, and returns why there are no more.
@@ -29,6 +32,7 @@ impl BlockBuilder {
         let limit = open.making.bank().block_limits().block_cost;
         let fill_time = self.shared.leading.pacing_fill_time.load().as_deref().copied();
         let paced = paced_cost(limit, now.since(open.begun_at), block_time, fill_time);
+        self.pool.prefetch(open.making.bank());
         while (self.workers.out() as u64) < room {
             match self.pool.next_batch(open.tips.open_queues(), paced) {
                 Ok(batch) => self.workers.give(Job { target: open.target.clone(), batch }),

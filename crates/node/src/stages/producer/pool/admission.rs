@@ -74,7 +74,16 @@ impl TransactionPool {
         let mut unit = Unit::empty(id, queue, bank.block_height() + lifetime);
         // An ordinary transaction is alone in its unit, and a vector would otherwise make room for four.
         let (prepared, costs) = (Vec::with_capacity(1), Vec::with_capacity(1));
-        let mut work = Work { id, queue, transactions: prepared, costs, prepared_by, fee: None, copied_bytes: 0 };
+        let mut work = Work {
+            id,
+            queue,
+            transactions: prepared,
+            costs,
+            prepared_by,
+            fee: None,
+            copied_bytes: 0,
+            is_prefetched: false,
+        };
         for VerifiedTransaction { transaction, bytes, message_hash, .. } in transactions {
             let tx = bank.prepare_hashed(transaction, message_hash).map_err(|_| "invalid")?;
             let PackingFigures { reward, fee, cost, alloc_bytes, asked } =

@@ -2,6 +2,7 @@
 
 mod early_start;
 mod pool;
+mod slow_batch;
 
 use {
     super::*,
@@ -27,7 +28,10 @@ fn case_without(gates: Vec<Pubkey>) -> Case {
 
 /// In the middle of slot 1; slot 2 is claimed.
 fn producing() -> Case {
-    let mut case = new_case();
+    producing_in(new_case())
+}
+
+fn producing_in(mut case: Case) -> Case {
     case.allow(Term(1));
     case.ready(1, case.root());
     assert_eq!(case.claim(true), Some(1));

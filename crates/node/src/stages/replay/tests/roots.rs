@@ -101,3 +101,18 @@ fn replay_goes_on_beside_a_slow_disk_but_not_for_ever() {
     case.write_roots(&mut stage);
     assert_eq!((case.frozen().last().map(|bank| bank.slot()), case.world.root.forks().root()), (Some(last), newest));
 }
+
+#[test]
+fn replay_waits_for_a_root_once_the_unwritten_blocks_take_too_much_memory() {
+    let mut case = Case::new();
+    case.insert_line(&[1, 2, 3]);
+    let mut stage = case.run();
+    let (frozen, accounts) = (case.frozen(), case.world.root.forks().accounts());
+    frozen[..2].iter().for_each(|bank| stage.take_root(bank.key().expect("frozen")).expect("readers"));
+    assert!(!stage.roots.is_far_behind(accounts));
+    let large = solana_account::AccountSharedData::new(1, 10 << 20, &Pubkey::default());
+    accounts.store(3, &Vec::from_iter((0..52).map(|n| (Pubkey::new_from_array([n; 32]), large.clone()))));
+    assert!(stage.roots.is_far_behind(accounts));
+    case.write_roots(&mut stage);
+    assert!(!stage.roots.is_far_behind(accounts), "the blocks above the root must still be replayed and voted on");
+}

@@ -21,7 +21,7 @@ fn send(case: &mut Case, transaction: Transaction) {
 }
 
 /// Ends the block in production, and returns how many transactions it has.
-fn finish(case: &mut Case) -> usize {
+pub(super) fn finish(case: &mut Case) -> usize {
     let before = case.made.len();
     for _ in 0..3 * case.slot_ms() {
         case.pass(0);

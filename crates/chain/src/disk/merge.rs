@@ -1,0 +1,109 @@
+//! Merges the files of the history's index, so that a search reads a few dozen files however long the history is.
+//!
+//! A merged file has the same format as the others. It has its name before its sources are removed, and a start removes
+//! every file whose slots another one covers.
+
+use {
+    super::index::{Pair, Run, Table, TableReader},
+    std::{
+        cmp::Reverse,
+        collections::BinaryHeap,
+        io,
+        path::Path,
+        sync::{Arc, Weak},
+        thread::{self, JoinHandle},
+    },
+};
+
+/// Holds a merge that runs on a thread of its own. Dropping it cancels the merge.
+pub struct Merging {
+    thread: Option<JoinHandle<io::Result<Run>>>,
+    is_wanted: Option<Arc<()>>,
+}
+
+impl Merging {
+    /// Starts to merge the oldest neighbours among `runs` of which none is much larger than the others.
+    pub fn start(folder: &Path, runs: &[Run]) -> io::Result<Option<Self>> {
+        let is_due = |runs: &&[Run]| {
+            let bytes: u64 = runs.iter().map(Run::bytes).sum();
+            bytes <= MERGED_BYTES_MAX && runs.iter().all(|run| run.bytes() * GROWTH_MIN <= bytes)
+        };
+        let Some(runs) = runs.windows(RUNS_A_MERGE).find(is_due).map(<[Run]>::to_vec) else { return Ok(None) };
+        let (folder, is_wanted) = (folder.to_owned(), Arc::new(()));
+        let wanted = Arc::downgrade(&is_wanted);
+        let thread =
+            thread::Builder::new().name("history-merge".into()).spawn(move || merge(&folder, &runs, &wanted))?;
+        Ok(Some(Self { thread: Some(thread), is_wanted: Some(is_wanted) }))
+    }
+
+    /// Returns the merged run once it is written.
+    pub fn take_result(&mut self) -> Option<io::Result<Run>> {
+        let thread = self.thread.take_if(|thread| thread.is_finished())?;
+        Some(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    }
+}
+
+impl Drop for Merging {
+    fn drop(&mut self) {
+        self.is_wanted = None;
+        self.thread.take().map(JoinHandle::join);
+    }
+}
+
+fn merge(folder: &Path, runs: &[Run], wanted: &Weak<()>) -> io::Result<Run> {
+    let counts = [0, 1, 2].map(|table| runs.iter().map(|run| run.counts[table]).sum());
+    let tables = [Table::Slots, Table::Signatures, Table::Addresses].map(|table| MergedTable::open(runs, table));
+    let pairs = tables.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten();
+    let pairs = pairs.map(|pair| if wanted.strong_count() > 0 { pair } else { Err(io::ErrorKind::Interrupted.into()) });
+    Run::write(folder, (runs[0].first, runs[runs.len() - 1].last), counts, pairs)
+}
+
+/// Yields the pairs of one table of several runs, in order.
+struct MergedTable {
+    sources: Vec<Source>,
+    /// Has the next pair of each source.
+    heads: BinaryHeap<Reverse<(Pair, usize)>>,
+}
+
+struct Source {
+    reader: TableReader,
+    read: u64,
+    buffer: std::vec::IntoIter<Pair>,
+}
+
+impl MergedTable {
+    fn open(runs: &[Run], table: Table) -> io::Result<Self> {
+        let mut merged = Self { sources: Vec::new(), heads: BinaryHeap::new() };
+        for (number, run) in runs.iter().enumerate() {
+            merged.sources.push(Source { reader: TableReader::open(run, table)?, read: 0, buffer: Default::default() });
+            merged.advance(number)?;
+        }
+        Ok(merged)
+    }
+
+    fn advance(&mut self, number: usize) -> io::Result<()> {
+        let Source { reader, read, buffer } = &mut self.sources[number];
+        if buffer.len() == 0 {
+            let end = reader.count.min(*read + PAIRS_A_READ);
+            (*buffer, *read) = (reader.read(*read..end)?.into_iter(), end);
+        }
+        self.heads.extend(buffer.next().map(|pair| Reverse((pair, number))));
+        Ok(())
+    }
+}
+
+impl Iterator for MergedTable {
+    type Item = io::Result<Pair>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let Reverse((pair, number)) = self.heads.pop()?;
+        Some(self.advance(number).map(|()| pair))
+    }
+}
+
+const RUNS_A_MERGE: usize = 16;
+/// A pair is copied only if its file grows by this factor.
+const GROWTH_MIN: u64 = 4;
+/// A file stays until all of its slots are purged, so none may be much of the disk.
+const MERGED_BYTES_MAX: u64 = 16 << 30;
+const PAIRS_A_READ: u64 = 16_384;

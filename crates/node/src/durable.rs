@@ -1,0 +1,112 @@
+//! The node's one durable point: a root up to which the blockstore, the transaction history and the accounts all
+//! survive a power cut.
+//!
+//! The blocks are synced first, and only then do their accounts leave the write cache. A start replays the blocks after
+//! the accounts' root, so it never leaves a gap in the history.
+
+#[cfg(test)]
+mod tests;
+
+use {
+    std::{
+        sync::{Arc, Mutex, PoisonError, atomic::Ordering::Relaxed},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_accounts::StoreError,
+    tandem_bank::Forks,
+    tandem_env::Doorbell,
+    tandem_ledger::LedgerSyncer,
+    tandem_types::Slot,
+    tandem_views::Views,
+};
+
+/// Moves the durable point. The accounts stage does so regularly, and two other stages when they need it.
+pub struct DurablePoint {
+    forks: Arc<Forks>,
+    views: Arc<Views>,
+    ledger: LedgerSyncer,
+    history_bell: Doorbell,
+    /// The write cache may take this much memory.
+    write_cache_bytes_max: u64,
+    /// Holds the slot up to which the blocks are synced. Only one thread advances at a time.
+    synced: Mutex<Slot>,
+}
+
+impl DurablePoint {
+    /// Begins at the root of `forks`, which is on disk.
+    pub fn new(
+        forks: Arc<Forks>,
+        views: Arc<Views>,
+        ledger: LedgerSyncer,
+        history_bell: Doorbell,
+        write_cache_bytes_max: u64,
+    ) -> Self {
+        views.figures.durable_slot.store(forks.root(), Relaxed);
+        Self { synced: Mutex::new(forks.root()), forks, views, ledger, history_bell, write_cache_bytes_max }
+    }
+
+    /// Makes the newest root durable, and waits for that.
+    pub fn advance(&self) -> Result<(), StoreError> {
+        let mut synced = self.synced.lock().unwrap_or_else(PoisonError::into_inner);
+        let flushed = std::cell::Cell::new(*synced);
+        self.forks.accounts().rooted().flush(&|slot| {
+            self.sync_blocks(*synced, slot.max(*synced));
+            flushed.set(slot.max(*synced));
+        })?;
+        *synced = flushed.get();
+        self.views.figures.durable_slot.store(*synced, Relaxed);
+        if let Err(error) = self.ledger.set_durable_root(*synced) {
+            tracing::warn!("`ledger purge` will keep more blocks than a start needs: {error}");
+        }
+        Ok(())
+    }
+
+    /// Makes the last root durable after the stages have stopped, and saves what makes the next start fast.
+    pub fn close(&self) {
+        if let Err(error) = self.advance().and_then(|()| self.forks.accounts().rooted().close()) {
+            tracing::warn!("the next start replays the newest roots, because their accounts are not written: {error}");
+        }
+    }
+
+    /// Returns whether so many roots or bytes wait that the point should advance now.
+    pub fn is_due(&self) -> bool {
+        let slots = self.forks.root().saturating_sub(self.views.figures.durable_slot.load(Relaxed));
+        slots >= SLOTS_MAX || self.unflushed_bytes() > self.write_cache_bytes_max / 2
+    }
+
+    /// Advances if the write cache is at its limit, because the background has not kept up.
+    pub fn make_room(&self) -> Result<(), StoreError> {
+        if self.unflushed_bytes() > self.write_cache_bytes_max { self.advance() } else { Ok(()) }
+    }
+
+    fn unflushed_bytes(&self) -> u64 {
+        self.forks.accounts().rooted().write_stats().unflushed_bytes
+    }
+
+    /// The accounts do not need these blocks, so a disk that fails here is reported and holds nothing up.
+    fn sync_blocks(&self, from: Slot, root: Slot) {
+        if let Err(error) = self.ledger.sync(from..=root) {
+            tracing::error!(root, "a power cut could take blocks out of the blockstore: {error}");
+            self.views.counters.add("ledger_sync_errors", 1);
+        }
+        let (history, deadline) = (&self.views.history, Instant::now() + HISTORY_WAIT_MAX);
+        while history.unfiled().is_some_and(|block| block.slot <= root) && Instant::now() < deadline {
+            self.history_bell.ring();
+            thread::sleep(HISTORY_POLL_INTERVAL);
+        }
+        let cause = match history.sync(root) {
+            Ok(true) => return,
+            Ok(false) => "its disk is full or slow".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        tracing::error!(root, "a restart now could leave a gap in the transaction history: {cause}");
+        self.views.counters.add("history_sync_errors", 1);
+    }
+}
+
+/// A start replays about this many slots at most. The blockstore always keeps several times as many.
+const SLOTS_MAX: Slot = 300;
+/// A validator can do without its transaction history, so a slow disk must not hold back the accounts for long.
+const HISTORY_WAIT_MAX: Duration = Duration::from_secs(5);
+const HISTORY_POLL_INTERVAL: Duration = Duration::from_millis(2);

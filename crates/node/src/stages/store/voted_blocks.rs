@@ -1,0 +1,105 @@
+//! Keeps a power cut from stalling a cluster in silence.
+//!
+//! Votes are durable at once, and blocks only at the next durable point. On a public cluster a lost block comes back by
+//! repair. A voter without which the cluster cannot finalize may have the only copy, so it syncs a block before it
+//! votes for it. Any other voter says so if a block that it has voted for stays missing.
+
+use {
+    std::{
+        collections::BTreeSet,
+        sync::{Arc, atomic::Ordering::Relaxed},
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_admin::problem::ProblemKind,
+    tandem_env::exit::{Failure, Status},
+    tandem_ledger::LedgerSyncer,
+    tandem_types::{BlockId, Slot, Tick},
+    tandem_views::Views,
+};
+
+/// Watches over the blocks that the identity votes for.
+pub struct VotedBlocks {
+    views: Arc<Views>,
+    ledger: LedgerSyncer,
+    /// The id tells the versions of a duplicate block apart.
+    synced: BTreeSet<(Slot, Option<BlockId>)>,
+    awaited: Option<Awaited>,
+}
+
+/// Describes a block that an earlier run has voted for, and that is not replayed here yet.
+struct Awaited {
+    slot: Slot,
+    tip: Slot,
+    tip_moved_at: Tick,
+}
+
+impl VotedBlocks {
+    /// Begins without a synced block.
+    pub fn new(views: Arc<Views>, ledger: LedgerSyncer) -> Self {
+        Self { views, ledger, synced: BTreeSet::new(), awaited: None }
+    }
+
+    /// Syncs these blocks and their recent ancestors, if the cluster depends on this voter.
+    pub(super) fn before_votes(&mut self, slots: &[Slot]) -> Result<(), Failure> {
+        if slots.is_empty() || !self.is_indispensable() {
+            return Ok(());
+        }
+        let (ledger, durable) = (&self.views.ledger, self.views.figures.durable_slot.load(Relaxed));
+        self.synced = self.synced.split_off(&(durable, None));
+        let (mut unsynced, deadline) = (Vec::new(), Instant::now() + OWN_SHREDS_WAIT_MAX);
+        for slot in slots.iter().copied().filter(|slot| *slot > durable) {
+            // The last shreds of our own block may still be on their way to the blockstore.
+            while !ledger.is_complete(slot) && Instant::now() < deadline {
+                thread::sleep(Duration::from_micros(200));
+            }
+            let chain = std::iter::successors(Some(slot), |slot| Some(ledger.progress(*slot)?.parent));
+            let is_new = |slot: &Slot| *slot > durable && self.synced.insert((*slot, ledger.block_id(*slot)));
+            unsynced.extend(chain.take(ANCESTORS_MAX).take_while(is_new));
+        }
+        self.views.counters.add("blocks_synced_before_vote", unsynced.len() as u64);
+        self.ledger.sync_shreds(unsynced).map_err(|error| Failure::caused(Status::Failed, &error))
+    }
+
+    /// Notes that the vote history has a vote for the block of `slot`.
+    pub(super) fn expect(&mut self, slot: Slot, now: Tick) {
+        self.awaited = Some(Awaited { slot, tip: 0, tip_moved_at: now });
+    }
+
+    /// Raises the problem while replay stands still below that block.
+    pub(super) fn look_for_missing(&mut self, now: Tick) {
+        let Some(awaited) = &mut self.awaited else { return };
+        let (tip, problems) = (self.views.chain.load().processed.slot(), &self.views.figures.problems);
+        if tip >= awaited.slot {
+            self.awaited = None;
+            problems.clear(ProblemKind::VotedBlocksMissing);
+        } else if tip != awaited.tip {
+            (awaited.tip, awaited.tip_moved_at) = (tip, now);
+            problems.clear(ProblemKind::VotedBlocksMissing);
+        } else if now.since(awaited.tip_moved_at) > STANDSTILL {
+            let what = format!(
+                "this identity has voted for the block of slot {}, but the blocks here end at slot {tip}, and no peer \
+                 sends the rest",
+                awaited.slot
+            );
+            problems.raise(ProblemKind::VotedBlocksMissing, what, REMEDY.to_owned());
+        }
+    }
+
+    fn is_indispensable(&self) -> bool {
+        let bank = self.views.chain.load().processed.clone();
+        let Some((vote_account, stakes)) = self.views.vote_account.zip(bank.epoch_stakes(bank.epoch())) else {
+            return false;
+        };
+        let (own, total) = (u128::from(stakes.vote_account_stake(&vote_account)), u128::from(stakes.total_stake()));
+        // Alpenglow finalizes with 60 % of the stake, and Tower BFT with two thirds.
+        if bank.is_alpenglow() { 5 * own > 2 * total } else { 3 * own > total }
+    }
+}
+
+const REMEDY: &str = "start the other validators. If all of them have lost power, restart the cluster from the newest \
+    slot that one of them has, as the book's page on cluster restarts describes";
+/// Older ancestors were synced for earlier votes, by this machine or by the other one.
+const ANCESTORS_MAX: usize = 32;
+const OWN_SHREDS_WAIT_MAX: Duration = Duration::from_secs(1);
+const STANDSTILL: Duration = Duration::from_secs(15);

@@ -1,0 +1,40 @@
+//! Makes blocks survive a power cut, from another thread than the blockstore's writer.
+
+use {
+    crate::{error::LedgerError, journal::Journal, shared::Shared, slot_file},
+    std::{fs, ops::RangeBounds, sync::Arc},
+    tandem_env::{sync_files, write_durably},
+    tandem_types::Slot,
+};
+
+/// Syncs a blockstore while its writer goes on.
+#[derive(Clone)]
+pub struct LedgerSyncer {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) journal: Arc<Journal>,
+}
+
+impl LedgerSyncer {
+    /// Syncs the shreds that these slots have now.
+    pub fn sync_shreds(&self, slots: impl IntoIterator<Item = Slot>) -> Result<(), LedgerError> {
+        Ok(sync_files(slots.into_iter().map(|slot| slot_file::path(&self.shared.dir, slot)))?)
+    }
+
+    /// Syncs the shreds of all slots in the range, and all roots and bank hashes.
+    pub fn sync(&self, slots: impl RangeBounds<Slot>) -> Result<(), LedgerError> {
+        self.sync_shreds(self.shared.slots_in(slots))?;
+        self.journal.sync()
+    }
+
+    /// Notes the root whose accounts are on disk. A start needs every later block.
+    pub fn set_durable_root(&self, slot: Slot) -> Result<(), LedgerError> {
+        Ok(write_durably(&self.shared.dir.with_file_name(DURABLE_ROOT_FILE), format!("{slot}\n").as_bytes())?)
+    }
+
+    /// Returns what `set_durable_root` has noted. Earlier versions noted nothing.
+    pub fn durable_root(&self) -> Option<Slot> {
+        fs::read_to_string(self.shared.dir.with_file_name(DURABLE_ROOT_FILE)).ok()?.trim().parse().ok()
+    }
+}
+
+const DURABLE_ROOT_FILE: &str = "durable-root";

@@ -1,0 +1,177 @@
+//! Cuts the power of machines: each ledger is on an ext4 image of its own, which is shut down without a flush.
+
+use {
+    crate::{VALIDATOR, problem},
+    serde_json::{Value, json},
+    std::{
+        fs::File,
+        os::{fd::AsRawFd, unix::fs::MetadataExt},
+        path::PathBuf,
+        process::Command,
+        thread,
+        time::Duration,
+    },
+    tandem_admin::problem::ProblemKind,
+    tandem_env::{CommitFile, exit::Failure},
+    tandem_lab::harness::{Cluster, ClusterSpec, Signal, Stake},
+    tandem_types::Slot,
+    tempfile::TempDir,
+};
+
+const NAMES: [&str; 3] = ["voter-a", "voter-b", "voter-c"];
+
+/// Holds a mounted image.
+struct Disk(TempDir);
+
+impl Disk {
+    fn new() -> Self {
+        let disk = Self(tempfile::tempdir().unwrap());
+        File::create(disk.0.path().join("image")).unwrap().set_len(1 << 30).unwrap();
+        disk.run("mkdir disk && mkfs.ext4 -q image && mount -o loop image disk");
+        disk
+    }
+
+    fn path(&self) -> PathBuf {
+        self.0.path().join("disk")
+    }
+
+    fn run(&self, script: &str) {
+        let output = Command::new("sh").args(["-c", script]).current_dir(self.0.path()).output().unwrap();
+        assert!(output.status.success(), "{script}: {output:?}");
+    }
+
+    /// Drops everything that is not on the image yet.
+    fn cut_power(&self) {
+        const EXT4_IOC_SHUTDOWN: libc::Ioctl = 0x8004_587d;
+        const WITHOUT_JOURNAL_FLUSH: u32 = 2;
+        let folder = File::open(self.path()).unwrap();
+        assert_ne!(folder.metadata().unwrap().dev(), self.0.path().metadata().unwrap().dev(), "it is the image");
+        // SAFETY: the call reads one u32, and the descriptor is open.
+        assert_eq!(unsafe { libc::ioctl(folder.as_raw_fd(), EXT4_IOC_SHUTDOWN, &WITHOUT_JOURNAL_FLUSH) }, 0);
+    }
+
+    fn reboot(&self) {
+        self.run("umount disk && mount -o loop image disk");
+        for file in ["ledger/accounts/committed", "ledger/facts.committed"] {
+            CommitFile::simulate_reboot(&self.path().join(file)).unwrap();
+        }
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _it_goes_with_the_machine = Command::new("umount").arg("--lazy").arg(self.path()).status();
+    }
+}
+
+/// Holds a cluster of equal voters.
+struct Machines {
+    cluster: Cluster,
+    disks: Vec<Disk>,
+    /// The history of each node has been checked up to this slot.
+    checked: Slot,
+}
+
+impl Machines {
+    fn start(spec: ClusterSpec, count: usize) -> Result<Self, Failure> {
+        let with_voter = |spec: ClusterSpec, name: &&str| spec.voter(name, Stake::percent(100 / count as u64));
+        let mut cluster = NAMES[..count].iter().fold(spec, with_voter).prepare()?;
+        let disks = Vec::from_iter((0..count).map(|_| Disk::new()));
+        for (name, disk) in NAMES.into_iter().zip(&disks) {
+            let node = cluster.node_mut(name);
+            node.keeps_history = true;
+            disk.run(&format!("mv '{}' disk/ledger && sync -f disk", node.ledger.display()));
+            std::os::unix::fs::symlink(disk.path().join("ledger"), &node.ledger).unwrap();
+        }
+        cluster.start_all()?;
+        cluster.wait_for_finalized(8)?;
+        Ok(Self { cluster, disks, checked: 0 })
+    }
+
+    /// Cuts the power of these machines at a seeded moment. Returns whether the cluster goes on, and fails if it stalls
+    /// without saying why.
+    fn cut(&mut self, machines: &[usize], seed: u64) -> Result<bool, Failure> {
+        thread::sleep(Duration::from_millis(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(20) % 4_000));
+        let finalized = self.cluster.node(NAMES[machines[0]]).finalized_slot()?;
+        machines.iter().for_each(|machine| self.cluster.signal(NAMES[*machine], Signal::STOP));
+        for machine in machines {
+            self.disks[*machine].cut_power();
+            self.cluster.kill(NAMES[*machine]);
+            self.disks[*machine].reboot();
+        }
+        machines.iter().try_for_each(|machine| self.cluster.start(NAMES[*machine]))?;
+        let names = &NAMES[..self.disks.len()];
+        let goes_on = self.cluster.until("the cluster goes on, or a node says why not", |cluster| {
+            let has_moved = |name: &&str| cluster.node(*name).finalized_slot().is_ok_and(|slot| slot > finalized + 8);
+            let says_why = |name: &&str| {
+                cluster.status(*name).is_ok_and(|status| problem(&status, ProblemKind::VotedBlocksMissing).is_some())
+            };
+            Ok(names.iter().all(has_moved).then_some(true).or(names.iter().any(says_why).then_some(false)))
+        })?;
+        if goes_on {
+            names.iter().try_for_each(|name| self.check_history(name, finalized))?;
+            self.checked = finalized;
+        }
+        Ok(goes_on)
+    }
+
+    /// Every finalized block must be listed and readable, and each must name the one before it as its parent.
+    fn check_history(&self, name: &str, finalized_before: Slot) -> Result<(), Failure> {
+        let node = self.cluster.node(name);
+        let slots: Vec<Slot> = node.call("getBlocks", json!([0]))?;
+        assert!(slots.contains(&finalized_before), "{name} has lost the finalized slot {finalized_before}");
+        for (height, pair) in (1_u64..).zip(slots.windows(2)).filter(|(_, pair)| pair[1] + 100 > self.checked) {
+            let block: Value = node.call("getBlock", json!([pair[1], { "transactionDetails": "none" }]))?;
+            assert_eq!((&block["parentSlot"], &block["blockHeight"]), (&json!(pair[0]), &json!(height)), "{name}");
+        }
+        Ok(())
+    }
+}
+
+fn cut_the_only_voter(spec: ClusterSpec, seeds: std::ops::Range<u64>) -> Result<(), Failure> {
+    let mut machines = Machines::start(spec, 1)?;
+    for seed in seeds {
+        assert!(machines.cut(&[0], seed)?, "seed {seed}");
+    }
+    machines.cluster.finish()
+}
+
+/// Cuts single machines, and then all of them. Returns whether the cluster has gone on after that.
+fn cut_one_and_then_all(seeds: std::ops::Range<u64>) -> Result<bool, Failure> {
+    let mut machines = Machines::start(ClusterSpec::new(VALIDATOR), 3)?;
+    for seed in seeds.clone() {
+        assert!(machines.cut(&[seed as usize % 3], seed)?, "seed {seed}");
+    }
+    let goes_on = machines.cut(&[0, 1, 2], seeds.end + 1_000)?;
+    if goes_on { machines.cluster.finish().map(|()| true) } else { Ok(false) }
+}
+
+#[test]
+fn the_only_voter_goes_on_after_power_cuts_and_its_history_has_no_gap_needs_root() -> Result<(), Failure> {
+    cut_the_only_voter(ClusterSpec::new(VALIDATOR), 1..4)
+}
+
+#[test]
+fn under_tower_bft_the_only_voter_goes_on_after_a_power_cut_needs_root() -> Result<(), Failure> {
+    cut_the_only_voter(ClusterSpec::new(VALIDATOR).tower_bft(), 1..2)
+}
+
+#[test]
+fn a_cluster_that_loses_all_power_goes_on_or_names_the_missing_blocks_needs_root() -> Result<(), Failure> {
+    cut_one_and_then_all(1..2).map(drop)
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn fifty_power_cuts_leave_no_gap_and_no_silent_stall_needs_root() -> Result<(), Failure> {
+        cut_the_only_voter(ClusterSpec::new(VALIDATOR), 100..126)?;
+        let outcomes = (0..6).map(|round| cut_one_and_then_all(200 + 3 * round..203 + 3 * round));
+        let went_on = outcomes.collect::<Result<Vec<_>, _>>()?.into_iter().filter(|goes_on| *goes_on).count();
+        println!(
+            "26 cuts of an only voter and 18 of one of three: all went on. 6 cuts of all three: {went_on} went on"
+        );
+        Ok(())
+    }
+}
