@@ -26,8 +26,9 @@ PEER = Path(os.environ.get("PEER", "peer"))
 KEYS = WORK / "cluster/keys"
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 TICKS = os.sysconf("SC_CLK_TCK")
-# Both log each frozen bank; nothing else that costs time.
+# Both log each frozen bank and each vote, and nothing else that costs time.
 LOG = "warn,tandem_bank::freeze=debug,solana_runtime::bank=info,solana_ledger::blockstore_processor=info"
+LOG += ",tandem_node::stages::promise=debug,tandem_node::stages::replay::timings=debug,agave_votor::event_handler=info"
 
 
 @dataclass(frozen=True)
@@ -50,10 +51,13 @@ class Node:
     """Place 0 leads, place 1 follows it."""
 
     def __init__(self, who: Who, place: int, ledger: str, more: Sequence[str] = (), cluster: str = "cluster") -> None:
+        """A follower votes if the cluster has a second validator."""
         self.keys, self.genesis = WORK / cluster / "keys", WORK / cluster / "genesis-ledger"
         self.who, self.ledger = who, WORK / ledger
         self.log = Path(f"{self.ledger}.log")
         self.samples: list[Sample] = []
+        # Holds the largest size that each file of the accounts has had.
+        self.account_files: dict[tuple[str, int], int] = {}
         base = 30_000 + 200 * place + (100 if who == "agave" else 0)
         self.rpc_port = base + 90
         self._prepare_ledger()
@@ -79,18 +83,19 @@ class Node:
             shutil.copy(self.genesis / name, self.ledger)
 
     def _flags(self, place: int, base: int) -> list[str]:
-        # A follower has no stake: its key is the faucet's, which no node uses.
-        identity = "identity-0" if place == 0 else "faucet"
+        # A follower without stake takes the faucet's key, which no other node uses.
+        votes = (self.keys / f"vote-{place}.json").exists()
+        identity = f"identity-{place}" if votes else "faucet"
         flags = [
             "--ledger", str(self.ledger), "--identity", str(self.keys / f"{identity}.json"), "--log", str(self.log),
             "--gossip-port", str(base + 1), "--dynamic-port-range", f"{base + 2}-{base + 60}", "--rpc-port", str(self.rpc_port),
             "--bind-address", "127.0.0.1", "--rpc-bind-address", "127.0.0.1", "--allow-private-addr",
             "--no-snapshot-fetch", "--no-genesis-fetch", "--no-snapshots", "--full-rpc-api",
         ]  # fmt: skip
-        flags += ["--vote-account", str(self.keys / "vote-0.json")] if place == 0 else ["--no-voting"]
+        flags += ["--vote-account", str(self.keys / f"vote-{place}.json")] if votes else ["--no-voting"]
         if self.who == "agave":
             flags += ["--no-xdp", "--no-os-network-limits-test", "--no-poh-speed-test", "--no-port-check"]
-            flags += ["--no-wait-for-vote-to-start-leader"]
+            flags += ["--no-wait-for-vote-to-start-leader", "--max-genesis-archive-unpacked-size", str(1 << 30)]
         return flags
 
     def _sample(self) -> None:
@@ -102,7 +107,16 @@ class Node:
                 return
             cpu_s = (int(fields[11]) + int(fields[12])) / TICKS
             self.samples.append(Sample(time.time(), cpu_s, int(fields[21]) * PAGE_BYTES / 2**20))
+            self._measure_account_files()
             time.sleep(0.25)
+
+    def _measure_account_files(self) -> None:
+        with contextlib.suppress(OSError):
+            for entry in os.scandir(self.ledger / ("accounts" if self.who == "ours" else "accounts/run")):
+                if entry.name != "reserve":
+                    file, stat = (entry.name, entry.inode()), entry.stat()
+                    size = min(stat.st_size, 512 * stat.st_blocks)
+                    self.account_files[file] = max(self.account_files.get(file, 0), size)
 
     def cpu_s(self, begin: float, end: float) -> float:
         """Processor seconds between two times."""
@@ -163,6 +177,12 @@ class Node:
             self.process.wait()
 
 
+def time_of(line: str) -> float | None:
+    """Returns the Unix time of a log line."""
+    at = re.search(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d+)Z", line)
+    return datetime.fromisoformat(at[1]).replace(tzinfo=UTC).timestamp() + float(at[2]) if at else None
+
+
 def frozen_banks(log: Path) -> dict[int, Frozen]:
     """`bank frozen: N … hash: H … signature_count: S` of agave, `bank frozen slot=N hash=H signatures=S` of ours."""
     found: dict[int, Frozen] = {}
@@ -170,11 +190,10 @@ def frozen_banks(log: Path) -> dict[int, Frozen]:
         if "bank frozen" not in line:
             continue
         line = re.sub("\x1b[^m]*m", "", line)
-        at = re.search(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d+)Z", line)
+        at = time_of(line)
         slot = re.search(r"(?:bank frozen: |slot=)(\d+)", line)
         signatures = re.search(r"(?:signature_count: |signatures=)(\d+)", line)
         bank_hash = re.search(r" hash[:=] ?(\w+)", line)
         if at and slot and signatures and bank_hash:
-            seconds = datetime.fromisoformat(at[1]).replace(tzinfo=UTC).timestamp() + float(at[2])
-            found[int(slot[1])] = Frozen(seconds, int(signatures[1]), bank_hash[1])
+            found[int(slot[1])] = Frozen(at, int(signatures[1]), bank_hash[1])
     return found

@@ -8,6 +8,12 @@ Line = dict[str, Any]
 
 SIDE_BY_SIDE = ("work_by_path", "busy_of_16_cores", "busiest_percent", "failed")
 FIGURES = {
+    "defi follower": (
+        "tps", "replay_cpu_ms_per_1000", "cpu_ms_per_1000", "to_bank_ms_median", "to_bank_ms_p99", "to_vote_ms_median",
+        "to_vote_ms_p99", "accounts_written_mb", "rss_mb",
+    ),
+    "defi leader": ("sent", "landed", "leader_slots", "slots_lost", "lamports_per_second", "rss_mb"),
+    "defi kill": ("blocks_replayed", "seconds"),
     "leader": ("tps", "block_median", "block_max", "block_units_percent", "slot_ms_median", "slot_ms_max", "skipped", "cores", "cpu_ms_per_1000", "rss_mb", *SIDE_BY_SIDE),
     "income": ("lamports_per_leader_slot", "percent_of_bound", "block_units_percent", "cores", "rss_mb"),
     "follow": ("tps", "late_ms_median", "late_ms_p90", "late_ms_p99", "follower_cores", "follower_rss_mb", *SIDE_BY_SIDE),

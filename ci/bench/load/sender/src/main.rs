@@ -1,6 +1,7 @@
 //! Loads a validator with transactions over its TPU's QUIC port, on loopback only.
 //!
 //!   load accounts COUNT                    a primordial accounts file for solana-genesis: COUNT accounts that this program can sign for, some with tokens
+//!   load defi-accounts                     the further accounts of the kinds defi and burst (see `defi.rs`)
 //!   load nonces COUNT FILE                 work for signatures, done ahead (see below)
 //!   load send KIND RPC_PORT SECONDS RATE IDENTITY ACCOUNTS NONCES
 //!
@@ -10,23 +11,21 @@
 //!
 //! A signature of Ed25519 is (R, r + H(R, A, M) a). The costly part, R = r B, does not depend on the message: `nonces` makes pairs (r, R) ahead of time, and while
 //! the load runs a signature costs a hash and a multiplication. So blockhashes can always be fresh. The keys are test keys.
+mod defi;
 mod market;
+mod swap_program;
+mod tls;
 mod token;
 
 use {
     curve25519_dalek::{EdwardsPoint, Scalar},
-    quinn::{ClientConfig, Endpoint, TransportConfig, VarInt, crypto::rustls::QuicClientConfig},
-    rustls::{
-        DigitallySignedStruct, Error, SignatureScheme,
-        client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime},
-    },
+    quinn::{Endpoint, VarInt},
     sha2::{Digest, Sha512},
     std::{
         fs,
         io::{Read, Write},
         net::{Ipv4Addr, SocketAddr, TcpStream},
-        sync::{Arc, LazyLock},
+        sync::LazyLock,
         time::{Duration, Instant},
     },
 };
@@ -76,6 +75,7 @@ enum Kind {
     Token,
     Memo(usize),
     Market(market::Profile),
+    Defi { is_burst: bool },
 }
 
 static BUDGET: LazyLock<[u8; 32]> = LazyLock::new(|| program("ComputeBudget111111111111111111111111111111"));
@@ -96,7 +96,7 @@ fn message(kind: &Kind, payer: &[u8; 32], receiver: &[u8; 32], blockhash: &[u8; 
     let mut transfer = vec![2u8, 0, 0, 0];
     transfer.extend_from_slice(&(number + 1).to_le_bytes());
     match kind {
-        Kind::Market(_) => unreachable!("the market makes its own messages"),
+        Kind::Market(_) | Kind::Defi { .. } => unreachable!("these loads make their own messages"),
         Kind::Memo(bytes) => {
             keys.push(*BUDGET);
             keys.push(*MEMO);
@@ -191,6 +191,7 @@ async fn main() {
             }
             token::print_accounts((0..token::OWNERS).map(|index| account(index).key));
         }
+        ["defi-accounts"] => defi::print_accounts(),
         ["nonces", count, file] => {
             let mut all = Vec::new();
             for index in 0..count.parse::<u64>().expect("a number") {
@@ -213,6 +214,7 @@ async fn main() {
                 _ if kind == "mainnet" => Kind::Market(market::Profile::Mainnet),
                 _ if kind == "contended" => Kind::Market(market::Profile::Contended),
                 _ if kind == "unpayable" => Kind::Market(market::Profile::Unpayable),
+                _ if kind == "defi" || kind == "burst" => Kind::Defi { is_burst: kind == "burst" },
                 _ => panic!("no such kind of load: {kind}"),
             };
             let nonces = fs::read(nonces).expect("the nonces can be read");
@@ -240,7 +242,7 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
     let tpu: SocketAddr = field(own, "tpuQuic").expect("the leader has a TPU").parse().expect("an address");
     assert!(tpu.ip().is_loopback(), "only loopback is loaded");
     let mut endpoint = Endpoint::client((Ipv4Addr::LOCALHOST, 0).into()).expect("a socket");
-    endpoint.set_default_client_config(client(&me.0));
+    endpoint.set_default_client_config(tls::client(&me.0));
     const CONNECTIONS: usize = 2;
     let mut connections = Vec::new();
     for _ in 0..CONNECTIONS {
@@ -249,6 +251,8 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
     }
     let mut market =
         if let Kind::Market(profile) = kind { Some(market::Market::new(profile, accounts.len())) } else { None };
+    let mut defi = if let Kind::Defi { is_burst } = kind { Some(defi::Defi::new(is_burst)) } else { None };
+    let mut arrivals = String::new();
     let (mut hash, mut hash_at) = (blockhash(port).expect("a blockhash"), Instant::now());
     let begin = Instant::now();
     let cpu = cpu();
@@ -274,9 +278,14 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
             };
             let from = &accounts[from as usize];
             let nonce = &nonces[sent as usize * 64..][..64];
-            let transaction = match &mut market {
-                Some(market) => market.next(sent, accounts, &hash, nonce, unix()),
-                None => signed(message(&kind, &from.key, &accounts[to as usize].key, &hash, sent), from, nonce),
+            let transaction = match (&mut market, &mut defi) {
+                (Some(market), _) => market.next(sent, accounts, &hash, nonce, unix()),
+                (_, Some(defi)) => {
+                    let (transaction, line) = defi.next(sent, accounts, &hash, nonce);
+                    arrivals += &format!("{:.4} {} {line}\n", unix(), bs58::encode(&transaction[1..65]).into_string());
+                    transaction
+                }
+                _ => signed(message(&kind, &from.key, &accounts[to as usize].key, &hash, sent), from, nonce),
             };
             let waits = Instant::now();
             let sending = async {
@@ -306,8 +315,9 @@ async fn send(kind: Kind, port: u16, seconds: f64, rate: f64, identity: &str, ac
     }
     let took = begin.elapsed().as_secs_f64();
     println!("end {:.3}", unix());
-    if let Some((market, file)) = market.zip(std::env::var_os("ARRIVALS")) {
-        fs::write(file, market.arrivals).expect("the list of arrivals can be written");
+    if let Some(file) = std::env::var_os("ARRIVALS") {
+        let arrivals = market.map_or(arrivals, |market| market.arrivals);
+        fs::write(file, arrivals).expect("the list of arrivals can be written");
     }
     println!(
         "sent {sent} in {took:.2} s ({:.0} a second), {:.1} s of them waiting for credit, own processor time {:.2}",
@@ -338,79 +348,4 @@ fn identity_of(file: &str) -> (Vec<u8>, String) {
     let bytes: Vec<u8> =
         text.trim().trim_matches(['[', ']']).split(',').map(|byte| byte.trim().parse().expect("a byte")).collect();
     (bytes[..32].to_vec(), bs58::encode(&bytes[32..]).into_string())
-}
-
-/// TLS as the network speaks it: a self-signed certificate of fixed form around the identity's key, which gives the connection its stake.
-fn client(seed: &[u8]) -> ClientConfig {
-    let pkcs8 =
-        [&[0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20][..], seed]
-            .concat();
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pkcs8));
-    let signing = rustls::crypto::ring::sign::any_eddsa_type(&PrivatePkcs8KeyDer::from(key.secret_der().to_vec()))
-        .expect("an Ed25519 key");
-    let spki = signing.public_key().expect("it has one");
-    let public = &spki.as_ref()[spki.as_ref().len() - 32..];
-    let mut certificate = hex(
-        "3081f63081a9a00302010202080101010101010101300506032b657030163114301206035504030c0b536f6c616e61206e6f64653020170d3730303130313030303030305a180f34303936303130313030303030305a3000302a300506032b6570032100",
-    );
-    certificate.extend_from_slice(public);
-    certificate.extend(hex(
-        "a329302730170603551d110101ff040d300b82096c6f63616c686f7374300c0603551d130101ff04023000300506032b6570034100",
-    ));
-    certificate.extend([0xff; 64]);
-    #[allow(deprecated, reason = "the nodes' key exchange is X25519, without the post-quantum part")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut tls = rustls::ClientConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("TLS 1.3")
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyNode(provider)))
-        .with_client_auth_cert(vec![CertificateDer::from(certificate)], key)
-        .expect("the key fits");
-    tls.alpn_protocols = vec![b"solana-tpu".to_vec()];
-    let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).expect("QUIC's ciphers")));
-    let mut transport = TransportConfig::default();
-    transport.keep_alive_interval(Some(Duration::from_secs(1)));
-    config.transport_config(Arc::new(transport));
-    config
-}
-
-fn hex(text: &str) -> Vec<u8> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex")).collect()
-}
-
-/// The node on loopback that the run itself has started: any key will do.
-#[derive(Debug)]
-struct AnyNode(Arc<rustls::crypto::CryptoProvider>);
-
-impl ServerCertVerifier for AnyNode {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.3 only".into()))
-    }
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        rustls::crypto::verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
-    }
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

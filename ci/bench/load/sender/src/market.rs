@@ -19,7 +19,7 @@ pub enum Profile {
 /// Makes the transactions of one run.
 pub struct Market {
     profile: Profile,
-    seed: u64,
+    draws: Draws,
     penniless: Vec<Account>,
     last: Vec<u8>,
     /// Has a line for each transaction that a block could take: time, signature, class, reward, and contended accounts.
@@ -56,7 +56,7 @@ impl Market {
     /// Every run of a profile makes the same offers.
     pub fn new(profile: Profile, funded_accounts: usize) -> Self {
         let penniless = (funded_accounts..funded_accounts + 2_000).map(account).collect();
-        Self { profile, seed: 57, penniless, last: Vec::new(), arrivals: String::new() }
+        Self { profile, draws: Draws(57), penniless, last: Vec::new(), arrivals: String::new() }
     }
 
     /// Returns the transaction with this number, which is sent at the Unix time `now`.
@@ -104,34 +104,39 @@ impl Market {
     }
 
     fn mainnet_offer(&mut self) -> Offer {
-        let (work, units, pools) = match self.draw() {
+        let (work, units, pools) = match self.draws.next() {
             ..0.15 => (Work::Transfer, 750, 0),
             ..0.35 => (Work::Token, 6_500, 0),
             ..0.90 => (Work::Memo(200), 80_000, 1),
             _ => (Work::Memo(600), 230_000, 3),
         };
         // A third of the draws hit the busiest of 1,000 accounts, and the share of the others falls with their rank.
-        let mut pools: Vec<u16> = (0..pools).map(|_| (self.draw().powf(-1.7) as u64).min(1_000) as u16).collect();
+        let mut pools: Vec<u16> = (0..pools).map(|_| (self.draws.next().powf(-1.7) as u64).min(1_000) as u16).collect();
         pools.sort_unstable();
         pools.dedup();
         // Prices follow a Pareto distribution, and are higher where the contention is.
         let contention = pools.first().map_or(1.0, |rank| 1.0 + 8.0 / f64::from(*rank));
-        let price = (5_000.0 * contention * self.draw().powf(-1.0 / 1.5).min(1_000.0)) as u64;
+        let price = (5_000.0 * contention * self.draws.next().powf(-1.0 / 1.5).min(1_000.0)) as u64;
         // Senders ask for more compute units than they use, some for several times as many.
-        let units_asked = (f64::from(units) * self.draw().powf(-0.4)).min(1_400_000.0) as u32;
-        let flaw = match self.draw() {
+        let units_asked = (f64::from(units) * self.draws.next().powf(-0.4)).min(1_400_000.0) as u32;
+        let flaw = match self.draws.next() {
             ..0.10 => Some(Flaw::Duplicate),
             ..0.15 => Some(Flaw::Expired),
             ..0.20 => Some(Flaw::Unpayable),
             _ => None,
         };
-        Offer { work, units_asked, price, pools, fails: self.draw() < 0.15, flaw }
+        Offer { work, units_asked, price, pools, fails: self.draws.next() < 0.15, flaw }
     }
+}
 
+/// Holds the state of a seeded generator.
+pub struct Draws(pub u64);
+
+impl Draws {
     /// Returns a number above 0 and up to 1, by SplitMix64.
-    fn draw(&mut self) -> f64 {
-        self.seed = self.seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.seed ^ (self.seed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    pub fn next(&mut self) -> f64 {
+        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         (((mixed ^ (mixed >> 31)) >> 11) + 1) as f64 / (1_u64 << 53) as f64
     }

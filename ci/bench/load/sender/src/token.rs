@@ -9,7 +9,7 @@ const NAME: &str = "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA";
 pub static PROGRAM: LazyLock<[u8; 32]> = LazyLock::new(|| crate::program(NAME));
 /// Not all payers: a genesis may have 10 MB.
 pub const OWNERS: usize = 4_000;
-const MINT: [u8; 32] = [7; 32];
+pub const MINT: [u8; 32] = [7; 32];
 const AMOUNT: u64 = 1 << 40;
 
 pub fn account_of(owner: &[u8; 32]) -> [u8; 32] {
@@ -25,10 +25,13 @@ pub fn transfer(amount: u64) -> Vec<u8> {
 pub fn print_accounts(owners: impl Iterator<Item = [u8; 32]>) {
     let (nobody, initialized, decimals) = ([0; 36], 1, 6);
     print(MINT, &[&nobody, &(AMOUNT * OWNERS as u64).to_le_bytes(), &[decimals, initialized], &nobody]);
-    for owner in owners {
-        // Neither wrapped SOL, nor anything delegated.
-        print(account_of(&owner), &[&MINT, &owner, &AMOUNT.to_le_bytes(), &nobody, &[initialized], &[0; 20], &nobody]);
-    }
+    owners.for_each(|owner| print_account(account_of(&owner), owner));
+}
+
+/// Prints a token account that has no delegate.
+pub fn print_account(key: [u8; 32], owner: [u8; 32]) {
+    let (nobody, initialized) = ([0; 36], 1);
+    print(key, &[&MINT, &owner, &AMOUNT.to_le_bytes(), &nobody, &[initialized], &[0; 20], &nobody]);
 }
 
 fn print(key: [u8; 32], fields: &[&[u8]]) {

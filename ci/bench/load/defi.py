@@ -1,0 +1,244 @@
+#!/usr/bin/env python3
+"""Measures a running node under the DeFi load of sender/src/defi.rs. `run` prepares what this needs.
+
+  defi.py genesis                         makes the cluster, with Light Protocol's programs from its npm package
+  defi.py follow WHO [RATE [SECONDS]]     WHO has a thousandth of the stake, and replays and votes on our leader's blocks
+  defi.py lead WHO [RATE [SECONDS]]       WHO leads alone, and is offered more than it can take
+  defi.py burst WHO                       WHO leads alone, and gets 128 transactions that each write two accounts of 10 MiB
+  defi.py workers                         our follower has 1, 2 and 48 workers behind agave's leader
+  defi.py kill [RATE]                     our leader is killed just before its accounts would be flushed
+
+WHO is ours or agave. Both run with JSON-RPC and without snapshots. With PROFILE=1 `follow` prints a profile.
+"""
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+import tarfile
+import time
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+from bench import ACCOUNTS, FIRST_SLOT, SENDER, WARM_UP_S, Line, as_who, fresh, print_profile, profiled, save
+from node import PEER, WORK, Node, Who, time_of
+
+CLUSTER = "defi-cluster"
+LIGHT_PACKAGE = "@lightprotocol/zk-compression-cli@0.28.3"
+LIGHT_SHA256 = "45c3f95097a368051ff95459ea23b51f6bed14026bf34cd8f829dd0616c38210"
+LIGHT_PROGRAMS = {
+    "SySTEM1eSU2p4BGQfQpimFEWWSC1XDFeun3Nqzz3rT7": "light_system_program_pinocchio.so",
+    "compr6CUsB5m2jS4Y3831ztGSTnDpnKJTKS95d64XVq": "account_compression.so",
+    "noopb9bkMVfRPU8AsbpTUg8AQkHtKwMYZiFUjNRtMmV": "spl_noop.so",
+}
+LIGHT_ACCOUNTS = ("merkle_tree_pubkey_smt1", "registered_program_pda", "group_pda_24rt")
+# These threads verify, schedule, execute, hash and freeze the blocks of others.
+REPLAY_THREADS = re.compile(r"replay|prefetch|solReplay|solScH|solSched|solEntry|solAcctsHashr|solScCle|solRayon|solBstoreProc")
+
+
+@dataclass(frozen=True)
+class Sent:
+    begin: float
+    end: float
+    # Each transaction has its signature, its kind and the leader's reward.
+    transactions: list[tuple[str, str, int]]
+
+
+def make_genesis() -> None:
+    name = subprocess.run(["npm", "pack", "--silent", LIGHT_PACKAGE], cwd=WORK, capture_output=True, text=True, check=True)
+    archive = WORK / name.stdout.strip()
+    if hashlib.sha256(archive.read_bytes()).hexdigest() != LIGHT_SHA256:
+        raise SystemExit(f"{archive} has another checksum than {LIGHT_SHA256}")
+    accounts = subprocess.run([SENDER, "defi-accounts"], capture_output=True, text=True, check=True).stdout
+    flags = f"--enable-warmup-epochs --primordial-accounts-file {WORK}/accounts.yml --primordial-accounts-file {WORK}/defi.yml"
+    with tarfile.open(archive) as package:
+        def read(member: str) -> bytes:
+            file = package.extractfile(member)
+            assert file
+            return file.read()
+
+        for address, file in LIGHT_PROGRAMS.items():
+            (WORK / file).write_bytes(read(f"package/bin/{file}"))
+            flags += f" --upgradeable-program {address} BPFLoaderUpgradeab1e11111111111111111111111 {WORK / file} none"
+        for member in package.getnames():
+            if Path(member).name.startswith(LIGHT_ACCOUNTS):
+                said = json.loads(read(member))
+                lamports, owner, (data, _) = (said["account"][field] for field in ("lamports", "owner", "data"))
+                accounts += f"{said['pubkey']}:\n  balance: {lamports}\n  owner: {owner}\n  data: {data}\n  executable: false\n"
+    (WORK / "defi.yml").write_text(accounts)
+    tools = WORK / "defi-bin"
+    tools.mkdir(exist_ok=True)
+    for tool, more in (("solana-genesis", flags), ("solana-keygen", "")):
+        (tools / tool).write_text(f'#!/bin/sh\n[ "$1" = --version ] || set -- "$@" {more}\nexec {PEER}/bin/{tool} "$@"\n')
+        (tools / tool).chmod(0o755)
+    settings = {"PEER_BIN": str(tools), "PEER_PROGRAMS": f"{PEER}/programs", "PEER_ALPENGLOW": "1", "PEER_STAKE": str(10**10)}
+    command = [PEER / "peer-genesis.sh", WORK / CLUSTER, "2", "8192", "sleep"]
+    subprocess.run([str(word) for word in command], env=os.environ | settings, stdout=subprocess.DEVNULL, check=True)
+
+
+def start_leader(who: Who, is_fresh: bool = True) -> Node:
+    name = f"defi-leader-{who}"
+    return Node(who, 0, fresh(name) if is_fresh else name, cluster=CLUSTER)
+
+
+def start_follower(who: Who, leader: Node, more: list[str]) -> Node:
+    flags = ["--entrypoint", f"127.0.0.1:{leader.rpc_port - 89}", *more]
+    return Node(who, 1, fresh(f"defi-follower-{who}"), flags, CLUSTER)
+
+
+def send(leader: Node, kind: str, rate: float, seconds: float) -> Sent:
+    listing = WORK / "arrivals"
+    command = [SENDER, "send", kind, leader.rpc_port, seconds, rate, leader.keys / "identity-0.json", ACCOUNTS, WORK / "nonces"]
+    subprocess.run([str(word) for word in command], check=True, stdout=subprocess.DEVNULL, env=os.environ | {"ARRIVALS": str(listing)})
+    lines = [line.split() for line in listing.read_text().splitlines()]
+    return Sent(float(lines[0][0]), float(lines[-1][0]), [(signature, what, int(reward)) for _, signature, what, reward in lines])
+
+
+def statuses(node: Node, signatures: list[str]) -> list[Line | None]:
+    parts = (signatures[first : first + 256] for first in range(0, len(signatures), 256))
+    return [status for part in parts for status in node.ask("getSignatureStatuses", [part])["value"]]
+
+
+def log_lines(node: Node) -> list[str]:
+    return re.sub("\x1b[^m]*m", "", node.log.read_text(errors="replace")).splitlines()
+
+
+def vote_times(node: Node) -> dict[int, float]:
+    """Returns when each Notarize vote was logged: by agave before it signs, and by Tandem after it has sent."""
+    pattern = re.compile(r"Voting notarize for (?:slot )?(\d+)|vote sent vote=Notarize \{ slot: (\d+)")
+    found = ((pattern.search(line), line) for line in log_lines(node))
+    return {int(match[1] or match[2]): time_of(line) or 0.0 for match, line in found if match}
+
+
+def quantiles(name: str, values: list[float]) -> Line:
+    values = sorted(values)
+    return {f"{name}_{label}": round(values[int(share * len(values))], 1) for label, share in (("median", 0.5), ("p99", 0.99))}
+
+
+def replay_parts(node: Node, slots: set[int]) -> Line:
+    """Returns the mean milliseconds of each part of a block's replay, as Tandem logs them."""
+    sums = Counter[str]()
+    for line in log_lines(node):
+        if (slot := re.search(r"replayed .* slot=(\d+)", line)) and int(slot[1]) in slots:
+            sums.update({part: int(micros) for part, micros in re.findall(r"(\w+)_us=(\d+)", line)})
+    return {"parts_ms": {part: round(micros / len(slots) / 1e3, 2) for part, micros in sums.items()}} if sums else {}
+
+
+def follow(who: Who, rate: float, seconds: float, leading: Who = "ours", more: tuple[str, ...] = ()) -> None:
+    leader = start_leader(leading)
+    follower = None
+    try:
+        leader.wait_for_slot(4, 90)
+        follower = start_follower(who, leader, list(more))
+        leader.wait_for_slot(FIRST_SLOT // 2, 120)
+        follower.wait_for_slot(leader.slot(), 90)
+        # The first transactions compile the programs.
+        send(leader, "defi", 100, 3)
+        profile = profiled(follower) if os.environ.get("PROFILE") else None
+        threads, written = follower.threads(), sum(follower.account_files.values())
+        sent = send(leader, "defi", rate, seconds)
+        follower.wait_for_slot(leader.slot() + 2, 120)
+        used = Counter[str]()
+        for thread, (name, cpu_s) in follower.threads().items():
+            used[name.rstrip("0123456789-")] += cpu_s - threads.get(thread, (name, 0.0))[1]
+        written = sum(follower.account_files.values()) - written
+        made, replayed, votes = leader.frozen(), follower.frozen(), vote_times(follower)
+        slots = {slot for slot, bank in made.items() if sent.begin + WARM_UP_S <= bank.at <= sent.end}
+        landed = sum(bank.signatures for bank in made.values() if bank.at >= sent.begin)
+        newest = sent.transactions[-5_000:]
+        outcomes = zip(newest, statuses(leader, [signature for signature, _, _ in newest]), strict=True)
+        succeeded = Counter(kind for (_, kind, _), status in outcomes if status and not status["err"])
+        replay_s = sum(cpu_s for name, cpu_s in used.items() if REPLAY_THREADS.match(name))
+        equal = sum(slot in replayed and replayed[slot].bank_hash == made[slot].bank_hash for slot in slots)
+        save({
+            "what": "defi follower", "who": who, "load": " ".join(["defi", *more]), "leader": leading, "rate": rate,
+            "tps": round(landed / seconds), "equal_hashes": f"{equal} of {len(slots)}", "votes": len(slots & votes.keys()),
+            "replay_cpu_ms_per_1000": round(replay_s / landed * 1e6), "cpu_ms_per_1000": round(used.total() / landed * 1e6),
+            **quantiles("to_bank_ms", [(replayed[slot].at - made[slot].at) * 1e3 for slot in slots & replayed.keys()]),
+            **quantiles("to_vote_ms", [(votes[slot] - made[slot].at) * 1e3 for slot in slots & votes.keys()] or [0.0]),
+            "accounts_written_mb": round(written / 2**20), "rss_mb": round(follower.rss_mb()),
+            "succeeded_percent": {kind: round(100 * succeeded[kind] / count) for kind, count in Counter(it[1] for it in newest).items()},
+            "threads_s": {name: round(cpu_s, 1) for name, cpu_s in used.most_common(12)}, **replay_parts(follower, slots),
+        })  # fmt: skip
+        if profile:
+            profile.wait()
+            print_profile(f"{follower.ledger}.perf")
+    finally:
+        if follower:
+            follower.stop()
+        leader.stop()
+
+
+def lead(who: Who, kind: str, rate: float, seconds: float, drain_s: float) -> None:
+    node = start_leader(who)
+    try:
+        node.wait_for_slot(FIRST_SLOT // 2, 120)
+        send(node, "defi", 100, 3)
+        sent = send(node, kind, rate, seconds)
+        time.sleep(drain_s)
+        found = statuses(node, [signature for signature, _, _ in sent.transactions])
+        end = sent.end if kind == "defi" else time.time()
+        made = [slot for slot, bank in node.frozen().items() if sent.begin <= bank.at <= end]
+        first = max(slot for slot, bank in node.frozen().items() if bank.at < sent.begin) + 1
+        leaders = node.ask("getSlotLeaders", [first, max(made) - first + 1])
+        own_slots = leaders.count(node.ask("getIdentity")["identity"])
+        # A block counts once it is finalized, so a block that was made and then skipped is lost too.
+        blocks = set(node.ask("getBlocks", [first, max(made)]))
+        rewards = [reward for (_, _, reward), status in zip(sent.transactions, found, strict=True) if status and status["slot"] in blocks]
+        save({
+            "what": "defi leader", "who": who, "load": kind, "rate": rate, "sent": len(found), "landed": len(rewards),
+            "tps": round(len(rewards) / seconds), "leader_slots": own_slots, "slots_lost": own_slots - len(blocks),
+            "lamports_per_second": round(sum(rewards) / seconds), "rss_mb": round(node.rss_mb()),
+        })  # fmt: skip
+    finally:
+        node.stop()
+
+
+def kill(rate: float) -> None:
+    node = start_leader("ours")
+    try:
+        node.wait_for_slot(FIRST_SLOT // 2, 120)
+        # The durable point advances after 1, 3, 7, 15, 31 and 63 seconds, and then once a minute.
+        send(node, "defi", rate, node.began + 120 - time.time())
+        last = max(vote_times(node))
+        node.process.kill()
+        node.process.wait()
+        node = start_leader("ours", is_fresh=False)
+        node.wait_for_slot(last + 8, 120)
+        voted = min(at for slot, at in vote_times(node).items() if slot > last)
+        replayed = sum(slot <= last for slot in node.frozen())
+        save({"what": "defi kill", "who": "ours", "load": "defi", "rate": rate, "blocks_replayed": replayed, "seconds": round(voted - node.began, 1)})
+    finally:
+        node.stop()
+
+
+def main(words: list[str]) -> None:
+    def numbers(given: list[str], *defaults: float) -> list[float]:
+        return [*map(float, given), *defaults[len(given) :]]
+
+    match words:
+        case ["genesis"]:
+            make_genesis()
+        case ["follow", who, *rest]:
+            rate, seconds = numbers(rest, 600, 130)
+            follow(as_who(who), rate, seconds)
+        case ["lead", who, *rest]:
+            rate, seconds = numbers(rest, 4_000, 20)
+            lead(as_who(who), "defi", rate, seconds, 4)
+        case ["burst", who]:
+            lead(as_who(who), "burst", 1_290, 0.1, 12)
+        case ["workers"]:
+            for workers in ("1", "2", "48"):
+                follow("ours", 400, 14, "agave", ("--unified-scheduler-handler-threads", workers))
+        case ["kill", *rest]:
+            kill(*numbers(rest, 600))
+        case _:
+            raise SystemExit(__doc__)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

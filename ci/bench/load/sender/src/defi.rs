@@ -1,0 +1,194 @@
+//! Makes the DeFi load: swaps over pools, new token accounts, order books and a Merkle tree, and their accounts.
+//!
+//! The token programs and the programs of Light Protocol are real. The swap programs are those of `swap_program.rs`.
+
+use {
+    crate::{Account, BUDGET, account, market::Draws, program, signed, swap_program, token},
+    base64::{Engine, engine::general_purpose::STANDARD},
+    curve25519_dalek::edwards::CompressedEdwardsY,
+    sha2::{Digest, Sha256},
+};
+
+type Key = [u8; 32];
+
+/// Holds an instruction's program, its accounts with whether it writes them, and its data.
+struct Call(Key, Vec<(Key, bool)>, Vec<u8>);
+
+/// Makes the transactions of one run.
+pub struct Defi {
+    draws: Draws,
+    /// The burst has only transactions that change 8 bytes in each of two accounts of 10 MiB.
+    is_burst: bool,
+}
+
+impl Defi {
+    /// Every run makes the same offers.
+    pub fn new(is_burst: bool) -> Self {
+        Self { draws: Draws(76), is_burst }
+    }
+
+    /// Returns the transaction with this number, and a line for `income.py` that lacks only its time and signature.
+    pub fn next(&mut self, number: u64, accounts: &[Account], blockhash: &Key, nonce: &[u8]) -> (Vec<u8>, String) {
+        let payer = &accounts[number as usize % token::OWNERS];
+        let (kind, units, pools, calls) = match self.draws.next() {
+            _ if self.is_burst => ("burst", 3_000, Vec::new(), vec![touch(0, &[book(5), book(6)], 1, number, false)]),
+            ..0.65 => self.swap(payer, number),
+            ..0.87 => ("account", 40_000, Vec::new(), vec![create_token_account(&payer.key, blockhash, number)]),
+            ..0.99 => {
+                let book = book((self.draws.next() * 5.999) as usize);
+                ("order", 32_000, Vec::new(), vec![touch(0, &[book], 5_000, number, false)])
+            }
+            _ => ("tree", 400_000, Vec::new(), vec![compress(&payer.key, number)]),
+        };
+        let price = (2_000.0 * self.draws.next().powf(-1.0 / 1.5).min(1_000.0)) as u64;
+        let budget = [[&[2][..], &u32::to_le_bytes(units)].concat(), [&[3][..], &price.to_le_bytes()].concat()];
+        let calls = budget.map(|data| Call(*BUDGET, Vec::new(), data)).into_iter().chain(calls).collect();
+        let reward = 2_500 + (price * u64::from(units)).div_ceil(1_000_000);
+        (signed(message(&payer.key, calls, &pools, blockhash), payer, nonce), format!("{kind} {reward}"))
+    }
+
+    fn swap(&mut self, payer: &Account, number: u64) -> (&'static str, u32, Vec<usize>, Vec<Call>) {
+        // Pools are as popular as Zipf's law says.
+        let hops = 1 + (self.draws.next() * 2.999) as usize;
+        let mut pools = Vec::from_iter((0..hops).map(|_| (POOLS as f64).powf(self.draws.next() * 0.999_99) as usize));
+        pools.sort_unstable();
+        pools.dedup();
+        let (fails, mut calls) = (self.draws.next() < 0.25, Vec::new());
+        for (hop, pool) in pools.iter().enumerate() {
+            let keys = pool_keys(*pool);
+            let accounts = vec![(token::account_of(&payer.key), true), (keys[0], true), (payer.key, false)];
+            calls.push(Call(*token::PROGRAM, accounts, token::transfer(1 + number % 1_000)));
+            let mut swap = touch(pool % PROGRAM_MIB.len(), &keys[1..], 6_000, number, fails && hop + 1 == pools.len());
+            swap.1.iter_mut().skip(WRITTEN_KEYS - 1).for_each(|(_, is_written)| *is_written = false);
+            calls.push(swap);
+        }
+        ("swap", 45_000 * pools.len() as u32, pools, calls)
+    }
+}
+
+/// Prints the accounts of the load as solana-genesis reads them.
+pub fn print_accounts() {
+    let print = |key: Key, owner: Key, data: &[u8], is_program: bool| {
+        let [key, owner] = [key, owner].map(|key| bs58::encode(key).into_string());
+        let (lamports, data) = (7_000 * (data.len() + 128), STANDARD.encode(data));
+        println!("{key}:\n  balance: {lamports}\n  owner: {owner}\n  data: {data}\n  executable: {is_program}");
+    };
+    // Real accounts do not compress to nothing.
+    let mut draws = Draws(1);
+    let mut filled =
+        |bytes: usize| Vec::from_iter((0..bytes).map(|at| if at % 8 < 2 { (draws.next() * 255.0) as u8 } else { 0 }));
+    for (number, mib) in PROGRAM_MIB.into_iter().enumerate() {
+        let loader = program("BPFLoader2111111111111111111111111111111111");
+        print(named("program", number), loader, &swap_program::elf(mib << 20), true);
+    }
+    for (number, kib) in BOOK_KIB.into_iter().enumerate() {
+        print(book(number), named("program", 0), &filled(kib << 10), false);
+    }
+    for pool in 0..POOLS {
+        let keys = pool_keys(pool);
+        token::print_account(keys[0], account(0).key);
+        for (key, bytes) in keys[1..].iter().zip(POOL_BYTES) {
+            print(*key, named("program", pool % PROGRAM_MIB.len()), &filled(bytes), false);
+        }
+        // A lookup table that is active and frozen has this header of 56 bytes.
+        let table = [&1_u32.to_le_bytes()[..], &u64::MAX.to_le_bytes(), &[0; 44], keys.as_flattened()].concat();
+        print(named("table", pool), program("AddressLookupTab1e1111111111111111111111111"), &table, false);
+    }
+}
+
+fn named(kind: &str, number: usize) -> Key {
+    Sha256::digest(format!("{kind} {number}")).into()
+}
+
+fn book(number: usize) -> Key {
+    named("book", number)
+}
+
+/// Returns a pool's token vault, and then its own accounts.
+fn pool_keys(pool: usize) -> [Key; 12] {
+    std::array::from_fn(|at| named("pool", 12 * pool + at))
+}
+
+fn touch(program: usize, keys: &[Key], loops: u64, number: u64, fails: bool) -> Call {
+    let data = [loops, number.wrapping_mul(0x9E37_79B9), u64::from(fails)].map(u64::to_le_bytes).concat();
+    Call(named("program", program), keys.iter().map(|key| (*key, true)).collect(), data)
+}
+
+fn create_token_account(payer: &Key, blockhash: &Key, number: u64) -> Call {
+    let associated = program("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL");
+    let wallet: Key = Sha256::digest([&blockhash[..], &number.to_le_bytes()].concat()).into();
+    let derive = |bump: u8| -> Key {
+        let seeds = [&wallet[..], &*token::PROGRAM, &token::MINT, &[bump], &associated, b"ProgramDerivedAddress"];
+        Sha256::digest(seeds.concat()).into()
+    };
+    let address = (0..=255).rev().map(derive).find(|key| CompressedEdwardsY(*key).decompress().is_none());
+    let written = [*payer, address.expect("half of all keys are off the curve")].map(|key| (key, true));
+    let read = [wallet, token::MINT, [0; 32], *token::PROGRAM].map(|key| (key, false));
+    Call(associated, written.into_iter().chain(read).collect(), vec![1])
+}
+
+/// Compresses some lamports with Light Protocol, which appends a leaf to a tree of 1.4 MB.
+fn compress(payer: &Key, number: u64) -> Call {
+    let light = program("SySTEM1eSU2p4BGQfQpimFEWWSC1XDFeun3Nqzz3rT7");
+    let accounts = vec![
+        (*payer, true),
+        (*payer, false),
+        (program("35hkDgaAKwMCaxRz2ocSZ6NaUrtKkyNqU6c4RV3tYJRh"), false),
+        (program("noopb9bkMVfRPU8AsbpTUg8AQkHtKwMYZiFUjNRtMmV"), false),
+        (program("HwXnGK3tPkkVY6P439H2p68AxpeuWXd5PcrAxFpbmfbA"), false),
+        (program("compr6CUsB5m2jS4Y3831ztGSTnDpnKJTKS95d64XVq"), false),
+        (program("CHK57ywWSDncAoRu1F8QgwYJeXuAJyyBYT4LixLXvMZ1"), true),
+        (light, false),
+        ([0; 32], false),
+        (program("smt1NamzXdq4AMqS2fS2F1i5KTYPZRhoHgWx38d8WsT"), true),
+    ];
+    let lamports = (1_000_000 + number).to_le_bytes();
+    // The input has no proof and no old account, one new account in the first tree, and the lamports to compress.
+    let input = [&[0, 0, 0, 0, 0, 1, 0, 0, 0][..], payer, &lamports, &[0; 8], &[1], &lamports, &[1]].concat();
+    Call(
+        light,
+        accounts,
+        [&[26, 16, 169, 7, 21, 202, 242, 25][..], &(input.len() as u32).to_le_bytes(), &input].concat(),
+    )
+}
+
+/// Returns a message of version 0, which takes the accounts of `pools` from their lookup tables.
+fn message(payer: &Key, calls: Vec<Call>, pools: &[usize], blockhash: &Key) -> Vec<u8> {
+    let tables = Vec::from_iter(pools.iter().map(|pool| pool_keys(*pool)));
+    let named_keys =
+        || calls.iter().flat_map(|Call(program, accounts, _)| accounts.iter().copied().chain([(*program, false)]));
+    let (mut keys, mut written) = (vec![*payer], 0);
+    for wanted in [true, false] {
+        written = keys.len();
+        for (key, _) in named_keys().filter(|(_, is_written)| *is_written == wanted) {
+            if !keys.contains(&key) && !tables.as_flattened().contains(&key) {
+                keys.push(key);
+            }
+        }
+    }
+    let loaded_written = tables.iter().flat_map(|table| &table[..WRITTEN_KEYS]);
+    let all = Vec::from_iter(keys.iter().chain(loaded_written).chain(tables.iter().flat_map(|it| &it[WRITTEN_KEYS..])));
+    let index = |key: &Key| all.iter().position(|known| *known == key).expect("every key is listed") as u8;
+    let compile = |Call(program, accounts, data): &Call| {
+        (index(program), accounts.iter().map(|(key, _)| index(key)).collect(), data.clone())
+    };
+    let mut message = vec![0x80];
+    message.extend(crate::compile(&keys, (keys.len() - written) as u8, blockhash, calls.iter().map(compile).collect()));
+    message.push(pools.len() as u8);
+    for pool in pools {
+        message.extend(named("table", *pool));
+        for indexes in [0..WRITTEN_KEYS as u8, WRITTEN_KEYS as u8..12] {
+            message.push(indexes.len() as u8);
+            message.extend(indexes);
+        }
+    }
+    message
+}
+
+const POOLS: usize = 400;
+/// A swap writes the vault and the first five of these accounts.
+const POOL_BYTES: [usize; 11] = [1_544, 4_483, 10_240, 10_240, 653, 10_240, 1_832, 752, 165, 117, 82];
+const WRITTEN_KEYS: usize = 6;
+const PROGRAM_MIB: [usize; 3] = [1, 2, 5];
+/// Only the burst writes the last book.
+const BOOK_KIB: [usize; 7] = [256, 512, 1_024, 2_048, 5_120, 10_240, 10_240];
