@@ -6,6 +6,8 @@
 #[macro_use]
 extern crate tandem_env;
 
+#[cfg(feature = "jemalloc")]
+mod allocator;
 mod commands;
 mod config;
 
@@ -22,19 +24,10 @@ use {
     tandem_telemetry::logging,
 };
 
-#[cfg(feature = "jemalloc")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// By default jemalloc returns each buffer of 8 MiB or more to the kernel at once, and every write to a large account
-/// would then fault its copy in again.
-#[cfg(feature = "jemalloc")]
-// SAFETY: jemalloc reads this symbol as a pointer to a C string, and nothing else defines it.
-#[unsafe(export_name = "_rjem_malloc_conf")]
-static MALLOC_CONF: &[u8; 21] = b"oversize_threshold:0\0";
-
 fn main() -> ExitCode {
     signals::hold();
+    #[cfg(feature = "jemalloc")]
+    allocator::return_memory_regularly();
     args::set_commit(env!("TANDEM_COMMIT"));
     // First: what systemd has made of a slip may be no command line at all.
     let words = flags_file::check_environment_file().and_then(|()| flags_file::expand(std::env::args_os().collect()));

@@ -20,7 +20,7 @@ import subprocess
 import sys
 import tarfile
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -114,6 +114,13 @@ def vote_times(node: Node) -> dict[int, float]:
     return {int(match[1] or match[2]): time_of(line) or 0.0 for match, line in found if match}
 
 
+def last_shred_times(leader: Node) -> dict[int, float]:
+    """Returns when our leader had sent each block. For agave's leader it is when the bank was frozen."""
+    found = ((re.search(r"last shred sent slot=(\d+)", line), line) for line in log_lines(leader))
+    sent = {int(match[1]): time_of(line) or 0.0 for match, line in found if match}
+    return {slot: bank.at for slot, bank in leader.frozen().items()} | sent
+
+
 def quantiles(name: str, values: list[float]) -> Line:
     values = sorted(values)
     return {f"{name}_{label}": round(values[int(share * len(values))], 1) for label, share in (("median", 0.5), ("p99", 0.99))}
@@ -142,11 +149,12 @@ def follow(who: Who, rate: float, seconds: float, leading: Who = "ours", more: t
         threads, written = follower.threads(), sum(follower.account_files.values())
         sent = send(leader, "defi", rate, seconds)
         follower.wait_for_slot(leader.slot() + 2, 120)
-        used = Counter[str]()
+        used: defaultdict[str, float] = defaultdict(float)
         for thread, (name, cpu_s) in follower.threads().items():
             used[name.rstrip("0123456789-")] += cpu_s - threads.get(thread, (name, 0.0))[1]
         written = sum(follower.account_files.values()) - written
         made, replayed, votes = leader.frozen(), follower.frozen(), vote_times(follower)
+        ended = last_shred_times(leader)
         slots = {slot for slot, bank in made.items() if sent.begin + WARM_UP_S <= bank.at <= sent.end}
         landed = sum(bank.signatures for bank in made.values() if bank.at >= sent.begin)
         newest = sent.transactions[-5_000:]
@@ -157,12 +165,13 @@ def follow(who: Who, rate: float, seconds: float, leading: Who = "ours", more: t
         save({
             "what": "defi follower", "who": who, "load": " ".join(["defi", *more]), "leader": leading, "rate": rate,
             "tps": round(landed / seconds), "equal_hashes": f"{equal} of {len(slots)}", "votes": len(slots & votes.keys()),
-            "replay_cpu_ms_per_1000": round(replay_s / landed * 1e6), "cpu_ms_per_1000": round(used.total() / landed * 1e6),
-            **quantiles("to_bank_ms", [(replayed[slot].at - made[slot].at) * 1e3 for slot in slots & replayed.keys()]),
-            **quantiles("to_vote_ms", [(votes[slot] - made[slot].at) * 1e3 for slot in slots & votes.keys()] or [0.0]),
+            "replay_cpu_ms_per_1000": round(replay_s / landed * 1e6), "cpu_ms_per_1000": round(sum(used.values()) / landed * 1e6),
+            **quantiles("to_bank_ms", [(replayed[slot].at - ended[slot]) * 1e3 for slot in slots & replayed.keys()]),
+            **quantiles("to_vote_ms", [(votes[slot] - ended[slot]) * 1e3 for slot in slots & votes.keys()] or [0.0]),
             "accounts_written_mb": round(written / 2**20), "rss_mb": round(follower.rss_mb()),
             "succeeded_percent": {kind: round(100 * succeeded[kind] / count) for kind, count in Counter(it[1] for it in newest).items()},
-            "threads_s": {name: round(cpu_s, 1) for name, cpu_s in used.most_common(12)}, **replay_parts(follower, slots),
+            "threads_s": {name: round(cpu_s, 1) for name, cpu_s in sorted(used.items(), key=lambda it: -it[1])[:12]},
+            **replay_parts(follower, slots),
         })  # fmt: skip
         if profile:
             profile.wait()
@@ -202,8 +211,10 @@ def kill(rate: float) -> None:
     node = start_leader("ours")
     try:
         node.wait_for_slot(FIRST_SLOT // 2, 120)
-        # The durable point advances after 1, 3, 7, 15, 31 and 63 seconds, and then once a minute.
-        send(node, "defi", rate, node.began + 120 - time.time())
+        send(node, "defi", rate, 3)
+        # The durable point advances every 300 slots, of which some 5 pass in a second.
+        durable = int((node.ledger / "durable-root").read_text())
+        send(node, "defi", rate, (durable + 270 - node.slot()) / 5.4)
         last = max(vote_times(node))
         node.process.kill()
         node.process.wait()
@@ -224,7 +235,7 @@ def main(words: list[str]) -> None:
         case ["genesis"]:
             make_genesis()
         case ["follow", who, *rest]:
-            rate, seconds = numbers(rest, 600, 130)
+            rate, seconds = numbers(rest, 600, 170)
             follow(as_who(who), rate, seconds)
         case ["lead", who, *rest]:
             rate, seconds = numbers(rest, 4_000, 20)

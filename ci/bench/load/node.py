@@ -25,10 +25,12 @@ OURS = os.environ.get("VALIDATOR", "target/release/validator")
 PEER = Path(os.environ.get("PEER", "peer"))
 KEYS = WORK / "cluster/keys"
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+# agave takes the default size for its sockets, and its guide asks operators to raise that.
+UDP_BUFFER_BYTES_MIN = 4 << 20
 TICKS = os.sysconf("SC_CLK_TCK")
 # Both log each frozen bank and each vote, and nothing else that costs time.
 LOG = "warn,tandem_bank::freeze=debug,solana_runtime::bank=info,solana_ledger::blockstore_processor=info"
-LOG += ",tandem_node::stages::promise=debug,tandem_node::stages::replay::timings=debug,agave_votor::event_handler=info"
+LOG += ",tandem_node::stages::shreds=debug,tandem_node::stages::promise=debug,tandem_node::stages::replay::timings=debug,agave_votor::event_handler=info"
 
 
 @dataclass(frozen=True)
@@ -60,6 +62,8 @@ class Node:
         self.account_files: dict[tuple[str, int], int] = {}
         base = 30_000 + 200 * place + (100 if who == "agave" else 0)
         self.rpc_port = base + 90
+        if who == "agave" and place > 0 and int(Path("/proc/sys/net/core/rmem_default").read_text()) < UDP_BUFFER_BYTES_MIN:
+            raise SystemExit(f"agave would drop shreds and repair them: run sysctl net.core.rmem_default={UDP_BUFFER_BYTES_MIN}")
         self._prepare_ledger()
         self.log.unlink(missing_ok=True)
         flags = self._flags(place, base) + list(more)

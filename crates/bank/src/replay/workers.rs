@@ -138,6 +138,7 @@ impl Workers {
         board.bad_signature.clone().map_or_else(|| board.take_finished(), |(_, dead)| Err(dead))
     }
 
+    /// Returns where the time of the finished transactions went.
     pub fn timings(&self) -> ReplayTimings {
         let board = self.0.board();
         ReplayTimings { critical_path: board.graph.critical_path(), ..board.timings }
@@ -190,7 +191,8 @@ impl Shared {
         let count = tasks.min(self.threads.saturating_sub(board.running)).saturating_sub(board.called);
         board.called += count;
         drop(board);
-        for shared in std::iter::repeat_n(self, count).cloned() {
+        for _ in 0..count {
+            let shared = self.clone();
             rayon::spawn(move || {
                 let mut board = shared.board();
                 board.called -= 1;

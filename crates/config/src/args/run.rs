@@ -250,8 +250,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "MIB", allow_hyphen_values = true, help_heading = MACHINE)]
     pub accounts_db_read_cache_limit_mb: Vec<String>,
 
-    /// Memory for rooted accounts that are not on disk yet, such as 4GB. They are written when they take half of it, and
-    /// at least once a minute [default: a sixteenth of the memory, at least 256MiB]
+    /// Memory for rooted accounts that are not on disk yet, such as 4GB. They are written when they take half of it,
+    /// and at least once a minute [default: a sixteenth of the memory, at least 256MiB]
     #[arg(long, value_name = "SIZE|auto", allow_hyphen_values = true, help_heading = MACHINE)]
     #[arg(overrides_with = "accounts_db_write_cache_limit")]
     pub accounts_db_write_cache_limit: Option<String>,

@@ -17,32 +17,36 @@ pub(crate) struct AccountsStage {
     views: Arc<Views>,
     durable: Arc<DurablePoint>,
     exit: ExitLatch,
-    is_warm: bool,
-    next: Tick,
-    /// This doubles up to its limit, so that a node that keeps dying young still gets on.
-    interval: Duration,
+    advanced_at: Option<Tick>,
+    /// A quiet node advances after this time, which doubles from the start on. A short run then keeps most of its roots.
+    quiet_interval: Duration,
     is_disk_full: bool,
 }
 
 impl AccountsStage {
     /// Creates the stage. Its first step warms the read cache and verifies the index, while replay already runs.
     pub fn new(forks: Arc<Forks>, views: Arc<Views>, durable: Arc<DurablePoint>, exit: ExitLatch) -> Self {
-        let (next, interval) = (Tick::default(), INTERVAL_MIN);
-        Self { forks, views, durable, exit, is_warm: false, next, interval, is_disk_full: false }
+        Self { forks, views, durable, exit, advanced_at: None, quiet_interval: INTERVAL_MIN, is_disk_full: false }
+    }
+
+    fn is_due(&self, waited: Duration) -> bool {
+        if self.is_disk_full {
+            return waited >= RETRY_INTERVAL;
+        }
+        let is_quiet = self.forks.accounts().rooted().write_stats().unflushed_bytes < QUIET_BYTES_MAX;
+        waited >= if is_quiet { self.quiet_interval } else { INTERVAL_MAX } || self.durable.is_due()
     }
 }
 
 impl Stage for AccountsStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
         let store = self.forks.accounts().rooted();
-        if !std::mem::replace(&mut self.is_warm, true) {
-            store.warm_up(&|| self.exit.stopping()).map_err(|error| Failure::caused(Status::Failed, &error))?;
+        match self.advanced_at {
+            None => store.warm_up(&|| self.exit.stopping()).map_err(|error| Failure::caused(Status::Failed, &error))?,
+            Some(then) if !self.is_due(now.since(then)) => return Ok(Progress::Idle(None)),
+            Some(_) => self.quiet_interval = (2 * self.quiet_interval).min(INTERVAL_MAX),
         }
-        if now < self.next && (self.is_disk_full || !self.durable.is_due()) {
-            return Ok(Progress::Idle(Some(self.next)));
-        }
-        self.next = now + self.interval;
-        self.interval = (2 * self.interval).min(INTERVAL_MAX);
+        self.advanced_at = Some(now);
         match self.durable.advance() {
             Ok(()) if std::mem::take(&mut self.is_disk_full) => {
                 tracing::info!("the accounts of the last roots are written: there is room again");
@@ -53,8 +57,7 @@ impl Stage for AccountsStage {
                     tracing::error!("the accounts of new roots cannot be written, and wait in memory: {error}");
                 }
                 self.views.counters.add("roots_not_written", 1);
-                self.next = now + RETRY_INTERVAL;
-                return Ok(Progress::Idle(Some(self.next)));
+                return Ok(Progress::Idle(None));
             }
             Err(error) => return Err(Failure::caused(Status::Failed, &error)),
         }
@@ -64,11 +67,12 @@ impl Stage for AccountsStage {
             Err(error) => tracing::warn!("{error}"),
             Ok(()) => {}
         }
-        Ok(Progress::Idle(Some(self.next)))
+        Ok(Progress::Idle(None))
     }
 }
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// A kill or a power cut costs the replay of this much time.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
+const QUIET_BYTES_MAX: u64 = 2 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -268,6 +268,9 @@ impl ShredStage {
         // Logged before the first of them is sent: what was not logged was not sent.
         shreds.iter().try_for_each(|shred| self.shared.release.shred(at, shred.payload()))?;
         self.turbine.broadcast(&self.shared.views, &self.shared.leading, bank, &shreds);
+        if shreds.iter().any(Shred::last_in_slot) {
+            tracing::debug!(slot, "last shred sent");
+        }
         self.shared.relay.own_shreds(&shreds);
         Ok(())
     }
