@@ -6,6 +6,7 @@ use {
     crate::{Block, Certificate, Effect, Epoch, Ignored, Signatures, event::News, proofs::Proofs, tally::Tally},
     std::{
         collections::{BTreeMap, BTreeSet},
+        ops::RangeInclusive,
         time::Duration,
     },
     tandem_bls::{Certified, Vote},
@@ -17,6 +18,8 @@ pub(crate) struct Pool<S> {
     root: Slot,
     /// The last slot with a final block.
     finalized: Slot,
+    /// Votes are also taken for these slots, which lie around those of the adopted vote history.
+    resumed: Option<RangeInclusive<Slot>>,
     epochs: Vec<Epoch>,
     tallies: BTreeMap<Slot, Tally<S>>,
     certificates: BTreeMap<Slot, Vec<Certificate<S>>>,
@@ -27,7 +30,16 @@ impl<S: Signatures> Pool<S> {
     /// Empty, but for what the root proves.
     pub fn new(root: Block, epochs: Vec<Epoch>) -> Self {
         let (tallies, certificates) = (BTreeMap::new(), BTreeMap::new());
-        Self { root: root.slot, finalized: root.slot, epochs, tallies, certificates, proofs: Proofs::new(root) }
+        let proofs = Proofs::new(root);
+        Self { root: root.slot, finalized: root.slot, resumed: None, epochs, tallies, certificates, proofs }
+    }
+
+    /// Takes votes near the slots that we have last voted in. A start can be hundreds of slots before them, and if all
+    /// voters have restarted, nobody has a certificate that shows how far the cluster is.
+    pub fn resume_at(&mut self, voted: &BTreeSet<Slot>) {
+        let around =
+            |(first, last): (&Slot, &Slot)| first.saturating_sub(VOTES_AHEAD)..=last.saturating_add(VOTES_AHEAD);
+        self.resumed = voted.first().zip(voted.last()).map(around);
     }
 
     /// Replaces what was known of the same slots.
@@ -57,7 +69,8 @@ impl<S: Signatures> Pool<S> {
     ) -> Result<(), Ignored> {
         let slot = vote.slot();
         let last = self.finalized.max(self.proofs.highest_ready()).saturating_add(VOTES_AHEAD);
-        if slot <= self.finalized || slot > last {
+        let is_resumed = self.resumed.as_ref().is_some_and(|slots| slots.contains(&slot));
+        if slot <= self.finalized || (slot > last && !is_resumed) {
             return Err(Ignored::OutOfRange(slot));
         }
         let stakes = &epoch_of(&self.epochs, slot).ok_or(Ignored::UnknownEpoch(slot))?.stakes;

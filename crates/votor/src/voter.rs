@@ -195,6 +195,7 @@ impl<S: Signatures> Voter<S> {
                     self.next_id.0 += 1;
                 }
                 let slots = mandate.slots_after(self.spoken_for(self.root.slot));
+                self.pool.resume_at(&slots);
                 out.extend(slots.iter().flat_map(|slot| mandate.recorded(*slot)).map(|vote| Effect::Repeat(*vote)));
                 touched.extend(self.blocks.slots().chain(self.timers.slots()).chain(slots));
                 self.mandate = Some(mandate);

@@ -161,8 +161,42 @@ fn a_cluster_that_loses_all_power_goes_on_or_names_the_missing_blocks_needs_root
     cut_one_and_then_all(1..2).map(drop)
 }
 
+/// Kills all voters when a start has more blocks to replay than votes may be ahead of the root.
+fn kill_all_far_from_the_durable_point(spec: ClusterSpec, count: usize) -> Result<(), Failure> {
+    let names = &NAMES[..count];
+    let with_voter = |spec: ClusterSpec, name: &&str| spec.voter(name, Stake::percent(100 / count as u64));
+    let mut cluster = names.iter().fold(spec, with_voter).start()?;
+    let finalized = cluster.until("the durable point is 50 slots behind", |cluster| {
+        let durable = |name: &&str| {
+            let text = std::fs::read_to_string(cluster.node(*name).ledger.join("durable-root"));
+            text.map_or(0, |text| text.trim().parse::<Slot>().unwrap())
+        };
+        let finalized = cluster.node(names[0]).finalized_slot().ok();
+        Ok(finalized.filter(|finalized| names.iter().all(|name| *finalized > durable(name) + 50)))
+    })?;
+    names.iter().for_each(|name| cluster.kill(name));
+    names.iter().try_for_each(|name| cluster.start(name))?;
+    cluster.wait_for_finalized(finalized + 16)?;
+    cluster.finish()
+}
+
+#[test]
+fn the_only_voter_goes_on_after_a_kill_far_from_the_durable_point() -> Result<(), Failure> {
+    kill_all_far_from_the_durable_point(ClusterSpec::new(VALIDATOR), 1)
+}
+
 mod long {
     use super::*;
+
+    #[test]
+    fn three_voters_go_on_after_a_kill_far_from_the_durable_point() -> Result<(), Failure> {
+        kill_all_far_from_the_durable_point(ClusterSpec::new(VALIDATOR), 3)
+    }
+
+    #[test]
+    fn under_tower_bft_the_only_voter_goes_on_after_a_kill_far_from_the_durable_point() -> Result<(), Failure> {
+        kill_all_far_from_the_durable_point(ClusterSpec::new(VALIDATOR).tower_bft(), 1)
+    }
 
     #[test]
     fn fifty_power_cuts_leave_no_gap_and_no_silent_stall_needs_root() -> Result<(), Failure> {

@@ -7,12 +7,13 @@ use {
     serde_json::{Value, json},
     std::{
         collections::BTreeMap,
+        os::unix::process::ExitStatusExt,
         thread,
         time::{Duration, Instant},
     },
     tandem_admin::{rpc_client::RpcClient, status::NodeStatus},
     tandem_env::exit::Failure,
-    tandem_lab::harness::{Bench, ClusterSpec, NodeSpec, Process, Stake},
+    tandem_lab::harness::{Bench, ClusterSpec, LIMIT, NodeSpec, Process, Signal, Stake},
     tandem_types::{Hash, Keypair, Pubkey, Signer, VersionedTransaction},
     tandem_witness::{Judge, RecordKind, read_log},
 };
@@ -79,6 +80,21 @@ fn when_all_were_restarted_a_standby_hears_of_the_cluster_within_seconds() -> Re
     let follows = |status: &NodeStatus| status.caught_up && status.tip > tip + 16;
     cluster.wait_for("standby", "followed the chain again", Duration::from_secs(30), follows)?;
     cluster.finish()
+}
+
+/// The kernel raises this signal for a mapped page that it cannot read.
+#[test]
+fn a_bus_error_names_the_accounts_folder_and_the_next_start_goes_on() {
+    let node = Node::new();
+    let mut process = node.run();
+    process.wait_until("it votes", || node.votes() > 0);
+    process.signal(Signal::BUS);
+    assert_eq!(process.wait(LIMIT).unwrap().signal(), Some(Signal::BUS.as_raw()));
+    let named = format!("the accounts index in {}", node.bench.path("ledger/accounts").display());
+    assert!(process.log().contains(&named), "{}", process.log());
+
+    let votes = node.votes();
+    node.run().wait_until("it votes again", || node.votes() > votes);
 }
 
 /// The only validator of a cluster of its own, whatever process it is at the moment.

@@ -1,6 +1,6 @@
 //! What a new owner votes for first.
 
-use crate::harness::check;
+use crate::harness::{check, check_with};
 
 /// A handover with a distant store takes several slots, and their votes are rewarded for eight.
 #[test]
@@ -19,4 +19,21 @@ fn a_new_owner_votes_for_the_blocks_that_were_rooted_during_the_handover() {
     ] {
         check(&format!("{rooted}\n{takeover}"));
     }
+}
+
+/// A kill sets the root back by up to 300 slots, and the only voter has nobody to send it a certificate.
+#[test]
+fn votes_near_the_vote_history_count_although_the_root_is_far_behind() {
+    check_with(
+        &[90, 10],
+        "
+        0 notarize 301a        => out of range
+        adopt notarize 301a    => repeat notarize 301a
+        1 notarize 260a        => out of range
+        1 notarize 261a
+        1 skip 341
+        1 skip 342             => out of range
+        0 notarize 301a        => proof notarized 301a; proof fast 301a; fetch 301a; final 301a; record finalize 301
+        ",
+    );
 }
