@@ -174,8 +174,8 @@ fn kill_all_far_from_the_durable_point(spec: ClusterSpec, count: usize) -> Resul
         let finalized = cluster.node(names[0]).finalized_slot().ok();
         Ok(finalized.filter(|finalized| names.iter().all(|name| *finalized > durable(name) + 50)))
     })?;
-    names.iter().for_each(|name| cluster.kill(name));
-    names.iter().try_for_each(|name| cluster.start(name))?;
+    names.iter().for_each(|name| cluster.kill(*name));
+    names.iter().try_for_each(|name| cluster.start(*name))?;
     cluster.wait_for_finalized(finalized + 16)?;
     cluster.finish()
 }

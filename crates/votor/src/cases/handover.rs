@@ -33,7 +33,7 @@ fn votes_near_the_vote_history_count_although_the_root_is_far_behind() {
         1 notarize 261a
         1 skip 341
         1 skip 342             => out of range
-        0 notarize 301a        => proof notarized 301a; proof fast 301a; fetch 301a; final 301a; record finalize 301
+        0 notarize 301a        => proof fast 301a; fetch 301a; final 301a
         ",
     );
 }
