@@ -32,7 +32,7 @@ fn sleepy_bank(payers: usize) -> Arc<Bank> {
 fn sleeping(bank: &Bank, number: usize, pools: &[u8]) -> VersionedTransaction {
     let payer = payer(number);
     let mut call = solana_system_interface::instruction::transfer(&payer.pubkey(), &payer.pubkey(), 1);
-    call.accounts.extend(pools.iter().map(|pool| AccountMeta::new(new_key(110 + pool), false)));
+    call.accounts.extend(pools.iter().map(|pool| AccountMeta::new(new_key(90 + pool), false)));
     call.accounts.push(AccountMeta::new_readonly(SLEEPY, false));
     let calls: [Instruction; 1] = [call];
     Transaction::new_signed_with_payer(&calls, Some(&payer.pubkey()), &[&payer], bank.last_blockhash()).into()
