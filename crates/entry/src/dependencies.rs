@@ -14,7 +14,7 @@ pub struct DependencyGraph {
     users: AHashMap<Pubkey, Users>,
     /// The earliest comes first, because the longest chains hang on those.
     ready: BinaryHeap<Reverse<usize>>,
-    /// Nothing after this transaction is handed out any more.
+    /// Holds the index of the first failed transaction. The graph schedules no later transaction.
     first_failed: Option<usize>,
     critical_path: Duration,
 }

@@ -1,6 +1,8 @@
-//! All votes above the last final slot, and the certificates from there on: what is before it is settled, however far replay is behind. The number of
-//! voters bounds its size: votes are taken up to 40 slots past what is ready to be built on, a voter has seven in a slot at most, and certificates
-//! (a dozen a slot, below a kilobyte each) up to 30,000 slots past the root.
+//! Holds the votes above the last finalized slot, and the certificates from that slot on, however far replay is behind.
+//!
+//! The number of voters bounds the pool's size. It takes votes up to 40 slots past the highest slot with a ready
+//! parent, and within 40 slots of the adopted vote history. A voter has at most seven votes in a slot. It takes
+//! certificates, at most a dozen of under a kilobyte for each slot, up to 30,000 slots past the root.
 
 use {
     crate::{Block, Certificate, Effect, Epoch, Ignored, Signatures, event::News, proofs::Proofs, tally::Tally},

@@ -240,7 +240,7 @@ pub(super) struct Walked {
 struct ReadFrom<'a> {
     file: &'a File,
     at: u64,
-    /// What was read leaves the page cache again, so that a long read does not evict the index.
+    /// The reader drops the segment's pages from the page cache, so that a long read does not evict the accounts index.
     is_uncached: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Sums what a slot adds to its parent's lattice hash while the block runs, so that little is left for its end.
 //!
-//! Whoever writes a small account for the first time hashes it at once, which covers most accounts of a block. Any
-//! other write only marks the account. Idle threads hash the marked accounts, and the end of the block does the rest.
+//! The thread that first writes a small account in a slot hashes it at once, which covers most accounts of a block. Any
+//! other write only marks the account. Idle threads hash the marked accounts, and `freeze` hashes the rest.
 
 use {
     super::{

@@ -1,7 +1,7 @@
 //! Assembles the SBPF program that stands in for a swap or an order, so that no compiler is needed.
 //!
-//! Its instruction data has three numbers of 8 bytes: a count of loops, a seed, and its exit status. It increments 8
-//! bytes of each writable account, at an offset that the seed chooses, and then reads its input in a loop.
+//! The program's instruction data has three u64 values: a loop count, a seed and an exit status. The program increments
+//! 8 bytes of each writable account, at an offset that the seed chooses, and then reads its input in a loop.
 
 /// Returns the program as an ELF file of SBPF v0, with unused code up to about `bytes`.
 pub fn elf(bytes: usize) -> Vec<u8> {
