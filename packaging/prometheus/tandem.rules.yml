@@ -234,6 +234,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no bundles, because its block engine asks for too much of the tips"
           remedy: "raise --block-builder-max-commission, or use another engine"
+      - alert: TandemVotedBlocksMissing
+        expr: tandem_problem{kind="voted_blocks_missing"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has voted for blocks that neither it nor its peers have"
+          remedy: "validator doctor says what to do; after a power cut of all validators the cluster needs a restart"
+      - alert: TandemDiskSyncFails
+        expr: >
+          tandem_ledger_sync_errors_total unless tandem_ledger_sync_errors_total offset 10m
+          or tandem_history_sync_errors_total unless tandem_history_sync_errors_total offset 10m
+          or increase(tandem_ledger_sync_errors_total[10m]) > 0 or increase(tandem_history_sync_errors_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} could not sync its blockstore or history, so a power cut would lose blocks"
+          remedy: "the log names the file; check that disk, and hand over if the other machine is fit"
       - alert: TandemTipCrankFailed
         expr: tandem_problem{kind="tip_crank_failed"} == 1
         labels: { severity: warning }

@@ -246,6 +246,20 @@ tests:
           - { labels: '{alertname="TandemTipCrankFailed", instance="a", kind="tip_crank_failed"}', value: 1 }
           - { labels: '{alertname="TandemStakeUnreachable", instance="a", kind="stake_unreachable"}', value: 1 }
       - { expr: ALERTS, eval_time: 18m, exp_samples: [] }
+  - name: voted blocks that are missing, and a first failed sync, whose counter did not exist before
+    interval: 1m
+    input_series:
+      - { series: 'tandem_problem{instance="a", kind="voted_blocks_missing"}', values: '1x20 0x20' }
+      - { series: 'tandem_ledger_sync_errors_total{instance="b"}', values: '_x15 1x25' }
+      - { series: 'tandem_history_sync_errors_total{instance="c"}', values: '1x15 2x25' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="TandemVotedBlocksMissing", instance="a"}', value: 1 }
+          - { labels: '{alertname="TandemDiskSyncFails", instance="b"}', value: 1 }
+          - { labels: '{alertname="TandemDiskSyncFails", instance="c"}', value: 1 }
+      - { expr: ALERTS, eval_time: 35m, exp_samples: [] }
   - name: a disk that is nearly full, and one that fills up
     interval: 1m
     input_series:

@@ -8,7 +8,8 @@
   defi.py workers                         our follower has 1, 2 and 48 workers behind agave's leader
   defi.py kill [RATE]                     our leader is killed just before its accounts would be flushed
 
-WHO is ours or agave. Both run with JSON-RPC and without snapshots. With PROFILE=1 `follow` prints a profile.
+WHO is ours or agave. Both run with JSON-RPC and their default snapshots. Our follower also has the flags that `pair init`
+writes, and records its votes in etcd. With PROFILE=1 `follow` prints a profile.
 """
 from __future__ import annotations
 
@@ -26,6 +27,7 @@ from pathlib import Path
 
 from bench import ACCOUNTS, FIRST_SLOT, SENDER, WARM_UP_S, Line, as_who, fresh, print_profile, profiled, save
 from node import PEER, WORK, Node, Who, time_of
+from store import pair_flags
 
 CLUSTER = "defi-cluster"
 LIGHT_PACKAGE = "@lightprotocol/zk-compression-cli@0.28.3"
@@ -86,7 +88,7 @@ def start_leader(who: Who, is_fresh: bool = True) -> Node:
 
 
 def start_follower(who: Who, leader: Node, more: list[str]) -> Node:
-    flags = ["--entrypoint", f"127.0.0.1:{leader.rpc_port - 89}", *more]
+    flags = ["--entrypoint", f"127.0.0.1:{leader.rpc_port - 89}", "--limit-ledger-size", "50000000", *more]
     return Node(who, 1, fresh(f"defi-follower-{who}"), flags, CLUSTER)
 
 
@@ -136,11 +138,16 @@ def replay_parts(node: Node, slots: set[int]) -> Line:
 
 
 def follow(who: Who, rate: float, seconds: float, leading: Who = "ours", more: tuple[str, ...] = ()) -> None:
+    with pair_flags() as flags:
+        measure_follower(who, rate, seconds, leading, more, flags if who == "ours" else [])
+
+
+def measure_follower(who: Who, rate: float, seconds: float, leading: Who, more: tuple[str, ...], flags: list[str]) -> None:
     leader = start_leader(leading)
     follower = None
     try:
         leader.wait_for_slot(4, 90)
-        follower = start_follower(who, leader, list(more))
+        follower = start_follower(who, leader, [*more, *flags])
         leader.wait_for_slot(FIRST_SLOT // 2, 120)
         follower.wait_for_slot(leader.slot(), 90)
         # The first transactions compile the programs.

@@ -94,8 +94,9 @@ class Node:
             "--ledger", str(self.ledger), "--identity", str(self.keys / f"{identity}.json"), "--log", str(self.log),
             "--gossip-port", str(base + 1), "--dynamic-port-range", f"{base + 2}-{base + 60}", "--rpc-port", str(self.rpc_port),
             "--bind-address", "127.0.0.1", "--rpc-bind-address", "127.0.0.1", "--allow-private-addr",
-            "--no-snapshot-fetch", "--no-genesis-fetch", "--no-snapshots", "--full-rpc-api",
+            "--no-snapshot-fetch", "--no-genesis-fetch", "--full-rpc-api",
         ]  # fmt: skip
+        flags += [] if self.keys.parent.name == "defi-cluster" else ["--no-snapshots"]
         flags += ["--vote-account", str(self.keys / f"vote-{place}.json")] if votes else ["--no-voting"]
         if self.who == "agave":
             flags += ["--no-xdp", "--no-os-network-limits-test", "--no-poh-speed-test", "--no-port-check"]

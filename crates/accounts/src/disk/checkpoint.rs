@@ -43,7 +43,7 @@ impl DiskStore {
     pub(super) fn is_checkpoint_due(&self) -> bool {
         let writer = self.writer();
         let freed = writer.retired.len() as u64 * self.segment_bytes(&writer.usage) + writer.merged_bytes;
-        writer.since_checkpoint + freed > (8 * writer.checkpoint_bytes).max(4 * self.segment_bytes_min)
+        writer.since_checkpoint.max(freed) > (16 * writer.checkpoint_bytes).max(4 * self.segment_bytes_min)
     }
 
     /// Writes a checkpoint, and removes the segments and index files that it makes unnecessary.
