@@ -11,6 +11,7 @@ pub(crate) mod read_cache;
 mod snapshots;
 mod store;
 mod threads;
+mod tpu;
 
 pub use {
     log::start_log,
@@ -80,6 +81,7 @@ fn read_with_keys(
     let (read_cache_bytes, ignored_limit) = read_cache::read(args);
     let (write_cache_bytes, of_write_cache) = read_cache::write_cache(args);
     let (threads, of_threads) = threads::read(&args.threads);
+    let (tpu, of_tpu) = tpu::read(&args.tpu_limits, &args.send);
     let (leading, of_leading) = leading::read(&args.leading, !args.no_voting && vote_account.is_some())?;
     Ok(Config {
         commit: crate::args::commit(),
@@ -89,6 +91,7 @@ fn read_with_keys(
         read_cache_bytes,
         write_cache_bytes,
         threads,
+        tpu,
         snapshots,
         archives,
         write_snapshots: snapshots::read(&args.snapshot)?,
@@ -127,6 +130,7 @@ fn read_with_keys(
             .chain(ignored_limit)
             .chain(of_write_cache)
             .chain(of_threads)
+            .chain(of_tpu)
             .chain(of_leading)
             .collect(),
         keys,

@@ -88,7 +88,7 @@ def start_leader(who: Who, is_fresh: bool = True) -> Node:
 
 
 def start_follower(who: Who, leader: Node, more: list[str]) -> Node:
-    flags = ["--entrypoint", f"127.0.0.1:{leader.rpc_port - 89}", "--limit-ledger-size", "50000000", *more]
+    flags = ["--entrypoint", f"127.0.0.1:{leader.rpc_port - 89}", "--limit-ledger-size", "200000000", *more]
     return Node(who, 1, fresh(f"defi-follower-{who}"), flags, CLUSTER)
 
 

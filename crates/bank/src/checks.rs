@@ -31,6 +31,14 @@ pub(crate) struct CheckRules {
     pub(crate) strict_nonce: bool,
 }
 
+/// Describes a transaction that a leader may queue.
+pub struct Arrival {
+    /// Names the nonce account, if the transaction relies on one.
+    pub nonce: Option<Pubkey>,
+    /// The payer can pay this many lamports of fees in all.
+    pub spendable: u64,
+}
+
 impl Bank {
     /// One result per transaction, in order.
     pub(crate) fn check(&self, txs: &[PreparedTx], rules: CheckRules) -> Vec<TransactionCheckResult> {
@@ -48,16 +56,27 @@ impl Bank {
     }
 
     /// Checks what a leader can know before it queues a transaction: that its blockhash or nonce is good, that it was
-    /// not processed, and that its payer can pay `fees`. Returns the nonce account, if the transaction relies on one.
-    pub fn check_arrival(&self, tx: &PreparedTx, fees: u64) -> Result<Option<Pubkey>, TransactionError> {
+    /// not processed, and that its payer can pay `fee`.
+    pub fn check_arrival(&self, tx: &PreparedTx, fee: u64) -> Result<Arrival, TransactionError> {
         let blockhashes = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held").clone();
         let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
         self.check_one(tx, CheckRules { age_max: AGE_MAX, strict_nonce: true }, &blockhashes, &statuses)?;
         drop(statuses);
         let (mut payer, _) = self.load(tx.fee_payer()).ok_or(TransactionError::AccountNotFound)?;
+        let spendable = payer.lamports().saturating_sub(self.rent.minimum_balance(payer.data().len())).max(fee);
         let is_relaxed = self.epoch_features.relax_post_exec_min_balance_check;
-        validate_fee_payer(&mut payer, 0, &mut TransactionErrorMetrics::default(), &self.rent, fees, is_relaxed)?;
-        Ok(tx.get_durable_nonce(true).copied().filter(|_| !blockhashes.is_valid(tx.recent_blockhash(), AGE_MAX)))
+        validate_fee_payer(&mut payer, 0, &mut TransactionErrorMetrics::default(), &self.rent, fee, is_relaxed)?;
+        let nonce =
+            tx.get_durable_nonce(true).copied().filter(|_| !blockhashes.is_valid(tx.recent_blockhash(), AGE_MAX));
+        Ok(Arrival { nonce, spendable })
+    }
+
+    /// Returns the message hashes of this block's transactions, except those with a durable nonce.
+    pub fn processed_messages(&self) -> impl Iterator<Item = Hash> + use<> {
+        let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
+        let list = statuses.processed_in(self.slot());
+        drop(statuses);
+        list().into_iter().filter_map(|(processed, _)| processed.message)
     }
 
     fn check_one(

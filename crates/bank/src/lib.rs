@@ -47,6 +47,7 @@ pub use alpenglow::{Certificate, FooterError, FooterVotes, SlotVoters, Standing}
 pub use bank::{Bank, EpochEntry};
 pub use beyond::{BeyondUs, GateAccount, allow_all_unknown_features, allow_unknown_features};
 pub use blockhashes::BlockhashQueue;
+pub use checks::Arrival;
 pub use commit::{CommitInfo, TokenBalance, TransactionBalances};
 pub use costs::{BlockCost, PackingFigures, RequestedCost};
 pub use engine_shim::transaction::PreparedTx;

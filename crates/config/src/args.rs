@@ -23,6 +23,7 @@ mod snapshots;
 mod store;
 mod threads;
 mod tower;
+mod tpu;
 
 #[cfg(test)]
 mod tests;
@@ -70,6 +71,7 @@ pub use {
         TowerCommand, TowerDiffArgs, TowerExportArgs, TowerFormat, TowerImportArgs, TowerPlaceArgs, TowerShowArgs,
         TowerVerifyArgs,
     },
+    tpu::{SendArgs, TpuLimitArgs},
 };
 
 static COMMIT: OnceLock<&str> = OnceLock::new();

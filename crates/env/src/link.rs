@@ -103,6 +103,11 @@ impl<T> Tx<T> {
         self.queue.len.load(Relaxed)
     }
 
+    /// Returns the share of the capacity that is in use.
+    pub fn fill_percent(&self) -> usize {
+        100 * self.waiting() / self.capacity
+    }
+
     /// Items that were offered and not taken.
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Relaxed)
@@ -152,6 +157,11 @@ impl<T> Drops<T> {
             link.dropped.fetch_add(1, Relaxed);
         }
         taken
+    }
+
+    /// Works like `Tx::fill_percent`. Offers are dropped from 75 % on.
+    pub fn fill_percent(&self) -> usize {
+        self.0.fill_percent()
     }
 }
 

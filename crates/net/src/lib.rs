@@ -1,6 +1,6 @@
 //! The sockets of a node: UDP ports with batches, the QUIC fronts of the TPU and of Alpenglow's votes, the clients that send to leaders and to voters, ip echo.
 //! Owns: sockets, TLS identity on the wire, connection limits, packet buffers.   Never knows: what a packet means.
-//! In: bytes for an address.  Out: `Packet`, `TpuPacket`, `PeerDatagram` into bounded links; a full link drops and counts, never waits.
+//! In: bytes for an address.  Out: `Packet`, `TpuPacket`, `PeerDatagram` into bounded links; a full link drops datagrams, and makes senders of transactions wait.
 //! Read first: `link.rs`, `udp.rs`, then `quic_server.rs`, `quic_client.rs`; `datagram_server.rs` and `datagram_client.rs`.
 //! Must match: solana-streamer, solana-tls-utils, solana-tpu-client-next, solana-net-utils and agave-votor-transport 4.4.0.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -20,6 +20,8 @@ pub struct TpuPacket {
     pub peer: Option<Pubkey>,
     pub from: SocketAddr,
     pub bytes: bytes::Bytes,
+    /// The server admitted the sender for its stake.
+    pub is_staked: bool,
 }
 
 /// One datagram as it came over QUIC.
@@ -45,6 +47,11 @@ pub trait Link<T>: Send + Sync {
 
     /// Called after something was put into it.
     fn wake(&self);
+
+    /// Returns how full the link is. A QUIC server stops reading before it would have to drop a transaction.
+    fn fill_percent(&self) -> usize {
+        0
+    }
 }
 
 pub struct Outlet<T>(Arc<dyn Link<T>>);
@@ -78,6 +85,10 @@ impl<T> Outlet<T> {
     pub fn wake(&self) {
         self.0.wake();
     }
+
+    pub(crate) fn fill_percent(&self) -> usize {
+        self.0.fill_percent()
+    }
 }
 
 impl<T: Send + 'static> From<Sender<T>> for Outlet<T> {
@@ -97,4 +108,8 @@ impl<T: Send> Link<T> for Sender<T> {
     }
 
     fn wake(&self) {}
+
+    fn fill_percent(&self) -> usize {
+        self.capacity().map_or(0, |capacity| 100 * self.len() / capacity.max(1))
+    }
 }

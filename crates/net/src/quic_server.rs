@@ -1,5 +1,7 @@
 //! The QUIC front of the TPU: takes connections within the limits and hands on one transaction for each stream.
 //! A stream is one transaction; anything longer, empty or slow is dropped, and a peer that sends such is cut off.
+//!
+//! While the link to the node is full, streams stay unread, and QUIC's flow control makes their senders wait.
 
 mod admission;
 mod throttle;
@@ -10,7 +12,7 @@ use {
         link::{Offered, Outlet, TpuPacket},
         tls::{self, TpuIdentity},
     },
-    admission::{Admission, Peer, Refusal, scale_by_round_trip},
+    admission::{Admission, Admitted, Peer, Refusal, scale_by_round_trip},
     bytes::{Bytes, BytesMut},
     quinn::{
         Connection, Endpoint, IdleTimeout, Incoming, RecvStream, ServerConfig, VarInt, crypto::rustls::QuicServerConfig,
@@ -52,6 +54,8 @@ pub struct QuicServerOptions {
     pub handshake_timeout: Duration,
     pub chunk_timeout: Duration,
     pub idle_timeout: Duration,
+    /// A connection that is in use has its stake looked up again after this time.
+    pub stake_lifetime: Duration,
 }
 
 impl QuicServerOptions {
@@ -72,6 +76,7 @@ impl QuicServerOptions {
             handshake_timeout: Duration::from_secs(2),
             chunk_timeout: Duration::from_secs(2),
             idle_timeout: Duration::from_secs(30),
+            stake_lifetime: Duration::from_secs(60),
         }
     }
 }
@@ -83,7 +88,7 @@ pub struct Stake {
     pub total: u64,
 }
 
-/// Answers what a key weighs now. Asked once for each connection, on a network thread: it must not wait.
+/// Returns the present stake of a key. It is called on a network thread, so it must not wait.
 pub type StakeLookup = Arc<dyn Fn(&Pubkey) -> Stake + Send + Sync>;
 
 #[derive(Debug, Default)]
@@ -98,6 +103,8 @@ pub struct QuicServerCounters {
     pub evicted: AtomicU64,
     pub closed: AtomicU64,
     pub throttled: AtomicU64,
+    /// Counts the streams that waited for room in the link.
+    pub held_back: AtomicU64,
     pub transactions: AtomicU64,
     pub bytes: AtomicU64,
     pub dropped_full: AtomicU64,
@@ -140,6 +147,7 @@ impl QuicServer {
         let server = Arc::new(Server {
             admission: Mutex::new(Admission::new(options.clone(), Instant::now())),
             room: Arc::new(Semaphore::new(open_max)),
+            waiting: Default::default(),
             options,
             stakes,
             out,
@@ -172,6 +180,8 @@ impl Drop for QuicServer {
 struct Server {
     admission: Mutex<Admission<Connection>>,
     room: Arc<Semaphore>,
+    /// Unstaked and staked connections each line up here for room in the link, so that only two of them poll it.
+    waiting: [tokio::sync::Mutex<()>; 2],
     options: QuicServerOptions,
     stakes: StakeLookup,
     out: Outlet<TpuPacket>,
@@ -192,6 +202,40 @@ impl Server {
             Refusal::NoRoom => &self.counters.refused_room,
         };
         bump(counter);
+    }
+
+    fn stake_of(&self, pubkey: Option<Pubkey>) -> Stake {
+        pubkey.map_or_else(Stake::default, |pubkey| (self.stakes)(&pubkey))
+    }
+
+    /// Gives a connection its place and its share of streams, or closes it.
+    fn admit(&self, connection: &Connection, peer: Peer) -> Option<Admitted<Connection>> {
+        let admitted = self.admission().admit(peer, connection.clone(), Instant::now());
+        self.publish_open();
+        let refuse = |refusal: Refusal| {
+            self.count_refusal(refusal);
+            let (code, reason) = refusal.close();
+            connection.close(VarInt::from_u32(code), reason);
+        };
+        let mut admitted = admitted.map_err(refuse).ok()?;
+        for evicted in admitted.evicted.drain(..) {
+            bump(&self.counters.evicted);
+            evicted.close(CLOSE_DROPPED.0, CLOSE_DROPPED.1);
+        }
+        let streams = scale_by_round_trip(admitted.streams_max, connection.rtt());
+        connection.set_max_concurrent_uni_streams(VarInt::from_u32(streams));
+        Some(admitted)
+    }
+
+    async fn wait_for_room(&self, is_staked: bool) {
+        let is_full = || self.out.fill_percent() >= if is_staked { STAKED_FILL_PERCENT } else { UNSTAKED_FILL_PERCENT };
+        if is_full() {
+            bump(&self.counters.held_back);
+            let _turn = self.waiting[usize::from(is_staked)].lock().await;
+            while is_full() {
+                time::sleep(POLL_ROOM_EVERY).await;
+            }
+        }
     }
 
     fn publish_open(&self) {
@@ -249,35 +293,32 @@ async fn serve(server: Arc<Server>, incoming: Incoming, _room: OwnedSemaphorePer
         bump(&server.counters.handshakes_failed);
         return;
     };
-    let pubkey = tls::peer_pubkey(&connection);
-    let stake = pubkey.map_or_else(Stake::default, |pubkey| (server.stakes)(&pubkey));
-    let peer = Peer { pubkey, ip: connection.remote_address().ip(), stake };
-    let admitted = server.admission().admit(peer, connection.clone(), Instant::now());
-    let admitted = match admitted {
-        Ok(admitted) => admitted,
-        Err(refusal) => {
-            server.count_refusal(refusal);
-            let (code, reason) = refusal.close();
-            connection.close(VarInt::from_u32(code), reason);
-            return;
-        }
-    };
+    let (pubkey, from) = (tls::peer_pubkey(&connection), connection.remote_address());
+    let (mut peer, mut looked_up_at) = (Peer { pubkey, ip: from.ip(), stake: server.stake_of(pubkey) }, Instant::now());
+    let Some(mut admitted) = server.admit(&connection, peer) else { return };
     bump(&server.counters.accepted);
-    for evicted in admitted.evicted {
-        bump(&server.counters.evicted);
-        evicted.close(CLOSE_DROPPED.0, CLOSE_DROPPED.1);
-    }
-    server.publish_open();
-    let streams = scale_by_round_trip(admitted.streams_max, connection.rtt());
-    connection.set_max_concurrent_uni_streams(VarInt::from_u32(streams));
     // One stream at a time for each connection, as agave: a peer that stalls a stream stalls itself.
     while let Ok(mut stream) = connection.accept_uni().await {
-        if let Some(pause) = admitted.throttle.stream(Instant::now()) {
+        let now = Instant::now();
+        if now.duration_since(looked_up_at) >= server.options.stake_lifetime {
+            let before = std::mem::replace(&mut peer.stake, server.stake_of(pubkey));
+            looked_up_at = now;
+            if before.of_peer != peer.stake.of_peer {
+                server.admission().remove(admitted.ticket);
+                let Some(again) = server.admit(&connection, peer) else { break };
+                admitted = again;
+            }
+        }
+        if let Some(pause) = admitted.throttle.stream(now) {
             bump(&server.counters.throttled);
             time::sleep(pause).await;
         }
+        let is_staked = admitted.ticket.is_staked();
         match read_transaction(&server, &mut stream).await {
-            Ok(bytes) => deliver(&server, TpuPacket { peer: pubkey, from: connection.remote_address(), bytes }),
+            Ok(bytes) => {
+                server.wait_for_room(is_staked).await;
+                deliver(&server, TpuPacket { peer: pubkey, from, bytes, is_staked });
+            }
             Err(StreamEnd::Timeout) => bump(&server.counters.stream_timeouts),
             Err(StreamEnd::Broken) => bump(&server.counters.stream_errors),
             Err(StreamEnd::Invalid) => {
@@ -352,3 +393,7 @@ fn bump(counter: &AtomicU64) {
 const CLOSE_DROPPED: (VarInt, &[u8]) = (VarInt::from_u32(1), b"dropped");
 const CLOSE_INVALID: (VarInt, &[u8]) = (VarInt::from_u32(5), b"invalid_stream");
 const CONNECTION_WINDOW: VarInt = VarInt::from_u32(8 * 1024 * 1024);
+/// The rest of the link is for the server's other threads, which may have seen the same room.
+const STAKED_FILL_PERCENT: usize = 90;
+const UNSTAKED_FILL_PERCENT: usize = 50;
+const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);

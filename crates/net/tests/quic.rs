@@ -182,13 +182,41 @@ fn too_long_or_empty_cuts_the_peer_off() {
 }
 
 #[test]
-fn a_full_link_drops_and_counts() {
+fn a_full_link_makes_senders_wait_and_the_unstaked_ones_first() {
     let runtime = runtime();
     let server = Server::start(runtime.handle(), loopback(), |_| ());
+    let mut senders = Vec::new();
+    for (number, waiting) in [(2, 50), (1, 90)] {
+        let (sender, _) = sender(runtime.handle(), &TpuIdentity::new(&key(number)));
+        (0..150u8).for_each(|n| assert!(sender.send(server.addr(), vec![n])));
+        senders.push(sender);
+        until("the sender waits", || at(&server.counters.held_back) == senders.len() as u64);
+        assert_eq!(server.inbox.len(), waiting);
+    }
+    let staked = (0..300).filter(|_| server.next().is_staked).count();
+    assert_eq!((staked, at(&server.counters.dropped_full)), (150, 0));
+}
+
+#[test]
+fn an_open_connection_gains_and_loses_its_stake() {
+    let (runtime, stake, (out, inbox)) = (runtime(), Arc::new(AtomicU64::new(0)), crossbeam_channel::unbounded());
+    let (counters, lookup) = (Arc::<QuicServerCounters>::default(), stake.clone());
+    let setup = QuicServerSetup {
+        socket: loopback(),
+        identity: TpuIdentity::new(&key(200)),
+        stakes: Arc::new(move |_| Stake { of_peer: at(&lookup), total: 100 }),
+        out: out.into(),
+        options: QuicServerOptions { stake_lifetime: Duration::ZERO, ..QuicServerOptions::agave() },
+        counters: counters.clone(),
+    };
+    let server = QuicServer::spawn(runtime.handle(), setup).unwrap();
     let (sender, _) = sender(runtime.handle(), &TpuIdentity::new(&key(1)));
-    (0..150u8).for_each(|n| assert!(sender.send(server.addr(), vec![n])));
-    until("the rest is dropped", || at(&server.counters.dropped_full) == 50);
-    assert_eq!(server.inbox.len(), 100);
+    for lamports in [0, 10, 0] {
+        stake.store(lamports, Ordering::Relaxed);
+        sender.send(server.local_addr(), vec![1]);
+        assert_eq!(inbox.recv_timeout(Duration::from_secs(5)).unwrap().is_staked, lamports > 0);
+    }
+    assert_eq!([at(&counters.accepted), at(&counters.open_staked), at(&counters.open_unstaked)], [1, 0, 1]);
 }
 
 #[test]

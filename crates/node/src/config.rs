@@ -4,6 +4,7 @@ pub use {
     crate::{leading::EngineChoice, stages::replay::snapshots::Intervals},
     tandem_accounts::OwnerFilter,
     tandem_bootstrap::{Fetch, Survey},
+    tandem_net::QuicServerOptions,
     tandem_rpc::{AccountIndex, IndexedBy, PubsubConfig},
     tandem_snapshot::{Compression, Retention},
     tandem_tips::TipConfig,
@@ -89,6 +90,7 @@ pub struct Config {
     pub voting: bool,
     pub network: Network,
     pub leading: Leading,
+    pub tpu: Tpu,
     pub expected_genesis_hash: Option<Hash>,
     pub expected_shred_version: Option<u16>,
     /// The slot that the whole cluster was restarted at, and its bank hash.
@@ -131,6 +133,17 @@ pub struct Leading {
     pub pacing_fill_time: Option<Duration>,
     /// The transaction ports treat these nodes as if they had this stake.
     pub stake_overrides: HashMap<Pubkey, u64>,
+}
+
+/// Holds the limits of the two transaction ports, and says where the transactions of JSON-RPC clients go.
+#[derive(Clone, Debug)]
+pub struct Tpu {
+    pub port: QuicServerOptions,
+    pub forwards_port: QuicServerOptions,
+    /// Every transaction of a JSON-RPC client goes to these TPUs.
+    pub peers: Vec<SocketAddr>,
+    /// It goes to the next leaders too.
+    pub sends_to_leaders: bool,
 }
 
 /// When and how the running node writes snapshots.

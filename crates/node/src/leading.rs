@@ -36,6 +36,8 @@ pub struct LeadingState {
     pub leads_after: AtomicU64,
     /// The store stage publishes its newest successful write.
     pub newest_write: ArcSwapOption<AcceptedWrite>,
+    /// The producer publishes the lowest priority for which its queue has room.
+    pub priority_floor: AtomicU64,
     /// Wakes the block engine stage.
     pub bell: Doorbell,
     session: Mutex<SessionFacts>,
@@ -108,6 +110,16 @@ impl LeadingState {
             of_peer: overrides.get(peer).copied().unwrap_or_else(|| on_chain(peer)),
             total: overrides.iter().fold(total_on_chain, replace),
         }
+    }
+
+    /// Returns whether this machine may make the identity's blocks now.
+    pub fn is_owner(&self) -> bool {
+        self.owner.load().as_ref().is_some_and(|owner| owner.1.valid())
+    }
+
+    /// Returns whether the transactions of staked senders go on to other leaders. As in agave, overrides turn that on.
+    pub fn forwards_to_leaders(&self) -> bool {
+        !self.stake_overrides.load().is_empty()
     }
 
     /// Returns the published facts, for reading or changing.

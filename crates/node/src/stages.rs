@@ -5,6 +5,7 @@ pub mod block_engine;
 pub mod courier;
 pub mod earnings;
 pub mod follow;
+pub mod forwarding;
 pub mod gossip;
 pub mod history;
 pub mod observe;

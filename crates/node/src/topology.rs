@@ -9,8 +9,8 @@
 mod inputs;
 
 pub use inputs::{
-    ChainInput, Disagreed, GossipCommand, ProducerInput, RelayedMessage, RepairInput, ReplayInput, RoleInput,
-    ShredInput, SnapshotOrder, VerifiedBundle, VerifiedTransaction, VotorInput,
+    ChainInput, Destination, Disagreed, Forward, GossipCommand, ProducerInput, RelayedMessage, RepairInput,
+    ReplayInput, RoleInput, ShredInput, SnapshotOrder, VerifiedBundle, VerifiedTransaction, VotorInput,
 };
 
 use {
@@ -43,6 +43,7 @@ pub struct Bells {
     pub tpu: Doorbell,
     pub ballots: Doorbell,
     pub courier: Doorbell,
+    pub forwarding: Doorbell,
     /// Nothing rings it but the node's end.
     pub accounts: Doorbell,
     /// This stage polls for blocks to write. The durable point rings when it waits for one of them.
@@ -141,6 +142,11 @@ links! {
     role: RoleInput, 1_024 => role;
     /// From the network: QUIC.
     tpu_packets: tandem_net::TpuPacket, 16_384 => tpu;
+    /// The same from the forwards port.
+    tpu_forwards_packets: tandem_net::TpuPacket, 16_384 => tpu;
+    /// Transactions that the other machine of the pair has accepted.
+    relayed_transactions: tandem_net::TpuPacket, 32_768 => tpu;
+    forwards: Forward, 16_384 => forwarding;
     /// From the network: votes over UDP.
     vote_packets: Packet, 8_192 => tpu;
     /// From the network: votes and certificates of Alpenglow. Six a slot of each voter.
@@ -226,6 +232,7 @@ outs! {
         promise: Waits<PromiseInput> => promise,
         ballots: Waits<VotorInput> => ballots,
         role: Owes<RoleInput> => role,
+        forwards: Drops<Forward> => forwards,
     }
     role writes RoleOut {
         gossip: Waits<GossipCommand> => gossip,
@@ -236,6 +243,7 @@ outs! {
     tpu writes TpuOut {
         votes: Drops<ChainInput> => vote,
         transactions: Drops<VerifiedTransaction> => transactions,
+        forwards: Drops<Forward> => forwards,
         role: Drops<RoleInput> => role,
     }
     ballots writes VotorOut {
@@ -255,6 +263,7 @@ outs! {
         messages: Drops<RelayedMessage> => relayed,
         role: Drops<RoleInput> => role,
         shreds: Drops<ShredInput> => shreds,
+        transactions: Drops<tandem_net::TpuPacket> => relayed_transactions,
     }
     block_engine writes BlockEngineOut {
         transactions: Drops<VerifiedTransaction> => transactions,

@@ -256,7 +256,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
 
     // The outside, once there is something behind it.
     let receivers = ports.receive(&writers, &views)?;
-    let quic = ports.serve_quic(quic_runtimes.transactions.handle(), &tls, &shared, &writers)?;
+    let quic = ports.serve_quic(quic_runtimes.transactions.handle(), &tls, &shared, &writers, &config.tpu)?;
     let ballots = ports.serve_votor(quic_runtimes.votes_in.handle(), &tls, &views, &writers)?;
     let echo = ports.serve_echo(runtime.handle(), (files.echo / 2).max(1), shred_version)?;
     startup.finish();
@@ -291,8 +291,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     tracing::info!("stopping: {reason}");
     drop(admin);
     drop(rpc);
-    drop(quic);
     drain(&shared, &exit, &reason);
+    drop(quic);
     drop(ballots);
     drop(echo);
     exit.stop_stages();

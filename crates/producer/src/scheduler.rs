@@ -25,7 +25,7 @@ mod unit;
 pub use {
     limits::{BlockLimits, BlockUse},
     pacing::paced_cost,
-    unit::{Conflict, DropReason, Dropped, Outcome, Queue, Unit},
+    unit::{Conflict, DropReason, Dropped, Outcome, Queue, Unit, priority},
 };
 
 use {
@@ -162,6 +162,25 @@ impl Scheduler {
         while let Some(worst) = self.queues[queue as usize].worst() {
             self.drop_waiting(worst.id, DropReason::Expired, dropped);
         }
+    }
+
+    /// Drops a unit, unless it is in flight or gone.
+    pub fn remove(&mut self, id: u64, reason: DropReason, dropped: &mut Vec<Dropped>) {
+        if self.units.get(&id).is_some_and(|entry| entry.is_waiting) {
+            self.drop_waiting(id, reason, dropped);
+        }
+    }
+
+    /// Returns the unit of the transaction with this message.
+    pub fn find(&self, message: &Hash) -> Option<u64> {
+        self.messages.get(message).copied()
+    }
+
+    /// Returns the lowest priority with which an ordinary transaction would be queued now.
+    pub fn priority_floor(&self) -> u64 {
+        let is_full = self.waiting(Queue::Transactions) >= self.config.transactions_max;
+        let worst = self.queues[Queue::Transactions as usize].worst().filter(|_| is_full);
+        worst.map_or(0, |worst| self.units[&worst.id].unit.priority().saturating_add(1))
     }
 
     /// Opens the budget of a block. No batch is handed out before.

@@ -68,7 +68,7 @@ impl Earnings {
 /// Counts what the scheduler and the checks before it did with transactions and bundles.
 pub struct SchedulerFigures {
     /// Counts the transactions that were dropped before their execution, by reason.
-    pub dropped: Tally<8>,
+    pub dropped: Tally<9>,
     /// Counts the bundles by outcome. A landed one is in a block of ours, which the cluster may still skip.
     pub bundles: Tally<8>,
     waiting: AtomicUsize,
@@ -87,8 +87,17 @@ impl SchedulerFigures {
 
 impl Default for SchedulerFigures {
     fn default() -> Self {
-        let dropped =
-            ["duplicate", "expired", "fee_payer", "invalid", "queue_full", "superseded", "tip_program", "too_costly"];
+        let dropped = [
+            "duplicate",
+            "expired",
+            "fee_payer",
+            "invalid",
+            "processed",
+            "queue_full",
+            "superseded",
+            "tip_program",
+            "too_costly",
+        ];
         let bundles =
             ["expired", "failed", "invalid", "landed", "not_leader", "queue_full", "tip_program", "too_costly"];
         Self { dropped: Tally::new(dropped), bundles: Tally::new(bundles), waiting: AtomicUsize::new(0) }

@@ -154,6 +154,7 @@ impl Counters {
             ("quic_refused_rate_ip", &quic.refused_rate_ip),
             ("quic_refused_room", &quic.refused_room),
             ("quic_streams_invalid", &quic.streams_invalid),
+            ("quic_held_back", &quic.held_back),
             ("quic_dropped_full", &quic.dropped_full),
             ("alpenglow_datagrams", &alpenglow.received),
             ("alpenglow_dropped_full", &alpenglow.dropped_full),

@@ -7,7 +7,7 @@ mod table;
 mod tests;
 
 use {
-    super::ThreadArgs,
+    super::{ThreadArgs, TpuLimitArgs},
     clap::{Arg, ArgAction, ArgMatches, Command, parser::ValueSource},
 };
 
@@ -65,8 +65,10 @@ pub fn stand_in_value(word: &str) -> Option<&'static str> {
     let name = word.strip_prefix("--")?;
     let mut ignored = table::GROUPS.iter().filter(|group| group.fate == Fate::Unneeded).flat_map(Group::flags);
     let is_ignored = ignored.any(|(other, values)| other == name && !matches!(values, Values::None));
-    let is_size = name == "accounts-db-write-cache-limit"
-        || <ThreadArgs as clap::Args>::augment_args(Command::new(""))
+    // Version 0.2.0 ignored the peer, so it converted a script that computes one. The start warns of the stand-in.
+    let is_size = name == "rpc-send-transaction-tpu-peer"
+        || name == "accounts-db-write-cache-limit"
+        || <ThreadArgs as clap::Args>::augment_args(<TpuLimitArgs as clap::Args>::augment_args(Command::new("")))
             .get_arguments()
             .any(|arg| arg.get_long() == Some(name));
     is_ignored.then_some("0").or(is_size.then_some(AUTO))

@@ -65,6 +65,12 @@ pub(crate) struct Ticket {
     id: u64,
 }
 
+impl Ticket {
+    pub(crate) fn is_staked(self) -> bool {
+        matches!(self.key, PeerKey::Staked(_))
+    }
+}
+
 pub(crate) struct Admission<C> {
     options: QuicServerOptions,
     born: Instant,
@@ -215,7 +221,7 @@ impl<C> Admission<C> {
             return Err(Refusal::TooManyOfPeer);
         }
         // Connections of one peer share its budget: opening more of them brings nothing.
-        let throttle = entries.first().map_or_else(
+        let throttle = entries.iter().find(|entry| entry.stake == stake.of_peer).map_or_else(
             || Arc::new(Throttle::new(self.born, now, stake, &self.load)),
             |entry| Arc::clone(&entry.throttle),
         );

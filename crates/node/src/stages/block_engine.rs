@@ -4,7 +4,7 @@
 mod authority;
 
 use {
-    super::tpu::open_transactions,
+    super::tpu::verify_each,
     crate::{
         leading::{EngineChoice, SessionFacts},
         priority::{NICENESS, step_back},
@@ -147,7 +147,9 @@ impl BlockEngineStage {
     fn take_packets(&self, packets: &[Vec<u8>]) {
         let (counters, mut taken) = (&self.shared.views.counters, 0);
         for packets in packets.chunks(TOGETHER) {
-            for verified in open_transactions(&Vec::from_iter(packets.iter().map(Vec::as_slice)), |_| true) {
+            for verified in
+                verify_each(&Vec::from_iter(packets.iter().map(Vec::as_slice)), |_, _| true).into_iter().flatten()
+            {
                 taken += 1;
                 self.out.transactions.offer(verified);
             }
@@ -203,10 +205,11 @@ fn verify_bundle(packets: &[Vec<u8>]) -> Option<VerifiedBundle> {
     if !(1..=BUNDLE_TRANSACTIONS_MAX).contains(&packets.len()) {
         return None;
     }
-    let verified = open_transactions(&Vec::from_iter(packets.iter().map(Vec::as_slice)), |_| true);
+    let verified = verify_each(&Vec::from_iter(packets.iter().map(Vec::as_slice)), |_, _| true);
+    let verified: Vec<_> = verified.into_iter().collect::<Option<_>>()?;
     let is_repeated =
         |at: usize| verified[..at].iter().any(|earlier| earlier.message_hash == verified[at].message_hash);
-    (verified.len() == packets.len() && !(0..verified.len()).any(is_repeated)).then_some(VerifiedBundle(verified))
+    (!(0..verified.len()).any(is_repeated)).then_some(VerifiedBundle(verified))
 }
 
 /// Returns whether the node may connect or send shreds to an address that an engine has named.

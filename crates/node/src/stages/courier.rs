@@ -3,6 +3,7 @@
 use {
     super::tpu::open_transaction,
     crate::{
+        config::Tpu,
         stage::{Progress, Stage},
         topology::{CourierOut, Shared},
     },
@@ -27,6 +28,7 @@ pub struct CourierStage {
     inbox: Rx<Submission>,
     sender: TpuSender,
     waiting: Waiting,
+    settings: Tpu,
 }
 
 /// Sent, and to be looked at again.
@@ -76,8 +78,8 @@ struct Route {
 }
 
 impl CourierStage {
-    pub fn new(shared: Shared, out: CourierOut, inbox: Rx<Submission>, sender: TpuSender) -> Self {
-        Self { shared, out, inbox, sender, waiting: Waiting::default() }
+    pub fn new(shared: Shared, out: CourierOut, inbox: Rx<Submission>, sender: TpuSender, settings: Tpu) -> Self {
+        Self { shared, out, inbox, sender, waiting: Waiting::default(), settings }
     }
 
     fn send(&self, route: &Route, parcel: &Submission) {
@@ -104,9 +106,11 @@ impl CourierStage {
         let tip = bank.slot().max(views.cluster_tip.load(Relaxed));
         let us = **views.identity.load();
         let leaders = SLOTS_AHEAD.iter().filter_map(|ahead| bank.leader_at(tip.saturating_add(*ahead)));
-        route_to(leaders.map(|leader| leader.identity), us, |node| {
-            views.peer(node).and_then(|peer| peer.socket(SocketTag::TpuQuic))
-        })
+        let leaders = leaders.map(|leader| leader.identity).filter(|_| self.settings.sends_to_leaders);
+        let mut route = route_to(leaders, us, |node| views.peer(node)?.socket(SocketTag::TpuQuic));
+        route.addresses.retain(|address| !self.settings.peers.contains(address));
+        route.addresses.extend(&self.settings.peers);
+        route
     }
 
     /// What a client gave us.

@@ -2,7 +2,8 @@
 //!
 //! Other validators keep sending to the old owner for a while after a handover (docs/protocol.md, 7.10). The machine
 //! that receives their certificates, votes and shreds therefore forwards them to the other machine, which verifies
-//! them like anything else from the network.
+//! them like anything else from the network. Senders of transactions keep an address for minutes, so a machine that
+//! is not the owner relays their transactions without a time limit.
 //!
 //! The stages hand data to a [`Relay`] and never wait for it. `policy.rs` decides what is forwarded, `frame.rs` is the
 //! wire format, `link.rs` runs one connection, and `drain.rs` keeps forwarding after this node has lost the identity.
@@ -16,6 +17,7 @@ mod tests;
 
 use {
     crate::topology::RelayedMessage,
+    bytes::Bytes,
     frame::Frame,
     std::{
         collections::HashSet,
@@ -32,7 +34,7 @@ use {
 pub use {
     drain::drain,
     frame::Hello,
-    link::RelayLink,
+    link::{RelayLink, UNSENT_BYTES_MAX},
     policy::{Ownership, is_own_leader, relays_everything},
 };
 
@@ -44,6 +46,8 @@ struct State {
     /// Certificates and votes have their own queue, so that they do not wait behind a large block.
     messages: broadcast::Sender<Frame>,
     shreds: broadcast::Sender<Frame>,
+    /// This queue is served last, and only to subscribers that read long frames.
+    transactions: broadcast::Sender<Frame>,
     subscribers: AtomicUsize,
     /// Whether all votes and shreds are forwarded at the moment.
     everything: AtomicBool,
@@ -57,6 +61,7 @@ impl Default for State {
         Self {
             messages: broadcast::Sender::new(QUEUE_MAX),
             shreds: broadcast::Sender::new(QUEUE_MAX),
+            transactions: broadcast::Sender::new(TRANSACTIONS_MAX),
             subscribers: AtomicUsize::new(0),
             everything: AtomicBool::new(false),
             draining: AtomicBool::new(false),
@@ -108,6 +113,11 @@ impl Relay {
         }
     }
 
+    /// Relays a transaction. Returns false if no machine takes it.
+    pub fn transaction(&self, bytes: Bytes, is_staked: bool) -> bool {
+        self.0.transactions.send(Frame::Transaction { bytes, is_staked }).is_ok()
+    }
+
     /// Returns true if this certificate has already crossed the link.
     pub fn was_exchanged(&self, proves: Certified) -> bool {
         self.exchanged().contains(&proves)
@@ -143,3 +153,4 @@ impl Relay {
 
 /// The frames that each queue holds. A subscriber that falls further behind loses the oldest.
 const QUEUE_MAX: usize = 8_192;
+const TRANSACTIONS_MAX: usize = 16_384;

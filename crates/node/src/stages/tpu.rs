@@ -1,56 +1,106 @@
-//! The TPU stage: transactions as they came over QUIC, and votes over UDP, become verified transactions for the producer; votes
-//! also go to the voter.
+//! The TPU stage verifies the transactions that come over QUIC or the pair's relay, and the votes that come over UDP.
+//! It gives them to the producer, passes on those that are meant for another machine, and tells the voter of votes.
+//!
+//! It takes transactions only while the producer keeps up. The QUIC servers then stop reading, so senders wait.
 
 use {
-    super::observe::{note_own_vote, seen_vote},
+    super::{
+        forwarding::send_to_owner,
+        observe::{note_own_vote, seen_vote},
+    },
     crate::{
         priority::{NICENESS, step_back},
         stage::{Progress, Stage},
-        topology::{ChainInput, Shared, TpuOut, VerifiedTransaction},
+        topology::{ChainInput, Destination, Forward, Shared, TpuOut, VerifiedTransaction},
     },
     rayon::{ThreadPool, ThreadPoolBuildError, ThreadPoolBuilder, prelude::*},
     solana_transaction::versioned::TransactionVersion,
     std::{
         collections::HashSet,
         hash::{BuildHasher, RandomState},
+        sync::atomic::{AtomicUsize, Ordering::Relaxed},
         time::Duration,
     },
     tandem_bank::Bank,
     tandem_entry::{TOGETHER, checked_size, verify_together},
     tandem_env::{Rx, exit::Failure},
     tandem_net::{Packet, TpuPacket},
-    tandem_types::{PACKET_BYTES_MAX, Tick, VersionedTransaction},
+    tandem_producer::scheduler::priority,
+    tandem_types::{Hash, PACKET_BYTES_MAX, Tick, VersionedTransaction},
 };
 
 pub struct TpuStage {
     shared: Shared,
     out: TpuOut,
-    transactions: Rx<TpuPacket>,
+    ports: Vec<(Port, Rx<TpuPacket>)>,
     votes: Rx<Packet>,
     seen: Seen,
-    door: ThreadPool,
+    verifiers: ThreadPool,
+}
+
+/// Says how a transaction has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Port {
+    Tpu,
+    Forwards,
+    Relay,
 }
 
 impl TpuStage {
-    /// Of what came over QUIC, and to the vote port.
+    /// Creates a stage that reads the TPU port and the vote port.
     pub fn new(
         shared: Shared,
         out: TpuOut,
         transactions: Rx<TpuPacket>,
         votes: Rx<Packet>,
     ) -> Result<Self, ThreadPoolBuildError> {
-        Ok(Self { door: door(shared.threads.sigverify)?, shared, out, transactions, votes, seen: Seen::new(SEEN_MAX) })
+        let (verifiers, ports) = (verifiers(shared.threads.sigverify)?, vec![(Port::Tpu, transactions)]);
+        Ok(Self { verifiers, shared, out, ports, votes, seen: Seen::new(SEEN_MAX) })
     }
 
-    fn take_transactions(&mut self, bank: &Bank) -> bool {
-        let packets: Vec<TpuPacket> = std::iter::from_fn(|| self.transactions.pop()).take(BATCH_MAX).collect();
-        let fresh: Vec<_> = packets.iter().filter(|packet| self.seen.is_new(&packet.bytes)).collect();
-        let bytes: Vec<&[u8]> = fresh.iter().map(|packet| &packet.bytes[..]).collect();
-        let open = || bytes.par_chunks(TOGETHER).flat_map_iter(|bytes| open_transactions(bytes, |_| true)).collect();
-        let verified: Vec<_> = self.door.install(open);
-        self.count("tpu", packets.len(), fresh.len(), verified.len());
+    /// Makes the stage read the forwards port and the pair's relay too.
+    pub fn with_forwarded(mut self, forwards: Rx<TpuPacket>, relayed: Rx<TpuPacket>) -> Self {
+        self.ports.extend([(Port::Forwards, forwards), (Port::Relay, relayed)]);
+        self
+    }
+
+    fn take_transactions(&mut self, bank: &Bank, index: usize) -> bool {
+        let (port, link) = &self.ports[index];
+        let packets: Vec<TpuPacket> = std::iter::from_fn(|| link.pop()).take(BATCH_MAX).collect();
+        if packets.is_empty() {
+            return false;
+        }
+        let fresh: Vec<&TpuPacket> = packets.iter().filter(|packet| self.seen.is_new(&packet.bytes)).collect();
+        let Shared { leading, views, relay, .. } = &self.shared;
+        let is_staked = |packet: &TpuPacket| packet.is_staked && *port != Port::Forwards;
+        let (forwards, floor) = (leading.forwards_to_leaders(), leading.priority_floor.load(Relaxed));
+        let too_cheap = AtomicUsize::new(0);
+        let verify = |packets: &[&TpuPacket]| {
+            let is_wanted = |at: usize, transaction: &VersionedTransaction| {
+                let is_exempt = || (forwards && is_staked(packets[at])) || is_simple_vote(transaction);
+                let is_wanted = floor == 0 || is_exempt() || priority_of(bank, transaction.clone()) >= floor;
+                too_cheap.fetch_add(usize::from(!is_wanted), Relaxed);
+                is_wanted
+            };
+            let verified = verify_each(&Vec::from_iter(packets.iter().map(|packet| &packet.bytes[..])), is_wanted);
+            verified.iter().flatten().for_each(|verified| read_ahead(bank, &verified.transaction));
+            verified
+        };
+        let verified: Vec<_> = self.verifiers.install(|| fresh.par_chunks(TOGETHER).flat_map_iter(verify).collect());
+        let is_for_owner = *port != Port::Relay && views.vote_account.is_some() && !leading.is_owner();
+        for (packet, _) in fresh.iter().zip(&verified).filter(|(_, it)| it.as_ref().is_some_and(|it| !it.is_vote)) {
+            if is_for_owner {
+                send_to_owner(relay, &self.out.forwards, packet.bytes.clone(), is_staked(packet));
+            }
+            if forwards && is_staked(packet) {
+                self.out.forwards.offer(Forward { to: Destination::Leader, bytes: packet.bytes.clone() });
+            }
+        }
+        let (verified, too_cheap) = (Vec::from_iter(verified.into_iter().flatten()), too_cheap.into_inner());
+        views.counters.add("tpu_below_priority_floor", too_cheap as u64);
+        self.count("tpu", packets.len(), fresh.len(), verified.len() + too_cheap);
         self.hand_on(bank, verified);
-        !packets.is_empty()
+        true
     }
 
     fn take_votes(&mut self, bank: &Bank) -> bool {
@@ -58,8 +108,8 @@ impl TpuStage {
         let fresh: Vec<_> = packets.iter().filter(|packet| self.seen.is_new(&packet.bytes)).collect();
         let bytes = fresh.iter().map(|packet| &packet.bytes[..]).filter(|bytes| bytes.len() <= PACKET_BYTES_MAX);
         let bytes: Vec<&[u8]> = bytes.collect();
-        let open = |bytes: &[&[u8]]| open_transactions(bytes, is_simple_vote);
-        let verified: Vec<_> = bytes.par_chunks(TOGETHER).flat_map_iter(open).collect();
+        let verify = |bytes: &[&[u8]]| verify_each(bytes, |_, transaction| is_simple_vote(transaction));
+        let verified: Vec<_> = bytes.par_chunks(TOGETHER).flat_map_iter(verify).flatten().collect();
         self.count("vote_port", packets.len(), fresh.len(), verified.len());
         self.hand_on(bank, verified);
         !packets.is_empty()
@@ -101,38 +151,62 @@ impl Stage for TpuStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
         self.seen.age(now);
         let bank = self.shared.views.chain.load().processed.clone();
-        // Votes first: the chain lives by them.
-        let votes = self.take_votes(&bank);
-        let transactions = self.take_transactions(&bank);
-        Ok(if votes || transactions { Progress::Busy } else { Progress::Idle(None) })
+        // Votes come first, and the producer's link always has room for them.
+        let mut is_busy = self.take_votes(&bank);
+        if self.out.transactions.fill_percent() >= PRODUCER_FILL_PERCENT_MAX {
+            return Ok(if is_busy { Progress::Busy } else { Progress::Idle(Some(now + POLL_ROOM_EVERY)) });
+        }
+        for index in 0..self.ports.len() {
+            is_busy |= self.take_transactions(&bank, index);
+        }
+        Ok(if is_busy { Progress::Busy } else { Progress::Idle(None) })
     }
 }
 
-/// Signatures of strangers' transactions are checked on threads of their own, and with what the others leave: a flood takes nothing from whoever makes and
-/// executes blocks.
-fn door(threads: usize) -> Result<ThreadPool, ThreadPoolBuildError> {
+/// Starts the threads that verify transactions. Their priority is low, so that a flood cannot slow down blocks.
+fn verifiers(threads: usize) -> Result<ThreadPool, ThreadPoolBuildError> {
     let builder = ThreadPoolBuilder::new().num_threads(threads).thread_name(|number| format!("door-{number}"));
     builder.start_handler(|_| step_back(NICENESS, "who checks transactions")).build()
 }
 
-/// From wire bytes to a transaction that is well formed and signed.
-pub fn open_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
-    open_transactions(&[bytes], |_| true).pop()
+/// Returns the priority that the scheduler would give a transaction, or 0 if `bank` cannot prepare it.
+pub fn priority_of(bank: &Bank, transaction: VersionedTransaction) -> u64 {
+    let prepared = bank.prepare_hashed(transaction, Hash::default()).ok();
+    prepared.and_then(|tx| bank.packing_figures(&tx)).map_or(0, |figures| priority(figures.reward, figures.cost))
 }
 
-/// Returns those of the transactions that are `wanted`, well formed and signed.
-pub fn open_transactions(bytes: &[&[u8]], wanted: impl Fn(&VersionedTransaction) -> bool) -> Vec<VerifiedTransaction> {
-    let read = |bytes: &&[u8]| wincode::deserialize_exact(bytes).ok();
-    let read = bytes.iter().filter_map(read);
-    let sized = read.filter_map(|transaction| Some((checked_size(&transaction).ok()?, transaction)));
-    let (sizes, sound): (Vec<_>, Vec<_>) = sized.filter(|(_, transaction)| wanted(transaction)).unzip();
-    let message_hashes = verify_together(&sound);
-    let verified =
-        sound.into_iter().zip(sizes).zip(message_hashes).filter_map(|((transaction, bytes), message_hash)| {
-            let is_vote = is_simple_vote(&transaction);
-            Some(VerifiedTransaction { message_hash: message_hash.ok()?, transaction, bytes, is_vote })
-        });
-    verified.collect()
+/// Reads the payer and the lookup tables into the read cache, so that the producer does not wait for the disk.
+fn read_ahead(bank: &Bank, transaction: &VersionedTransaction) {
+    if bank.forks().accounts().rooted().has_slow_reads() {
+        let message = &transaction.message;
+        let tables = message.address_table_lookups().into_iter().flatten().map(|lookup| &lookup.account_key);
+        message.static_account_keys().iter().take(1).chain(tables).for_each(|key| drop(bank.account(key)));
+    }
+}
+
+/// From wire bytes to a transaction that is well formed and signed.
+pub fn open_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
+    verify_each(&[bytes], |_, _| true).pop().flatten()
+}
+
+/// Returns for each packet its transaction, if that is well formed, wanted and signed. `is_wanted` gets the index too.
+pub fn verify_each(
+    packets: &[&[u8]],
+    is_wanted: impl Fn(usize, &VersionedTransaction) -> bool,
+) -> Vec<Option<VerifiedTransaction>> {
+    let read = |(at, bytes): (usize, &&[u8])| {
+        let transaction: VersionedTransaction = wincode::deserialize_exact(bytes).ok()?;
+        let size = checked_size(&transaction).ok()?;
+        is_wanted(at, &transaction).then_some(((at, size), transaction))
+    };
+    let (places, sound): (Vec<_>, Vec<_>) = packets.iter().enumerate().filter_map(read).unzip();
+    let (message_hashes, mut verified) = (verify_together(&sound), Vec::from_iter(packets.iter().map(|_| None)));
+    for ((transaction, (at, bytes)), message_hash) in sound.into_iter().zip(places).zip(message_hashes) {
+        let is_vote = is_simple_vote(&transaction);
+        verified[at] =
+            message_hash.ok().map(|message_hash| VerifiedTransaction { message_hash, transaction, bytes, is_vote });
+    }
+    verified
 }
 
 /// One or two signatures, a legacy message, one instruction, of the vote program (perf/src/sigverify.rs, v4.4.0).
@@ -187,151 +261,11 @@ impl Seen {
 }
 
 const BATCH_MAX: usize = 512;
+const PRODUCER_FILL_PERCENT_MAX: usize = 40;
+const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);
 const SEEN_MAX: usize = 1 << 18;
 /// Clients send again every two seconds.
 const SEEN_FOR: Duration = Duration::from_millis(1_200);
 
 #[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        crate::{
-            stages::testing::{VOTE, leader, settle, world},
-            topology::{Readers, RoleInput},
-        },
-        solana_transaction::Transaction,
-        tandem_role::event::Event,
-        tandem_types::{Hash, Keypair, Signer},
-        tandem_wire::vote_tx,
-    };
-
-    #[test]
-    fn a_flood_at_the_door_takes_nothing_from_who_makes_blocks() {
-        let here = crate::priority::niceness();
-        assert_eq!([door(2).expect("threads").install(crate::priority::niceness), here], [NICENESS, here]);
-    }
-
-    fn vote(payer: &Keypair, voter: &Keypair, slot: u64) -> VersionedTransaction {
-        let sync = vote_tx::tower_sync(&[(slot, 1)], None, Hash::new_from_array([7; 32]), None, Hash::default());
-        let instruction = vote_tx::tower_sync_instruction(&VOTE, &voter.pubkey(), sync, None);
-        let keys = if payer.pubkey() == voter.pubkey() { vec![payer] } else { vec![payer, voter] };
-        Transaction::new_signed_with_payer(&[instruction], Some(&payer.pubkey()), &keys, Hash::default()).into()
-    }
-
-    fn transfer() -> VersionedTransaction {
-        let to = tandem_types::Pubkey::new_from_array([5; 32]);
-        solana_system_transaction::transfer(&leader(), &to, 1, Hash::default()).into()
-    }
-
-    #[test]
-    fn the_vote_port_takes_votes_and_the_voter_hears_of_those_that_count() {
-        let (world, readers, _ledger) = world();
-        let Readers { tpu_packets, vote_packets, transactions, vote: voter, .. } = readers;
-        let mut stage = TpuStage::new(world.shared.clone(), TpuOut::of(&world.writers), tpu_packets, vote_packets)
-            .expect("threads");
-        let stranger = Keypair::new_from_array([77; 32]);
-        let mut forged = vote(&leader(), &leader(), 3);
-        forged.signatures[0] = Default::default();
-        // The authorized voter's vote, paid by whomever; one of nobody's; a forged one; no vote at all; the first again.
-        let sent = [
-            vote(&stranger, &leader(), 2),
-            vote(&stranger, &stranger, 4),
-            forged,
-            transfer(),
-            vote(&stranger, &leader(), 2),
-        ];
-        for transaction in &sent {
-            let bytes = wincode::serialize(transaction).expect("bytes");
-            world.writers.vote_packets.drops().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
-        }
-        settle(&mut stage);
-        let Some(ChainInput::SeenVotes(seen)) = voter.pop() else { panic!("no vote was seen") };
-        assert_eq!(seen.iter().map(|(account, block)| (*account, block.slot)).collect::<Vec<_>>(), [(VOTE, 2)]);
-        let taken: Vec<_> = std::iter::from_fn(|| transactions.pop()).collect();
-        assert_eq!(taken.len(), 2, "whether it may vote is the vote program's matter");
-        assert!(taken.iter().all(|taken| taken.is_vote));
-        assert_eq!(world.count("vote_port_repeated"), 1);
-        assert_eq!(world.count("vote_port_refused"), 2);
-        assert_eq!(world.shared.views.cluster_tip.load(std::sync::atomic::Ordering::Relaxed), 2);
-    }
-
-    #[test]
-    fn a_node_that_was_away_for_epochs_hears_how_far_the_others_are() {
-        let (world, readers, _ledger) = world();
-        let Readers { tpu_packets, vote_packets, .. } = readers;
-        let mut stage = TpuStage::new(world.shared.clone(), TpuOut::of(&world.writers), tpu_packets, vote_packets)
-            .expect("threads");
-        let schedule = world.root.epoch_schedule();
-        let far = schedule.get_first_slot_in_epoch(5);
-        assert!(world.root.leader_at(far).is_none(), "what is made there cannot be verified yet");
-        let bytes = wincode::serialize(&vote(&leader(), &leader(), far)).expect("bytes");
-        world.writers.vote_packets.drops().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
-        settle(&mut stage);
-        assert_eq!(world.shared.views.cluster_tip.load(std::sync::atomic::Ordering::Relaxed), far);
-    }
-
-    #[test]
-    fn an_owner_is_told_of_votes_that_it_did_not_release() {
-        let (world, readers, _ledger) = world();
-        let Readers { tpu_packets, vote_packets, role, .. } = readers;
-        let mut stage = TpuStage::new(world.shared.clone(), TpuOut::of(&world.writers), tpu_packets, vote_packets)
-            .expect("threads");
-        let views = &world.shared.views;
-        let mut arrives = |transaction: &VersionedTransaction| {
-            let bytes = wincode::serialize(transaction).expect("bytes");
-            world.writers.vote_packets.drops().offer(Packet { from: ([127, 0, 0, 1], 9).into(), bytes });
-            settle(&mut stage);
-            match role.pop() {
-                Some(RoleInput::Event(Event::VoteElsewhere { slot, voter_stopped: false })) => Some(slot),
-                Some(_) => panic!("nothing else is told"),
-                None => None,
-            }
-        };
-        let stranger = Keypair::new_from_array([77; 32]);
-        assert_eq!(arrives(&vote(&leader(), &leader(), 2)), None, "a standby sees the owner's votes all the time");
-        world.vault.hold_identity(leader());
-        world.vault.unlock(tandem_types::Term(1));
-        let ours = vote(&leader(), &leader(), 3);
-        views.own_tower_votes.releases(3, ours.signatures[0]);
-        assert_eq!(arrives(&ours), None);
-        // The twin's vote for a slot that we voted for as well, signed with the same keys.
-        assert_eq!(arrives(&vote(&stranger, &leader(), 3)), Some(3));
-        assert_eq!(arrives(&vote(&stranger, &stranger, 4)), None, "nobody who may vote for us");
-        assert_eq!(world.count("own_votes_elsewhere"), 1);
-    }
-
-    #[test]
-    fn bytes_behind_a_transaction_and_bad_signatures_are_refused() {
-        let mut bytes = wincode::serialize(&transfer()).expect("bytes");
-        let opened = open_transaction(&bytes).expect("a good one");
-        assert!(!opened.is_vote && opened.transaction == transfer());
-        bytes.push(0);
-        assert!(open_transaction(&bytes).is_none());
-        bytes.pop();
-        bytes[10] ^= 1;
-        assert!(open_transaction(&bytes).is_none());
-        assert!(open_transaction(&[]).is_none());
-    }
-
-    #[test]
-    fn what_is_sent_again_after_two_seconds_is_new_however_quiet_it_was() {
-        for looks_every_ms in [10, 700, 1_100, 2_000] {
-            let mut seen = Seen::new(8);
-            assert!(seen.is_new(b"lost"));
-            for ms in (0..2_000).step_by(looks_every_ms).chain([2_000]) {
-                seen.age(Tick::from_millis(ms));
-                assert!(ms > 1_000 || !seen.is_new(b"lost"), "a copy that came by another way");
-            }
-            assert!(seen.is_new(b"lost"), "looked at every {looks_every_ms} ms");
-        }
-    }
-
-    #[test]
-    fn what_was_seen_is_bounded() {
-        let mut seen = Seen::new(8);
-        for n in 0u32..100 {
-            assert!(seen.is_new(&n.to_le_bytes()) && !seen.is_new(&n.to_le_bytes()));
-            assert!(seen.newer.len() + seen.older.len() <= 8);
-        }
-    }
-}
+mod tests;

@@ -189,6 +189,21 @@ pub struct VerifiedTransaction {
     pub is_vote: bool,
 }
 
+/// Holds a verified transaction for the forwarding stage, as it came over the wire.
+pub struct Forward {
+    pub to: Destination,
+    pub bytes: bytes::Bytes,
+}
+
+/// Says whose forwards port gets a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Destination {
+    /// That of the leader two slots ahead.
+    Leader,
+    /// The one that gossip has for the identity of our vote account.
+    Identity,
+}
+
 /// Holds the one to five distinct, verified transactions of a bundle, in their order.
 pub struct VerifiedBundle(pub Vec<VerifiedTransaction>);
 

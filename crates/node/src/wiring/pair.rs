@@ -123,7 +123,7 @@ pub fn serve(
     let address = config.network.pair.unwrap_or(SocketAddr::new(shown, port));
     let archives = Files { ledger: config.ledger.clone(), archives: config.archives.clone() };
     let relay = views.chain.load().finalized.is_alpenglow().then(|| {
-        let hello = Hello { genesis_hash: views.genesis_hash, vote_account, instance };
+        let hello = Hello { genesis_hash: views.genesis_hash, vote_account, instance, reads_long_frames: true };
         Connections::new(
             RelayLink::new(shared, RelayOut::of(writers), hello),
             tls.clone(),

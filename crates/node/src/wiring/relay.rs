@@ -5,7 +5,8 @@
 //! never sent a frame.
 
 use {
-    crate::stages::relay::RelayLink,
+    crate::stages::relay::{RelayLink, UNSENT_BYTES_MAX},
+    socket2::SockRef,
     std::{
         collections::HashMap,
         io,
@@ -62,10 +63,11 @@ impl Connections {
     /// connection fails. Subscribers have a limit of their own.
     pub async fn accept(self: Arc<Self>, mut stream: server::TlsStream<TcpStream>) -> io::Result<()> {
         stream.get_ref().0.set_nodelay(true)?;
-        self.link.handshake(&mut stream).await?;
+        SockRef::from(stream.get_ref().0).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
+        let subscriber = self.link.handshake(&mut stream).await?;
         self.peer_seen.notify_one();
         tokio::spawn(async move {
-            let reason = self.link.serve(stream).await;
+            let reason = self.link.serve(subscriber, stream).await;
             tracing::debug!("a relay subscription has ended: {reason}");
         });
         Ok(())
@@ -128,7 +130,7 @@ impl Connections {
         if stream.get_ref().1.alpn_protocol() != Some(ALPN) {
             return Err(io::Error::other("the other machine only serves files"));
         }
-        Ok((self.link.handshake(&mut stream).await?, stream))
+        Ok((self.link.handshake(&mut stream).await?.instance, stream))
     }
 }
 

@@ -5,7 +5,7 @@ mod reachability;
 
 use {
     crate::{
-        config::Config,
+        config::{Config, Tpu},
         topology::{Shared, Writers},
     },
     reachability::InboundPort,
@@ -141,6 +141,7 @@ impl Ports {
         tls: &TpuIdentity,
         Shared { views, leading, .. }: &Shared,
         writers: &Writers,
+        limits: &Tpu,
     ) -> Result<Vec<QuicServer>, Failure> {
         let stakes: StakeLookup = {
             let (views, leading) = (views.clone(), leading.clone());
@@ -152,20 +153,24 @@ impl Ports {
                 })
             })
         };
-        let mut options = QuicServerOptions::agave();
-        if self.tpu_quic.local_addr().ip().is_loopback() {
-            // All nodes and clients of a local cluster share one address.
-            options.connections_per_ip_per_minute = 10_000;
-        }
-        [&self.tpu_quic, &self.tpu_forwards_quic]
+        let ports = [
+            (&self.tpu_quic, &writers.tpu_packets, &limits.port),
+            (&self.tpu_forwards_quic, &writers.tpu_forwards_packets, &limits.forwards_port),
+        ];
+        ports
             .into_iter()
-            .map(|port| {
+            .map(|(port, link, options)| {
+                let (mut options, usual) = (options.clone(), QuicServerOptions::agave().connections_per_ip_per_minute);
+                if port.local_addr().ip().is_loopback() && options.connections_per_ip_per_minute == usual {
+                    // All nodes and clients of a local cluster share one address.
+                    options.connections_per_ip_per_minute = 10_000;
+                }
                 let setup = QuicServerSetup {
                     socket: port.socket().map_err(|error| Failure::caused(Status::Failed, &error))?,
                     identity: tls.clone(),
                     stakes: stakes.clone(),
-                    out: outlet(&writers.tpu_packets),
-                    options: options.clone(),
+                    out: outlet(link),
+                    options,
                     counters: views.counters.quic.clone(),
                 };
                 QuicServer::spawn(handle, setup).map_err(|error| Failure::caused(Status::Failed, &error))
@@ -251,5 +256,9 @@ impl<T: Send> Link<T> for ToStage<T> {
 
     fn wake(&self) {
         self.0.ring();
+    }
+
+    fn fill_percent(&self) -> usize {
+        self.0.fill_percent()
     }
 }

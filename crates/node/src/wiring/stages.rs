@@ -17,6 +17,7 @@ use {
             courier::CourierStage,
             earnings::EarningsStage,
             follow::FollowStage,
+            forwarding::ForwardingStage,
             gossip::GossipStage,
             history::HistoryStage,
             producer::{ProducerLinks, ProducerStage},
@@ -257,9 +258,13 @@ impl Parts<'_> {
         spawn("repair", Box::new(repair), &bells.repair)?;
         let tpu = TpuStage::new(shared.clone(), TpuOut::of(writers), readers.tpu_packets, readers.vote_packets)
             .map_err(|error| no_threads("tpu", &error))?;
+        let tpu = tpu.with_forwarded(readers.tpu_forwards_packets, readers.relayed_transactions);
         spawn("tpu", Box::new(tpu), &bells.tpu)?;
         let sender = ports.quic_client(quic.transactions.handle(), &tls)?;
-        let courier = CourierStage::new(shared.clone(), CourierOut::of(writers), readers.courier, sender);
+        let forwarding = ForwardingStage::new(shared.clone(), readers.forwards, sender.clone());
+        spawn("forwarding", Box::new(forwarding), &bells.forwarding)?;
+        let courier =
+            CourierStage::new(shared.clone(), CourierOut::of(writers), readers.courier, sender, config.tpu.clone());
         spawn("courier", Box::new(courier), &bells.courier)?;
         let contact = (**shared.views.contact.load()).clone();
         let gossip = Gossip::new(contacts::gossip_config(config), contact, random_seed());

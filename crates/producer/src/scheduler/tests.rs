@@ -242,7 +242,9 @@ fn a_full_buffer_keeps_what_pays() {
     let mut run = Run::new(SchedulerConfig { transactions_max: 2, ..CONFIG });
     run.add([unit(1, 5, &[1], &[]), unit(2, 3, &[2], &[]), unit(3, 4, &[3], &[]), unit(4, 1, &[4], &[])]);
     run.dropped(&[(2, DropReason::QueueFull), (4, DropReason::QueueFull)]);
+    assert_eq!(run.scheduler.priority_floor(), priority(4, 99) + 1);
     run.next(&[1, 3]);
+    assert_eq!(run.scheduler.priority_floor(), 0);
 }
 
 #[test]

@@ -99,10 +99,9 @@ impl Unit {
         self.reads.retain(|key| self.writes.binary_search(key).is_err());
     }
 
-    /// Returns the reward per cost in millionths, so that cheap transactions differ too. The formula is agave's.
-    pub(super) fn priority(&self) -> u64 {
-        let scaled = u128::from(self.reward) * 1_000_000 / (u128::from(self.cost) + 1);
-        u64::try_from(scaled).unwrap_or(u64::MAX)
+    /// Returns the priority by which the unit is ranked.
+    pub fn priority(&self) -> u64 {
+        priority(self.reward, self.cost)
     }
 
     pub(super) fn supersedes(&self, rival: &Self) -> bool {
@@ -111,6 +110,11 @@ impl Unit {
             _ => self.priority() > rival.priority(),
         }
     }
+}
+
+/// Returns the reward per cost in millionths, so that cheap transactions differ too. The formula is agave's.
+pub fn priority(reward: u64, cost: u64) -> u64 {
+    u64::try_from(u128::from(reward) * 1_000_000 / (u128::from(cost) + 1)).unwrap_or(u64::MAX)
 }
 
 /// Says what a worker did with a unit.
@@ -145,6 +149,10 @@ pub enum DropReason {
     Superseded,
     /// A stranger's unit names the tip payment program.
     TipProgram,
+    /// A replayed block has the transaction.
+    Processed,
+    /// The payer's balance is needed for its better offers.
+    Unpaid,
 }
 
 /// Tells the caller that it may forget a unit.

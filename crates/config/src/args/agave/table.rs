@@ -51,13 +51,6 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         fate: Fate::Unneeded,
-        why: "TPU connection limits follow the sender's stake",
-        flags: "tpu-max-connections-per-ipaddr-per-minute= tpu-max-connections-per-peer= \
-             tpu-max-connections-per-staked-peer= tpu-max-connections-per-unstaked-peer= tpu-max-fwd-staked-connections= \
-             tpu-max-fwd-unstaked-connections= tpu-max-staked-connections= tpu-max-streams-per-ms= tpu-max-unstaked-connections=",
-    },
-    Group {
-        fate: Fate::Unneeded,
         why: "small socket buffers only cause a warning",
         flags: "no-os-network-limits-test",
     },
@@ -90,8 +83,7 @@ pub const GROUPS: &[Group] = &[
         fate: Fate::Unneeded,
         why: "transactions are resent until they land or expire",
         flags: "rpc-send-batch-ms= rpc-send-batch-size= rpc-send-default-max-retries= rpc-send-leader-count= rpc-send-retry-ms= \
-             rpc-send-service-max-retries= rpc-send-transaction-also-leader rpc-send-transaction-retry-pool-max-size= \
-             rpc-send-transaction-tpu-peer=+",
+             rpc-send-service-max-retries= rpc-send-transaction-retry-pool-max-size=",
     },
     Group {
         fate: Fate::Unneeded,

@@ -110,6 +110,7 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("snapshot-packager-niceness-adjustment", "added to a niceness of 10"),
     ("tower", "default: `tower-store` in the ledger folder"),
     ("tower-storage", "`file` or `etcd`, as in agave 2.3"),
+    ("tpu-max-fwd-unstaked-connections", "default: 3,000"),
 ];
 
 fn page() -> String {

@@ -6,6 +6,7 @@
 
 mod dispatch;
 mod early_start;
+mod handover;
 mod tips;
 
 use {
@@ -23,6 +24,7 @@ use {
         },
         workers::Workers,
     },
+    handover::QueueHandover,
     std::{
         collections::{BTreeMap, VecDeque},
         fmt::Display,
@@ -51,7 +53,7 @@ use {
 pub struct BlockBuilder {
     pub shared: Shared,
     pub(super) out: ProducerOut,
-    pool: TransactionPool,
+    pub(super) pool: TransactionPool,
     pub(super) workers: Workers<Job, Done>,
     /// These events about blocks wait for the lead shell.
     pub news: Vec<Event>,
@@ -65,6 +67,7 @@ pub struct BlockBuilder {
     open: Option<Open>,
     /// These transactions were executed in a block that was given up, and wait to be scheduled again.
     discarded: VecDeque<TransactionRecord>,
+    handover: QueueHandover,
 }
 
 /// Holds the block in production.
@@ -97,6 +100,7 @@ impl BlockBuilder {
             last: None,
             open: None,
             discarded: VecDeque::new(),
+            handover: QueueHandover::default(),
         })
     }
 
@@ -115,8 +119,12 @@ impl BlockBuilder {
         self.expire();
     }
 
-    /// Forgets the bundles, which only the owner may hold, and the problem of its last crank.
+    /// Forgets the bundles, which only the owner may hold, and the problem of its last crank. The ordinary transactions
+    /// go to the next owner, and stay here too in case there is none.
     pub(super) fn stop_leading(&mut self) {
+        self.shared.leading.owner.store(None);
+        self.shared.leading.bell.ring();
+        self.handover.begin();
         self.pool.clear(Queue::Bundles);
         self.shared.views.figures.problems.clear(ProblemKind::TipCrankFailed);
     }
@@ -149,11 +157,13 @@ impl BlockBuilder {
             self.take_back(now, done);
         }
         self.reschedule_discarded();
+        self.pass_queue_on(now);
         let pace = self.pace(now);
         // The workers come first, so that they work while shreds are cut.
         self.start_crank();
         let pause = self.hand_out(now, deadline);
         self.cut(now)?;
+        self.shared.leading.priority_floor.store(self.pool.priority_floor(), Relaxed);
         Ok(match pace {
             Pace::Behind => Progress::Busy,
             Pace::Ended => {
@@ -163,7 +173,7 @@ impl BlockBuilder {
             Pace::Wait(_) if !self.discarded.is_empty() || pause == Pause::Interrupted => Progress::Busy,
             Pace::Wait(tick) => {
                 let cut = self.open.as_ref().and_then(|open| open.making.next_cut());
-                let paced = (pause == Pause::Paced).then(|| now + PACING_STEP);
+                let paced = (pause == Pause::Paced || self.handover.is_under_way()).then(|| now + PACING_STEP);
                 Progress::Idle([tick, cut, paced].into_iter().flatten().min())
             }
         })

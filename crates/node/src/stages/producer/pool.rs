@@ -1,24 +1,27 @@
 //! Holds the transactions and bundles that wait for a block, checks them on arrival, and describes them to the scheduler.
 
 mod admission;
+mod payers;
 
 use {
     crate::workers::Crew,
     ahash::AHashMap,
-    std::{collections::hash_map::Entry, sync::Arc},
+    payers::Payers,
+    std::{iter::successors, sync::Arc},
     tandem_bank::{Bank, PreparedBy, PreparedTx, RequestedCost},
     tandem_producer::scheduler::{
         BatchId, BlockLimits, DropReason, Dropped, Outcome, Pause, Queue, Scheduler, SchedulerConfig, Unit,
     },
-    tandem_types::Pubkey,
+    tandem_types::{Pubkey, Slot},
     tandem_views::Views,
 };
 
 pub struct TransactionPool {
     scheduler: Scheduler,
     waiting: AHashMap<u64, Work>,
-    /// Sums the fees of each payer's waiting transactions, so that one small balance cannot back a flood of offers.
-    fees_by_payer: AHashMap<Pubkey, u64>,
+    payers: Payers,
+    /// The transactions of the blocks up to this slot have been removed.
+    replayed: Slot,
     next_id: u64,
     /// Counts the bundles that expired since `take_expired_bundles`.
     expired_bundles: u64,
@@ -36,6 +39,7 @@ pub struct Work {
     pub prepared_by: PreparedBy,
     /// Names the payer and the fee of an ordinary transaction.
     pub fee: Option<(Pubkey, u64)>,
+    pub priority: u64,
     /// The scheduler allows for this many copied bytes.
     pub copied_bytes: u64,
     pub is_prefetched: bool,
@@ -71,9 +75,9 @@ impl TransactionPool {
             batch_cost_max: BATCH_COST_MAX,
             tip_payment_program,
         });
-        let (waiting, fees_by_payer) = Default::default();
+        let (waiting, payers) = Default::default();
         let heavy_chains = (crew.threads as u64 / 2).clamp(1, HEAVY_CHAINS_MAX);
-        Self { scheduler, waiting, fees_by_payer, next_id: 0, expired_bundles: 0, heavy_chains, views }
+        Self { scheduler, waiting, payers, replayed: 0, next_id: 0, expired_bundles: 0, heavy_chains, views }
     }
 
     /// Opens the budget of a block. `shreds_used` counts the slot's data shreds up to an UpdateParent marker: they
@@ -101,9 +105,30 @@ impl TransactionPool {
     }
 
     /// Drops what a child of `bank` would not accept any more.
-    pub fn expire(&mut self, bank: &Bank) {
+    pub fn expire(&mut self, bank: &Arc<Bank>) {
+        self.remove_processed(bank);
         self.schedule(|scheduler, dropped| scheduler.expire(bank.block_height(), dropped));
         self.views.figures.scheduler.set_waiting(self.scheduler.waiting(Queue::Transactions));
+    }
+
+    /// Works like `Scheduler::priority_floor`.
+    pub fn priority_floor(&self) -> u64 {
+        self.scheduler.priority_floor()
+    }
+
+    /// Returns the ids of the waiting ordinary transactions, the best one first.
+    pub fn best(&self) -> impl Iterator<Item = u64> {
+        self.scheduler.front(Queue::Transactions).map(|unit| unit.id)
+    }
+
+    /// Returns the id that the next unit will get.
+    pub fn next_id(&self) -> u64 {
+        self.next_id
+    }
+
+    /// Returns a waiting transaction as it came over the wire.
+    pub fn wire_bytes(&self, id: u64) -> Option<Vec<u8>> {
+        wincode::serialize(&self.waiting.get(&id)?.transactions.first()?.to_versioned_transaction()).ok()
     }
 
     /// Starts to read the accounts of the units that will run next, so that none waits for the disk under its locks.
@@ -142,6 +167,23 @@ impl TransactionPool {
         self.schedule(|scheduler, dropped| scheduler.complete(id, &outcomes, dropped));
     }
 
+    /// Drops the transactions that the new blocks on the fork of `bank` have.
+    fn remove_processed(&mut self, bank: &Arc<Bank>) {
+        let before = self.replayed;
+        let new = successors(Some(bank.clone()), |bank| bank.parent()).take_while(|bank| bank.slot() > before);
+        for block in new.filter(|bank| bank.is_frozen()).take(REPLAYED_BLOCKS_MAX) {
+            self.replayed = self.replayed.max(block.slot());
+            if !self.waiting.is_empty() {
+                let ids = Vec::from_iter(block.processed_messages().filter_map(|hash| self.scheduler.find(&hash)));
+                ids.into_iter().for_each(|id| self.remove(id, DropReason::Processed));
+            }
+        }
+    }
+
+    fn remove(&mut self, id: u64, reason: DropReason) {
+        self.schedule(|scheduler, dropped| scheduler.remove(id, reason, dropped));
+    }
+
     fn enqueue(&mut self, unit: Unit, work: Work) {
         self.next_id += 1;
         self.hold(work);
@@ -160,6 +202,8 @@ impl TransactionPool {
                 DropReason::TooCostly => "too_costly",
                 DropReason::Superseded => "superseded",
                 DropReason::TipProgram => "tip_program",
+                DropReason::Processed => "processed",
+                DropReason::Unpaid => "fee_payer",
             };
             match self.take(id).queue {
                 Queue::Transactions | Queue::Votes => self.views.figures.scheduler.dropped.add(label),
@@ -174,22 +218,13 @@ impl TransactionPool {
     }
 
     fn hold(&mut self, work: Work) {
-        if let Some((payer, fee)) = work.fee {
-            *self.fees_by_payer.entry(payer).or_default() += fee;
-        }
+        self.payers.add(&work);
         self.waiting.insert(work.id, work);
     }
 
     fn take(&mut self, id: u64) -> Work {
         let work = self.waiting.remove(&id).expect("invariant: the pool holds every unit that waits in the scheduler");
-        if let Some((payer, fee)) = work.fee
-            && let Entry::Occupied(mut fees) = self.fees_by_payer.entry(payer)
-        {
-            *fees.get_mut() -= fee;
-            if *fees.get() == 0 {
-                fees.remove();
-            }
-        }
+        self.payers.remove(&work);
         work
     }
 }
@@ -198,6 +233,8 @@ impl TransactionPool {
 const COPIED_BYTES_PER_NS: u64 = 1;
 /// Only the best offers are read ahead, so that a flood of cheap ones cannot empty the read cache.
 const PREFETCHED_UNITS_MAX: usize = 256;
+/// After a longer gap, the transactions of the older blocks are found out when they are scheduled or expire.
+const REPLAYED_BLOCKS_MAX: usize = 16;
 const HEAVY_CHAINS_MAX: u64 = 4;
 /// This is a few milliseconds of work.
 const BATCH_COST_MAX: u64 = 2_000_000;

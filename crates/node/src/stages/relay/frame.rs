@@ -2,6 +2,7 @@
 
 use {
     crate::topology::RelayedMessage,
+    bytes::Bytes,
     std::io,
     tandem_shred::Shred,
     tandem_types::{Hash, InstanceId, Pubkey},
@@ -14,6 +15,8 @@ pub struct Hello {
     pub genesis_hash: Hash,
     pub vote_account: Pubkey,
     pub instance: InstanceId,
+    /// This process reads frames with transactions. Version 0.2.0 would close the connection at a long one.
+    pub reads_long_frames: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,6 +25,7 @@ pub(super) enum Frame {
     Heartbeat,
     Message(RelayedMessage),
     Shred(Shred),
+    Transaction { bytes: Bytes, is_staked: bool },
 }
 
 impl Frame {
@@ -29,20 +33,24 @@ impl Frame {
     pub fn write(&self, out: &mut Vec<u8>) -> bool {
         let mut append = |kind: u8, parts: &[&[u8]]| {
             let length: usize = parts.iter().map(|part| part.len()).sum();
-            let Some(length) = u16::try_from(length).ok().filter(|length| *length <= BODY_MAX) else { return false };
+            let Some(length) = u16::try_from(length).ok().filter(|length| *length <= body_max(kind)) else {
+                return false;
+            };
             out.push(kind);
             out.extend_from_slice(&length.to_le_bytes());
             parts.iter().for_each(|part| out.extend_from_slice(part));
             true
         };
         match self {
-            Self::Hello(Hello { genesis_hash, vote_account, instance }) => {
-                append(HELLO, &[genesis_hash.as_ref(), vote_account.as_ref(), &instance.0])
-            }
+            Self::Hello(Hello { genesis_hash, vote_account, instance, reads_long_frames }) => append(
+                HELLO,
+                &[genesis_hash.as_ref(), vote_account.as_ref(), &instance.0, &[u8::from(*reads_long_frames)]],
+            ),
             Self::Heartbeat => append(HEARTBEAT, &[]),
             Self::Message(RelayedMessage { voter: None, bytes }) => append(CERTIFICATE, &[bytes]),
             Self::Message(RelayedMessage { voter: Some(voter), bytes }) => append(VOTE, &[voter.as_ref(), bytes]),
             Self::Shred(shred) => append(SHRED, &[shred.payload()]),
+            Self::Transaction { bytes, is_staked } => append(TRANSACTION, &[&[u8::from(*is_staked)], bytes]),
         }
     }
 
@@ -50,8 +58,8 @@ impl Frame {
     /// A length above the limit is an error.
     pub async fn read(input: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Self>> {
         let (kind, length) = (input.read_u8().await?, input.read_u16_le().await?);
-        if length > BODY_MAX {
-            return Err(io::Error::other(format!("a frame of {length} bytes exceeds the limit of {BODY_MAX}")));
+        if length > body_max(kind) {
+            return Err(io::Error::other(format!("a frame of {length} bytes exceeds the limit of {}", body_max(kind))));
         }
         let mut body = vec![0; usize::from(length)];
         input.read_exact(&mut body).await?;
@@ -63,10 +71,12 @@ impl Frame {
             HELLO => {
                 let (genesis_hash, rest) = body.split_first_chunk()?;
                 let (vote_account, rest) = rest.split_first_chunk()?;
+                let (instance, rest) = rest.split_first_chunk()?;
                 Some(Self::Hello(Hello {
                     genesis_hash: Hash::new_from_array(*genesis_hash),
                     vote_account: Pubkey::new_from_array(*vote_account),
-                    instance: InstanceId(*rest.first_chunk()?),
+                    instance: InstanceId(*instance),
+                    reads_long_frames: rest.first().is_some_and(|abilities| abilities & 1 == 1),
                 }))
             }
             HEARTBEAT => Some(Self::Heartbeat),
@@ -77,9 +87,16 @@ impl Frame {
                 Some(Self::Message(RelayedMessage { voter, bytes: bytes.to_vec() }))
             }
             SHRED => Shred::parse(body).ok().map(Self::Shred),
+            TRANSACTION => {
+                Some(Self::Transaction { is_staked: *body.first()? == 1, bytes: Bytes::from(body).slice(1..) })
+            }
             _ => None,
         }
     }
+}
+
+fn body_max(kind: u8) -> u16 {
+    if kind == TRANSACTION { 1 + TRANSACTION_BYTES_MAX } else { BODY_MAX }
 }
 
 const HELLO: u8 = 1;
@@ -87,5 +104,7 @@ const HEARTBEAT: u8 = 2;
 const CERTIFICATE: u8 = 3;
 const VOTE: u8 = 4;
 const SHRED: u8 = 5;
+const TRANSACTION: u8 = 6;
+const TRANSACTION_BYTES_MAX: u16 = 4_096;
 /// Every shred and every Alpenglow message fits into one network packet, and so into this.
 pub(super) const BODY_MAX: u16 = 1_536;

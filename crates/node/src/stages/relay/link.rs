@@ -12,12 +12,15 @@ use {
     crate::topology::{RelayOut, RoleInput, Shared, ShredInput},
     std::{
         convert::Infallible,
+        future::pending,
         io,
+        net::Ipv4Addr,
         pin::pin,
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
     tandem_failover::orders::FailoverInput,
+    tandem_net::TpuPacket,
     tandem_types::InstanceId,
     tandem_views::Views,
     tokio::{
@@ -43,6 +46,7 @@ struct Subscription {
     relay: Relay,
     messages: Receiver<Frame>,
     shreds: Receiver<Frame>,
+    transactions: Option<Receiver<Frame>>,
 }
 
 impl RelayLink {
@@ -51,23 +55,23 @@ impl RelayLink {
         Self { hello, relay: shared.relay.clone(), views: shared.views.clone(), out }
     }
 
-    /// Exchanges the first frames, and returns the id of the other process. Fails unless the other end is another
+    /// Exchanges the first frames, and returns that of the other process. Fails unless the other end is another
     /// process of this validator on this cluster.
-    pub async fn handshake(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<InstanceId> {
+    pub async fn handshake(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<Hello> {
         write_frame(stream, &Frame::Hello(self.hello)).await?;
         let refusal = match read_frame(stream).await? {
             Some(Frame::Hello(other)) if other.genesis_hash != self.hello.genesis_hash => "is on another cluster",
             Some(Frame::Hello(other)) if other.vote_account != self.hello.vote_account => "has another vote account",
             Some(Frame::Hello(other)) if other.instance == self.hello.instance => "is this process",
-            Some(Frame::Hello(other)) => return Ok(other.instance),
+            Some(Frame::Hello(other)) => return Ok(other),
             _ => "did not introduce itself",
         };
         Err(io::Error::other(format!("the other end {refusal}")))
     }
 
     /// Sends what the stages relay to a subscriber until the connection fails. Returns the reason.
-    pub async fn serve(&self, stream: impl AsyncRead + AsyncWrite) -> io::Error {
-        let Some(mut subscription) = Subscription::new(&self.relay) else {
+    pub async fn serve(&self, subscriber: Hello, stream: impl AsyncRead + AsyncWrite) -> io::Error {
+        let Some(mut subscription) = Subscription::new(&self.relay, subscriber) else {
             return io::Error::other(format!("{SUBSCRIBERS_MAX} machines have subscribed already"));
         };
         let (mut input, mut output) = split(stream);
@@ -119,6 +123,11 @@ impl RelayLink {
                     self.out.shreds.offer(ShredInput::Relayed(shred));
                     "relay_shreds_received"
                 }
+                Some(Frame::Transaction { bytes, is_staked }) => {
+                    let from = (Ipv4Addr::UNSPECIFIED, 0).into();
+                    self.out.transactions.offer(TpuPacket { peer: None, from, bytes, is_staked });
+                    "relay_transactions_received"
+                }
                 Some(Frame::Hello(_)) | None => "relay_frames_ignored",
             };
             self.views.counters.add(counter, 1);
@@ -130,7 +139,7 @@ impl RelayLink {
         subscription: &mut Subscription,
         output: &mut (impl AsyncWrite + Unpin),
     ) -> io::Result<Infallible> {
-        let Subscription { messages, shreds, .. } = subscription;
+        let Subscription { messages, shreds, transactions, .. } = subscription;
         let (mut heartbeat, mut batch) = (interval(HEARTBEAT_EVERY), Vec::new());
         loop {
             let first = tokio::select! {
@@ -138,13 +147,15 @@ impl RelayLink {
                 frame = messages.recv() => frame,
                 frame = shreds.recv() => frame,
                 _ = heartbeat.tick() => Ok(Frame::Heartbeat),
+                frame = next_of(transactions) => frame,
             };
             let mut dropped = match first {
                 Ok(frame) => u64::from(!frame.write(&mut batch)),
                 Err(RecvError::Lagged(count)) => count,
                 Err(closed @ RecvError::Closed) => return Err(io::Error::other(closed)),
             };
-            dropped += fill(&mut batch, messages) + fill(&mut batch, shreds);
+            dropped += fill(&mut batch, messages, BATCH_BYTES) + fill(&mut batch, shreds, BATCH_BYTES);
+            dropped += transactions.as_mut().map_or(0, |queue| fill(&mut batch, queue, UNSENT_BYTES_MAX as usize));
             self.views.counters.add("relay_frames_dropped", dropped);
             write(output, &batch).await?;
             self.views.counters.add("relay_bytes_sent", batch.len() as u64);
@@ -154,9 +165,10 @@ impl RelayLink {
 }
 
 impl Subscription {
-    fn new(relay: &Relay) -> Option<Self> {
+    fn new(relay: &Relay, subscriber: Hello) -> Option<Self> {
+        let transactions = subscriber.reads_long_frames.then(|| relay.0.transactions.subscribe());
         let (messages, shreds) = (relay.0.messages.subscribe(), relay.0.shreds.subscribe());
-        let subscription = Self { relay: relay.clone(), messages, shreds };
+        let subscription = Self { relay: relay.clone(), messages, shreds, transactions };
         (relay.0.subscribers.fetch_add(1, Relaxed) < SUBSCRIBERS_MAX).then_some(subscription)
     }
 }
@@ -167,10 +179,17 @@ impl Drop for Subscription {
     }
 }
 
-/// Moves waiting frames into `batch` until it is full. Returns how many frames were lost.
-fn fill(batch: &mut Vec<u8>, queue: &mut Receiver<Frame>) -> u64 {
+async fn next_of(queue: &mut Option<Receiver<Frame>>) -> Result<Frame, RecvError> {
+    match queue {
+        Some(queue) => queue.recv().await,
+        None => pending().await,
+    }
+}
+
+/// Moves waiting frames into `batch` until it has `bytes_max`. Returns how many frames were lost.
+fn fill(batch: &mut Vec<u8>, queue: &mut Receiver<Frame>, bytes_max: usize) -> u64 {
     let mut dropped = 0;
-    while batch.len() < BATCH_BYTES {
+    while batch.len() < bytes_max {
         match queue.try_recv() {
             Ok(frame) => dropped += u64::from(!frame.write(batch)),
             Err(TryRecvError::Lagged(count)) => dropped += count,
@@ -214,6 +233,8 @@ async fn write(output: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 /// One place is for the other machine, and one for its next process while the old connection times out.
 pub(super) const SUBSCRIBERS_MAX: usize = 2;
 const BATCH_BYTES: usize = 64 << 10;
+/// A batch and the socket each hold this much of unsent transactions, so a vote or a shred has little in front of it.
+pub const UNSENT_BYTES_MAX: u32 = 16 << 10;
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The link counts as lost after this silence, which outlasts a TCP retransmission and 0.2.0's heartbeat of 500 ms.
 const SILENT_AFTER: Duration = Duration::from_millis(600);

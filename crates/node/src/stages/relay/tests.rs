@@ -16,7 +16,8 @@ use {
 const VOTER: Pubkey = Pubkey::new_from_array([5; 32]);
 
 fn hello(instance: u8) -> Hello {
-    Hello { genesis_hash: Hash::new_from_array([1; 32]), vote_account: VOTER, instance: InstanceId([instance; 16]) }
+    let (genesis_hash, instance) = (Hash::new_from_array([1; 32]), InstanceId([instance; 16]));
+    Hello { genesis_hash, vote_account: VOTER, instance, reads_long_frames: true }
 }
 
 struct Machine {
@@ -39,7 +40,7 @@ impl Machine {
     async fn subscribe_to(&self, other: &Self) {
         let ((near, far), subscriber, server) = (duplex(4_096), self.link.clone(), other.link.clone());
         tokio::spawn(async move { subscriber.subscribe(hello(9).instance, near).await });
-        tokio::spawn(async move { server.serve(far).await });
+        tokio::spawn(async move { server.serve(hello(2), far).await });
         settle().await;
     }
 
@@ -65,6 +66,7 @@ async fn frames_are_read_as_they_were_written() {
         Frame::Message(RelayedMessage { voter: None, bytes: vec![7; usize::from(BODY_MAX)] }),
         Frame::Message(RelayedMessage { voter: Some(VOTER), bytes: vec![8; 236] }),
         Frame::Shred(world().0.block(1).data[0].clone()),
+        Frame::Transaction { bytes: vec![9; 4_096].into(), is_staked: true },
     ];
     let mut bytes = Vec::new();
     assert!(frames.iter().all(|frame| frame.write(&mut bytes)));
@@ -166,7 +168,7 @@ async fn a_slow_subscriber_loses_the_oldest_frames_and_they_are_counted() {
 async fn a_silent_peer_is_disconnected_and_subscribers_are_limited() {
     let (owner, standby) = (Machine::new(hello(1)), Machine::new(hello(2)));
     let (near, _silent) = duplex(4_096);
-    assert_eq!(owner.link.serve(near).await.kind(), ErrorKind::TimedOut);
+    assert_eq!(owner.link.serve(hello(2), near).await.kind(), ErrorKind::TimedOut);
     assert!(!owner.relay().has_subscriber());
     let (near, _silent) = duplex(4_096);
     assert_eq!(standby.link.subscribe(hello(9).instance, near).await.kind(), ErrorKind::TimedOut);
@@ -174,8 +176,34 @@ async fn a_silent_peer_is_disconnected_and_subscribers_are_limited() {
         standby.subscribe_to(&owner).await;
     }
     let (near, _far) = duplex(4_096);
-    assert!(owner.link.serve(near).await.to_string().contains("subscribed already"));
+    assert!(owner.link.serve(hello(2), near).await.to_string().contains("subscribed already"));
     assert!(owner.relay().has_subscriber());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vote_overtakes_a_flood_of_transactions() {
+    let (standby, (near, mut far)) = (Machine::new(hello(1)), duplex(4_096));
+    let link = standby.link.clone();
+    tokio::spawn(async move { link.serve(hello(2), near).await });
+    settle().await;
+    assert!((0..10_000).all(|_| standby.relay().transaction(vec![0; 1_000].into(), false)));
+    settle().await;
+    standby.relay().vote(VOTER, &[1], true);
+    let mut in_front = 0;
+    while !matches!(Frame::read(&mut far).await.unwrap(), Some(Frame::Message(_))) {
+        in_front += 1;
+    }
+    assert!(in_front < 25, "{in_front} frames");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_version_is_sent_no_transaction() {
+    let (own, (mut near, mut far)) = (Machine::new(hello(1)), duplex(4_096));
+    far.write_all(&[&[1, 80, 0][..], &[1; 32], VOTER.as_ref(), &[2; 16]].concat()).await.unwrap();
+    let (older, link) = (own.link.handshake(&mut near).await.unwrap(), own.link.clone());
+    tokio::spawn(async move { link.serve(older, near).await });
+    settle().await;
+    assert!(own.relay().has_subscriber() && !own.relay().transaction(vec![0; 9].into(), true));
 }
 
 #[test]

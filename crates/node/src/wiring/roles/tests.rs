@@ -20,6 +20,12 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         flags: Default::default(),
         incremental_archives: None,
         leading: Default::default(),
+        tpu: crate::config::Tpu {
+            port: tandem_net::QuicServerOptions::agave(),
+            forwards_port: tandem_net::QuicServerOptions::agave(),
+            peers: Vec::new(),
+            sends_to_leaders: true,
+        },
         ledger: "ledger".into(),
         keys: Keys { identity, authorized_voters: Vec::new(), faucet: None },
         vote_account: None,

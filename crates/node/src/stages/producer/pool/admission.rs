@@ -9,8 +9,8 @@ use {
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     solana_transaction_error::TransactionError,
     tandem_bank::{Bank, PackingFigures},
-    tandem_producer::scheduler::{Conflict, Queue, Unit},
-    tandem_types::VersionedTransaction,
+    tandem_producer::scheduler::{Conflict, DropReason, Queue, Unit},
+    tandem_types::{Pubkey, VersionedTransaction},
     tandem_wire::vote_tx::ParsedVote,
 };
 
@@ -47,19 +47,39 @@ impl TransactionPool {
     }
 
     fn admit_transaction(&mut self, verified: VerifiedTransaction, bank: &Bank) -> Result<(), Refusal> {
-        let vote = verified.is_vote.then(|| vote_conflict(&verified.transaction)).flatten();
+        // Under Alpenglow a vote transaction decides nothing, so it competes and pays like any other.
+        let vote = (verified.is_vote && !bank.is_alpenglow()).then(|| vote_conflict(&verified.transaction)).flatten();
         let queue = if vote.is_some() { Queue::Votes } else { Queue::Transactions };
         let (mut unit, work) = self.describe(queue, [verified], bank)?;
         let tx = &work.transactions[0];
         (unit.message_hash, unit.conflict) = (Some(*tx.message_hash()), vote);
-        // A vote is not checked, because it may be for a block that is not replayed here yet.
-        if let Some((payer, fee)) = work.fee {
-            let fees = self.fees_by_payer.get(&payer).map_or(fee, |waiting| waiting.saturating_add(fee));
-            let nonce = bank.check_arrival(tx, fees).map_err(|error| refusal_of(&error))?;
-            unit.conflict = nonce.map(|account| Conflict::Nonce { account, value: *tx.recent_blockhash() });
-        }
+        let Some((payer, fee)) = work.fee else {
+            // A vote is not checked, because it may be for a block that is not replayed here yet.
+            self.enqueue(unit, work);
+            return Ok(());
+        };
+        let arrival = bank.check_arrival(tx, fee).map_err(|error| refusal_of(&error))?;
+        unit.conflict = arrival.nonce.map(|account| Conflict::Nonce { account, value: *tx.recent_blockhash() });
         self.enqueue(unit, work);
+        self.fit_offers(&payer, arrival.spendable, bank);
         Ok(())
+    }
+
+    /// Drops offers of a payer until it can pay for all: first leading ones that cannot land any more, then the worst.
+    fn fit_offers(&mut self, payer: &Pubkey, spendable: u64, bank: &Bank) {
+        for id in Vec::from_iter(self.payers.overdrawn(payer, spendable).take(OFFERS_CHECKED_MAX)) {
+            let Work { transactions, fee, .. } = &self.waiting[&id];
+            match bank.check_arrival(&transactions[0], fee.map_or(0, |(_, fee)| fee)) {
+                Ok(_) => {}
+                Err(TransactionError::AlreadyProcessed) => self.remove(id, DropReason::Processed),
+                Err(TransactionError::BlockhashNotFound) => self.remove(id, DropReason::Expired),
+                Err(_) => self.remove(id, DropReason::Unpaid),
+            }
+        }
+        loop {
+            let Some(worst) = self.payers.overdrawn(payer, spendable).next_back() else { return };
+            self.remove(worst, DropReason::Unpaid);
+        }
     }
 
     /// Prepares the transactions of one unit, and sums what they pay, cost and lock.
@@ -81,6 +101,7 @@ impl TransactionPool {
             costs,
             prepared_by,
             fee: None,
+            priority: 0,
             copied_bytes: 0,
             is_prefetched: false,
         };
@@ -107,6 +128,7 @@ impl TransactionPool {
         if unit.transactions > 1 {
             unit.merge_accounts();
         }
+        work.priority = unit.priority();
         Ok((unit, work))
     }
 }
@@ -136,6 +158,8 @@ fn refusal_of(error: &TransactionError) -> Refusal {
     }
 }
 
+/// This bounds the work that one arrival causes, however many offers its payer has.
+const OFFERS_CHECKED_MAX: usize = 4;
 /// A blockhash is good for this many blocks. A transaction with a durable nonce waits no longer than that either.
 const BLOCKHASH_BLOCKS_MAX: u64 = 150;
 /// A bundle is dropped at the end of the leader window, or after this many blocks if the window is missed.

@@ -50,6 +50,66 @@ fn offers_that_cannot_pay_or_have_expired_never_reach_the_queue() {
     assert_eq!(finish(&mut case), 2);
 }
 
+/// Returns a transaction that pays 5,000 lamports for its signature, and `price` more.
+fn offer(payer: &Keypair, price: u64, blockhash: Hash) -> Transaction {
+    let budget = |tag: u8, value: &[u8]| Instruction::new_with_bytes(COMPUTE_BUDGET, &[&[tag], value].concat(), vec![]);
+    let calls = [budget(2, &1_000_u32.to_le_bytes()), budget(3, &(1_000 * price).to_le_bytes())];
+    Transaction::new_signed_with_payer(&calls, Some(&payer.pubkey()), &[payer], blockhash)
+}
+
+/// Returns another leader's block with these transactions.
+fn block_with(parent: &Arc<Bank>, transactions: Vec<Transaction>) -> Arc<Bank> {
+    let bank = Bank::child(parent, parent.slot() + 1);
+    for transaction in transactions {
+        bank.execute_entry(vec![transaction.into()], Verify::Done).expect("it can land");
+    }
+    bank.register_tick(&Hash::new_unique());
+    bank.set_block_id(BlockId(Hash::new_unique()));
+    bank.freeze();
+    bank
+}
+
+#[test]
+fn the_queue_always_holds_a_payers_best_offers_that_can_still_land() {
+    let (mut case, payer, mut seed) = (new_case(), Keypair::new(), 7_u64);
+    let mut draw = |below: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 33) % below
+    };
+    let (blockhash, rent) = (case.world.root.last_blockhash(), case.world.root.minimum_balance(0));
+    let (mut bank, mut waiting) = (case.world.root.clone(), Vec::<u64>::new());
+    for round in 0..60 {
+        // Another leader includes some of the waiting offers, and the payer has 100,000 lamports for fees again.
+        let landed = Vec::from_iter(waiting.extract_if(.., |_| draw(2) == 0));
+        let spent = landed.iter().map(|price| 5_000 + price).sum::<u64>() + if round == 0 { rent + 100_000 } else { 0 };
+        let refill = transfer(&leader(), &payer.pubkey(), spent, bank.last_blockhash());
+        bank = block_with(&bank, landed.iter().map(|price| offer(&payer, *price, blockhash)).chain([refill]).collect());
+        case.tell(ProducerInput::Frozen(bank.clone()));
+        for number in 0..draw(5) {
+            let price = 1_000 * draw(60) + 5 * round + number;
+            send(&mut case, offer(&payer, price, blockhash));
+            waiting.push(price);
+            waiting.sort_unstable_by_key(|price| std::cmp::Reverse(*price));
+            while waiting.iter().map(|price| 5_000 + price).sum::<u64>() > 100_000 {
+                waiting.pop();
+            }
+        }
+        let wire = |price: &u64| bincode::serialize(&offer(&payer, *price, blockhash)).ok();
+        let pool = &case.stage.builder.pool;
+        assert!(pool.best().map(|id| pool.wire_bytes(id)).eq(waiting.iter().map(wire)), "round {round}");
+    }
+    assert!(matches!(dropped(&case)[..], [("fee_payer", 10..), ("processed", 10..)]), "{:?}", dropped(&case));
+}
+
+#[test]
+fn the_old_owner_passes_on_its_queue_and_the_transactions_of_its_abandoned_block() {
+    let mut case = producing();
+    let transaction = offer(&leader(), 1, case.world.root.last_blockhash());
+    send(&mut case, transaction.clone());
+    case.tell(ProducerInput::Halt { abandon: true });
+    assert_eq!(case.forwards.pop().map(|forward| forward.bytes.to_vec()), bincode::serialize(&transaction).ok());
+}
+
 #[test]
 fn the_transactions_of_an_abandoned_block_go_into_the_next_one() {
     let mut case = producing();
