@@ -31,7 +31,8 @@ export async function settledReports (machine) {
     const { context, value } = await machine.rpc('getMultipleAccounts', [node.pair_identity, node.vote_account], FINALIZED)
     balances.set(context.slot, value.map((account) => account.lamports))
     const epoch = await machine.report('epoch')
-    const isSettled = epoch.handovers.at(-1).is_cost_final && epoch.earnings.total.tips > 0 && epoch.samples.length > 2
+    const isSettled = epoch.handovers.at(-1).is_cost_final && epoch.earnings.total.tips > 0 &&
+      epoch.earnings.other_blocks.length > 0 && epoch.samples.length > 2
     return isSettled && balances.has(epoch.finalized_slot) &&
       { epoch, pair: await currentPairReport(machine), balances: balances.get(epoch.finalized_slot) }
   })
@@ -99,6 +100,30 @@ export async function checkValues (open, machine, reports) {
   assert.deepEqual(handover.slice(2), ['primary → secondary', 'set-identity', number(slot), number(cost.missed), number((await production(cost)).skipped)])
   assert.ok(epoch.total.landed > 0 && epoch.samples.some((sample) => sample.vote_write_us > 0))
   for (const chart of ['#latency', '#tps']) assert.ok(await page.locator(`${chart} .line`).count() > 0, chart)
+  await page.close()
+}
+
+// Opens a block of each machine, by pointer and by keyboard, and compares its waterfall with the chain.
+export async function checkBlockDetails (open, machine, reports, pictures) {
+  const { blocks, other_blocks: others, identity_total: total } = reports.epoch.earnings
+  const page = await openWith(open, reports)
+  await shows(page, '#earned', `Net earnings${exactSol(total.net)} SOL`, `Finalized blocks${number(total.blocks)}`)
+  const busiest = blocks.filter((block) => block.is_finalized).reduce((most, block) => (block.transactions > most.transactions ? block : most))
+  for (const [block, maker] of [[others.findLast((block) => block.is_finalized), 'The other machine'], [busiest, 'This machine']]) {
+    await page.keyboard.press('Escape')
+    const button = page.locator(`#blocks [data-slot="${block.slot}"]`)
+    await (block === busiest ? button.press('Enter') : button.click())
+    await page.waitForSelector('#block[open] #explanation')
+    await shows(page, '#block', `Slot ${number(block.slot)}`, maker, `${exactSol(block.net)} SOL`, 'Worker 1')
+    const counts = await page.$$eval('#waterfall b', (cells) => cells.map((cell) => Number(cell.textContent.replace('−', '-').replaceAll(',', ''))))
+    const { signatures } = await until('JSON-RPC has the block', () => machine.rpc('getBlock', block.slot, { transactionDetails: 'signatures' }).catch(() => false))
+    assert.deepEqual([counts.pop(), counts.reduce((sum, change) => sum + change, 0)], [signatures.length, signatures.length])
+  }
+  await shows(page, '#block', 'Block engine', 'In bundles', 'Busiest accounts')
+  if (pictures) await page.locator('#block').screenshot({ path: `${pictures}/dashboard-block.png` })
+  await checkWidths(page)
+  await page.setViewportSize({ width: 390, height: 1100 })
+  if (pictures) await page.locator('#block').screenshot({ path: `${pictures}/dashboard-block-phone.png` })
   await page.close()
 }
 

@@ -228,6 +228,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has made a block while its block engine was not connected"
           remedy: "validator doctor names the cause; check --block-engine-url and the network"
+      - alert: TandemLeadingWithoutBam
+        expr: tandem_problem{kind="bam_disconnected"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has made a block without BAM"
+          remedy: "validator doctor names the cause; check --bam-url and the round trip to it"
       - alert: TandemBuilderFeeTooHigh
         expr: tandem_problem{kind="builder_fee_too_high"} == 1
         labels: { severity: warning }
@@ -241,10 +247,7 @@ groups:
           summary: "{{ $labels.instance }} has voted for blocks that neither it nor its peers have"
           remedy: "validator doctor says what to do; after a power cut of all validators the cluster needs a restart"
       - alert: TandemDiskSyncFails
-        expr: >
-          tandem_ledger_sync_errors_total unless tandem_ledger_sync_errors_total offset 10m
-          or tandem_history_sync_errors_total unless tandem_history_sync_errors_total offset 10m
-          or increase(tandem_ledger_sync_errors_total[10m]) > 0 or increase(tandem_history_sync_errors_total[10m]) > 0
+        expr: increase(tandem_ledger_sync_errors_total[10m]) > 0 or increase(tandem_history_sync_errors_total[10m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} could not sync its blockstore or history, so a power cut would lose blocks"

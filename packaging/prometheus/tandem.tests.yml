@@ -223,6 +223,7 @@ tests:
       - { series: 'tandem_problem{instance="b", kind="leader_slots_lost"}', values: '0x80' }
       - { series: 'tandem_problem{instance="a", kind="block_engine_disconnected"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="b", kind="block_engine_disconnected"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="a", kind="bam_disconnected"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="a", kind="builder_fee_too_high"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="b", kind="builder_fee_too_high"}', values: '0x80' }
       - { series: 'tandem_problem{instance="a", kind="tip_crank_failed"}', values: '1x60 0x20' }
@@ -242,15 +243,16 @@ tests:
           - { labels: '{alertname="TandemVotesNotLanding", instance="a", kind="votes_not_landing"}', value: 1 }
           - { labels: '{alertname="TandemLeaderWindowsLost", instance="a", kind="leader_slots_lost"}', value: 1 }
           - { labels: '{alertname="TandemLeadingWithoutBlockEngine", instance="a", kind="block_engine_disconnected"}', value: 1 }
+          - { labels: '{alertname="TandemLeadingWithoutBam", instance="a", kind="bam_disconnected"}', value: 1 }
           - { labels: '{alertname="TandemBuilderFeeTooHigh", instance="a", kind="builder_fee_too_high"}', value: 1 }
           - { labels: '{alertname="TandemTipCrankFailed", instance="a", kind="tip_crank_failed"}', value: 1 }
           - { labels: '{alertname="TandemStakeUnreachable", instance="a", kind="stake_unreachable"}', value: 1 }
       - { expr: ALERTS, eval_time: 18m, exp_samples: [] }
-  - name: voted blocks that are missing, and a first failed sync, whose counter did not exist before
+  - name: voted blocks that are missing, and failed syncs
     interval: 1m
     input_series:
       - { series: 'tandem_problem{instance="a", kind="voted_blocks_missing"}', values: '1x20 0x20' }
-      - { series: 'tandem_ledger_sync_errors_total{instance="b"}', values: '_x15 1x25' }
+      - { series: 'tandem_ledger_sync_errors_total{instance="b"}', values: '0x15 1x25' }
       - { series: 'tandem_history_sync_errors_total{instance="c"}', values: '1x15 2x25' }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})

@@ -2,6 +2,7 @@
 
 mod audit;
 mod authorized_voter;
+mod blocks;
 mod check_accounts;
 mod check_snapshot;
 mod clock_offset;
@@ -49,6 +50,7 @@ use {
 pub use {
     audit::audit,
     authorized_voter::authorized_voter,
+    blocks::blocks,
     config::config,
     contact_info::contact_info,
     doctor::{check_starting_pair, doctor, is_starting},
@@ -57,7 +59,7 @@ pub use {
     features::features,
     genesis::genesis,
     lab::lab,
-    leading::{blocks, manage_block_production, set_bam, set_block_engine, set_shred_receivers, set_stake_overrides},
+    leading::{manage_block_production, set_bam, set_block_engine, set_shred_receivers, set_stake_overrides},
     ledger::ledger,
     manual::{completions, manual},
     monitor::monitor,

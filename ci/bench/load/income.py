@@ -2,6 +2,7 @@
 """Measures what a leader earns from loads in which transactions compete. `run` prepares what this needs.
 
   income.py WHO PROFILE[@RATE[@SECONDS]]
+  income.py WHO overload@COUNT      COUNT transfers come as fast as the node reads them, and every hundredth pays well
 
 WHO: ours or agave. PROFILE: mainnet, contended or unpayable (see sender/src/market.rs). Except under `contended`, the node
 has 62 % of the stake. The other validator never runs, so its slots are skipped and transactions wait for the next window.
@@ -19,7 +20,7 @@ from dataclasses import dataclass
 from bench import ACCOUNTS, FIRST_SLOT, SENDER, as_who, fresh, save
 from node import WORK, Node
 
-DEFAULTS = {"mainnet": ["5000", "30"], "contended": ["4000", "20"], "unpayable": ["21000", "15"]}
+DEFAULTS = {"overload": ["45000"], "mainnet": ["5000", "30"], "contended": ["4000", "20"], "unpayable": ["21000", "15"]}
 # These are the limits of a slot of 200 ms.
 BLOCK_UNITS, ACCOUNT_UNITS = 50_000_000, 20_000_000
 # This is what a transaction of each class takes of a block, as getBlock reports it, without its contended accounts.
@@ -103,6 +104,22 @@ def measure(node: Node, profile: str, rate: str, seconds: str) -> None:
     })  # fmt: skip
 
 
+def overload(node: Node, count: int) -> None:
+    # The sender stops when it has no more nonces, each of 64 bytes.
+    listing, nonces = WORK / "arrivals", WORK / "overload-nonces"
+    nonces.write_bytes((WORK / "nonces").read_bytes()[: 64 * count])
+    command = [SENDER, "send", "overload", node.rpc_port, 90, 1e6, node.keys / "identity-0.json", ACCOUNTS, nonces]
+    subprocess.run([str(word) for word in command], check=True, stdout=subprocess.DEVNULL, env=os.environ | {"ARRIVALS": str(listing)})
+    time.sleep(3 * DRAIN_SECONDS)
+    arrivals = [read_arrival(line) for line in listing.read_text().splitlines()]
+    dear = landed_slots(node, arrivals[::100])
+    save({
+        "what": "overload", "who": node.who, "load": "overload", "rate": count, "sent": len(arrivals),
+        "seconds": round(arrivals[-1].at - arrivals[0].at, 1), "landed": sum(bank.signatures for bank in node.frozen().values()),
+        "well_paying_landed": f"{sum(slot is not None for slot in dear)} of {len(dear)}", "rss_mb": round(node.rss_mb()),
+    })  # fmt: skip
+
+
 def main(words: list[str]) -> None:
     if len(words) != 2 or words[1].split("@")[0] not in DEFAULTS:
         raise SystemExit(__doc__)
@@ -110,7 +127,11 @@ def main(words: list[str]) -> None:
     node = Node(who, 0, fresh(f"income-{who}"), cluster="cluster" if profile == "contended" else "shared-cluster")
     try:
         node.wait_for_slot(FIRST_SLOT, 180)
-        measure(node, profile, *(given + DEFAULTS[profile][len(given) :]))
+        numbers = given + DEFAULTS[profile][len(given) :]
+        if profile == "overload":
+            overload(node, int(numbers[0]))
+        else:
+            measure(node, profile, *numbers)
     finally:
         node.stop()
 

@@ -1,15 +1,15 @@
-//! Defines the records of the fees and tips that this machine's blocks have earned.
-//! The file `<ledger>/earnings/<epoch>.jsonl` has one record for each block.
+//! Defines the records of the fees and tips that the identity's blocks have earned.
+
+mod detail;
+mod files;
+
+pub use {
+    detail::{BlockDetail, BusyAccount, Flow, PERIODS, Step},
+    files::{EpochBlocks, Records},
+};
 
 use {
     serde::{Deserialize, Serialize},
-    std::{
-        collections::BTreeMap,
-        fs::{self, File, OpenOptions},
-        io::{self, BufRead, BufReader, Write},
-        os::unix::fs::FileExt,
-        path::{Path, PathBuf},
-    },
     tandem_types::{Epoch, Slot},
 };
 
@@ -30,6 +30,46 @@ pub struct BlockEarnings {
     pub compute_units: u64,
     pub compute_units_limit: u64,
     pub bundles: BundleCounts,
+    /// Version 0.2.0 did not record this and the next fields. Its blocks count with their fees alone.
+    #[serde(default)]
+    pub source: Option<Source>,
+    /// The validator's commission on the tips that the builder leaves. It is paid after the epoch.
+    #[serde(default)]
+    pub tip_commission: u64,
+    /// The identity has paid these fees for the block's tip cranks.
+    #[serde(default)]
+    pub crank_fees: u64,
+    /// Sums the fees and the commission on tips, less the fees of the cranks.
+    #[serde(default)]
+    pub net: u64,
+}
+
+impl BlockEarnings {
+    /// Returns the record with `net` computed from its other fields.
+    pub fn with_net(self) -> Self {
+        let gross = self.signature_fees.saturating_add(self.priority_fees).saturating_add(self.tip_commission);
+        Self { net: gross.saturating_sub(self.crank_fees), ..self }
+    }
+}
+
+/// Says who has supplied a block. The block engine's bundles come in addition to our own queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Source {
+    OwnQueue,
+    BlockEngine,
+    Bam,
+}
+
+impl Source {
+    /// Returns the name for people.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::OwnQueue => "own queue",
+            Self::BlockEngine => "block engine",
+            Self::Bam => "BAM",
+        }
+    }
 }
 
 /// Counts the bundles of a block by their outcome.
@@ -52,9 +92,21 @@ pub struct EarningsTotal {
     pub builder_share: u64,
     pub compute_units: u64,
     pub bundles_landed: u64,
+    #[serde(default)]
+    pub net: u64,
+    /// Counts the blocks that BAM has filled.
+    #[serde(default)]
+    pub bam_blocks: u64,
 }
 
 impl EarningsTotal {
+    /// Sums blocks.
+    pub fn of<'a>(blocks: impl IntoIterator<Item = &'a BlockEarnings>) -> Self {
+        let mut total = Self::default();
+        blocks.into_iter().for_each(|block| total.add(block));
+        total
+    }
+
     /// Adds a block, unless it was skipped.
     pub fn add(&mut self, block: &BlockEarnings) {
         let add = |sum: &mut u64, more: u64| *sum = sum.saturating_add(if block.is_finalized { more } else { 0 });
@@ -65,6 +117,8 @@ impl EarningsTotal {
         add(&mut self.builder_share, block.builder_share);
         add(&mut self.compute_units, block.compute_units);
         add(&mut self.bundles_landed, block.bundles.landed);
+        add(&mut self.net, block.net);
+        add(&mut self.bam_blocks, u64::from(block.source == Some(Source::Bam)));
     }
 
     /// Describes the sums in one line.
@@ -82,70 +136,12 @@ pub struct EarningsReport {
     pub total: EarningsTotal,
     /// Lists the newest blocks, the newest last.
     pub blocks: Vec<BlockEarnings>,
+    /// Sums the blocks of both machines in the newest epoch that has one.
+    #[serde(default)]
+    pub epoch_total: EarningsTotal,
 }
 
 /// Formats lamports as SOL with six decimals.
 pub fn sol(lamports: u64) -> String {
     format!("{}.{:06}", lamports / 1_000_000_000, lamports % 1_000_000_000 / 1_000)
-}
-
-/// Appends a block to the file of its epoch.
-pub fn append(ledger: &Path, block: &BlockEarnings) -> io::Result<()> {
-    fs::create_dir_all(ledger.join(FOLDER))?;
-    let mut file = OpenOptions::new().read(true).append(true).create(true).open(path(ledger, block.epoch))?;
-    // A line that a crash has cut off must not swallow this one.
-    let mut last = [b'\n'];
-    file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
-    let start = if last == [b'\n'] { "" } else { "\n" };
-    file.write_all(format!("{start}{}\n", serde_json::to_string(block)?).as_bytes())
-}
-
-/// Returns the epochs that have a file, in ascending order.
-pub fn epochs(ledger: &Path) -> io::Result<Vec<Epoch>> {
-    let entries = match fs::read_dir(ledger.join(FOLDER)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?.collect::<io::Result<Vec<_>>>()?,
-    };
-    let epoch_of = |entry: &fs::DirEntry| entry.file_name().to_str()?.strip_suffix(".jsonl")?.parse().ok();
-    let mut epochs: Vec<Epoch> = entries.iter().filter_map(epoch_of).collect();
-    epochs.sort_unstable();
-    Ok(epochs)
-}
-
-/// Returns the blocks of an epoch in the order of their slots, and the number of lines that could not be read.
-pub fn read(ledger: &Path, epoch: Epoch) -> io::Result<(Vec<BlockEarnings>, usize)> {
-    let (mut blocks, mut unreadable) = (BTreeMap::new(), 0);
-    for line in BufReader::new(File::open(path(ledger, epoch))?).split(b'\n') {
-        match serde_json::from_slice::<BlockEarnings>(&line?) {
-            Ok(block) => _ = blocks.insert(block.slot, block),
-            Err(_) => unreadable += 1,
-        }
-    }
-    Ok((blocks.into_values().collect(), unreadable))
-}
-
-fn path(ledger: &Path, epoch: Epoch) -> PathBuf {
-    ledger.join(FOLDER).join(format!("{epoch}.jsonl"))
-}
-
-const FOLDER: &str = "earnings";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_that_was_cut_off_costs_only_itself() {
-        let ledger = tempfile::TempDir::new().unwrap();
-        let block = |slot| BlockEarnings { slot, epoch: 7, tips: slot, ..BlockEarnings::default() };
-        assert_eq!(epochs(ledger.path()).unwrap(), [0_u64; 0]);
-        [1, 2].into_iter().for_each(|slot| append(ledger.path(), &block(slot)).unwrap());
-        let file = OpenOptions::new().write(true).open(path(ledger.path(), 7)).unwrap();
-        file.set_len(file.metadata().unwrap().len() - 9).unwrap();
-        append(ledger.path(), &block(3)).unwrap();
-        assert_eq!(
-            (epochs(ledger.path()).unwrap(), read(ledger.path(), 7).unwrap()),
-            (vec![7], (vec![block(1), block(3)], 1))
-        );
-    }
 }

@@ -22,6 +22,8 @@ use {
 pub enum Setting {
     /// Without a URL the node uses no block engine.
     BlockEngine { url: Option<String>, chooses_region: bool },
+    /// Without a URL the node does not use BAM.
+    Bam(Option<String>),
     /// These addresses get a copy of the shreds of our own blocks.
     OwnShredReceivers(Vec<SocketAddr>),
     /// These addresses get a copy of the shreds that we retransmit.
@@ -35,7 +37,7 @@ pub enum Setting {
 /// Applies a setting to the node, or says why not.
 pub type ChangeSetting = Box<dyn Fn(Setting) -> Result<(), Failure> + Send + Sync>;
 
-/// Describes the block engine in the node's status.
+/// Describes the block engine or BAM in the node's status.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EngineStatus {
     pub url: String,
@@ -45,6 +47,11 @@ pub struct EngineStatus {
     pub is_connected: bool,
     pub builder_percent: Option<u64>,
     pub last_error: Option<String>,
+    /// This is true while the stream of bundles or batches is open. Version 0.2.0 leaves out this and the next field.
+    #[serde(default)]
+    pub has_stream: Option<bool>,
+    #[serde(default)]
+    pub round_trip_us: Option<u64>,
 }
 
 impl EngineStatus {
@@ -52,7 +59,11 @@ impl EngineStatus {
     pub fn summary(&self) -> String {
         match (&self.region, self.builder_percent, &self.last_error) {
             (region, Some(percent), _) => {
-                format!("connected to {}, which takes {percent} % of the tips", region.as_ref().unwrap_or(&self.url))
+                let stream = if self.has_stream == Some(false) { ", but has opened no stream" } else { "" };
+                format!(
+                    "connected to {}, which takes {percent} % of the tips{stream}",
+                    region.as_ref().unwrap_or(&self.url)
+                )
             }
             (Some(region), None, None) => format!("{region} answers; not logged in"),
             (_, None, Some(error)) => format!("not connected to {}: {error}", self.url),
@@ -61,9 +72,8 @@ impl EngineStatus {
     }
 }
 
-/// Says what becomes of `--bam-url` and of `setBamUrl`.
-pub const BAM_IS_NOT_SPOKEN: &str =
-    "this version does not speak BAM, and uses the engine of --block-engine-url instead";
+/// BAM ends the session of a leader whose round trip is longer, and bars its address for five minutes.
+pub const BAM_ROUND_TRIP_MAX_US: u64 = 30_000;
 
 /// Splits a list of addresses at its commas.
 pub fn receiver_names(list: &str) -> impl Iterator<Item = &str> {
@@ -107,12 +117,15 @@ const OVERRIDES_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
     type Parse = fn(&Params<'_>) -> Reply<Setting>;
-    let methods: [(&'static str, Parse); 5] = [
+    let methods: [(&'static str, Parse); 6] = [
         ("manageBlockProduction", pacing),
         ("setBlockEngineConfig", |params| {
             let mut params = params.sequence();
             let url = Some(params.next::<String>()?).filter(|url| !url.trim().is_empty());
             Ok(Setting::BlockEngine { url, chooses_region: !params.optional_next()?.unwrap_or(false) })
+        }),
+        ("setBamUrl", |params| {
+            Ok(Setting::Bam(params.sequence().optional_next::<String>()?.filter(|url| !url.trim().is_empty())))
         }),
         ("setShredReceiverAddress", |params| receivers(params).map(Setting::OwnShredReceivers)),
         ("setShredRetransmitReceiverAddress", |params| receivers(params).map(Setting::RetransmitShredReceivers)),
@@ -129,13 +142,6 @@ pub(crate) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
             Ok(())
         })?;
     }
-    module.register_method("setBamUrl", |params, _, _| -> Reply<()> {
-        let url: Option<String> = params.sequence().optional_next()?;
-        if url.is_some_and(|url| !url.is_empty()) {
-            tracing::warn!("setBamUrl has no effect: {BAM_IS_NOT_SPOKEN}");
-        }
-        Ok(())
-    })?;
     Ok(())
 }
 

@@ -71,6 +71,8 @@ pub enum ProblemKind {
     PromotionBudgetSpent,
     /// The owner has made a block while its block engine was not connected.
     BlockEngineDisconnected,
+    /// The owner's latest block was not filled by BAM, although BAM is configured.
+    BamDisconnected,
     /// The block engine asks for a larger share of the tips than the operator allows.
     BuilderFeeTooHigh,
     /// The tip crank of the owner's latest block has failed.
@@ -91,7 +93,7 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Lists every kind, for the metric that has one series for each.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -101,6 +103,7 @@ impl ProblemKind {
         Self::FailoverHeld,
         Self::PromotionBudgetSpent,
         Self::BlockEngineDisconnected,
+        Self::BamDisconnected,
         Self::BuilderFeeTooHigh,
         Self::TipCrankFailed,
         Self::StakeUnreachable,
@@ -123,6 +126,7 @@ impl ProblemKind {
             Self::FailoverHeld => "failover_held",
             Self::PromotionBudgetSpent => "promotion_budget_spent",
             Self::BlockEngineDisconnected => "block_engine_disconnected",
+            Self::BamDisconnected => "bam_disconnected",
             Self::BuilderFeeTooHigh => "builder_fee_too_high",
             Self::TipCrankFailed => "tip_crank_failed",
             Self::StakeUnreachable => "stake_unreachable",
@@ -142,7 +146,9 @@ impl ProblemKind {
             Self::CannotCatchUp | Self::WrongShredVersion => true,
             Self::NewerRelease | Self::FeatureUnsupported => false,
             Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
-            Self::BlockEngineDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => false,
+            Self::BlockEngineDisconnected | Self::BamDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => {
+                false
+            }
             // Both machines see a partition of the cluster, and neither would be the better owner.
             Self::StakeUnreachable | Self::VotedBlocksMissing => false,
         }

@@ -71,6 +71,17 @@ impl RpcClient {
     }
 }
 
+/// Returns a document of at most 256 KiB. A redirect is not followed, because it could name any address.
+pub fn fetch_document(url: &str) -> Result<String, String> {
+    let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(5))).max_redirects(0);
+    let config = if url.starts_with("https") { config.tls_config(system_tls()?) } else { config };
+    let mut response = ureq::Agent::from(config.build()).get(url).call().map_err(|error| error.to_string())?;
+    if !response.status().is_success() {
+        return Err(format!("the answer has the status {}", response.status()));
+    }
+    response.body_mut().with_config().limit(256 << 10).read_to_string().map_err(|error| error.to_string())
+}
+
 /// Returns ureq's settings for HTTPS with this machine's certificate authorities.
 pub fn system_tls() -> Result<TlsConfig, String> {
     let roots: Vec<_> =

@@ -73,6 +73,9 @@ pub struct NodeStatus {
     /// Describes the block engine, if one is configured.
     #[serde(default)]
     pub block_engine: Option<EngineStatus>,
+    /// Describes BAM, if it is configured.
+    #[serde(default)]
+    pub bam: Option<EngineStatus>,
     /// Says what the blocks of this process have earned.
     #[serde(default)]
     pub earnings: EarningsReport,
@@ -129,6 +132,7 @@ impl NodeStatus {
             problems: Vec::new(),
             disks: Vec::new(),
             block_engine: None,
+            bam: None,
             earnings: Default::default(),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             commit: None,

@@ -140,6 +140,7 @@ fn status() -> NodeStatus {
         problems: Vec::new(),
         disks: Vec::new(),
         block_engine: None,
+        bam: None,
         earnings: Default::default(),
         version: None,
         commit: None,

@@ -58,17 +58,21 @@ impl Bank {
     /// Checks what a leader can know before it queues a transaction: that its blockhash or nonce is good, that it was
     /// not processed, and that its payer can pay `fee`.
     pub fn check_arrival(&self, tx: &PreparedTx, fee: u64) -> Result<Arrival, TransactionError> {
-        let blockhashes = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held").clone();
-        let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
-        self.check_one(tx, CheckRules { age_max: AGE_MAX, strict_nonce: true }, &blockhashes, &statuses)?;
-        drop(statuses);
+        self.check_without_payer(tx)?;
         let (mut payer, _) = self.load(tx.fee_payer()).ok_or(TransactionError::AccountNotFound)?;
         let spendable = payer.lamports().saturating_sub(self.rent.minimum_balance(payer.data().len())).max(fee);
         let is_relaxed = self.epoch_features.relax_post_exec_min_balance_check;
         validate_fee_payer(&mut payer, 0, &mut TransactionErrorMetrics::default(), &self.rent, fee, is_relaxed)?;
-        let nonce =
-            tx.get_durable_nonce(true).copied().filter(|_| !blockhashes.is_valid(tx.recent_blockhash(), AGE_MAX));
+        let is_old = |_: &Pubkey| !self.with_blockhashes(|queue| queue.is_valid(tx.recent_blockhash(), AGE_MAX));
+        let nonce = tx.get_durable_nonce(true).copied().filter(is_old);
         Ok(Arrival { nonce, spendable })
+    }
+
+    /// Works like `check_arrival` for a transaction whose payer may be funded before it runs.
+    pub fn check_without_payer(&self, tx: &PreparedTx) -> Result<(), TransactionError> {
+        let blockhashes = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held").clone();
+        let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
+        self.check_one(tx, CheckRules { age_max: AGE_MAX, strict_nonce: true }, &blockhashes, &statuses).map(drop)
     }
 
     /// Returns the message hashes of this block's transactions, except those with a durable nonce.

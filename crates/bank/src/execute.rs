@@ -7,10 +7,11 @@ use {
         engine_shim::batch_gates::BatchGates,
         program_data::Floored,
     },
+    solana_account::ReadableAccount,
     solana_program_runtime::loaded_programs::ProgramRuntimeEnvironments,
     solana_svm::{
         account_loader::TransactionCheckResult,
-        transaction_processing_result::TransactionProcessingResult,
+        transaction_processing_result::{ProcessedTransaction, TransactionProcessingResult},
         transaction_processor::{
             ExecutionRecordingConfig, LoadAndExecuteSanitizedTransactionsOutput, TransactionProcessingConfig,
             TransactionProcessingEnvironment,
@@ -67,7 +68,7 @@ impl ExecutedBatch<'_> {
     /// The same for whoever chooses what goes into a block: what did not fit is worth another try.
     pub fn fates(&self) -> impl Iterator<Item = Fate> {
         // The rest of a failed bundle shares the fate of the transaction that has cancelled it.
-        let cause = self.first_error();
+        let cause = self.first_error().map(|(_, error)| error);
         let results = self.results.iter().map(move |result| match (result, cause) {
             (Err(TransactionError::CommitCancelled), Some(cause)) => Err(cause),
             _ => result.as_ref(),
@@ -85,9 +86,24 @@ impl ExecutedBatch<'_> {
         })
     }
 
-    /// Returns why the first transaction that was not processed through its own fault was not.
-    pub fn first_error(&self) -> Option<&TransactionError> {
-        self.processed().filter_map(Result::err).find(|error| **error != TransactionError::CommitCancelled)
+    /// Returns the index and the error of the first transaction that was not processed through its own fault.
+    pub fn first_error(&self) -> Option<(usize, &TransactionError)> {
+        let mut errors = self.processed().enumerate().filter_map(|(index, result)| Some((index, result.err()?)));
+        errors.find(|(_, error)| **error != TransactionError::CommitCancelled)
+    }
+
+    /// Returns for each processed transaction the lamports that its fee payer has after it.
+    pub fn payer_balances(&self) -> impl Iterator<Item = u64> {
+        self.results.iter().flatten().map(|processed| match processed {
+            ProcessedTransaction::Executed(executed) if executed.was_successful() => {
+                executed.loaded_transaction.accounts[0].1.lamports()
+            }
+            ProcessedTransaction::Executed(executed) => {
+                executed.loaded_transaction.rollback_accounts.fee_payer().1.lamports()
+            }
+            ProcessedTransaction::FeesOnly(fees_only) => fees_only.rollback_accounts.fee_payer().1.lamports(),
+            ProcessedTransaction::NoOp(_) => 0,
+        })
     }
 
     pub fn len(&self) -> usize {

@@ -310,7 +310,7 @@ impl Bank {
         *self.parent.write().expect("invariant: no panic while the parent is held") = None;
     }
 
-    fn with_blockhashes<T>(&self, read: impl FnOnce(&BlockhashQueue) -> T) -> T {
+    pub(crate) fn with_blockhashes<T>(&self, read: impl FnOnce(&BlockhashQueue) -> T) -> T {
         read(&self.blockhashes.read().expect("invariant: no panic while the blockhashes are held"))
     }
 }

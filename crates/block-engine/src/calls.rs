@@ -1,7 +1,8 @@
-//! Connects to an engine and makes gRPC calls, each with a deadline and a limit on the size of its answers.
+//! Connects to an engine or a BAM node and makes gRPC calls, each with a deadline and a size limit for answers.
 
 use {
     crate::EngineUrl,
+    futures_util::Stream,
     prost::Message,
     std::{error::Error, iter, time::Duration},
     tonic::{
@@ -23,24 +24,31 @@ pub enum EngineError {
     Silent { method: &'static str },
     #[error("{method} failed with {code:?}: {message:?}")]
     Call { method: &'static str, code: Code, message: String },
-    #[error("the engine closed the stream {method}")]
+    #[error("the server closed the stream {method}")]
     Closed { method: &'static str },
-    #[error("the engine sent {0}")]
+    #[error("the server sent {0}")]
     Malformed(&'static str),
-    #[error("the engine asks for {percent} % of the tips, and the limit is {percent_max} %")]
+    #[error("the builder asks for {percent} % of the tips, and the limit is {percent_max} %")]
     FeeTooHigh { percent: u64, percent_max: u64 },
     #[error("the login was not signed: {0}")]
     NotSigned(String),
+    #[error("the list of nodes cannot be used: {0}")]
+    Registry(String),
 }
 
 impl EngineError {
+    /// Returns whether the server has closed the connection because our keep-alive pings come too often.
+    pub(crate) fn is_too_many_pings(&self) -> bool {
+        let Self::Call { message, .. } = self else { return false };
+        message.to_lowercase().replace('_', " ").contains("too many pings")
+    }
+
     /// Keeps only the beginning of the engine's own text, which is shown quoted.
     pub(crate) fn of_call(path: &'static str, status: &Status) -> Self {
-        Self::Call {
-            method: method_of(path),
-            code: status.code(),
-            message: status.message().chars().take(200).collect(),
-        }
+        // The reason for a closed connection is only in the deepest cause.
+        let cause = iter::successors(status.source(), |error| (*error).source()).last();
+        let message = cause.map_or(status.message().to_owned(), |cause| format!("{}: {cause}", status.message()));
+        Self::Call { method: method_of(path), code: status.code(), message: message.chars().take(200).collect() }
     }
 }
 
@@ -49,7 +57,7 @@ pub(crate) fn method_of(path: &'static str) -> &'static str {
 }
 
 /// Opens a connection that sends HTTP/2 pings, because the streams have no heartbeat.
-pub(crate) async fn connect(url: &EngineUrl) -> Result<Channel, EngineError> {
+pub(crate) async fn connect(url: &EngineUrl, ping_every: Duration) -> Result<Channel, EngineError> {
     let failed = |error: tonic::transport::Error| {
         let causes = iter::successors(Some(&error as &dyn Error), |error| (*error).source());
         EngineError::Connect(causes.last().map(ToString::to_string).unwrap_or_default())
@@ -57,7 +65,7 @@ pub(crate) async fn connect(url: &EngineUrl) -> Result<Channel, EngineError> {
     let mut endpoint = Endpoint::from(url.0.clone())
         .tcp_nodelay(true)
         .connect_timeout(DEADLINE)
-        .http2_keep_alive_interval(PING_EVERY)
+        .http2_keep_alive_interval(ping_every)
         .keep_alive_timeout(DEADLINE)
         .keep_alive_while_idle(true);
     if url.is_https() {
@@ -94,6 +102,17 @@ pub(crate) async fn subscribe<A: Message + Default + 'static>(
     stream.await.map(tonic::Response::into_inner)
 }
 
+/// Opens a stream in each direction. The server may answer only after our first message.
+pub(crate) async fn converse<Q: Message + 'static, A: Message + Default + 'static>(
+    channel: &Channel,
+    path: &'static str,
+    outgoing: impl Stream<Item = Q> + Send + 'static,
+) -> Result<Streaming<A>, Status> {
+    let mut grpc = ready(channel, STREAM_MESSAGE_BYTES_MAX).await?;
+    let stream = grpc.streaming(Request::new(outgoing), PathAndQuery::from_static(path), ProstCodec::default());
+    stream.await.map(tonic::Response::into_inner)
+}
+
 async fn ready(channel: &Channel, bytes_max: usize) -> Result<Grpc<Channel>, Status> {
     let mut grpc = Grpc::new(channel.clone()).max_decoding_message_size(bytes_max);
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -109,7 +128,7 @@ fn request<Q>(question: Q, token: Option<&AsciiMetadataValue>) -> Request<Q> {
 }
 
 const DEADLINE: Duration = Duration::from_secs(10);
-const PING_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const PING_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// This is gRPC's usual limit, so no engine that works with other clients exceeds it.
 const STREAM_MESSAGE_BYTES_MAX: usize = 4 << 20;

@@ -1,33 +1,51 @@
-//! Keeps a connection to the engine's nearest region on a thread of its own, and runs sessions over it.
+//! Keeps a connection to the nearest region or BAM node on a thread of its own, and runs sessions over it.
 //!
 //! The connection needs no login, so the standby of a pair has it too, and a new owner loses no time.
 
 use {
     crate::{
-        Authority, EngineError, EngineUrl, Event,
-        calls::connect,
-        regions::{self, Region},
+        Authority, EngineError, EngineUrl, Event, bam,
+        calls::{PING_EVERY, connect},
+        regions::{self, Ranking, Region},
         session::Driver,
     },
-    std::{io, net::SocketAddr, time::Duration},
+    std::{io, net::SocketAddr, sync::Arc, time::Duration},
     tokio::{
         runtime::{self, Runtime},
-        sync::{mpsc, watch},
-        time::sleep,
+        sync::{Notify, mpsc, watch},
+        time::{Instant, sleep},
     },
+    tonic::transport::Channel,
 };
 
 /// Holds the settings of a [`Client`].
 pub struct ClientSetup {
+    pub protocol: Protocol,
     pub url: EngineUrl,
-    /// The client asks `url` for the engine's regions, and uses the nearest.
+    /// The client of an engine uses its nearest region, and not `url` itself.
     pub chooses_region: bool,
-    /// A session ends if the builder asks for a larger share of the tips.
+    /// A builder that asks for a larger share of the tips is not used.
     pub builder_percent_max: u64,
-    /// Says whether an address that the engine names may be used.
+    /// Says whether an address that a server names may be used.
     pub allows_address: Box<dyn Fn(SocketAddr) -> bool + Send + Sync>,
     /// Is called after each event, and after each change of the connection.
     pub wake: Box<dyn Fn() + Send + Sync>,
+}
+
+/// Says what the server speaks.
+pub enum Protocol {
+    Engine,
+    /// Holds the function that reads a registry.
+    Bam(Fetch),
+}
+
+/// Returns the small document at a URL, or why not. It may block.
+pub type Fetch = fn(&str) -> Result<String, String>;
+
+impl Protocol {
+    pub(crate) fn is_bam(&self) -> bool {
+        matches!(self, Self::Bam(_))
+    }
 }
 
 /// Describes the connection, which says nothing about a login.
@@ -35,8 +53,8 @@ pub struct ClientSetup {
 pub enum Connection {
     /// The first attempt has not ended.
     Opening,
-    /// This region has answered.
-    Open(EngineUrl),
+    /// This region has answered, and this is its fastest round trip on the connection.
+    Open(EngineUrl, Duration),
     /// The last attempt has failed, and the next one follows.
     Failed(EngineError),
 }
@@ -48,12 +66,16 @@ pub struct Client {
     connection: watch::Receiver<Connection>,
 }
 
-/// Receives the events of one login. Dropping it closes the streams and forgets the tokens.
-pub struct Session(mpsc::Receiver<Event>);
+/// Receives what one login brings. Dropping it closes the streams and forgets the tokens.
+pub struct Session {
+    events: mpsc::Receiver<Event>,
+    batches: mpsc::Receiver<bam::Batch>,
+}
 
 struct LoginRequest {
     authority: Box<dyn Authority>,
     events: mpsc::Sender<Event>,
+    batches: mpsc::Sender<bam::Batch>,
 }
 
 impl Client {
@@ -64,7 +86,20 @@ impl Client {
             builder.worker_threads(1).max_blocking_threads(8).thread_name("engine-io").enable_all().build()?;
         let ((logins, requests), (state, connection)) =
             (mpsc::unbounded_channel(), watch::channel(Connection::Opening));
-        runtime.spawn(Connector { setup, requests, state }.run());
+        let (setup, failure, (ranked, ranking)) =
+            (Arc::new(setup), Arc::new(Notify::new()), watch::channel(Ok(Vec::new())));
+        let connector = Connector {
+            setup: setup.clone(),
+            requests,
+            postponed: None,
+            state,
+            ranking,
+            failure: failure.clone(),
+            avoided: Vec::new(),
+            ping_every: PING_EVERY,
+        };
+        runtime.spawn(connector.run());
+        runtime.spawn(async move { regions::keep_ranked(&setup, ranked, &failure).await });
         Ok(Self { runtime: Some(runtime), logins, connection })
     }
 
@@ -75,9 +110,10 @@ impl Client {
 
     /// Logs in as soon as a region has answered. The session before it must have been dropped.
     pub fn log_in(&self, authority: Box<dyn Authority>) -> Session {
-        let (events, session) = mpsc::channel(EVENTS_WAITING_MAX);
-        let _the_connector_lives_as_long_as_the_client = self.logins.send(LoginRequest { authority, events });
-        Session(session)
+        let (events, batches) = (mpsc::channel(EVENTS_WAITING_MAX), mpsc::channel(BATCHES_WAITING_MAX));
+        let _the_connector_lives_as_long_as_the_client =
+            self.logins.send(LoginRequest { authority, events: events.0, batches: batches.0 });
+        Session { events: events.1, batches: batches.1 }
     }
 }
 
@@ -90,74 +126,125 @@ impl Drop for Client {
 impl Session {
     /// Returns the next event, without waiting.
     pub fn next_event(&mut self) -> Option<Event> {
-        self.0.try_recv().ok()
+        self.events.try_recv().ok()
+    }
+
+    /// Returns BAM's next batch, without waiting.
+    pub fn next_batch(&mut self) -> Option<bam::Batch> {
+        self.batches.try_recv().ok()
     }
 }
 
 struct Connector {
-    setup: ClientSetup,
+    setup: Arc<ClientSetup>,
     requests: mpsc::UnboundedReceiver<LoginRequest>,
+    /// This login waits for the connection to a better region.
+    postponed: Option<LoginRequest>,
     state: watch::Sender<Connection>,
+    ranking: watch::Receiver<Ranking>,
+    failure: Arc<Notify>,
+    /// These regions have failed, and are tried before this time only when all have.
+    avoided: Vec<(EngineUrl, Instant)>,
+    ping_every: Duration,
 }
 
+/// Says why a region is left, and for how long.
+struct Failure(EngineError, Duration);
+
 impl Connector {
-    /// Tries the regions in their order, and ranks them anew after the last one.
     async fn run(mut self) {
-        let mut delay = Duration::ZERO;
+        let (_first_ranking, mut delay) = (self.ranking.changed().await, Duration::ZERO);
         loop {
-            for region in regions::ranked(&self.setup).await {
-                let error = self.stay_at(&region).await;
-                if matches!(self.publish(Connection::Failed(error)), Connection::Open(_)) {
-                    delay = Duration::ZERO;
+            let Some(region) = self.best() else {
+                self.ranking
+                    .borrow()
+                    .clone()
+                    .err()
+                    .into_iter()
+                    .for_each(|error| _ = self.publish(Connection::Failed(error)));
+                sleep(delay).await;
+                delay = (2 * delay).clamp(
+                    RETRY_DELAY_MIN,
+                    if self.setup.protocol.is_bam() { BAM_RETRY_DELAY } else { RETRY_DELAY_MAX },
+                );
+                self.avoided.clear();
+                continue;
+            };
+            if let Err(Failure(error, avoided_for)) = self.stay_at(&region).await {
+                self.failure.notify_one();
+                self.avoided.retain(|(url, _)| *url != region.url);
+                self.avoided.push((region.url, Instant::now() + avoided_for));
+                if matches!(self.publish(Connection::Failed(error)), Connection::Open(..)) {
+                    delay = delay.min(RETRY_DELAY_MIN);
                 }
             }
-            sleep(delay).await;
-            delay = (2 * delay).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
         }
     }
 
-    /// Serves logins at one region, until it stops answering or fails a login.
-    async fn stay_at(&mut self, region: &Region) -> EngineError {
-        let channel = match connect(&region.url).await {
-            Ok(channel) => channel,
-            Err(error) => return error,
-        };
-        let mut probe_in = Duration::ZERO;
+    fn best(&self) -> Option<Region> {
+        let is_avoided =
+            |region: &Region| self.avoided.iter().any(|(url, until)| *url == region.url && Instant::now() < *until);
+        self.ranking.borrow().iter().flatten().find(|region| !is_avoided(region)).cloned()
+    }
+
+    /// Serves logins at one region. Returns `Ok` to connect anew, to a better region or with fewer pings.
+    async fn stay_at(&mut self, region: &Region) -> Result<(), Failure> {
+        let unreachable = |error| Failure(error, AVOID_UNREACHABLE_FOR);
+        let channel = connect(&region.url, self.ping_every).await.map_err(unreachable)?;
+        let (mut fastest, mut refused_since) = (Duration::MAX, None);
         loop {
-            let probe = async {
-                sleep(probe_in).await;
-                regions::probe(&channel).await
-            };
-            let LoginRequest { authority, events } = tokio::select! {
-                Some(request) = self.requests.recv() => request,
-                answer = probe => match answer {
-                    Ok(()) => {
-                        self.publish(Connection::Open(region.url.clone()));
-                        probe_in = PROBE_EVERY;
-                        continue;
-                    }
-                    Err(error) => return error,
-                },
-            };
-            let (setup, authority, is_accepted) = (&self.setup, &*authority, watch::Sender::new(false));
-            let driver = Driver { setup, region, channel: &channel, authority, events: &events, is_accepted };
-            let announce = async {
-                if driver.is_accepted.subscribe().wait_for(|is_accepted| *is_accepted).await.is_ok() {
-                    self.publish(Connection::Open(region.url.clone()));
+            let is_new = fastest == Duration::MAX;
+            if is_new || self.postponed.is_none() {
+                fastest = fastest.min(regions::probe(&self.setup, &channel).await.map_err(unreachable)?);
+                self.publish(Connection::Open(region.url.clone(), fastest));
+            }
+            if self.postponed.is_none() {
+                tokio::select! {
+                    request = self.requests.recv() => self.postponed = request,
+                    _ = self.ranking.changed() => {}
+                    () = sleep(PROBE_EVERY) => {}
                 }
-                events.closed().await;
+            }
+            if self.best().is_some_and(|best| best != *region) {
+                return Ok(());
+            }
+            let Some(request) = self.postponed.take() else { continue };
+            let Some((error, was_accepted)) = self.serve(region, &channel, request).await else {
+                self.postponed = self.requests.try_recv().ok();
+                continue;
             };
-            probe_in = Duration::ZERO;
-            let Err(error) = tokio::select! {
-                biased;
-                () = announce => continue,
-                ended = driver.run() => ended,
-            };
-            driver.send(Event::Ended(error.clone())).await;
-            if !*driver.is_accepted.borrow() && !matches!(error, EngineError::NotSigned(_)) {
-                return error;
+            if error.is_too_many_pings() {
+                self.ping_every = (2 * self.ping_every).min(PING_EVERY_MAX);
+                return Ok(());
+            }
+            // BAM refuses a login before each leader window, so only a long run of refusals counts against a node.
+            let is_refusal = !was_accepted && !matches!(error, EngineError::NotSigned(_));
+            refused_since = is_refusal.then(|| refused_since.unwrap_or_else(Instant::now));
+            if refused_since.is_some_and(|since| !self.setup.protocol.is_bam() || since.elapsed() >= BAM_PATIENCE) {
+                return Err(Failure(error, AVOID_REFUSING_FOR));
             }
         }
+    }
+
+    /// Runs one session. Returns why it has ended and whether the server had accepted it, unless its owner dropped it.
+    async fn serve(&self, region: &Region, channel: &Channel, request: LoginRequest) -> Option<(EngineError, bool)> {
+        let LoginRequest { authority, events, batches } = request;
+        let (setup, authority, is_accepted) = (&*self.setup, &*authority, watch::Sender::new(false));
+        let driver = Driver { setup, region, channel, authority, events: &events, is_accepted };
+        let session =
+            async { if setup.protocol.is_bam() { bam::run(&driver, &batches).await } else { driver.run().await } };
+        let is_unlisted = |ranking: &Ranking| !ranking.iter().flatten().any(|listed| listed.url == region.url);
+        let mut ranking = self.ranking.clone();
+        let Err(error) = tokio::select! {
+            biased;
+            () = events.closed() => return None,
+            true = async { ranking.wait_for(is_unlisted).await.is_ok() }, if setup.protocol.is_bam() => {
+                Err(EngineError::Registry(format!("it does not name {} any more", region.url)))
+            }
+            ended = session => ended,
+        };
+        driver.send(Event::Ended(error.clone())).await;
+        Some((error, *driver.is_accepted.borrow()))
     }
 
     /// Returns the state before.
@@ -170,7 +257,16 @@ impl Connector {
 
 /// A message has up to 4 MiB, and several times that once it is decoded.
 const EVENTS_WAITING_MAX: usize = 2;
-/// A probe also reopens a connection that the engine has closed.
+/// A batch has up to 20 KiB.
+const BATCHES_WAITING_MAX: usize = 4_096;
+/// A probe also reopens a connection that the server has closed.
 const PROBE_EVERY: Duration = Duration::from_secs(30);
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+const BAM_RETRY_DELAY: Duration = Duration::from_secs(1);
+const BAM_PATIENCE: Duration = Duration::from_secs(20);
+/// By then the next ranking has shown whether the region answers.
+const AVOID_UNREACHABLE_FOR: Duration = Duration::from_secs(12);
+const AVOID_REFUSING_FOR: Duration = Duration::from_secs(120);
+/// gRPC's default allows a ping every five minutes.
+const PING_EVERY_MAX: Duration = Duration::from_secs(640);

@@ -1,59 +1,125 @@
-//! Asks an engine for its regions, and ranks them by their round trip.
+//! Lists the regions of an engine or the nodes of a BAM registry, and keeps them ranked by their round trip.
 
 use {
     crate::{
-        ClientSetup, EngineError, EngineUrl,
-        calls::{call, connect},
+        ClientSetup, EngineError, EngineUrl, Protocol,
+        bam::{messages::GET_CONFIG, parse_registry},
+        calls::{PING_EVERY, call, connect},
         messages::{Endpoint, EndpointsResponse, GET_ENDPOINTS},
     },
     futures_util::future::join_all,
     std::{net::SocketAddr, time::Duration},
-    tokio::time::{Instant, timeout},
+    tokio::{
+        sync::{Notify, watch},
+        task::spawn_blocking,
+        time::{Instant, sleep, timeout},
+    },
     tonic::{Code, transport::Channel},
 };
 
+#[derive(Clone, PartialEq)]
 pub(crate) struct Region {
     pub url: EngineUrl,
     pub shred_receiver: Option<SocketAddr>,
 }
 
-/// Returns the regions that answer, the nearest first, then the global endpoint, and last the operator's own URL.
-pub(crate) async fn ranked(setup: &ClientSetup) -> Vec<Region> {
-    let mut ranked = Vec::new();
-    if let Some(EndpointsResponse { global, regions }) = endpoints(setup).await {
-        let timed = regions.iter().take(REGIONS_MAX).map(|endpoint| async {
-            let region = admit(setup, endpoint).await?;
-            Some((round_trip(&region.url).await?, region))
-        });
-        let timed = join_all(timed.map(|timed| timeout(RANKING_TIME_MAX, timed))).await;
-        let mut timed: Vec<(Duration, Region)> = timed.into_iter().flatten().flatten().collect();
-        timed.sort_by_key(|(round_trip, _)| *round_trip);
-        ranked.extend(timed.into_iter().map(|(_, region)| region));
-        if let Some(global) = global {
-            ranked.extend(admit(setup, &global).await);
+/// Lists the regions in the order in which they are tried. It is empty until the first ranking has ended.
+pub(crate) type Ranking = Result<Vec<Region>, EngineError>;
+
+/// Holds the regions to be ranked, and those that come after them in any case.
+#[derive(Default)]
+struct Listed {
+    regions: Vec<Region>,
+    fallbacks: Vec<Region>,
+}
+
+/// Ranks the regions again and again, so that no login waits for that. `failure` brings the next ranking forward.
+pub(crate) async fn keep_ranked(setup: &ClientSetup, ranking: watch::Sender<Ranking>, failure: &Notify) {
+    let mut last_good: Option<Listed> = None;
+    loop {
+        let error = list(setup).await.map(|listed| last_good = Some(listed)).err();
+        let (ranked, is_whole) = match (&last_good, error) {
+            (Some(listed), error) => {
+                let (ranked, all_answer) = rank(setup, listed).await;
+                (Ok(ranked), all_answer && error.is_none())
+            }
+            (None, Some(error @ EngineError::Registry(_))) => (Err(error), false),
+            (None, _) => (Ok(vec![plain(&setup.url)]), false),
+        };
+        let pause = match (&setup.protocol, &ranked) {
+            (_, Err(_)) => Duration::ZERO,
+            (Protocol::Bam(_), _) => READ_REGISTRY_EVERY,
+            (Protocol::Engine, _) if is_whole => RANK_EVERY,
+            (Protocol::Engine, _) => RANK_DEGRADED_EVERY,
+        };
+        let _before = ranking.send_replace(ranked);
+        sleep(RANK_PAUSE_MIN).await;
+        let _has_failed = timeout(pause, failure.notified()).await.is_ok();
+    }
+}
+
+/// Checks that the server answers, and returns the round trip. A server that refuses the method has answered too.
+pub(crate) async fn probe(setup: &ClientSetup, channel: &Channel) -> Result<Duration, EngineError> {
+    let (asked, path) = (Instant::now(), if setup.protocol.is_bam() { GET_CONFIG } else { GET_ENDPOINTS });
+    match call::<(), ()>(channel, path, (), None).await {
+        Ok(())
+        | Err(EngineError::Call {
+            code: Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied, ..
+        }) => Ok(asked.elapsed()),
+        Err(error) => Err(error),
+    }
+}
+
+fn plain(url: &EngineUrl) -> Region {
+    Region { url: url.clone(), shred_receiver: None }
+}
+
+async fn list(setup: &ClientSetup) -> Result<Listed, EngineError> {
+    let Protocol::Bam(fetch) = &setup.protocol else { return list_regions(setup).await };
+    if !setup.url.is_registry() {
+        return Ok(Listed { fallbacks: vec![plain(&setup.url)], ..Listed::default() });
+    }
+    let (fetch, url) = (*fetch, setup.url.0.to_string());
+    let document = spawn_blocking(move || fetch(&url)).await.unwrap_or_else(|error| Err(error.to_string()));
+    let nodes = document.and_then(|document| parse_registry(&document)).map_err(EngineError::Registry)?;
+    let allowed = nodes.into_iter().filter(|node| (setup.allows_address)(*node)).take(REGIONS_MAX);
+    let regions = Vec::from_iter(allowed.filter_map(|node| Some(plain(&format!("https://{node}").parse().ok()?))));
+    if regions.is_empty() {
+        return Err(EngineError::Registry("it names no node at a public address".to_owned()));
+    }
+    // A node that misses one ranking stays on the list, and so keeps its session.
+    Ok(Listed { fallbacks: regions.clone(), regions })
+}
+
+/// The engine's global endpoint comes after its regions, and last the operator's own URL.
+async fn list_regions(setup: &ClientSetup) -> Result<Listed, EngineError> {
+    let EndpointsResponse { global, regions } =
+        call(&connect(&setup.url, PING_EVERY).await?, GET_ENDPOINTS, (), None).await?;
+    let admitted = join_all(regions.iter().take(REGIONS_MAX).map(|endpoint| admit(setup, endpoint))).await;
+    let regions = Vec::from_iter(admitted.into_iter().flatten());
+    let global = Vec::from_iter(join_all(global.iter().map(|global| admit(setup, global))).await.into_iter().flatten());
+    if setup.chooses_region {
+        return Ok(Listed { regions, fallbacks: [global, vec![plain(&setup.url)]].concat() });
+    }
+    let own = regions.iter().find(|region| region.url.host_and_port() == setup.url.host_and_port()).or(global.first());
+    let region = Region { url: setup.url.clone(), shred_receiver: own.and_then(|region| region.shred_receiver) };
+    Ok(Listed { fallbacks: vec![region], ..Listed::default() })
+}
+
+/// Returns the regions that answer, the nearest first, then the fallbacks, and whether all regions have answered.
+async fn rank(setup: &ClientSetup, listed: &Listed) -> (Vec<Region>, bool) {
+    let timed =
+        listed.regions.iter().map(|region| async move { Some((round_trip(setup, &region.url).await?, region)) });
+    let timed = join_all(timed.map(|timed| timeout(RANKING_TIME_MAX, timed))).await;
+    let mut timed: Vec<(Duration, &Region)> = timed.into_iter().flatten().flatten().collect();
+    timed.sort_by_key(|(round_trip, _)| *round_trip);
+    let mut ranked: Vec<Region> = Vec::new();
+    for region in timed.iter().map(|(_, region)| *region).chain(&listed.fallbacks) {
+        if ranked.iter().all(|better| better.url != region.url) {
+            ranked.push(region.clone());
         }
     }
-    if ranked.iter().all(|region| region.url != setup.url) {
-        ranked.push(Region { url: setup.url.clone(), shred_receiver: None });
-    }
-    ranked
-}
-
-/// Checks that the engine answers. A server that does not know the method has answered too.
-pub(crate) async fn probe(channel: &Channel) -> Result<(), EngineError> {
-    match call::<(), ()>(channel, GET_ENDPOINTS, (), None).await {
-        Err(EngineError::Call {
-            code: Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied, ..
-        }) => Ok(()),
-        answer => answer,
-    }
-}
-
-async fn endpoints(setup: &ClientSetup) -> Option<EndpointsResponse> {
-    if !setup.chooses_region {
-        return None;
-    }
-    call(&connect(&setup.url).await.ok()?, GET_ENDPOINTS, (), None).await.ok()
+    (ranked, timed.len() == listed.regions.len())
 }
 
 /// Refuses an endpoint that would drop TLS, or lead to an address that the node does not send to.
@@ -74,16 +140,19 @@ async fn resolve(host_and_port: &str) -> Vec<SocketAddr> {
     found.into_iter().flatten().flatten().collect()
 }
 
-async fn round_trip(url: &EngineUrl) -> Option<Duration> {
-    let (channel, mut fastest) = (connect(url).await.ok()?, Duration::MAX);
+async fn round_trip(setup: &ClientSetup, url: &EngineUrl) -> Option<Duration> {
+    let (channel, mut fastest) = (connect(url, PING_EVERY).await.ok()?, Duration::MAX);
     for _ in 0..PROBES {
-        let asked = Instant::now();
-        probe(&channel).await.ok()?;
-        fastest = fastest.min(asked.elapsed());
+        fastest = fastest.min(probe(setup, &channel).await.ok()?);
     }
     Some(fastest)
 }
 
+const RANK_EVERY: Duration = Duration::from_secs(300);
+/// A region that has not answered may be the nearest one, and may be back soon.
+const RANK_DEGRADED_EVERY: Duration = Duration::from_secs(10);
+const READ_REGISTRY_EVERY: Duration = Duration::from_secs(45);
+const RANK_PAUSE_MIN: Duration = Duration::from_secs(2);
 const REGIONS_MAX: usize = 32;
 const PROBES: usize = 3;
 /// A region that needs longer for a connection and three calls is of no use to a leader.

@@ -1,8 +1,8 @@
-//! Runs one session: the login, both streams, and the renewal of the tokens and of the builder's fee.
+//! Runs one session with a block engine: the login, both streams, and the renewal of tokens and the builder's fee.
 
 use {
     crate::{
-        ClientSetup, EngineError,
+        ClientSetup, EngineError, bam,
         calls::{call, method_of, subscribe},
         messages::{
             self, BuilderFeeResponse, BundlesResponse, ChallengeRequest, ChallengeResponse, Packet, PacketsResponse,
@@ -33,6 +33,8 @@ pub trait Authority: Send + Sync {
     fn is_owner(&self) -> bool;
     /// Signs the login text for an engine's challenge, or says why not.
     fn sign_login(&self, challenge: &str) -> Result<Login, String>;
+    /// Signs BAM's prefix and a node's challenge, or says why not.
+    fn sign_bam_login(&self, challenge: &str) -> Result<Signature, String>;
 }
 
 /// Holds a signed login text.
@@ -43,14 +45,27 @@ pub struct Login {
 
 /// Reports what has happened in a session. Nothing that an event carries is verified.
 pub enum Event {
-    /// The engine has accepted the access token and named its fee. This comes before all work, and at each renewal.
-    Accepted { builder: BuilderFee, shred_receiver: Option<SocketAddr> },
+    /// The server has accepted the login and named its builder. This comes before all work, and may come again.
+    Accepted(Terms),
+    /// The stream of bundles or batches is open.
+    StreamOpened,
     /// Holds ordinary transactions.
     Packets(Vec<Vec<u8>>),
     /// Holds bundles, each as the list of its transactions.
     Bundles(Vec<Vec<Vec<u8>>>),
     /// The session is over, and this is its last event.
     Ended(EngineError),
+}
+
+/// Holds what a server asks for in a session. The node may use all these addresses.
+#[derive(Clone)]
+pub struct Terms {
+    pub builder: BuilderFee,
+    pub shred_receivers: Vec<SocketAddr>,
+    /// BAM takes transactions and forwarded ones for us at these QUIC addresses.
+    pub tpu: Option<[SocketAddr; 2]>,
+    /// BAM wants to know of the block in production.
+    pub leader_feed: Option<bam::LeaderFeed>,
 }
 
 /// Holds everything that one session uses.
@@ -100,7 +115,7 @@ impl Driver<'_> {
         Ok((Token::new(tokens.access_token)?, Token::new(tokens.refresh_token)?))
     }
 
-    fn check_owner(&self) -> Result<(), EngineError> {
+    pub(crate) fn check_owner(&self) -> Result<(), EngineError> {
         let doubt =
             || EngineError::NotSigned("the store has not recently confirmed this machine as the owner".to_owned());
         if self.authority.is_owner() { Ok(()) } else { Err(doubt()) }
@@ -116,6 +131,9 @@ impl Driver<'_> {
         let mut stream = subscribe::<A>(self.channel, path, bearer).await.map_err(failed)?;
         // No work is taken from a builder whose fee is not known.
         let _the_sender_outlives_this = self.is_accepted.subscribe().wait_for(|is_accepted| *is_accepted).await.is_ok();
+        if path == messages::SUBSCRIBE_BUNDLES {
+            self.send(Event::StreamOpened).await;
+        }
         while let Some(message) = stream.message().await.map_err(failed)? {
             self.send(event_of(message)).await;
         }
@@ -126,7 +144,8 @@ impl Driver<'_> {
     async fn renew(&self, mut access: Token, mut refresh: Token) -> Result<Infallible, EngineError> {
         loop {
             let builder = self.builder_fee(&access).await?;
-            self.send(Event::Accepted { builder, shred_receiver: self.region.shred_receiver }).await;
+            let shred_receivers = Vec::from_iter(self.region.shred_receiver);
+            self.send(Event::Accepted(Terms { builder, shred_receivers, tpu: None, leader_feed: None })).await;
             self.is_accepted.send_replace(true);
             sleep_until((Instant::now() + ASK_FEE_EVERY).min(access.renew_at).min(refresh.renew_at)).await;
             if refresh.renew_at <= Instant::now() {
@@ -142,6 +161,10 @@ impl Driver<'_> {
     async fn builder_fee(&self, access: &Token) -> Result<BuilderFee, EngineError> {
         let BuilderFeeResponse { pubkey, commission: percent } =
             call(self.channel, messages::GET_BUILDER_FEE, (), Some(&bearer(access)?)).await?;
+        self.check_builder(&pubkey, percent)
+    }
+
+    pub(crate) fn check_builder(&self, pubkey: &str, percent: u64) -> Result<BuilderFee, EngineError> {
         let account = pubkey.parse().map_err(|_| EngineError::Malformed("a builder that is no address"))?;
         let percent_max = self.setup.builder_percent_max;
         if percent > percent_max {

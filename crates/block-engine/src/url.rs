@@ -1,4 +1,4 @@
-//! Checks the URL of a block engine.
+//! Checks the URL of a block engine or of BAM.
 
 use {
     std::{fmt, str::FromStr},
@@ -10,6 +10,21 @@ use {
 pub struct EngineUrl(pub(crate) Uri);
 
 impl EngineUrl {
+    /// Reads the value of `--bam-url`. The scheme may be left out, and a node has BAM's ports unless one is given.
+    pub fn of_bam(text: &str) -> Result<Self, &'static str> {
+        let text = text.trim();
+        let url: Self = if text.contains("://") { text.parse() } else { format!("http://{text}").parse() }?;
+        if url.is_registry() || url.0.port_u16().is_some() {
+            return Ok(url);
+        }
+        format!("{url}:{}", if url.is_https() { 50_056 } else { 50_055 }).parse()
+    }
+
+    /// A URL of BAM with a path names a list of nodes.
+    pub(crate) fn is_registry(&self) -> bool {
+        self.0.path() != "/"
+    }
+
     pub(crate) fn is_https(&self) -> bool {
         self.0.scheme_str() == Some("https")
     }
@@ -51,6 +66,20 @@ impl fmt::Display for EngineUrl {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bam_node_has_default_ports_and_a_registry_has_the_usual_ones() {
+        for (text, address, is_registry) in [
+            (" bam.example ", "bam.example:50055", false),
+            ("https://bam.example/", "bam.example:50056", false),
+            ("http://bam.example:80", "bam.example:80", false),
+            ("https://bam.example/nodes", "bam.example:443", true),
+        ] {
+            let url = EngineUrl::of_bam(text).unwrap();
+            assert_eq!((&*url.host_and_port(), url.is_registry()), (address, is_registry));
+        }
+        assert!(EngineUrl::of_bam("ftp://bam.example").is_err());
+    }
 
     #[test]
     fn a_url_needs_a_scheme_and_a_host() {

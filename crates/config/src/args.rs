@@ -268,13 +268,13 @@ pub enum Command {
     SetPublicAddress(LabArgs),
     #[command(hide = true, disable_help_flag = true)]
     SetRelayerConfig(LabArgs),
-    /// Show what each block of this machine has earned in an epoch
+    /// Show what each block of the identity has earned in an epoch, or why one earned so little
     Blocks(BlocksArgs),
     /// Choose another block engine, or none, on a running validator
     SetBlockEngineConfig(BlockEngineArgs),
-    /// Ignored with a warning: BAM is not supported
-    #[command(hide = true)]
+    /// Choose another BAM node or registry, or none, on a running validator
     SetBamConfig {
+        /// The node or registry to use from now on. An empty value turns BAM off
         #[arg(long, value_name = "URL", num_args = 0..=1)]
         bam_url: Option<String>,
     },

@@ -121,6 +121,12 @@ pub struct PresenceRecord {
     /// Holds the machine's own health checks and the state of its notifications. Version 0.2.0 leaves it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<SharedHealth>,
+    /// The round trip to the BAM node that the machine would use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bam_round_trip_us: Option<u64>,
+    /// Says whether the machine has a route to a multicast group for shreds, if it looks for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_multicast_route: Option<bool>,
 }
 
 /// Only the health verdict reads this value, so a change of its form cannot make a presence record unreadable.

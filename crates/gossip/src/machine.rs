@@ -162,6 +162,7 @@ impl Gossip {
             Event::Packet { from, bytes } => self.handle_packet(&mut step, from, &bytes),
             Event::Timer => self.handle_timer(&mut step),
             Event::SetIdentity { contact } => self.handle_identity(&mut step, *contact),
+            Event::SetTpu(addresses) => self.handle_tpu(&mut step, addresses),
             Event::Announce { leaders } => self.handle_announce(&mut step, &leaders),
             Event::PublishVote { slot, transaction } => self.handle_vote(&mut step, slot, transaction),
             Event::Publish(publication) => self.handle_publication(&mut step, publication),

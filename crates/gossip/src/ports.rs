@@ -25,6 +25,8 @@ pub enum Event {
     SetIdentity {
         contact: Box<ContactInfo>,
     },
+    /// Announces these QUIC addresses for transactions and for forwarded ones from now on.
+    SetTpu([SocketAddr; 2]),
     /// Sends our contact info directly to these upcoming leaders and to the largest stakes. Follows `SetIdentity`.
     Announce {
         leaders: Vec<Pubkey>,

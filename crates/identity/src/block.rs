@@ -17,7 +17,7 @@ pub struct BlockSigner {
     permit: Permit,
     /// No set below this may be signed: a second root for a set would be a second block.
     next_set: u32,
-    has_cranked: bool,
+    cranks_left: u8,
 }
 
 impl BlockSigner {
@@ -44,12 +44,10 @@ impl BlockSigner {
         Ok(self.key.sign_message(root.as_ref()))
     }
 
-    /// Builds and signs the block's tip crank, once. The slot's claim fences it, so it needs no record of its own.
+    /// Builds and signs one of the block's few tip cranks. The slot's claim fences it, so it needs no record.
     pub fn sign_tip_crank(&mut self, crank: &Crank, blockhash: Hash) -> Result<VersionedTransaction, Refusal> {
         self.permit.admits(self.claim.term())?;
-        if std::mem::replace(&mut self.has_cranked, true) {
-            return Err(Refusal::CrankSignedBefore(self.slot()));
-        }
+        self.cranks_left = self.cranks_left.checked_sub(1).ok_or(Refusal::CrankSignedBefore(self.slot()))?;
         let identity = self.claim.identity();
         let message = Message::new_with_blockhash(&crank.instructions(identity), Some(identity), &blockhash);
         Ok(Transaction { signatures: vec![self.key.sign_message(&message.serialize())], message }.into())
@@ -60,7 +58,7 @@ impl Vault {
     pub(crate) fn block_signer(&self, claim: LeaderSlotClaim, permit: &Permit) -> Result<BlockSigner, Refusal> {
         permit.admits(claim.term())?;
         let key = self.identity_key(claim.identity())?;
-        Ok(BlockSigner { key, claim, permit: permit.clone(), next_set: 0, has_cranked: false })
+        Ok(BlockSigner { key, claim, permit: permit.clone(), next_set: 0, cranks_left: CRANKS_MAX })
     }
 }
 
@@ -69,3 +67,6 @@ impl fmt::Debug for BlockSigner {
         f.debug_struct("BlockSigner").field("claim", &self.claim).field("next_set", &self.next_set).finish()
     }
 }
+
+/// A builder can be refused or change within a block, and a service that keeps changing it gets no more than this.
+const CRANKS_MAX: u8 = 4;

@@ -1,4 +1,4 @@
-//! Signs the login to a block engine. The challenge comes from a stranger, so it is never signed as it is.
+//! Signs the login to a block engine or a BAM node. The challenge comes from a stranger, so it is never signed as it is.
 
 use {
     crate::{Permit, Refusal, Vault},
@@ -6,7 +6,7 @@ use {
     tandem_types::{Pubkey, Signature, Signer},
 };
 
-/// Signs logins to a block engine, and nothing else.
+/// Signs logins to a block engine or a BAM node, and nothing else.
 #[derive(Clone)]
 pub struct EngineKeys(Arc<Vault>);
 
@@ -28,17 +28,26 @@ impl EngineKeys {
         permit: &Permit,
         challenge: &str,
     ) -> Result<(String, Signature), Refusal> {
+        let text = format!("{identity}-{challenge}");
+        self.sign(identity, permit, &text, challenge).map(|signature| (text, signature))
+    }
+
+    /// Returns the signature of BAM's prefix and the challenge. As a transaction, that text would need 88 signers.
+    pub fn sign_bam_login(&self, identity: &Pubkey, permit: &Permit, challenge: &str) -> Result<Signature, Refusal> {
+        self.sign(identity, permit, &format!("X_OFF_CHAIN_JITO_BAM_V1\0{challenge}"), challenge)
+    }
+
+    fn sign(&self, identity: &Pubkey, permit: &Permit, text: &str, challenge: &str) -> Result<Signature, Refusal> {
         permit.admits(permit.term())?;
-        if !(1..=CHALLENGE_BYTES_MAX).contains(&challenge.len()) {
+        // The signature of any 32 bytes is valid for the shreds that have them as their Merkle root.
+        let is_like_a_root = text.len() == 32;
+        if is_like_a_root || !(1..=CHALLENGE_BYTES_MAX).contains(&challenge.len()) {
             return Err(Refusal::Challenge { bytes: challenge.len() });
         }
         if self.0.identity() != Some(*identity) {
             return Err(Refusal::NoIdentityKey(*identity));
         }
-        let text = format!("{identity}-{challenge}");
-        assert!(text.len() > 32, "a login is never as short as a Merkle root");
-        let signature = self.0.identity_key(identity)?.sign_message(text.as_bytes());
-        Ok((text, signature))
+        Ok(self.0.identity_key(identity)?.sign_message(text.as_bytes()))
     }
 }
 
@@ -64,6 +73,8 @@ mod tests {
         for bytes in [0, 129] {
             assert_eq!(keys.sign_login(&identity, &permit, &"x".repeat(bytes)), Err(Refusal::Challenge { bytes }));
         }
+        let is_refused = |bytes: &usize| keys.sign_bam_login(&identity, &permit, &"x".repeat(*bytes)).is_err();
+        assert_eq!(Vec::from_iter((0..130).filter(is_refused)), [0, 8, 129]);
         assert_eq!(keys.sign_login(&vault.standby(), &permit, "x"), Err(Refusal::NoIdentityKey(vault.standby())));
         vault.lock();
         assert_eq!(keys.sign_login(&identity, &permit, "x"), Err(Refusal::Locked));

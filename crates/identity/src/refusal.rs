@@ -27,8 +27,8 @@ pub enum Refusal {
     NotAHandshake,
     #[error("the block is this node's own: it is signed under a claim of its slot only")]
     OwnBlock,
-    #[error("the block of slot {0} has had its tip crank")]
+    #[error("the block of slot {0} has had as many tip cranks as a block may have")]
     CrankSignedBefore(Slot),
-    #[error("a login challenge has 1 to 128 bytes, and this one has {bytes}")]
+    #[error("a login challenge has 1 to 128 bytes, but not 8 for BAM, and this one has {bytes}")]
     Challenge { bytes: usize },
 }

@@ -26,6 +26,7 @@ mod place;
 pub mod ports;
 pub mod process;
 mod relay;
+mod sender;
 pub mod small_voter;
 mod spec;
 mod stand_in;
@@ -43,6 +44,7 @@ pub use {
     ports::Ports,
     process::Process,
     rustix::process::Signal,
+    sender::{Sender, Traffic, landed_slots},
     spec::{ClusterSpec, Hosts, NodeSpec, PAIR, Stake, Store},
     stand_in::{Received, StandIn},
     supervisor::Supervisor,

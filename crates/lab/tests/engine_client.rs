@@ -4,7 +4,7 @@
 use {
     std::{io::Write, net::TcpListener, thread, time::Duration},
     tandem_block_engine::{
-        Authority, Client, ClientSetup, Connection, EngineError, Event, Login, Session,
+        Authority, Client, ClientSetup, Connection, EngineError, Event, Login, Protocol, Session,
         messages::{Endpoint, EndpointsResponse},
     },
     tandem_lab::{block_engine::server::Engine, harness::until},
@@ -26,12 +26,20 @@ impl Authority for Owner {
         let text = format!("{}-{challenge}", self.0.pubkey());
         Ok(Login { signature: self.0.sign_message(text.as_bytes()), text })
     }
+
+    fn sign_bam_login(&self, _: &str) -> Result<tandem_types::Signature, String> {
+        Err("an engine has no such login".to_owned())
+    }
+}
+
+fn setup(url: &str, allows_addresses: bool) -> ClientSetup {
+    let (allows_address, wake) = (Box::new(move |_| allows_addresses), Box::new(|| {}));
+    let (protocol, url) = (Protocol::Engine, url.parse().unwrap());
+    ClientSetup { protocol, url, chooses_region: true, builder_percent_max: 10, allows_address, wake }
 }
 
 fn client(url: &str, allows_addresses: bool) -> Client {
-    let (allows_address, wake) = (Box::new(move |_| allows_addresses), Box::new(|| {}));
-    let url = url.parse().unwrap();
-    Client::start(ClientSetup { url, chooses_region: true, builder_percent_max: 10, allows_address, wake }).unwrap()
+    Client::start(setup(url, allows_addresses)).unwrap()
 }
 
 fn wait<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
@@ -49,7 +57,7 @@ fn end_of(session: &mut Session) -> EngineError {
 fn logged_in(engine: &Engine, client: &Client) -> Session {
     let before = engine.state().subscriptions.len();
     let mut session = client.log_in(Box::new(Owner(Keypair::new(), true)));
-    assert!(matches!(next(&mut session), Event::Accepted { builder, .. } if builder.percent == 5));
+    assert!(matches!(next(&mut session), Event::Accepted(terms) if terms.builder.percent == 5));
     wait("the stream", || (engine.state().subscriptions.len() > before).then_some(()));
     session
 }
@@ -59,11 +67,11 @@ fn tokens_are_renewed_while_the_stream_stays_open_and_a_logout_closes_it() {
     let engine = Engine::start().unwrap();
     engine.state().token_seconds = 3;
     let client = client(&engine.url, true);
-    wait("a connection", || matches!(client.connection(), Connection::Open(_)).then_some(()));
+    wait("a connection", || matches!(client.connection(), Connection::Open(..)).then_some(()));
     assert!(engine.state().logins.is_empty(), "a standby does not log in");
     let mut session = logged_in(&engine, &client);
     wait("a second login", || {
-        assert!(matches!(session.next_event(), None | Some(Event::Accepted { .. })));
+        assert!(matches!(session.next_event(), None | Some(Event::Accepted(_) | Event::StreamOpened)));
         (engine.state().logins.len() == 2).then_some(())
     });
     assert!(engine.state().refreshes >= 2 && engine.send(&[vec![1], vec![2]]));
@@ -85,10 +93,40 @@ fn the_nearest_region_is_used_unless_its_address_is_not_allowed() {
         let client = client(&global.url, allows);
         let mut session = client.log_in(Box::new(Owner(Keypair::new(), true)));
         assert!(
-            matches!(next(&mut session), Event::Accepted { shred_receiver, .. } if shred_receiver.is_some() == allows)
+            matches!(next(&mut session), Event::Accepted(terms) if terms.shred_receivers.len() == usize::from(allows))
         );
         assert_eq!(expected.state().logins.len(), 1);
     }
+}
+
+#[test]
+fn a_url_that_is_used_as_it_is_still_has_a_shred_receiver() {
+    let [named, other] = [(); 2].map(|()| Engine::start().unwrap());
+    let global = Some(Endpoint { url: other.url.clone(), shred_receiver: "127.0.0.1:9".to_owned() });
+    named.state().endpoints = Some(EndpointsResponse { global, regions: Vec::new() });
+    let client = Client::start(ClientSetup { chooses_region: false, ..setup(&named.url, true) }).unwrap();
+    let mut session = client.log_in(Box::new(Owner(Keypair::new(), true)));
+    assert!(matches!(next(&mut session), Event::Accepted(terms) if terms.shred_receivers.len() == 1));
+    assert_eq!(named.state().logins.len(), 1);
+}
+
+#[test]
+fn the_next_login_goes_to_the_nearest_region_once_that_is_back() {
+    let [global, far, near] = [(); 3].map(|()| Engine::start().unwrap());
+    far.state().round_trip = Duration::from_millis(100);
+    near.state().is_down = true;
+    let regions = [&far, &near].map(|it| Endpoint { url: it.url.clone(), shred_receiver: String::new() }).to_vec();
+    global.state().endpoints = Some(EndpointsResponse { global: None, regions });
+    let client = client(&global.url, true);
+    let mut session = logged_in(&far, &client);
+    let before = far.state().calls;
+    near.state().is_down = false;
+    wait("the next ranking", || (far.state().calls >= before + 3 && near.state().calls >= 4).then_some(()));
+    thread::sleep(Duration::from_millis(500));
+    far.state().bundles = None;
+    end_of(&mut session);
+    logged_in(&near, &client);
+    assert_eq!(far.state().logins.len(), 1);
 }
 
 #[test]

@@ -122,8 +122,10 @@ pub struct Config {
 /// Holds the settings of block production.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Leading {
-    /// An engine is set only together with `tips`.
+    /// An engine and BAM are set only together with `tips`.
     pub engine: Option<EngineChoice>,
+    pub bam: Option<EngineChoice>,
+    pub ignores_multicast_routes: bool,
     pub tips: Option<TipConfig>,
     /// An engine that asks for a larger share of the tips is not used.
     pub builder_percent_max: u64,

@@ -1,7 +1,7 @@
-//! Holds the settings of block production that several stages read, and what they know of the block engine.
+//! Holds the settings of block production that several stages read, and what they know of the block engine and BAM.
 
 use {
-    crate::config::Leading,
+    crate::{config::Leading, multicast::Groups},
     arc_swap::{ArcSwap, ArcSwapOption},
     std::{
         collections::HashMap,
@@ -10,12 +10,12 @@ use {
         time::Duration,
     },
     tandem_admin::leading::{EngineStatus, Setting},
-    tandem_block_engine::EngineUrl,
+    tandem_block_engine::{EngineUrl, Terms},
     tandem_env::{Doorbell, exit::Failure},
     tandem_identity::Permit,
     tandem_net::Stake,
-    tandem_producer::engine_login::AcceptedWrite,
-    tandem_tips::{BuilderFee, TipPrograms},
+    tandem_producer::{block_source::Service, engine_login::AcceptedWrite},
+    tandem_tips::TipPrograms,
     tandem_types::Pubkey,
 };
 
@@ -24,9 +24,10 @@ pub struct LeadingState {
     /// The node cranks the tip programs, and can take bundles, only if this is set.
     pub tips: Option<TipPrograms>,
     pub builder_percent_max: u64,
+    pub ignores_multicast_routes: bool,
     /// The admin socket can replace this and the next four.
     pub pacing_fill_time: ArcSwapOption<Duration>,
-    pub engine: ArcSwapOption<EngineChoice>,
+    servers: [ArcSwapOption<EngineChoice>; 2],
     pub own_shred_receivers: ArcSwap<Vec<SocketAddr>>,
     pub retransmit_shred_receivers: ArcSwap<Vec<SocketAddr>>,
     stake_overrides: ArcSwap<HashMap<Pubkey, u64>>,
@@ -40,10 +41,21 @@ pub struct LeadingState {
     pub priority_floor: AtomicU64,
     /// Wakes the block engine stage.
     pub bell: Doorbell,
-    session: Mutex<SessionFacts>,
+    /// The block engine stage publishes who supplies our blocks, and the multicast groups that have a route.
+    pub supplier: ArcSwapOption<Supplier>,
+    pub multicast: ArcSwapOption<Groups>,
+    sessions: [Mutex<SessionFacts>; 2],
 }
 
-/// Names the block engine that the operator has chosen.
+/// Describes the service that supplies our blocks.
+pub struct Supplier {
+    pub service: Service,
+    /// This changes with the session and with the builder. Work runs only under the generation that it came with.
+    pub generation: u64,
+    pub terms: Terms,
+}
+
+/// Names the block engine or the BAM server that the operator has chosen.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineChoice {
     pub url: EngineUrl,
@@ -56,10 +68,19 @@ pub struct EngineChoice {
 pub struct SessionFacts {
     /// This is the region that has answered last.
     pub region: Option<String>,
-    /// This is set while the engine has accepted our login.
-    pub builder: Option<BuilderFee>,
-    pub shred_receiver: Option<SocketAddr>,
+    pub round_trip: Option<Duration>,
+    /// This is set while the server has accepted our login.
+    pub terms: Option<Terms>,
+    pub has_stream: bool,
     pub last_error: Option<String>,
+}
+
+impl EngineChoice {
+    /// Reads the URL of BAM, or says why it cannot be used.
+    pub fn of_bam(url: &str, has_tip_flags: bool) -> Result<Self, &'static str> {
+        let url = EngineUrl::of_bam(url)?;
+        has_tip_flags.then_some(Self { url, chooses_region: true }).ok_or("BAM needs the four tip flags")
+    }
 }
 
 impl LeadingState {
@@ -69,7 +90,8 @@ impl LeadingState {
             tips: config.tips.map(TipPrograms::new),
             builder_percent_max: config.builder_percent_max,
             pacing_fill_time: config.pacing_fill_time.map(Arc::new).into(),
-            engine: config.engine.clone().map(Arc::new).into(),
+            ignores_multicast_routes: config.ignores_multicast_routes,
+            servers: [&config.bam, &config.engine].map(|choice| choice.clone().map(Arc::new).into()),
             own_shred_receivers: Arc::new(config.own_shred_receivers.clone()).into(),
             retransmit_shred_receivers: Arc::new(config.retransmit_shred_receivers.clone()).into(),
             stake_overrides: Arc::new(config.stake_overrides.clone()).into(),
@@ -89,9 +111,14 @@ impl LeadingState {
                         "restart it with both tip programs, --merkle-root-upload-authority and --commission-bps",
                     ));
                 }
-                self.engine.store(url.map(|url| Arc::new(EngineChoice { url, chooses_region })));
-                self.bell.ring();
+                self.choose(Service::Engine, url.map(|url| EngineChoice { url, chooses_region }));
             }
+            Setting::Bam(None) => self.choose(Service::Bam, None),
+            // Version 0.2.0 accepted any value here.
+            Setting::Bam(Some(url)) => match EngineChoice::of_bam(&url, self.tips.is_some()) {
+                Ok(choice) => self.choose(Service::Bam, Some(choice)),
+                Err(reason) => tracing::warn!("setBamUrl is ignored, because {reason}"),
+            },
             Setting::OwnShredReceivers(addresses) => self.own_shred_receivers.store(addresses.into()),
             Setting::RetransmitShredReceivers(addresses) => self.retransmit_shred_receivers.store(addresses.into()),
             Setting::PacingFillTime(time) => self.pacing_fill_time.store(Some(time.into())),
@@ -122,32 +149,37 @@ impl LeadingState {
         !self.stake_overrides.load().is_empty()
     }
 
-    /// Returns the published facts, for reading or changing.
-    pub fn session(&self) -> MutexGuard<'_, SessionFacts> {
-        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the server that the operator has chosen for a service.
+    pub fn server(&self, service: Service) -> Option<Arc<EngineChoice>> {
+        self.servers[service as usize].load_full()
     }
 
-    /// Returns the fee of the engine that has accepted our login.
-    pub fn builder_fee(&self) -> Option<BuilderFee> {
-        self.session().builder
+    fn choose(&self, service: Service, choice: Option<EngineChoice>) {
+        self.servers[service as usize].store(choice.map(Arc::new));
+        self.bell.ring();
     }
 
-    /// Returns the cause if an engine is configured and has not accepted our login.
-    pub fn why_not_connected(&self) -> Option<String> {
-        let session = self.session();
-        let cause = || session.last_error.clone().unwrap_or_else(|| "the login has not ended yet".to_owned());
-        (self.engine.load().is_some() && session.builder.is_none()).then(cause)
+    /// Returns the published facts of a service, for reading or changing.
+    pub fn session(&self, service: Service) -> MutexGuard<'_, SessionFacts> {
+        self.sessions[service as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Describes the block engine for the node's status.
-    pub fn engine_status(&self) -> Option<EngineStatus> {
-        let (url, session) = (self.engine.load_full()?.url.to_string(), self.session().clone());
+    /// Returns the addresses at which BAM takes our transactions and forwarded ones, while it supplies our blocks.
+    pub fn bam_tpu(&self) -> Option<[SocketAddr; 2]> {
+        self.supplier.load().as_ref()?.terms.tpu
+    }
+
+    /// Describes the block engine or BAM for the node's status.
+    pub fn status(&self, service: Service) -> Option<EngineStatus> {
+        let (url, session) = (self.server(service)?.url.to_string(), self.session(service).clone());
         Some(EngineStatus {
             url,
             region: session.region,
-            is_connected: session.builder.is_some(),
-            builder_percent: session.builder.map(|builder| builder.percent),
+            is_connected: session.terms.is_some(),
+            builder_percent: session.terms.map(|terms| terms.builder.percent),
             last_error: session.last_error,
+            has_stream: Some(session.has_stream),
+            round_trip_us: session.round_trip.map(|time| time.as_micros() as u64),
         })
     }
 
@@ -156,12 +188,13 @@ impl LeadingState {
     pub fn tip_flags(&self) -> String {
         let Some(tips) = self.tips.map(|programs| programs.config) else { return String::new() };
         format!(
-            "payment program {}, distribution program {}, upload authority {}, commission {} bps, {} block engine",
+            "payment program {}, distribution program {}, upload authority {}, commission {} bps, {} block engine{}",
             tips.payment_program,
             tips.distribution_program,
             tips.upload_authority,
             tips.commission_bps,
-            if self.engine.load().is_some() { "a" } else { "no" },
+            if self.server(Service::Engine).is_some() { "a" } else { "no" },
+            if self.server(Service::Bam).is_some() { ", BAM" } else { "" },
         )
     }
 }

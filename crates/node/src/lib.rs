@@ -9,6 +9,7 @@
 pub mod config;
 mod durable;
 mod leading;
+mod multicast;
 mod parting;
 mod priority;
 mod reasons;

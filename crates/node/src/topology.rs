@@ -9,8 +9,9 @@
 mod inputs;
 
 pub use inputs::{
-    ChainInput, Destination, Disagreed, Forward, GossipCommand, ProducerInput, RelayedMessage, RepairInput,
-    ReplayInput, RoleInput, ShredInput, SnapshotOrder, VerifiedBundle, VerifiedTransaction, VotorInput,
+    ChainInput, Destination, Disagreed, EarningsMessage, Forward, GossipCommand, ProducerInput, RelayedMessage,
+    RepairInput, ReplayInput, RoleInput, ShredInput, SnapshotOrder, Supplied, VerifiedBatch, VerifiedTransaction,
+    VotorInput,
 };
 
 use {
@@ -51,7 +52,7 @@ pub struct Bells {
     pub snapshots: Doorbell,
     /// No link leads to this stage. Its client rings, and so does a change of ownership or of the settings.
     pub block_engine: Doorbell,
-    /// This stage looks for itself what there is to write.
+    /// This stage polls for the blocks of this machine.
     pub earnings: Doorbell,
 }
 
@@ -137,7 +138,7 @@ links! {
     store: StoreRequest, 1 => store;
     producer: ProducerInput, 1_024 => producer;
     transactions: VerifiedTransaction, 16_384 => producer;
-    bundles: VerifiedBundle, 2_048 => producer;
+    bundles: Supplied, 2_048 => producer;
     /// Also from people (admin socket, signals), the store's watch, and the errands to the store: each a thread that nobody waits for.
     role: RoleInput, 1_024 => role;
     /// From the network: QUIC.
@@ -156,6 +157,7 @@ links! {
     relayed: RelayedMessage, 16_384 => ballots;
     /// From JSON-RPC, which tells the client when it is full.
     courier: Submission, 8_192 => courier;
+    earnings: EarningsMessage, 1_024 => earnings;
     /// One more than is being written.
     snapshots: SnapshotOrder, 1 => snapshots;
 }
@@ -264,10 +266,11 @@ outs! {
         role: Drops<RoleInput> => role,
         shreds: Drops<ShredInput> => shreds,
         transactions: Drops<tandem_net::TpuPacket> => relayed_transactions,
+        earnings: Drops<EarningsMessage> => earnings,
     }
     block_engine writes BlockEngineOut {
         transactions: Drops<VerifiedTransaction> => transactions,
-        bundles: Drops<VerifiedBundle> => bundles,
+        bundles: Drops<Supplied> => bundles,
     }
     courier writes CourierOut {
         transactions: Drops<VerifiedTransaction> => transactions,

@@ -3,6 +3,7 @@
 use {
     crossbeam_channel::{Receiver, Sender, bounded},
     std::{
+        cell::Cell,
         io,
         num::NonZero,
         panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -35,6 +36,7 @@ impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
         for number in 0..crew.threads {
             let (waiting, finished, bell): (Receiver<Job>, _, _) = (waiting.clone(), finished.clone(), bell.clone());
             thread::Builder::new().name(format!("{}-{number}", crew.name)).spawn(move || {
+                NUMBER.set(number);
                 for job in waiting {
                     let _the_stage_has_ended = finished.send(catch_unwind(AssertUnwindSafe(|| work(job))));
                     bell.ring();
@@ -81,6 +83,13 @@ impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
         done.unwrap_or_else(|panic| resume_unwind(panic))
     }
 }
+
+/// Returns the place of the calling thread among its workers.
+pub fn worker_number() -> usize {
+    NUMBER.get()
+}
+
+thread_local!(static NUMBER: Cell<usize> = const { Cell::new(0) });
 
 /// That this process may use.
 pub fn cores() -> usize {

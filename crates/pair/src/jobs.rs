@@ -30,7 +30,7 @@ pub fn run(job: &PairJob) -> Result<(), Failure> {
     let out = &mut output;
     let outcome = match job {
         PairJob::Status(args) => status::status(args, out),
-        PairJob::Handover { to, change } => handover::handover(to.as_deref(), change, out),
+        PairJob::Handover { to, gap_slots, change } => handover::handover(to.as_deref(), *gap_slots, change, out),
         PairJob::Apply { renew_certificates, firewall, change } => {
             apply::apply(*renew_certificates, *firewall, change, out)
         }

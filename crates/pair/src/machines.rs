@@ -93,8 +93,16 @@ impl Machines {
     /// Waits until the identity's next leader slot is far enough away. With much stake that never happens, so it waits
     /// for half a minute at most.
     pub fn await_gap(&mut self) {
+        self.await_gap_of(None);
+    }
+
+    /// Works like `await_gap`, for a gap of so many slots if the operator has named one.
+    pub fn await_gap_of(&mut self, slots: Option<u64>) {
         let (Some(owner), began) = (self.owner(), Instant::now()) else { return };
-        let is_near = |node: NodeStatus| node.next_leader_slot.is_some_and(|slot| slot < node.tip + GAP_SLOTS);
+        let is_near = |node: NodeStatus| {
+            let gap = slots.unwrap_or(if node.bam.is_some() { BAM_GAP_SLOTS } else { GAP_SLOTS });
+            node.next_leader_slot.is_some_and(|slot| slot < node.tip.saturating_add(gap))
+        };
         while self.0[owner].status().is_some_and(is_near) && began.elapsed() < GAP_TIME_MAX {
             thread::sleep(Duration::from_millis(300));
         }
@@ -212,6 +220,8 @@ fn open_etcd(folder: &Folder, machine: &folder::Machine) -> Option<EtcdKv> {
 
 /// A step that disturbs etcd or the owner begins at least this many slots before a leader slot.
 const GAP_SLOTS: u64 = 24;
+/// BAM does not publish how long before a window it refuses a login, so this is a guess.
+const BAM_GAP_SLOTS: u64 = 50;
 const GAP_TIME_MAX: Duration = Duration::from_secs(30);
 pub const LOOK_TIME_MAX: Duration = Duration::from_secs(180);
 /// apt may wait for its lock, and a takeover under Tower BFT for 512 slots. ssh notices a dead machine much sooner.

@@ -1,4 +1,4 @@
-//! Decides when this machine may be logged in to the block engine.
+//! Decides when this machine may be logged in to a block engine or to a BAM node.
 //!
 //! An engine keeps one connection for an identity, and the newest login ends the one before. An owner that has lost the
 //! identity can stay unlocked for seconds, and would take the connection back from its successor. So a login needs a
@@ -62,18 +62,19 @@ impl LoginGate {
         })
     }
 
-    /// Notes that the login has failed or a stream has ended. Sessions that keep ending are retried ever later.
-    pub fn session_ended(&mut self, now: Tick) {
+    /// Notes that the login has failed or a stream has ended. Sessions that keep ending are retried ever later,
+    /// up to `delay_max`.
+    pub fn session_ended(&mut self, now: Tick, delay_max: Duration) {
         if self.session.take().is_some_and(|(_, since)| now.since(since) >= STEADY_AFTER) {
             self.short_sessions = 0;
         }
-        let delay = RETRY_STEP.saturating_mul((1 << self.short_sessions.min(8)) - 1).min(RETRY_DELAY_MAX);
+        let delay = RETRY_STEP.saturating_mul((1 << self.short_sessions.min(8)) - 1).min(delay_max);
         self.short_sessions = self.short_sessions.saturating_add(1);
         (self.doubted_at, self.retry_at) = (now, now + delay);
     }
 
-    /// Notes that this process did not run for a while, in which another machine may have taken over.
-    pub fn process_paused(&mut self, now: Tick) {
+    /// Notes a sign that another machine may have taken over, such as a pause of this process.
+    pub fn doubt(&mut self, now: Tick) {
         self.doubted_at = now;
     }
 }
@@ -81,7 +82,6 @@ impl LoginGate {
 /// An owner writes a vote in every slot, and a write may take a few hundred milliseconds between two cities.
 const WRITE_AGE_MAX: Duration = Duration::from_secs(2);
 const RETRY_STEP: Duration = Duration::from_millis(250);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 const STEADY_AFTER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_write_from_before_the_end_of_a_session_or_a_pause_proves_nothing() {
-        for doubt in [LoginGate::session_ended, LoginGate::process_paused] {
+        for doubt in [|gate: &mut LoginGate, now| gate.session_ended(now, Duration::ZERO), LoginGate::doubt] {
             let mut gate = LoginGate::default();
             doubt(&mut gate, Tick::from_millis(1_000));
             assert_eq!(poll(&mut gate, 1_100, Some(1), (1, 990)), None);
@@ -120,7 +120,7 @@ mod tests {
         for now in 1..20_000 {
             if poll(&mut gate, now, Some(1), (1, now)).is_some() {
                 logins.push(now);
-                gate.session_ended(Tick::from_millis(now));
+                gate.session_ended(Tick::from_millis(now), Duration::from_secs(5));
             }
         }
         assert_eq!(logins, [1, 2, 252, 1_002, 2_752, 6_502, 11_502, 16_502]);

@@ -10,6 +10,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod alpenglow;
+pub mod block_source;
 pub mod broadcast;
 pub mod engine_login;
 mod event;

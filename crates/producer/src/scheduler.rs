@@ -12,9 +12,12 @@
 //! its accounts against worse ones while it waits for a lock. A unit that only exceeds a limit reserves nothing.
 //! While a unit waits for a lock, worse ones are not lined up for the workers. They would take the worker that frees the
 //! lock, and the contended account, which pays best, would be idle for much of the block.
+//!
+//! Bundles and BAM's batches are not ranked by price. Those that conflict run in the order of their arrival (`order.rs`).
 
 mod limits;
 mod locks;
+mod order;
 mod pacing;
 mod queue;
 mod scan;
@@ -23,15 +26,16 @@ mod tests;
 mod unit;
 
 pub use {
-    limits::{BlockLimits, BlockUse},
+    limits::{AccountUse, BlockLimits, BlockUse},
     pacing::paced_cost,
-    unit::{Conflict, DropReason, Dropped, Outcome, Queue, Unit, priority},
+    unit::{Conflict, DropReason, Dropped, Limit, Outcome, Queue, Unit, priority},
 };
 
 use {
     ahash::AHashMap,
     limits::CostTracker,
     locks::{Locks, Reservations},
+    order::Order,
     queue::{Group, Rank, WaitingQueue},
     std::collections::{BTreeMap, BTreeSet},
     tandem_types::{Hash, Pubkey},
@@ -46,6 +50,8 @@ pub struct SchedulerConfig {
     pub votes_max: usize,
     /// All waiting bundles together have at most this many transactions.
     pub bundled_transactions_max: usize,
+    /// The same for BAM's batches.
+    pub bam_transactions_max: usize,
     /// This many batches may be in flight at once.
     pub batches_in_flight_max: usize,
     /// This many batches run at once. The others in flight wait for a worker, in the order in which they were made.
@@ -93,6 +99,8 @@ pub struct Scheduler {
     /// Lists the waiting units by their last block height. A unit in flight is checked when it comes back.
     expiries: BTreeSet<(u64, u64)>,
     locks: Locks,
+    order: Order,
+    holds_tips: bool,
     in_flight: BTreeMap<BatchId, InFlight>,
     costs: Option<CostTracker>,
     block_height: u64,
@@ -107,6 +115,8 @@ struct Entry {
     group: Option<Group>,
     is_waiting: bool,
     times_late: u8,
+    /// Holds an ordered unit's node in the dependency graph, once no earlier unit is in its way.
+    turn: Option<usize>,
 }
 
 struct InFlight {
@@ -126,6 +136,8 @@ impl Scheduler {
             rivals: AHashMap::new(),
             expiries: BTreeSet::new(),
             locks: Locks::default(),
+            order: Order::default(),
+            holds_tips: false,
             in_flight: BTreeMap::new(),
             costs: None,
             block_height: 0,
@@ -145,8 +157,13 @@ impl Scheduler {
         self.arrivals += 1;
         self.messages.extend(unit.message_hash.map(|hash| (hash, id)));
         self.rivals.extend(unit.conflict.map(|conflict| (conflict.key(), id)));
-        self.units.insert(id, Entry { unit, rank, group: None, is_waiting: false, times_late: 0 });
-        self.enqueue(id, None);
+        // The crank comes before the bundles that wait for it.
+        let is_lined_up = matches!(unit.queue, Queue::Bundles | Queue::Bam);
+        self.units.insert(id, Entry { unit, rank, group: None, is_waiting: false, times_late: 0, turn: None });
+        self.enqueue(id, is_lined_up.then_some(Group::Behind));
+        if is_lined_up {
+            self.line_up(id);
+        }
     }
 
     /// Drops the waiting units that no block of `height` or later accepts.
@@ -190,6 +207,16 @@ impl Scheduler {
         self.expire(height, dropped);
     }
 
+    /// Says whether units that pay tips have to wait. They reserve nothing meanwhile.
+    pub fn hold_tips(&mut self, holds_tips: bool) {
+        self.holds_tips = holds_tips;
+    }
+
+    /// Returns the `count` accounts whose writers have cost most in the open block, the busiest first.
+    pub fn busiest_accounts(&self, count: usize) -> Vec<(Pubkey, AccountUse)> {
+        self.costs.as_ref().map_or_else(Vec::new, |costs| costs.busiest(count))
+    }
+
     /// Closes the block. Batches in flight still come back through `complete`.
     pub fn end_block(&mut self) {
         self.costs = None;
@@ -223,8 +250,9 @@ impl Scheduler {
         Err(Pause::Idle)
     }
 
-    /// Takes back a batch, with one outcome for each of its units.
-    pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], dropped: &mut Vec<Dropped>) {
+    /// Takes back a batch, with one outcome for each of its units. `periods` has a bit for each part of the block's
+    /// time in which it ran.
+    pub fn complete(&mut self, batch: BatchId, outcomes: &[Outcome], periods: u64, dropped: &mut Vec<Dropped>) {
         let InFlight { ids, block } = self.in_flight.remove(&batch).expect("invariant: a batch completes once");
         assert_eq!(ids.len(), outcomes.len(), "every unit of a batch has an outcome");
         for (id, outcome) in ids.into_iter().zip(outcomes) {
@@ -232,9 +260,9 @@ impl Scheduler {
             self.locks.release(unit);
             let costs = self.costs.as_mut().filter(|_| block == self.blocks_begun);
             // A crank is good for its own block only, and a bundle must not outlive a leader window that has ended.
-            let is_stale = costs.is_none() && unit.queue.is_atomic();
+            let is_stale = costs.is_none() && unit.queue.is_ordered();
             match (costs, outcome) {
-                (Some(costs), Outcome::Committed { cost }) => costs.settle(unit, *cost),
+                (Some(costs), Outcome::Committed { cost }) => costs.settle(unit, *cost, periods),
                 (Some(costs), _) => costs.release(unit),
                 (None, _) => {}
             }
@@ -287,6 +315,7 @@ impl Scheduler {
             Queue::Transactions => self.config.transactions_max,
             Queue::Votes => self.config.votes_max,
             Queue::Bundles | Queue::TipCrank => self.config.bundled_transactions_max,
+            Queue::Bam => self.config.bam_transactions_max,
         };
         if self.waiting(unit.queue) + unit.transactions > capacity {
             let worse = self.queues[unit.queue as usize].worst().filter(|worst| *worst > rank);
@@ -332,7 +361,8 @@ impl Scheduler {
     }
 
     fn forget(&mut self, id: u64) {
-        let Entry { unit, .. } = self.units.remove(&id).expect(IS_HELD);
+        let Entry { unit, turn, .. } = self.units.remove(&id).expect(IS_HELD);
+        turn.into_iter().for_each(|node| self.end_turn(node));
         if let Some(hash) = unit.message_hash {
             self.messages.remove(&hash);
         }

@@ -1,24 +1,29 @@
-//! Simulates two machines that share one block engine, with the product's `LoginGate` on each.
+//! Simulates two machines that share a block engine and a BAM node, with the product's `BlockSources` on each.
 //!
 //! Ownership moves at random, also away from a machine that is paused or cut off from the store, and that therefore
-//! stays unlocked. The engine keeps only the newest login.
+//! stays unlocked. Each service keeps only the newest login. BAM refuses some, and sends challenges of any length.
 
 use {
     crate::{Violation, rng::Rng},
-    tandem_producer::engine_login::{AcceptedWrite, LoginAction, LoginGate},
-    tandem_types::{Term, Tick},
+    std::sync::Arc,
+    tandem_identity::Vault,
+    tandem_producer::{
+        block_source::{BlockSources, Service},
+        engine_login::{AcceptedWrite, LoginAction},
+    },
+    tandem_types::{Keypair, Term, Tick, verify_signature},
 };
 
 #[derive(Default)]
 struct Machine {
-    gate: LoginGate,
+    sources: BlockSources,
     permit: Option<Term>,
     accepted: Option<AcceptedWrite>,
     in_flight: Option<Write>,
-    session: Option<Session>,
+    sessions: [Option<Session>; 2],
     paused_until: u64,
     cut_off_until: u64,
-    /// This machine has seen its session end because the owner of this term logged in.
+    /// This machine has seen a session end because the owner of this term logged in.
     displaced_by: Term,
 }
 
@@ -35,8 +40,10 @@ enum Session {
         term: Term,
         arrives_at: u64,
     },
+    /// The service has accepted the login, and the machine has not heard of it yet.
+    Accepted(Term),
     Open(Term),
-    /// The engine has ended the session, and the machine has not heard of it yet.
+    /// The service has ended the session, and the machine has not heard of it yet.
     Ended {
         by: Term,
         heard_at: u64,
@@ -55,6 +62,14 @@ pub fn run_engine_login_seed(seed: u64) -> Option<Violation> {
     let mut world = World { rng: Rng::new(seed), now: 0, owner: (0, Term(1)), machines: Default::default() };
     world.machines[0].permit = Some(Term(1));
     let violation = |oracle, what: &str| Some(Violation { oracle, what: what.to_owned() });
+    if signs_like_a_shred(world.rng.below(16) as usize) {
+        return violation("login only", "the signature of a login is valid for a shred");
+    }
+    let has_bam = world.rng.permille(700);
+    for Machine { sources, .. } in &mut world.machines {
+        sources.configure(Tick::ZERO, Service::Engine, true);
+        sources.configure(Tick::ZERO, Service::Bam, has_bam);
+    }
     while world.now < FAULTS_UNTIL_MS + HEALING_MS {
         world.now += STEP_MS;
         if world.now < FAULTS_UNTIL_MS && world.rng.permille(3) {
@@ -66,51 +81,71 @@ pub fn run_engine_login_seed(seed: u64) -> Option<Violation> {
                 continue;
             }
             let has_logged_in = world.run_machine(index);
-            let Machine { permit, displaced_by, session, .. } = world.machines[index];
+            let Machine { permit, displaced_by, sessions, .. } = world.machines[index];
             if has_logged_in && permit < Some(displaced_by) {
-                return violation("no fight", "a fenced owner takes the connection back from its successor");
+                return violation("no fight", "a fenced owner takes a connection back from its successor");
             }
-            if permit.is_none() && session.is_some() {
-                return violation("owner only", "a machine whose keys are locked keeps its session");
+            if permit.is_none() && sessions != [None; 2] {
+                return violation("owner only", "a machine whose keys are locked keeps a session");
+            }
+            if matches!(sessions, [Some(Session::Open(_)), Some(_)]) {
+                return violation("one login", "a machine has a session with the block engine while BAM supplies it");
             }
         }
     }
-    let (owner, term) = world.owner;
-    let is_connected = world.machines[owner].session == Some(Session::Open(term));
+    let ((owner, term), service) = (world.owner, if has_bam { Service::Bam } else { Service::Engine });
+    let Machine { sessions, sources, .. } = &world.machines[owner];
+    let is_connected = sessions[service as usize] == Some(Session::Open(term)) && sources.supplier() == Some(service);
     if is_connected { None } else { violation("connected", "the owner is not logged in long after the last fault") }
+}
+
+/// Returns whether a challenge of this length gets BAM a signature of 32 bytes, such as a shred has of its Merkle root.
+fn signs_like_a_shred(bytes: usize) -> bool {
+    let (vault, challenge) = (Arc::new(Vault::new(Keypair::new_from_array([1; 32]))), "c".repeat(bytes));
+    let identity = vault.hold_identity(Keypair::new_from_array([2; 32]));
+    let signed = vault.engine_keys().sign_bam_login(&identity, &vault.unlock(Term(1)), &challenge);
+    let root = format!("X_OFF_CHAIN_JITO_BAM_V1\0{challenge:c<8.8}");
+    signed.is_ok_and(|signature| verify_signature(&signature, &identity, root.as_bytes()))
 }
 
 impl World {
     fn disturb(&mut self) {
         let (owner, term) = self.owner;
         let until = self.now + self.rng.between(100, 6_000);
-        match self.rng.below(4) {
+        match self.rng.below(5) {
             0 => self.machines[owner].permit = None,
             1 => self.machines[owner].paused_until = until,
             2 => self.machines[owner].cut_off_until = until,
-            _ => return self.end_session(owner, Term(0)),
+            3 => return self.end_session(owner, Service::Bam, Term(0)),
+            _ => return self.end_session(owner, Service::Engine, Term(0)),
         }
         self.owner = (1 - owner, Term(term.0 + 1));
         self.machines[1 - owner].permit = Some(self.owner.1);
     }
 
-    /// Lets the store and the engine act on what a machine has sent. They do so even while that machine is paused.
+    /// Lets the store and the services act on what a machine has sent. They do so even while that machine is paused.
     fn advance_outside(&mut self, index: usize) {
         let (now, machine) = (self.now, &mut self.machines[index]);
         let is_cut_off = machine.cut_off_until > now;
         if let Some(write) = machine.in_flight.as_mut().filter(|write| write.lands_at <= now && !is_cut_off) {
             write.is_accepted.get_or_insert(self.owner == (index, write.write.term));
         }
-        if let Some(Session::LoggingIn { term, arrives_at }) = machine.session
-            && arrives_at <= now
-        {
-            machine.session = Some(Session::Open(term));
-            self.end_session(1 - index, term);
+        for service in Service::ALL {
+            let session = &mut self.machines[index].sessions[service as usize];
+            if let Some(Session::LoggingIn { term, arrives_at }) = *session
+                && arrives_at <= now
+            {
+                *session = Some(Session::Accepted(term));
+                let is_refused = service == Service::Bam && now < FAULTS_UNTIL_MS && self.rng.permille(300);
+                let (loser, by) = if is_refused { (index, Term(0)) } else { (1 - index, term) };
+                self.end_session(loser, service, by);
+            }
         }
     }
 
-    fn end_session(&mut self, index: usize, by: Term) {
-        if let Some(session @ Session::Open(_)) = &mut self.machines[index].session {
+    fn end_session(&mut self, index: usize, service: Service, by: Term) {
+        let session = &mut self.machines[index].sessions[service as usize];
+        if let Some(session @ (Session::Accepted(_) | Session::Open(_))) = session {
             *session = Session::Ended { by, heard_at: self.now + self.rng.between(0, 100) };
         }
     }
@@ -119,13 +154,20 @@ impl World {
     fn run_machine(&mut self, index: usize) -> bool {
         let (now, tick, machine) = (self.now, Tick::from_millis(self.now), &mut self.machines[index]);
         if std::mem::take(&mut machine.paused_until) > 0 {
-            machine.gate.process_paused(tick);
+            machine.sources.doubt_ownership(tick);
         }
-        if let Some(Session::Ended { by, heard_at }) = machine.session
-            && heard_at <= now
-        {
-            (machine.session, machine.displaced_by) = (None, by.max(machine.displaced_by));
-            machine.gate.session_ended(tick);
+        for (service, session) in Service::ALL.into_iter().zip(&mut machine.sessions) {
+            match *session {
+                Some(Session::Accepted(term)) => {
+                    *session = Some(Session::Open(term));
+                    machine.sources.session_ready(service);
+                }
+                Some(Session::Ended { by, heard_at }) if heard_at <= now => {
+                    (*session, machine.displaced_by) = (None, by.max(machine.displaced_by));
+                    machine.sources.session_ended(tick, service);
+                }
+                Some(Session::LoggingIn { .. } | Session::Open(_) | Session::Ended { .. }) | None => {}
+            }
         }
         match machine.in_flight.take_if(|write| write.answered_at <= now && write.is_accepted.is_some()) {
             Some(Write { write, is_accepted: Some(true), .. }) => machine.accepted = Some(write),
@@ -137,12 +179,14 @@ impl World {
             let answered_at = lands_at + self.rng.between(0, 600);
             machine.in_flight = Some(Write { write, lands_at, answered_at, is_accepted: None });
         }
-        let action = machine.gate.poll(tick, machine.permit, machine.accepted);
-        if let Some(action) = action {
+        let mut has_logged_in = false;
+        while let Some((service, action)) = machine.sources.poll(tick, machine.permit, machine.accepted) {
             let term = machine.permit.filter(|_| action == LoginAction::LogIn);
-            machine.session = term.map(|term| Session::LoggingIn { term, arrives_at: now + self.rng.between(0, 300) });
+            has_logged_in |= term.is_some();
+            machine.sessions[service as usize] =
+                term.map(|term| Session::LoggingIn { term, arrives_at: now + self.rng.between(0, 300) });
         }
-        action == Some(LoginAction::LogIn)
+        has_logged_in
     }
 }
 
@@ -153,7 +197,7 @@ const HEALING_MS: u64 = 25_000;
 #[cfg(test)]
 mod tests {
     #[test]
-    fn two_machines_never_fight_for_the_block_engine() {
+    fn two_machines_never_fight_for_the_block_engine_or_bam() {
         for seed in 0..5_000 {
             assert!(
                 super::run_engine_login_seed(seed).inspect(|violation| println!("{violation:?}")).is_none(),

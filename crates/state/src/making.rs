@@ -7,7 +7,7 @@
 use {
     solana_transaction_error::TransactionError,
     std::sync::Arc,
-    tandem_bank::{Bank, Fate, FooterError, Mode, PreparedTx},
+    tandem_bank::{Bank, CommitInfo, Fate, FooterError, Mode, PreparedTx},
     tandem_chain::TransactionRecord,
     tandem_entry::{Entry, Footer, Header, Poh, PohEntry, Unplaced, UpdateParent, component_of, encode_entries},
     tandem_producer::{
@@ -47,17 +47,18 @@ pub struct BlockInProgress {
 pub struct Executed {
     entry: Unplaced,
     records: Vec<TransactionRecord>,
-    first_error: Option<TransactionError>,
+    payer_balances: Vec<u64>,
+    first_error: Option<(usize, TransactionError)>,
 }
 
 impl Executed {
-    /// Returns the signatures of the committed transactions.
-    pub fn signatures(&self) -> impl Iterator<Item = Signature> {
-        self.records.iter().map(|record| record.info.signature)
+    /// Returns each committed transaction's result, and the lamports that its fee payer had after it.
+    pub fn committed(&self) -> impl Iterator<Item = (&CommitInfo, u64)> {
+        self.records.iter().map(|record| &record.info).zip(self.payer_balances.iter().copied())
     }
 
-    /// Returns why the first transaction that was left out was.
-    pub fn first_error(&self) -> Option<&TransactionError> {
+    /// Returns the index and the error of the first transaction that was left out.
+    pub fn first_error(&self) -> Option<&(usize, TransactionError)> {
         self.first_error.as_ref()
     }
 
@@ -75,7 +76,8 @@ impl Executed {
             drop(executed);
             return Err(txs);
         }
-        let first_error = executed.first_error().cloned();
+        let first_error = executed.first_error().map(|(index, error)| (index, error.clone()));
+        let payer_balances = executed.payer_balances().collect();
         let fates: Vec<Fate> = executed.fates().collect();
         let is_processed = |fate: &Fate| matches!(fate, Fate::Processed { .. });
         let entry = Unplaced::of(txs.iter().zip(&fates).filter(|(_, fate)| is_processed(fate)).map(|(tx, _)| &**tx));
@@ -89,7 +91,7 @@ impl Executed {
             Some(Err(_)) | None => Some(tx),
         });
         let fates = fates.into_iter().zip(left).collect();
-        Ok((Self { entry, records, first_error }, fates))
+        Ok((Self { entry, records, payer_balances, first_error }, fates))
     }
 }
 

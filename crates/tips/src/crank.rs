@@ -43,7 +43,7 @@ pub struct Crank {
     epoch_account: (Pubkey, u8),
     opens_epoch_account: bool,
     before: PaymentState,
-    builder: Option<BuilderFee>,
+    builder: BuilderFee,
 }
 
 impl Crank {
@@ -53,7 +53,7 @@ impl Crank {
         vote_account: Pubkey,
         epoch: Epoch,
         before: PaymentState,
-        builder: Option<BuilderFee>,
+        builder: BuilderFee,
         owner_of: impl FnOnce(&Pubkey) -> Option<Pubkey>,
     ) -> Self {
         let epoch_account = programs.epoch_account(&vote_account, epoch);
@@ -64,7 +64,7 @@ impl Crank {
 
     /// Returns the payment program's state after the crank.
     pub fn after(&self) -> PaymentState {
-        PaymentState { receiver: self.epoch_account.0, builder: self.builder.unwrap_or(self.before.builder) }
+        PaymentState { receiver: self.epoch_account.0, builder: self.builder }
     }
 
     /// Returns false if the bank is already as the crank would leave it.
@@ -79,10 +79,9 @@ impl Crank {
         if self.after() != before {
             let accounts = [before.receiver, epoch_account, before.builder.account];
             instructions.push(payment(&programs, &CHANGE_RECEIVER, accounts, identity));
-            instructions.extend(self.builder.map(|BuilderFee { account, percent }| {
-                let data = [CHANGE_BUILDER, percent.to_le_bytes()].concat();
-                payment(&programs, &data, [epoch_account, before.builder.account, account], identity)
-            }));
+            let BuilderFee { account, percent } = self.builder;
+            let data = [CHANGE_BUILDER, percent.to_le_bytes()].concat();
+            instructions.push(payment(&programs, &data, [epoch_account, before.builder.account, account], identity));
         }
         instructions
     }
@@ -122,7 +121,7 @@ mod tests {
 
     const BUILDER: BuilderFee = BuilderFee { account: Pubkey::new_from_array([5; 32]), percent: 3 };
 
-    fn plan(before: PaymentState, builder: Option<BuilderFee>, owner: Option<Pubkey>) -> Crank {
+    fn plan(before: PaymentState, builder: BuilderFee, owner: Option<Pubkey>) -> Crank {
         Crank::plan(&mainnet(), key(2), 900, before, builder, |_| owner)
     }
 
@@ -131,9 +130,7 @@ mod tests {
         let (programs, identity) = (mainnet(), key(1));
         let (ours, bump) = programs.epoch_account(&key(2), 900);
         let before = PaymentState { receiver: key(3), builder: BuilderFee { account: key(4), percent: 5 } };
-        let [open, receiver, builder] = &plan(before, Some(BUILDER), None).instructions(&identity)[..] else {
-            panic!()
-        };
+        let [open, receiver, builder] = &plan(before, BUILDER, None).instructions(&identity)[..] else { panic!() };
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let authority = hex(programs.config.upload_authority.as_ref());
         assert_eq!(hex(&open.data), format!("78bf19b66f31b337{authority}2003{bump:02x}"));
@@ -160,12 +157,10 @@ mod tests {
         let ours = PaymentState { receiver: programs.epoch_account(&key(2), 900).0, builder: BUILDER };
         let (theirs, open) = (PaymentState { receiver: key(3), ..ours }, Some(programs.config.distribution_program));
         for (crank, instructions) in [
-            (plan(ours, Some(BUILDER), open), 0),
-            (plan(ours, None, open), 0),
-            (plan(ours, Some(BUILDER), Some(system_program::id())), 1),
-            (plan(theirs, None, open), 1),
-            (plan(theirs, Some(BUILDER), open), 2),
-            (plan(ours, Some(BuilderFee { percent: 4, ..BUILDER }), open), 2),
+            (plan(ours, BUILDER, open), 0),
+            (plan(ours, BUILDER, Some(system_program::id())), 1),
+            (plan(theirs, BUILDER, open), 2),
+            (plan(ours, BuilderFee { percent: 4, ..BUILDER }, open), 2),
         ] {
             assert_eq!((crank.instructions(&key(1)).len(), crank.is_needed()), (instructions, instructions > 0));
         }

@@ -9,7 +9,7 @@ use {
             atomic::{AtomicUsize, Ordering::Relaxed},
         },
     },
-    tandem_admin::earnings::{BlockEarnings, EarningsReport, EarningsTotal},
+    tandem_admin::earnings::{BlockDetail, BlockEarnings, EarningsReport, EarningsTotal},
     tandem_telemetry::Tally,
     tandem_types::Slot,
 };
@@ -20,44 +20,54 @@ pub struct Earnings(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    undecided: BTreeMap<Slot, BlockEarnings>,
-    unsaved: VecDeque<BlockEarnings>,
+    undecided: BTreeMap<Slot, BlockDetail>,
+    unsaved: VecDeque<BlockDetail>,
     newest: VecDeque<BlockEarnings>,
     total: EarningsTotal,
+    epoch_total: EarningsTotal,
 }
 
 impl Earnings {
     /// Records a block that this machine has sent whole.
-    pub fn made(&self, block: BlockEarnings) {
+    pub fn made(&self, block: BlockDetail) {
         let undecided = &mut self.lock().undecided;
-        undecided.insert(block.slot, block);
+        undecided.insert(block.earnings.slot, block);
         if undecided.len() > WAITING_MAX {
             undecided.pop_first();
         }
     }
 
     pub(crate) fn finalize(&self, slots: &[FinalizedSlot]) {
-        let State { undecided, unsaved, newest, total } = &mut *self.lock();
+        let State { undecided, unsaved, newest, total, .. } = &mut *self.lock();
         for finalized in slots {
-            let Some(block) = undecided.remove(&finalized.slot) else { continue };
-            let block = BlockEarnings { is_finalized: finalized.has_block, ..block };
-            total.add(&block);
-            for (list, capacity) in [(&mut *unsaved, WAITING_MAX), (&mut *newest, SHOWN_MAX)] {
-                list.push_back(block);
-                list.drain(..list.len().saturating_sub(capacity));
-            }
+            let Some(mut block) = undecided.remove(&finalized.slot) else { continue };
+            block.earnings.is_finalized = finalized.has_block;
+            total.add(&block.earnings);
+            newest.push_back(block.earnings);
+            newest.drain(..newest.len().saturating_sub(SHOWN_MAX));
+            unsaved.push_back(block);
+            unsaved.drain(..unsaved.len().saturating_sub(WAITING_MAX));
         }
     }
 
+    /// Publishes the sums of both machines' blocks in the newest epoch.
+    pub fn set_epoch_total(&self, total: EarningsTotal) {
+        self.lock().epoch_total = total;
+    }
+
     /// Returns the decided blocks that no earlier call has returned.
-    pub fn take_unsaved(&self) -> VecDeque<BlockEarnings> {
+    pub fn take_unsaved(&self) -> VecDeque<BlockDetail> {
         std::mem::take(&mut self.lock().unsaved)
     }
 
     /// Returns the sums and the newest blocks.
     pub fn report(&self) -> EarningsReport {
         let state = self.lock();
-        EarningsReport { total: state.total, blocks: state.newest.iter().copied().collect() }
+        EarningsReport {
+            total: state.total,
+            blocks: state.newest.iter().copied().collect(),
+            epoch_total: state.epoch_total,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -115,9 +125,10 @@ mod tests {
     #[test]
     fn only_a_finalized_block_has_earned_something() {
         let earnings = Earnings::default();
-        (4..7).for_each(|slot| earnings.made(BlockEarnings { slot, tips: slot, ..BlockEarnings::default() }));
+        let block = |slot| BlockEarnings { slot, tips: slot, ..BlockEarnings::default() };
+        (4..7).for_each(|slot| earnings.made(BlockDetail { earnings: block(slot), ..BlockDetail::default() }));
         earnings.finalize(&[3, 4, 5].map(|slot| FinalizedSlot { slot, is_own: true, has_block: slot != 5 }));
-        let EarningsReport { total, blocks } = earnings.report();
+        let EarningsReport { total, blocks, .. } = earnings.report();
         assert_eq!((total.blocks, total.tips), (1, 4));
         assert_eq!(
             Vec::from_iter(blocks.iter().map(|block| (block.slot, block.is_finalized))),

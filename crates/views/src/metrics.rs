@@ -57,7 +57,12 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     let ends_at = root.ends_at().and_then(|slot| i64::try_from(slot).ok()).unwrap_or_default();
     let help = "Slot at which this node ends, because rules begin there that this version lacks; 0: none is known";
     page.gauge("ends_at_slot", help, ends_at);
-    for (name, value) in &status.counters {
+    // An alert on an increase needs the 0 before the first error.
+    let awaited =
+        ["ledger_sync_errors", "history_sync_errors"].into_iter().filter(|name| !status.counters.contains_key(*name));
+    for (name, value) in
+        status.counters.iter().map(|(name, value)| (name.as_str(), value)).chain(awaited.map(|name| (name, &0)))
+    {
         page.counter(name, "Counted since this process started", *value);
     }
     problems(&mut page, &status.problems);

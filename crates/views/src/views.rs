@@ -139,6 +139,11 @@ impl Counters {
         }
     }
 
+    /// Returns what was added under `name`.
+    pub fn get(&self, name: &str) -> u64 {
+        self.named.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied().unwrap_or(0)
+    }
+
     /// Every count that is not 0, those of the network and the log among them.
     pub fn all(&self) -> BTreeMap<String, u64> {
         let (udp, quic, alpenglow) = (&self.udp, &self.quic, &self.alpenglow);

@@ -12,7 +12,7 @@ mod promises;
 mod running;
 mod starting;
 
-pub use running::{command_line_of, keypair_of_pair};
+pub use running::{bam_round_trip, command_line_of, keypair_of_pair};
 
 use {
     super::finding::{self, Finding},

@@ -1,15 +1,12 @@
-//! The commands that change block production on a running validator, and `validator blocks`.
+//! The commands that change block production on a running validator.
 
 use {
-    crate::args::{BlockEngineArgs, BlockProductionArgs, BlocksArgs},
+    crate::args::{BlockEngineArgs, BlockProductionArgs},
     serde_json::{Value, json},
     std::path::Path,
-    tandem_admin::{
-        client::AdminClient,
-        earnings::{self, BlockEarnings, EarningsTotal, sol},
-        leading::BAM_IS_NOT_SPOKEN,
-    },
+    tandem_admin::client::AdminClient,
     tandem_env::exit::Failure,
+    tandem_node::config::EngineChoice,
 };
 
 /// Runs `validator set-block-engine-config`.
@@ -29,8 +26,8 @@ pub fn manage_block_production(ledger: &Path, args: &BlockProductionArgs) -> Res
 
 /// Runs `validator set-bam-config`.
 pub fn set_bam(ledger: &Path, url: Option<&str>) -> Result<(), Failure> {
-    if url.is_some_and(|url| !url.is_empty()) {
-        eprintln!("warning: {BAM_IS_NOT_SPOKEN}");
+    if let Some(Err(reason)) = url.filter(|url| !url.trim().is_empty()).map(|url| EngineChoice::of_bam(url, true)) {
+        eprintln!("warning: --bam-url is ignored, because {reason}");
     }
     change_setting(ledger, "setBamUrl", json!([url]))
 }
@@ -49,64 +46,3 @@ pub fn set_shred_receivers(ledger: &Path, method: &str, lists: &[String]) -> Res
 fn change_setting(ledger: &Path, method: &str, params: Value) -> Result<(), Failure> {
     AdminClient::connect(ledger)?.call::<()>(method, params)
 }
-
-/// Runs `validator blocks`, which needs no running validator.
-pub fn blocks(ledger: &Path, args: &BlocksArgs) -> Result<(), Failure> {
-    if !ledger.is_dir() {
-        return Err(Failure::failed(format!("there is no ledger folder {}", ledger.display()))
-            .remedy("name the validator's folder with --ledger"));
-    }
-    let unreadable = |error| Failure::failed(format!("reading the earnings in {}: {error}", ledger.display()));
-    let epochs = earnings::epochs(ledger).map_err(unreadable)?;
-    let epoch = args.epoch.or(epochs.last().copied());
-    let read = epoch.filter(|epoch| epochs.contains(epoch)).map(|epoch| earnings::read(ledger, epoch));
-    let (blocks, bad_lines) = read.transpose().map_err(unreadable)?.unwrap_or_default();
-    if bad_lines > 0 {
-        eprintln!("warning: {bad_lines} lines of that epoch's file cannot be read, and are left out");
-    }
-    let mut total = EarningsTotal::default();
-    blocks.iter().for_each(|block| total.add(block));
-    match (args.format.json(), epoch) {
-        (true, _) => println!("{}", json!({ "epoch": epoch, "total": total, "blocks": blocks })),
-        (false, None) => println!("This machine has not made a block yet."),
-        (false, Some(epoch)) if blocks.is_empty() => println!("This machine has made no block in epoch {epoch}."),
-        (false, Some(epoch)) => {
-            println!("{}", columns(HEADINGS.map(str::to_owned)));
-            blocks.iter().for_each(|block| println!("{}", row(block)));
-            println!("\nEpoch {epoch}, finalized on this machine: {}", total.summary());
-        }
-    }
-    Ok(())
-}
-
-fn row(block: &BlockEarnings) -> String {
-    let bundles = block.bundles;
-    columns([
-        block.slot.to_string(),
-        if block.is_finalized { "finalized" } else { "skipped" }.to_owned(),
-        block.transactions.to_string(),
-        format!("{:.0} %", 100.0 * block.compute_units as f64 / block.compute_units_limit.max(1) as f64),
-        sol(block.signature_fees),
-        sol(block.priority_fees),
-        sol(block.tips),
-        sol(block.builder_share),
-        format!("{}/{}/{}", bundles.landed, bundles.failed, bundles.expired),
-    ])
-}
-
-fn columns(cells: [String; 9]) -> String {
-    let padded = cells.iter().zip(HEADINGS).map(|(cell, heading)| format!("{cell:>0$}", heading.len().max(9)));
-    padded.collect::<Vec<_>>().join("  ")
-}
-
-const HEADINGS: [&str; 9] = [
-    "slot",
-    "status",
-    "txs",
-    "units",
-    "signature SOL",
-    "priority SOL",
-    "tips SOL",
-    "builder SOL",
-    "bundles landed/failed/expired",
-];

@@ -3,9 +3,7 @@
 use {
     crate::args::LeadingArgs,
     std::{net::SocketAddr, time::Duration},
-    tandem_admin::leading::{
-        BAM_IS_NOT_SPOKEN, SHRED_RECEIVERS_MAX, read_stake_overrides, receiver_names, resolve_receiver,
-    },
+    tandem_admin::leading::{SHRED_RECEIVERS_MAX, read_stake_overrides, receiver_names, resolve_receiver},
     tandem_env::exit::Failure,
     tandem_node::config::{EngineChoice, Leading, TipConfig},
 };
@@ -29,10 +27,10 @@ pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(Leading, Vec<Stri
             None
         }
     };
-    if args.bam_url.as_ref().is_some_and(|url| !url.is_empty()) {
-        let without = if engine.is_none() { "; none is given, so this validator gets no bundles" } else { "" };
-        warnings.push(format!("--bam-url without effect: {BAM_IS_NOT_SPOKEN}{without}"));
-    }
+    let bam = args.bam_url.as_ref().filter(|url| !url.trim().is_empty()).and_then(|url| {
+        let choice = if votes { EngineChoice::of_bam(url, tips.is_some()) } else { Err("this node never leads") };
+        choice.map_err(|reason| warnings.push(format!("--bam-url is ignored, because {reason}"))).ok()
+    });
     let pacing_fill_time = args.block_production_pacing_fill_time_millis.last().and_then(|text| {
         let millis = if text == "disabled" { Ok(0) } else { text.parse() };
         let warn = |_| {
@@ -46,6 +44,8 @@ pub(super) fn read(args: &LeadingArgs, votes: bool) -> Result<(Leading, Vec<Stri
     });
     let leading = Leading {
         engine,
+        bam,
+        ignores_multicast_routes: args.disable_multicast_shred_check,
         tips,
         builder_percent_max: args.block_builder_max_commission,
         own_shred_receivers: receivers("--shred-receiver-address", &args.shred_receiver_address, &mut warnings)?,
@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(leading.engine.unwrap().url.to_string(), "https://engine.example");
         assert_eq!((leading.tips.unwrap().commission_bps, leading.builder_percent_max), (800, 10));
         assert_eq!((leading.own_shred_receivers.len(), leading.pacing_fill_time), (2, Some(Duration::ZERO)));
-        assert!(matches!(&warnings[..], [bam] if bam.contains("does not speak BAM")), "{warnings:?}");
+        assert_eq!((leading.bam.unwrap().url.to_string(), warnings), ("http://bam.example:50055".to_owned(), vec![]));
         assert_eq!(read_flags(&format!("--block-engine-url --bam-url {TIPS}")).unwrap().0.engine, None);
     }
 
@@ -126,7 +126,8 @@ mod tests {
         let refused = read_flags("--block-engine-url https://engine.example --commission-bps 1").unwrap_err();
         assert!(refused.what.ends_with("--tip-distribution-program-pubkey, --merkle-root-upload-authority too"));
         assert!(read_flags(&format!("{TIPS} --block-engine-url engine.example")).is_err());
-        let ignored = "--staked-nodes-overrides /nowhere --block-production-pacing-fill-time-millis soon";
-        assert_eq!(read_flags(ignored).unwrap().1.len(), 2);
+        let ignored = "--staked-nodes-overrides /nowhere --block-production-pacing-fill-time-millis soon --bam-url a";
+        assert_eq!(read_flags(ignored).unwrap().1.len(), 3);
+        assert_eq!(read_flags(&format!("{TIPS} --bam-url ftp://bam.example")).unwrap().1.len(), 1);
     }
 }

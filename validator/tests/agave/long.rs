@@ -1,9 +1,11 @@
 //! The checks beside agave that take minutes and need a quiet machine. `TANDEM_TEST_SLOTS` changes the length of those
 //! that follow a chain.
 
+mod bam_handovers;
 mod catching_up;
 mod crowd;
 mod following;
+mod forwarding;
 mod hard_fork;
 mod migration;
 mod rpc;

@@ -1,6 +1,7 @@
 //! Tests beside a real agave, which `$TANDEM_PEER` names. Those in `long` belong to the release tier.
 #![allow(clippy::unwrap_used)]
 
+mod bam;
 mod block_engine;
 mod hot_spare;
 mod long;

@@ -19,6 +19,8 @@ mod ports;
 mod power_cuts;
 mod slow_transactions;
 mod stranded;
+mod tips;
+mod transactions;
 mod unattended;
 
 use {

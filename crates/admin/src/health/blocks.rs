@@ -35,6 +35,9 @@ pub(super) fn check(evidence: &Evidence, voting: Level) -> Check {
     if let Some(problem) = evidence.owner.problem(&tips) {
         return warn(format!("{host} makes blocks without bundles: {}", problem.what), &problem.remedy);
     }
+    if let Some(problem) = evidence.owner.problem(&[ProblemKind::BamDisconnected]) {
+        return warn(format!("{host} makes blocks without BAM: {}", problem.what), &problem.remedy);
+    }
     let latest = &slots[slots.len().saturating_sub(2 * WINDOW)..];
     let made: Vec<_> = latest.iter().filter(|slot| slot.has_block).collect();
     match (made.last(), evidence.next_leader_slot) {

@@ -4,7 +4,7 @@ use {
     super::OutputFormat,
     clap::Args,
     std::path::PathBuf,
-    tandem_types::{Epoch, Pubkey},
+    tandem_types::{Epoch, Pubkey, Slot},
 };
 
 /// Holds the flags of `validator run` that concern its own blocks.
@@ -39,9 +39,14 @@ pub struct LeadingArgs {
     #[arg(long, value_name = "PERCENT", default_value = "10", value_parser = clap::value_parser!(u64).range(..=100))]
     pub block_builder_max_commission: u64,
 
-    /// Ignored with a warning: BAM is not supported, and --block-engine-url is used instead
+    /// Let this BAM node, or the nearest one of this registry, order our blocks. It needs the four tip flags, and the
+    /// block engine is its fallback. An empty value turns it off
     #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "")]
     pub bam_url: Option<String>,
+
+    /// Do not send copies of shreds to the DoubleZero multicast groups to which this machine has a route
+    #[arg(long)]
+    pub disable_multicast_shred_check: bool,
 
     /// Send a copy of this validator's own shreds here. May be repeated, or list addresses with commas
     #[arg(long, value_name = "HOST:PORT")]
@@ -55,7 +60,8 @@ pub struct LeadingArgs {
     #[arg(long, value_name = "MILLIS", allow_hyphen_values = true)]
     pub block_production_pacing_fill_time_millis: Vec<String>,
 
-    /// YAML file whose `staked_map_id` maps identities to the stake that the TPU assumes for them
+    /// YAML file whose `staked_map_id` maps identities to the stake that the TPU assumes for them. It also turns on
+    /// the forwarding of staked senders' transactions to other leaders
     #[arg(long, value_name = "FILE")]
     pub staked_nodes_overrides: Vec<PathBuf>,
 }
@@ -103,9 +109,13 @@ fn fill_time_millis(text: &str) -> Result<u64, std::num::ParseIntError> {
 /// Holds the flags of `validator blocks`.
 #[derive(Args, Debug)]
 pub struct BlocksArgs {
-    /// The epoch to show [default: the newest one in which this machine has made a block]
+    /// The epoch to show [default: the newest one in which the identity has made a block]
     #[arg(long, value_name = "N")]
     pub epoch: Option<Epoch>,
+
+    /// Explain one block: what became of the transactions on offer, and how its time was used
+    #[arg(long, value_name = "SLOT", conflicts_with = "epoch")]
+    pub slot: Option<Slot>,
 
     #[command(flatten)]
     pub format: OutputFormat,

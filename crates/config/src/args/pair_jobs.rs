@@ -17,6 +17,11 @@ pub enum PairJob {
         #[arg(long, value_name = "NAME")]
         to: Option<String>,
 
+        /// Prefer a moment with this many slots before the next leader window, and wait 30 s for one at most [default:
+        /// 24, or 50 with BAM, which refuses a login shortly before a window]
+        #[arg(long, value_name = "SLOTS")]
+        gap_slots: Option<u64>,
+
         #[command(flatten)]
         change: ChangeArgs,
     },

@@ -49,6 +49,9 @@ pub struct Fitness {
     pub asks_for_handover: bool,
     /// Describes the tip flags, which both machines should share.
     pub tip_flags: String,
+    /// These two are published as they are in `PresenceRecord`.
+    pub bam_round_trip_us: Option<u64>,
+    pub has_multicast_route: Option<bool>,
     /// Names the kind of each entry of `problems`.
     pub problem_kinds: Vec<String>,
     /// Says why this standby would refuse to take over, as "what; remedy".
@@ -330,6 +333,8 @@ impl RoleShell {
             is_unfit: self.auto.fitness.is_unfit,
             asks_for_handover: self.auto.fitness.asks_for_handover || self.is_owner_far_behind(),
             tip_flags: self.auto.fitness.tip_flags.clone(),
+            bam_round_trip_us: self.auto.fitness.bam_round_trip_us,
+            has_multicast_route: self.auto.fitness.has_multicast_route,
             problem_kinds: self.auto.fitness.problem_kinds.clone(),
             objection: self.auto.fitness.objection.clone(),
             commit: self.auto.fitness.commit.clone(),

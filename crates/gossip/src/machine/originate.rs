@@ -3,10 +3,10 @@
 use {
     super::{Gossip, Step},
     crate::{Effect, Publication, Reason, table::Route},
-    std::sync::Arc,
+    std::{net::SocketAddr, sync::Arc},
     tandem_types::{Slot, UnixMillis, VersionedTransaction},
     tandem_wire::{
-        contact_info::ContactInfo,
+        contact_info::{ContactInfo, SocketTag},
         crds::{
             CrdsData, DUPLICATE_SHRED_INDEX_END, EPOCH_SLOTS_INDEX_END, EpochSlots, Kind, Label, LowestSlot,
             SnapshotHashes, VOTE_INDEX_OWN_END, Vote,
@@ -41,6 +41,15 @@ impl Gossip {
         self.at.pull = step.now;
         self.at.fill_push_set = Some(step.now);
         step.out.extend([previous.pubkey, self.me.pubkey].map(Effect::ContactChanged));
+    }
+
+    pub(super) fn handle_tpu(&mut self, step: &mut Step, addresses: [SocketAddr; 2]) {
+        for (tag, address) in [SocketTag::TpuQuic, SocketTag::TpuForwardsQuic].into_iter().zip(addresses) {
+            let _an_invalid_one_leaves_the_old = self.me.set_socket(tag, address);
+        }
+        self.renew_contact(step);
+        self.push(step);
+        step.out.push(Effect::ContactChanged(self.me.pubkey));
     }
 
     /// cluster_info.rs:push_vote and refresh_vote: a refreshed vote replaces itself; a new one takes a free index or

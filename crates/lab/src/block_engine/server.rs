@@ -46,6 +46,11 @@ pub struct State {
     pub token_seconds: u64,
     /// Without these, the engine does not know the method that lists them.
     pub endpoints: Option<EndpointsResponse>,
+    /// Every call fails.
+    pub is_down: bool,
+    /// The engine names this account as its builder's, and not the usual one.
+    pub builder: Option<Pubkey>,
+    pub calls: usize,
     pub logins: Vec<Pubkey>,
     pub refreshes: usize,
     /// Lists when each stream of bundles was opened.
@@ -126,7 +131,10 @@ impl State {
 async fn route(state: Arc<Mutex<State>>, request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
     let round_trip = lock(&state).round_trip;
     tokio::time::sleep(round_trip).await;
+    lock(&state).calls += 1;
+    let is_down = lock(&state).is_down;
     Ok(match request.uri().path() {
+        _ if is_down => Status::unavailable("").into_http(),
         messages::GENERATE_CHALLENGE => unary(&state, request, State::challenge).await,
         messages::GENERATE_TOKENS => unary(&state, request, State::log_in).await,
         messages::REFRESH_TOKEN => unary(&state, request, State::refresh).await,
@@ -137,9 +145,10 @@ async fn route(state: Arc<Mutex<State>>, request: http::Request<Body>) -> Result
         }
         messages::GET_BUILDER_FEE => {
             let fee = |state: &mut State, request: Request<()>| {
-                state
-                    .authorize(&request)
-                    .map(|()| BuilderFeeResponse { pubkey: BUILDER.to_string(), commission: state.percent })
+                state.authorize(&request).map(|()| BuilderFeeResponse {
+                    pubkey: state.builder.unwrap_or(BUILDER).to_string(),
+                    commission: state.percent,
+                })
             };
             unary(&state, request, fee).await
         }

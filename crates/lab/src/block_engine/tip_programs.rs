@@ -90,6 +90,11 @@ fn payment_program() -> Vec<u8> {
         code.exit(0);
     });
     pay(&mut code, 2, BUILDER_KEY, 8);
+    // A new builder that cannot be written, such as a sysvar, is refused.
+    account(&mut code, 1, 3);
+    code.load_byte(1, 1, IS_WRITABLE);
+    code.with_value(Op::Move, 2, 0);
+    code.unless(Op::NotEqual, 1, 2, |code| code.exit(2));
     copy_key(&mut code, 3, 9, BUILDER_KEY);
     code.load(1, 6, 16);
     code.store(9, BUILDER_PERCENT, 1);
@@ -213,6 +218,7 @@ const TIP_ACCOUNT_RENT: i32 = 946_560;
 const FRAME: Register = 10;
 const ACCOUNTS: i16 = -128;
 // These are offsets in an account as a program's input has it.
+const IS_WRITABLE: i16 = 2;
 const KEY: i16 = 8;
 const OWNER: i16 = 40;
 const LAMPORTS: i16 = 72;

@@ -69,7 +69,7 @@ pub struct Node {
     /// The name of a standby's own identity. A twin has that of its original.
     pub(super) own_key: String,
     pub(super) keys: PathBuf,
-    pub(super) environment: Vec<(&'static str, String)>,
+    pub environment: Vec<(&'static str, String)>,
     pub(super) starts_later: bool,
     /// The length of the log at the last hard fork. The banks before it belong to another chain.
     pub(super) chain_begins_at: usize,

@@ -1,29 +1,33 @@
-//! The block engine stage logs in while this machine owns the identity, verifies what the engine sends, and hands it
-//! to the producer. It never waits for the engine, and no stage waits for it.
+//! The block engine stage logs in to BAM and to the block engine while this machine owns the identity, as
+//! `BlockSources` decides, and publishes who supplies our blocks. It never waits for a server, and no stage waits for it.
 
 mod authority;
+mod intake;
 
 use {
-    super::tpu::verify_each,
+    super::tpu::verifiers,
     crate::{
-        leading::{EngineChoice, SessionFacts},
-        priority::{NICENESS, step_back},
+        leading::{EngineChoice, SessionFacts, Supplier},
+        multicast::Groups,
         stage::{Progress, Stage},
-        topology::{BlockEngineOut, Shared, VerifiedBundle},
+        topology::{BlockEngineOut, Shared, Supplied},
     },
     authority::SessionAuthority,
+    intake::Intake,
     std::{
         net::{IpAddr, SocketAddr},
         sync::{Arc, atomic::Ordering::Relaxed},
         time::Duration,
     },
-    tandem_admin::problem::ProblemKind,
-    tandem_block_engine::{Client, ClientSetup, Connection, EngineError, Event, Session},
-    tandem_entry::TOGETHER,
+    tandem_admin::{problem::ProblemKind, rpc_client::fetch_document},
+    tandem_block_engine::{Client, ClientSetup, Connection, EngineError, Event, Protocol, Session, Terms},
     tandem_env::{Seen, exit::Failure},
     tandem_identity::EngineKeys,
-    tandem_producer::engine_login::{LoginAction, LoginGate},
-    tandem_types::{Pubkey, Tick},
+    tandem_producer::{
+        block_source::{BlockSources, Service},
+        engine_login::LoginAction,
+    },
+    tandem_types::Tick,
 };
 
 pub struct BlockEngineStage {
@@ -31,188 +35,242 @@ pub struct BlockEngineStage {
     out: BlockEngineOut,
     keys: EngineKeys,
     allows_private_addresses: bool,
+    lines: [Line; 2],
+    sources: BlockSources,
+    /// These threads start with the first client.
+    verifiers: Option<rayon::ThreadPool>,
+    generations: u64,
+    pauses: Seen,
+    next_route_check: Tick,
+}
+
+/// Holds the connection to one service.
+#[derive(Default)]
+struct Line {
     client: Option<(Arc<EngineChoice>, Client)>,
     session: Option<Session>,
-    gate: LoginGate,
-    pauses: Seen,
-    has_lowered_priority: bool,
+    generation: u64,
 }
 
 impl BlockEngineStage {
-    /// Creates the stage, which stays idle as long as no engine is configured.
+    /// Creates the stage, which stays idle as long as no service is configured.
     pub fn new(shared: Shared, out: BlockEngineOut, keys: EngineKeys, allows_private_addresses: bool) -> Self {
-        let (client, session, gate, pauses, has_lowered_priority) = Default::default();
-        Self { shared, out, keys, allows_private_addresses, client, session, gate, pauses, has_lowered_priority }
+        let (lines, sources, verifiers, generations, pauses, next_route_check) = Default::default();
+        Self {
+            shared,
+            out,
+            keys,
+            allows_private_addresses,
+            lines,
+            sources,
+            verifiers,
+            generations,
+            pauses,
+            next_route_check,
+        }
     }
 
-    /// Starts, replaces or ends the client, as the operator has last chosen.
-    fn follow_choice(&mut self, now: Tick) -> Result<(), Failure> {
+    /// Starts, replaces or ends a client, as the operator has last chosen.
+    fn follow_choice(&mut self, now: Tick, service: Service) -> Result<(), Failure> {
         let leading = self.shared.leading.clone();
-        let choice = leading.engine.load_full();
-        if choice.as_ref() == self.client.as_ref().map(|(choice, _)| choice) {
+        let choice = leading.server(service);
+        if choice.as_ref() == self.lines[service as usize].client.as_ref().map(|(choice, _)| choice) {
             return Ok(());
         }
-        self.gate.poll(now, None, None);
-        self.log_out();
-        (self.client, *leading.session()) = (None, SessionFacts::default());
+        self.sources.configure(now, service, choice.is_some());
+        self.log_out(service);
+        (self.lines[service as usize].client, *leading.session(service)) = (None, SessionFacts::default());
+        self.next_route_check = now;
         let Some(choice) = choice else { return Ok(()) };
+        let failed = |error: String| Failure::failed(format!("starting the client of {}: {error}", name_of(service)));
+        if self.verifiers.is_none() {
+            self.verifiers = Some(verifiers(self.shared.threads.sigverify).map_err(|error| failed(error.to_string()))?);
+        }
         let (bell, allows_private) = (leading.bell.clone(), self.allows_private_addresses);
         let client = Client::start(ClientSetup {
+            protocol: if service == Service::Bam { Protocol::Bam(fetch_document) } else { Protocol::Engine },
             url: choice.url.clone(),
             chooses_region: choice.chooses_region,
             builder_percent_max: leading.builder_percent_max,
             allows_address: Box::new(move |address| is_allowed(address, allows_private)),
             wake: Box::new(move || bell.ring()),
         });
-        let client = client.map_err(|error| Failure::failed(format!("starting the block engine client: {error}")))?;
-        self.client = Some((choice, client));
+        self.lines[service as usize].client = Some((choice, client.map_err(|error| failed(error.to_string()))?));
         Ok(())
     }
 
-    fn follow_ownership(&mut self) {
-        let (leading, clock) = (&self.shared.leading, self.shared.clock);
-        let Some((_, client)) = &self.client else { return };
-        match (client.connection(), &mut *leading.session()) {
+    fn follow_connection(&self, service: Service) {
+        let Some((_, client)) = &self.lines[service as usize].client else { return };
+        match (client.connection(), &mut *self.shared.leading.session(service)) {
             (Connection::Opening, _) => {}
-            (Connection::Open(region), facts) => facts.region = Some(region.to_string()),
-            (Connection::Failed(error), facts) => (facts.region, facts.last_error) = (None, Some(error.to_string())),
+            (Connection::Open(region, time), facts) => {
+                (facts.region, facts.round_trip) = (Some(region.to_string()), Some(time))
+            }
+            (Connection::Failed(error), facts) => {
+                (facts.region, facts.round_trip, facts.last_error) = (None, None, Some(error.to_string()));
+            }
         }
-        let now = clock.now();
+    }
+
+    fn follow_ownership(&mut self) {
+        let (leading, now) = (self.shared.leading.clone(), self.shared.clock.now());
         if self.shared.views.pulse.slept(now, &mut self.pauses) {
-            self.gate.process_paused(now);
+            self.sources.doubt_ownership(now);
         }
         // A login would end the session of the previous owner while it finishes its leader window.
         let has_turn = || self.shared.views.chain.load().processed.slot() >= leading.leads_after.load(Relaxed);
         let owner = leading.owner.load_full().filter(|owner| owner.1.valid() && has_turn());
-        let write = leading.newest_write.load().as_deref().copied();
-        match (self.gate.poll(now, owner.as_ref().map(|owner| owner.1.term()), write), owner) {
-            (Some(LoginAction::LogIn), Some(owner)) => {
-                let authority = SessionAuthority::new(self.shared.clone(), self.keys.clone(), owner, now);
-                self.session = Some(client.log_in(Box::new(authority)));
-            }
-            (Some(_), _) => self.log_out(),
-            (None, _) => {}
-        }
-    }
-
-    fn log_out(&mut self) {
-        if self.end_session() {
-            tracing::info!("logged out of the block engine");
-        }
-        let problems = &self.shared.views.figures.problems;
-        problems.clear(ProblemKind::BlockEngineDisconnected);
-        problems.clear(ProblemKind::BuilderFeeTooHigh);
-    }
-
-    /// Returns whether the engine had accepted the session.
-    fn end_session(&mut self) -> bool {
-        self.session = None;
-        let mut facts = self.shared.leading.session();
-        facts.shred_receiver = None;
-        facts.builder.take().is_some()
-    }
-
-    fn handle(&mut self, event: Event) {
-        let views = self.shared.views.clone();
-        match event {
-            Event::Accepted { builder, shred_receiver } => {
-                let mut facts = self.shared.leading.session();
-                (facts.shred_receiver, facts.last_error) = (shred_receiver, None);
-                let is_new = facts.builder.replace(builder).is_none();
-                drop(facts);
-                if is_new {
-                    tracing::info!(builder = %builder.account, percent = builder.percent, "logged in to the block engine");
-                    views.counters.add("block_engine_logins", 1);
+        let (term, write) =
+            (owner.as_ref().map(|owner| owner.1.term()), leading.newest_write.load().as_deref().copied());
+        while let Some((service, action)) = self.sources.poll(now, term, write) {
+            let Line { client, session, .. } = &mut self.lines[service as usize];
+            match (action, client, &owner) {
+                (LoginAction::LogIn, Some((_, client)), Some(owner)) => {
+                    let authority = SessionAuthority::new(self.shared.clone(), self.keys.clone(), owner.clone(), now);
+                    *session = Some(client.log_in(Box::new(authority)));
                 }
-                views.figures.problems.clear(ProblemKind::BlockEngineDisconnected);
-                views.figures.problems.clear(ProblemKind::BuilderFeeTooHigh);
-            }
-            Event::Packets(packets) => self.take_packets(&packets),
-            Event::Bundles(bundles) => self.take_bundles(&bundles),
-            Event::Ended(error) => {
-                self.gate.session_ended(self.shared.clock.now());
-                let was_accepted = self.end_session();
-                views.counters.add("block_engine_sessions_failed", 1);
-                let before = self.shared.leading.session().last_error.replace(error.to_string());
-                if let EngineError::FeeTooHigh { .. } = error {
-                    let remedy = "raise --block-builder-max-commission, or use another engine".to_owned();
-                    views.figures.problems.raise(ProblemKind::BuilderFeeTooHigh, error.to_string(), remedy);
-                } else if was_accepted || before != Some(error.to_string()) {
-                    tracing::warn!("the block engine session has ended: {error}");
-                }
+                (LoginAction::LogIn | LoginAction::LogOut, _, _) => self.log_out(service),
             }
         }
     }
 
-    fn take_packets(&self, packets: &[Vec<u8>]) {
-        let (counters, mut taken) = (&self.shared.views.counters, 0);
-        for packets in packets.chunks(TOGETHER) {
-            for verified in
-                verify_each(&Vec::from_iter(packets.iter().map(Vec::as_slice)), |_, _| true).into_iter().flatten()
-            {
-                taken += 1;
-                self.out.transactions.offer(verified);
+    fn follow_routes(&mut self, now: Tick) {
+        if now >= self.next_route_check {
+            self.next_route_check = now + CHECK_ROUTES_EVERY;
+            let Shared { leading, views, .. } = &self.shared;
+            let looks = !leading.ignores_multicast_routes && self.lines.iter().any(|line| line.client.is_some());
+            let groups = looks.then(|| Groups::read(&views.genesis_hash));
+            let before = leading.multicast.swap(groups.map(Arc::new));
+            if groups.unwrap_or_default() != before.as_deref().copied().unwrap_or_default() {
+                tracing::info!(?groups, "the multicast groups that get copies of shreds have changed");
             }
         }
-        counters.add("block_engine_packets", packets.len() as u64);
-        counters.add("block_engine_packets_refused", packets.len() as u64 - taken);
     }
 
-    fn take_bundles(&self, bundles: &[Vec<Vec<u8>>]) {
-        let is_near = self.shared.leading.owner.load().as_ref().is_some_and(|owner| self.leads_soon(&owner.0));
-        for packets in bundles {
-            let refusal = match is_near.then(|| verify_bundle(packets)) {
-                None => "not_leader",
-                Some(None) => "invalid",
-                Some(Some(bundle)) => match self.out.bundles.offer(bundle) {
-                    true => continue,
-                    false => "queue_full",
-                },
-            };
-            self.shared.views.figures.scheduler.bundles.add(refusal);
+    fn log_out(&mut self, service: Service) {
+        if self.end_session(service) {
+            tracing::info!("logged out of {}", name_of(service));
+        }
+        self.clear_problems(service);
+    }
+
+    fn clear_problems(&self, service: Service) {
+        let kinds: &[ProblemKind] = match service {
+            Service::Bam => &[ProblemKind::BamDisconnected],
+            Service::Engine => &[ProblemKind::BlockEngineDisconnected, ProblemKind::BuilderFeeTooHigh],
+        };
+        kinds.iter().for_each(|kind| self.shared.views.figures.problems.clear(*kind));
+    }
+
+    /// Returns whether the server had accepted the session.
+    fn end_session(&mut self, service: Service) -> bool {
+        self.lines[service as usize].session = None;
+        let mut facts = self.shared.leading.session(service);
+        facts.has_stream = false;
+        let was_accepted = facts.terms.take().is_some();
+        drop(facts);
+        self.publish_supplier();
+        was_accepted
+    }
+
+    fn accept(&mut self, service: Service, terms: Terms) {
+        let (builder, mut facts) = (terms.builder, self.shared.leading.session(service));
+        facts.last_error = None;
+        let before = facts.terms.replace(terms).map(|terms| terms.builder);
+        drop(facts);
+        if before != Some(builder) {
+            self.generations += 1;
+            self.lines[service as usize].generation = self.generations;
+        }
+        if before.is_none() {
+            tracing::info!(builder = %builder.account, percent = builder.percent, "logged in to {}", name_of(service));
+            self.shared
+                .views
+                .counters
+                .add(if service == Service::Bam { "bam_logins" } else { "block_engine_logins" }, 1);
+        }
+        self.sources.session_ready(service);
+        self.publish_supplier();
+    }
+
+    fn publish_supplier(&self) {
+        let leading = &self.shared.leading;
+        let supplier = self.sources.supplier().and_then(|service| {
+            let (generation, terms) =
+                (self.lines[service as usize].generation, leading.session(service).terms.clone()?);
+            Some(Arc::new(Supplier { service, generation, terms }))
+        });
+        leading.supplier.store(supplier);
+        self.out.bundles.offer(Supplied::Change);
+    }
+
+    fn fail(&mut self, service: Service, error: &EngineError) {
+        self.sources.session_ended(self.shared.clock.now(), service);
+        let (was_accepted, views) = (self.end_session(service), &self.shared.views);
+        views
+            .counters
+            .add(if service == Service::Bam { "bam_sessions_failed" } else { "block_engine_sessions_failed" }, 1);
+        let before = self.shared.leading.session(service).last_error.replace(error.to_string());
+        if let (Service::Engine, EngineError::FeeTooHigh { .. }) = (service, error) {
+            let remedy = "raise --block-builder-max-commission, or use another engine".to_owned();
+            views.figures.problems.raise(ProblemKind::BuilderFeeTooHigh, error.to_string(), remedy);
+        } else if was_accepted || before != Some(error.to_string()) {
+            tracing::warn!("the session with {} has ended: {error}", name_of(service));
         }
     }
 
-    fn leads_soon(&self, identity: &Pubkey) -> bool {
-        let bank = self.shared.views.chain.load().processed.clone();
-        (1..=BUNDLE_SLOTS_AHEAD)
-            .filter_map(|ahead| bank.leader_at(bank.slot() + ahead))
-            .any(|it| it.identity == *identity)
+    /// Handles one event or some batches of a session, and returns whether there were any.
+    fn serve(&mut self, service: Service) -> bool {
+        let (Line { session: Some(session), generation, .. }, Some(verifiers)) =
+            (&mut self.lines[service as usize], &self.verifiers)
+        else {
+            return false;
+        };
+        let intake = Intake { shared: &self.shared, out: &self.out, verifiers, generation: *generation };
+        match session.next_event() {
+            None => return intake.take_batches(session),
+            Some(Event::Packets(packets)) => intake.take_packets(&packets),
+            Some(Event::Bundles(bundles)) => intake.take_bundles(&bundles),
+            Some(Event::Accepted(terms)) => self.accept(service, terms),
+            Some(Event::StreamOpened) => {
+                self.shared.leading.session(service).has_stream = true;
+                self.clear_problems(service);
+            }
+            Some(Event::Ended(error)) => self.fail(service, &error),
+        }
+        true
     }
 }
 
 impl Stage for BlockEngineStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
-        if !std::mem::replace(&mut self.has_lowered_priority, true) {
-            // A flood from an engine must take nothing from votes and blocks.
-            step_back(NICENESS, "the block engine stage");
+        for service in Service::ALL {
+            self.follow_choice(now, service)?;
+            self.follow_connection(service);
         }
-        self.follow_choice(now)?;
         self.follow_ownership();
-        let Some(session) = &mut self.session else { return Ok(Progress::Idle(None)) };
-        let Some(event) = session.next_event() else { return Ok(Progress::Idle(Some(now + CHECK_PERMIT_EVERY))) };
-        self.handle(event);
-        Ok(Progress::Busy)
+        self.follow_routes(now);
+        if Service::ALL.map(|service| self.serve(service)).contains(&true) {
+            return Ok(Progress::Busy);
+        }
+        let has_session = self.lines.iter().any(|line| line.session.is_some());
+        let pause = if self.out.bundles.fill_percent() > 0 { POLL_ROOM_EVERY } else { CHECK_PERMIT_EVERY };
+        Ok(Progress::Idle(has_session.then(|| now + pause)))
     }
 
     fn stop(&mut self) {
-        (self.session, self.client) = (None, None);
+        self.lines = Default::default();
     }
 }
 
-/// Returns a bundle of one to five distinct transactions that are all well formed and signed.
-fn verify_bundle(packets: &[Vec<u8>]) -> Option<VerifiedBundle> {
-    if !(1..=BUNDLE_TRANSACTIONS_MAX).contains(&packets.len()) {
-        return None;
+fn name_of(service: Service) -> &'static str {
+    match service {
+        Service::Bam => "BAM",
+        Service::Engine => "the block engine",
     }
-    let verified = verify_each(&Vec::from_iter(packets.iter().map(Vec::as_slice)), |_, _| true);
-    let verified: Vec<_> = verified.into_iter().collect::<Option<_>>()?;
-    let is_repeated =
-        |at: usize| verified[..at].iter().any(|earlier| earlier.message_hash == verified[at].message_hash);
-    (!(0..verified.len()).any(is_repeated)).then_some(VerifiedBundle(verified))
 }
 
-/// Returns whether the node may connect or send shreds to an address that an engine has named.
+/// Returns whether the node may connect or send shreds to an address that a server or a registry has named.
 fn is_allowed(address: SocketAddr, allows_private: bool) -> bool {
     let (is_private, is_link_local) = match address.ip().to_canonical() {
         IpAddr::V4(ip) => (ip.is_private() || ip.is_loopback(), ip.is_link_local() || ip.is_broadcast()),
@@ -222,32 +280,14 @@ fn is_allowed(address: SocketAddr, allows_private: bool) -> bool {
     is_host && !is_link_local && (allows_private || !is_private)
 }
 
-const BUNDLE_TRANSACTIONS_MAX: usize = 5;
-/// Bundles are taken if one of so many slots after the newest block is ours.
-const BUNDLE_SLOTS_AHEAD: u64 = 12;
 /// The stage polls the signing permit this often, because it gets no message when the identity's keys are locked.
 const CHECK_PERMIT_EVERY: Duration = Duration::from_millis(20);
+const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);
+const CHECK_ROUTES_EVERY: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::stages::testing::leader, tandem_types::Hash};
-
-    #[test]
-    fn a_bundle_with_any_fault_is_dropped_whole() {
-        let transfer = |lamports| {
-            let transfer =
-                solana_system_transaction::transfer(&leader(), &Pubkey::default(), lamports, Hash::default());
-            wincode::serialize(&tandem_types::VersionedTransaction::from(transfer)).expect("bytes")
-        };
-        let good: Vec<Vec<u8>> = (1..=6).map(transfer).collect();
-        assert_eq!(verify_bundle(&good[..5]).map(|bundle| bundle.0.len()), Some(5));
-        let mut forged = transfer(7);
-        forged[10] ^= 1;
-        let with = |last: Vec<u8>| [&good[..2], &[last]].concat();
-        for bad in [vec![], good.clone(), with(transfer(1)), with(forged), with(vec![]), with(vec![0; 5_000])] {
-            assert!(verify_bundle(&bad).is_none());
-        }
-    }
+    use super::*;
 
     #[test]
     fn an_engine_cannot_name_the_operators_own_network() {

@@ -108,6 +108,7 @@ impl CourierStage {
         let leaders = SLOTS_AHEAD.iter().filter_map(|ahead| bank.leader_at(tip.saturating_add(*ahead)));
         let leaders = leaders.map(|leader| leader.identity).filter(|_| self.settings.sends_to_leaders);
         let mut route = route_to(leaders, us, |node| views.peer(node)?.socket(SocketTag::TpuQuic));
+        route.addresses.extend(self.shared.leading.bam_tpu().filter(|_| route.to_us).map(|[tpu, _]| tpu));
         route.addresses.retain(|address| !self.settings.peers.contains(address));
         route.addresses.extend(&self.settings.peers);
         route

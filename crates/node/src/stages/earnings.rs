@@ -1,35 +1,105 @@
-//! The earnings stage appends the blocks of this machine to their epoch's file, once the cluster has decided on them.
+//! The earnings stage records the blocks of this machine once the cluster has decided on them, and keeps a copy of the
+//! other machine's records. It asks for those after the newest one that it has, so a lost answer or a restart leaves
+//! no gap.
 
 use {
-    crate::stage::{Progress, Stage},
-    std::{path::PathBuf, sync::Arc},
-    tandem_env::exit::Failure,
-    tandem_types::Tick,
-    tandem_views::Views,
+    crate::{
+        stage::{Progress, Stage},
+        topology::{EarningsMessage, Shared},
+    },
+    std::{io, path::PathBuf, time::Duration},
+    tandem_admin::earnings::{BlockDetail, EarningsTotal, EpochBlocks, Records},
+    tandem_env::{Rx, exit::Failure},
+    tandem_types::{Epoch, Slot, Tick},
 };
 
 pub struct EarningsStage {
-    pub views: Arc<Views>,
-    pub ledger: PathBuf,
+    shared: Shared,
+    inbox: Rx<EarningsMessage>,
+    ledger: PathBuf,
+    /// The copy has the other machine's blocks below this slot. It is `None` until the files have been read.
+    copied_until: Option<Slot>,
+    epoch_total: (Epoch, EarningsTotal),
+    next_request: Tick,
+    has_warned: bool,
 }
 
 impl EarningsStage {
-    fn save(&self) {
-        for block in self.views.figures.earnings.take_unsaved() {
-            if let Err(error) = tandem_admin::earnings::append(&self.ledger, &block) {
-                tracing::warn!(slot = block.slot, "the block's earnings are not saved: {error}");
+    /// Creates the stage, which reads its files in its first step.
+    pub fn new(shared: Shared, inbox: Rx<EarningsMessage>, ledger: PathBuf) -> Self {
+        let (copied_until, epoch_total, next_request, has_warned) = Default::default();
+        Self { shared, inbox, ledger, copied_until, epoch_total, next_request, has_warned }
+    }
+
+    fn save_own(&mut self) -> io::Result<()> {
+        let [own, _] = Records::both(&self.ledger);
+        self.shared.views.figures.earnings.take_unsaved().iter().try_for_each(|block| self.save(&own, block))
+    }
+
+    fn save(&mut self, records: &Records, block: &BlockDetail) -> io::Result<()> {
+        records.append(block)?;
+        let (epoch, total) = &mut self.epoch_total;
+        if block.earnings.epoch > *epoch {
+            (*epoch, *total) = (block.earnings.epoch, EarningsTotal::default());
+        }
+        if block.earnings.epoch == *epoch {
+            total.add(&block.earnings);
+        }
+        self.has_warned = false;
+        Ok(())
+    }
+
+    fn exchange(&mut self, now: Tick) -> io::Result<()> {
+        let [own, other] = Records::both(&self.ledger);
+        if self.copied_until.is_none() {
+            let epoch = Records::newest_epoch(&self.ledger)?.unwrap_or(0);
+            self.epoch_total = (epoch, EarningsTotal::of(EpochBlocks::read(&self.ledger, epoch)?.all()));
+            self.copied_until = Some(other.newest_slot()?.map_or(0, |slot| slot + 1));
+        }
+        while let Some(message) = self.inbox.pop() {
+            match message {
+                EarningsMessage::Request(first) => {
+                    for block in own.details_from(first, RECORDS_PER_ANSWER)? {
+                        self.shared.relay.earnings(EarningsMessage::Record(serde_json::to_vec(&block)?));
+                    }
+                }
+                EarningsMessage::Record(json) => {
+                    let is_new = |block: &BlockDetail| Some(block.earnings.slot) >= self.copied_until;
+                    if let Some(block) = serde_json::from_slice(&json).ok().filter(is_new) {
+                        self.save(&other, &block)?;
+                        self.copied_until = Some(block.earnings.slot.saturating_add(1));
+                    }
+                }
             }
+        }
+        if now >= self.next_request {
+            self.next_request = now + REQUEST_EVERY;
+            self.shared.relay.earnings(EarningsMessage::Request(self.copied_until.unwrap_or(0)));
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, result: io::Result<()>) {
+        if let Some(error) = result.err().filter(|_| !std::mem::replace(&mut self.has_warned, true)) {
+            tracing::warn!("the records of blocks in {} cannot be read or written: {error}", self.ledger.display());
         }
     }
 }
 
 impl Stage for EarningsStage {
-    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
-        self.save();
+    fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
+        let result = self.exchange(now).and(self.save_own());
+        self.report(result);
+        self.shared.views.figures.earnings.set_epoch_total(self.epoch_total.1);
         Ok(Progress::Idle(None))
     }
 
     fn stop(&mut self) {
-        self.save();
+        let result = self.save_own();
+        self.report(result);
     }
 }
+
+const REQUEST_EVERY: Duration = Duration::from_secs(1);
+/// A new machine gets an epoch of 10,000 blocks in under a minute.
+const RECORDS_PER_ANSWER: usize = 200;

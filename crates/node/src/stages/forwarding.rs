@@ -1,5 +1,6 @@
 //! The forwarding stage sends transactions to the QUIC forwards port of another node: those of staked senders to the
-//! next leader, and those that the pair's relay cannot carry to the owner.
+//! next leader, and those that the pair's relay cannot carry to the owner. While BAM orders our blocks, it gets what
+//! still arrives at our own ports.
 //!
 //! Only the owner has the stake that a leader's forwards port asks for. A standby therefore holds what is meant for a
 //! leader for a moment, and sends it only if it takes over meanwhile.
@@ -96,11 +97,12 @@ impl ForwardingStage {
             Destination::Leader => self.leader(bank, 0).filter(|_| self.may_send_to_leaders()),
             Destination::Identity => views.vote_account.and_then(|account| bank.identity_of(&account)),
         };
-        if node == Some(**views.identity.load()) && self.shared.leading.is_owner() {
+        let bam = self.shared.leading.bam_tpu().filter(|_| to == Destination::Identity).map(|[_, forwards]| forwards);
+        if bam.is_none() && node == Some(**views.identity.load()) && self.shared.leading.is_owner() {
             // Our own queue has them.
             return self.queues[to as usize].waiting.clear();
         }
-        let Some(address) = node.and_then(|node| self.forwards_port(&node)) else { return };
+        let Some(address) = bam.or_else(|| self.forwards_port(&node?)) else { return };
         let queue = &mut self.queues[to as usize];
         let sent = std::iter::from_fn(|| queue.pop(now)).filter(|bytes| self.sender.send(address, bytes.clone()));
         let counter = if to == Destination::Leader { "forwarded_to_leaders" } else { "forwarded_to_owner" };

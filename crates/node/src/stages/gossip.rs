@@ -32,7 +32,7 @@ use {
     tandem_net::{Packet, UdpPort},
     tandem_shred::Shred,
     tandem_types::{Epoch, Pubkey, Slot, Tick, UnixMillis},
-    tandem_wire::duplicate_shred::DuplicateProof,
+    tandem_wire::{contact_info::SocketTag, duplicate_shred::DuplicateProof},
     trouble::Trouble,
 };
 
@@ -56,6 +56,8 @@ pub struct GossipStage {
     silence: Trouble,
     clock: Trouble,
     partition: PartitionWatch,
+    /// These are announced unless BAM takes our transactions.
+    own_tpu: Option<[SocketAddr; 2]>,
 }
 
 impl GossipStage {
@@ -70,6 +72,7 @@ impl GossipStage {
     ) -> Self {
         let signer = NodeSigner::of(&shared.views.speaker);
         Self {
+            own_tpu: tpu_of(&gossip),
             shared,
             out,
             packets,
@@ -262,6 +265,10 @@ impl Stage for GossipStage {
             self.command(now, wall, command);
             taken += 1;
         }
+        let wanted = self.shared.leading.bam_tpu().or(self.own_tpu);
+        if let Some(addresses) = wanted.filter(|_| wanted != tpu_of(&self.gossip)) {
+            self.handle(now, wall, Event::SetTpu(addresses));
+        }
         for _ in 0..PACKETS_A_STEP {
             let Some(Packet { from, bytes }) = self.packets.pop() else { break };
             self.handle(now, wall, Event::Packet { from, bytes });
@@ -280,6 +287,10 @@ impl Stage for GossipStage {
         }
         Ok(Progress::Idle(self.gossip.next_deadline().into_iter().chain([self.next_look]).min()))
     }
+}
+
+fn tpu_of(gossip: &Gossip) -> Option<[SocketAddr; 2]> {
+    Some([gossip.me().socket(SocketTag::TpuQuic)?, gossip.me().socket(SocketTag::TpuForwardsQuic)?])
 }
 
 /// Whether two shreds prove that the leader made two blocks (solana-gossip-4.4.0/src/duplicate_shred.rs: into_shreds, check_shreds).

@@ -12,7 +12,7 @@ mod tests;
 use {
     crate::{
         stage::{Progress, Stage},
-        topology::{ProducerInput, ProducerOut, Shared, VerifiedBundle, VerifiedTransaction},
+        topology::{ProducerInput, ProducerOut, Shared, Supplied, VerifiedTransaction},
     },
     builder::BlockBuilder,
     std::{
@@ -32,7 +32,7 @@ use {
 pub struct ProducerLinks {
     pub inbox: Rx<ProducerInput>,
     pub transactions: Rx<VerifiedTransaction>,
-    pub bundles: Rx<VerifiedBundle>,
+    pub bundles: Rx<Supplied>,
 }
 
 pub struct ProducerStage {
@@ -122,8 +122,8 @@ impl Stage for ProducerStage {
             self.tell(now)?;
             busy = true;
         }
-        for bundle in std::iter::from_fn(|| self.links.bundles.pop()).take(ARRIVALS_PER_STEP) {
-            self.builder.insert_bundle(bundle);
+        for supplied in std::iter::from_fn(|| self.links.bundles.pop()).take(ARRIVALS_PER_STEP) {
+            self.builder.take_supplied(supplied);
             busy = true;
         }
         for transaction in std::iter::from_fn(|| self.links.transactions.pop()).take(ARRIVALS_PER_STEP) {

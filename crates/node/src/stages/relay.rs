@@ -16,7 +16,7 @@ mod policy;
 mod tests;
 
 use {
-    crate::topology::RelayedMessage,
+    crate::topology::{EarningsMessage, RelayedMessage},
     bytes::Bytes,
     frame::Frame,
     std::{
@@ -46,7 +46,7 @@ struct State {
     /// Certificates and votes have their own queue, so that they do not wait behind a large block.
     messages: broadcast::Sender<Frame>,
     shreds: broadcast::Sender<Frame>,
-    /// This queue is served last, and only to subscribers that read long frames.
+    /// This queue also has the records of earnings. It is served last, and only to subscribers that read long frames.
     transactions: broadcast::Sender<Frame>,
     subscribers: AtomicUsize,
     /// Whether all votes and shreds are forwarded at the moment.
@@ -116,6 +116,11 @@ impl Relay {
     /// Relays a transaction. Returns false if no machine takes it.
     pub fn transaction(&self, bytes: Bytes, is_staked: bool) -> bool {
         self.0.transactions.send(Frame::Transaction { bytes, is_staked }).is_ok()
+    }
+
+    /// Sends a message to the other machine's earnings stage, if that is connected.
+    pub fn earnings(&self, message: EarningsMessage) {
+        let _no_machine_takes_it = self.0.transactions.send(Frame::Earnings(message));
     }
 
     /// Returns true if this certificate has already crossed the link.

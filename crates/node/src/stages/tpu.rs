@@ -88,9 +88,12 @@ impl TpuStage {
         };
         let verified: Vec<_> = self.verifiers.install(|| fresh.par_chunks(TOGETHER).flat_map_iter(verify).collect());
         let is_for_owner = *port != Port::Relay && views.vote_account.is_some() && !leading.is_owner();
+        let is_for_bam = leading.bam_tpu().is_some();
         for (packet, _) in fresh.iter().zip(&verified).filter(|(_, it)| it.as_ref().is_some_and(|it| !it.is_vote)) {
             if is_for_owner {
                 send_to_owner(relay, &self.out.forwards, packet.bytes.clone(), is_staked(packet));
+            } else if is_for_bam {
+                self.out.forwards.offer(Forward { to: Destination::Identity, bytes: packet.bytes.clone() });
             }
             if forwards && is_staked(packet) {
                 self.out.forwards.offer(Forward { to: Destination::Leader, bytes: packet.bytes.clone() });
@@ -164,7 +167,7 @@ impl Stage for TpuStage {
 }
 
 /// Starts the threads that verify transactions. Their priority is low, so that a flood cannot slow down blocks.
-fn verifiers(threads: usize) -> Result<ThreadPool, ThreadPoolBuildError> {
+pub fn verifiers(threads: usize) -> Result<ThreadPool, ThreadPoolBuildError> {
     let builder = ThreadPoolBuilder::new().num_threads(threads).thread_name(|number| format!("door-{number}"));
     builder.start_handler(|_| step_back(NICENESS, "who checks transactions")).build()
 }

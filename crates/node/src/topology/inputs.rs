@@ -6,6 +6,7 @@ use {
     tandem_accounts::StoreError,
     tandem_admin::RoleRequest,
     tandem_bank::{Bank, RootView},
+    tandem_block_engine::bam::{Refusal, Reply},
     tandem_bls::AggregateSignature,
     tandem_entry::Footer,
     tandem_failover::orders::{FailoverInput, Prepared},
@@ -204,8 +205,31 @@ pub enum Destination {
     Identity,
 }
 
-/// Holds the one to five distinct, verified transactions of a bundle, in their order.
-pub struct VerifiedBundle(pub Vec<VerifiedTransaction>);
+/// Holds what the block engine stage gives to the producer. A number is the generation of its supplier.
+pub enum Supplied {
+    /// The supplier has changed.
+    Change,
+    /// Holds the one to five distinct transactions of a bundle, in their order.
+    Bundle(u64, Vec<VerifiedTransaction>),
+    Batch(u64, VerifiedBatch),
+}
+
+/// Holds a batch of BAM after its signatures were checked.
+pub struct VerifiedBatch {
+    pub last_slot: Slot,
+    pub is_atomic: bool,
+    pub transactions: Result<Vec<VerifiedTransaction>, Refusal>,
+    pub reply: Reply,
+}
+
+/// The other machine of the pair sends these to the earnings stage.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum EarningsMessage {
+    /// Asks for the records of the blocks from this slot on.
+    Request(Slot),
+    /// Holds a `BlockDetail` as JSON.
+    Record(Vec<u8>),
+}
 
 /// To the role stage.
 pub enum RoleInput {

@@ -1,4 +1,4 @@
-//! Serves the page of --dashboard-port and its two JSON documents. The page is read-only and asks no other address.
+//! Serves the page of --dashboard-port and its JSON documents. The page is read-only and asks no other address.
 
 mod chain;
 mod epoch;
@@ -121,18 +121,28 @@ async fn answer<B>(request: &Request<B>, content: &Content, bound: IpAddr) -> Re
             Ok(report) => text(StatusCode::OK, "application/json", report),
             Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "text/plain", "no report\n"),
         },
-        ("/epoch.json", _) => match epoch_json(content).await {
+        ("/epoch.json", _) => match ask_epoch(content, EpochView::json).await {
             Some(report) => text(StatusCode::OK, "application/json", report),
             None => text(StatusCode::SERVICE_UNAVAILABLE, "application/json", content.startup.to_json()),
         },
-        _ => text(StatusCode::NOT_FOUND, "text/plain", "the paths are /, /pair.json and /epoch.json\n"),
+        ("/block.json", _) => {
+            let slot = request.uri().query().and_then(|query| query.strip_prefix("slot=")?.parse().ok());
+            match ask_epoch(content, move |view| view.block_json(slot?)).await {
+                Some(report) => text(StatusCode::OK, "application/json", report),
+                None => text(StatusCode::NOT_FOUND, "text/plain", "there are no details of a block in ?slot=\n"),
+            }
+        }
+        _ => text(StatusCode::NOT_FOUND, "text/plain", "the paths are /, /pair.json, /epoch.json and /block.json\n"),
     }
 }
 
 /// Viewers wait for the lock without a thread, so the report takes at most one blocking thread from JSON-RPC.
-async fn epoch_json(content: &Content) -> Option<Bytes> {
+async fn ask_epoch(
+    content: &Content,
+    ask: impl FnOnce(&mut EpochView) -> Option<Bytes> + Send + 'static,
+) -> Option<Bytes> {
     let mut view = content.epoch.get()?.clone().lock_owned().await;
-    spawn_blocking(move || view.json()).await.ok()?
+    spawn_blocking(move || ask(&mut view)).await.ok()?
 }
 
 /// Prevents DNS rebinding: a dashboard on a loopback address answers only to an IP address or to `localhost`.
@@ -182,6 +192,7 @@ const PAGE: &str = concat!(
     include_str!("dashboard/page/text.js"),
     include_str!("dashboard/page/charts.js"),
     include_str!("dashboard/page/pair.js"),
+    include_str!("dashboard/page/blocks.js"),
     include_str!("dashboard/page/epoch.js"),
     include_str!("dashboard/page/main.js"),
     "</script>\n",

@@ -209,7 +209,7 @@ impl Parts<'_> {
         let (out, allows_private) = (BlockEngineOut::of(writers), config.network.allow_private_addresses);
         let engine = BlockEngineStage::new(shared.clone(), out, vault.engine_keys(), allows_private);
         spawn("block-engine", Box::new(engine), &bells.block_engine)?;
-        let earnings = EarningsStage { views: shared.views.clone(), ledger: config.ledger.clone() };
+        let earnings = EarningsStage::new(shared.clone(), readers.earnings, config.ledger.clone());
         spawn("earnings", Box::new(earnings), &bells.earnings)?;
         let (forks, views, bell) = (root.forks().clone(), shared.views.clone(), bells.history.clone());
         let durable = DurablePoint::new(forks.clone(), views.clone(), ledger.syncer(), bell, config.write_cache_bytes);

@@ -11,7 +11,7 @@ use {
 };
 
 /// Runs `validator pair handover`. It takes no lock, because a handover is safe at any moment and may be urgent.
-pub fn handover(to: Option<&str>, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     let folder = Folder::open(&args.folder.dir)?;
     let named = to.map(|name| folder.find(name)).transpose()?;
     let mut machines = Machines::connect(&folder, |machine| machine.has_validator).without_etcd();
@@ -46,7 +46,7 @@ pub fn handover(to: Option<&str>, args: &ChangeArgs, out: &mut Output) -> Result
     if args.dry_run {
         return Ok(());
     }
-    machines.await_gap();
+    machines.await_gap_of(gap_slots);
     take_over(&mut machines.0[index])?;
     let term = machines.0[index].status().and_then(|node| node.term).unwrap_or_default();
     out.say(&format!("The {name} votes, in term {term}."));

@@ -1,7 +1,11 @@
 //! Tracks a block's budget. The protocol limits compute units in all and for each written account, allocated bytes and
 //! entry bytes (protocol.md 8.3). Our own limits on copied bytes let followers replay the block in time.
 
-use {super::Unit, ahash::AHashMap, tandem_types::Pubkey};
+use {
+    super::{Limit, Unit},
+    ahash::AHashMap,
+    tandem_types::Pubkey,
+};
 
 /// Holds the limits of one block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,11 +27,19 @@ pub struct BlockUse {
     pub entry_bytes: u64,
 }
 
+/// Holds what the writers of one account have used of a block.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct AccountUse {
+    pub cost: u64,
+    /// Has a bit for each part of the block's time in which a writer was committed.
+    pub periods: u64,
+}
+
 /// Counts what one block has committed, and what its batches in flight have reserved.
 pub(super) struct CostTracker {
     limits: BlockLimits,
     total: BlockUse,
-    by_account: AHashMap<Pubkey, u64>,
+    by_account: AHashMap<Pubkey, AccountUse>,
     /// Counts the copied bytes for each written account, and for the whole block under `None`.
     copied: AHashMap<Option<Pubkey>, u64>,
 }
@@ -43,7 +55,8 @@ impl CostTracker {
 
     /// Returns whether an empty block has room for the unit.
     pub fn could_ever_fit(&self, unit: &Unit) -> bool {
-        unit.cost <= self.limits.account_cost.min(self.limits.cost)
+        unit.cost <= self.limits.cost
+            && unit.written().all(|(_, cost)| cost <= self.limits.account_cost)
             && unit.alloc_bytes <= self.limits.alloc_bytes
             && unit.entry_bytes <= self.limits.entry_bytes
     }
@@ -57,8 +70,33 @@ impl CostTracker {
         unit.alloc_bytes <= self.limits.alloc_bytes - self.total.alloc_bytes
     }
 
-    pub fn fits_account(&self, key: &Pubkey, unit: &Unit) -> bool {
-        unit.cost <= self.limits.account_cost - self.by_account.get(key).copied().unwrap_or(0)
+    /// Returns the written accounts whose cost limit has no room for the unit.
+    pub fn full_accounts<'a>(&self, unit: &'a Unit) -> impl Iterator<Item = &'a Pubkey> {
+        let left = |key| self.limits.account_cost - self.by_account.get(key).map_or(0, |used| used.cost);
+        unit.written().filter(move |(key, cost)| *cost > left(*key)).map(|(key, _)| key)
+    }
+
+    /// Returns the first limit that has no room for the unit.
+    pub fn exceeded(&self, unit: &Unit) -> Option<Limit> {
+        if !self.fits_block(unit) || self.copying_obstacle(unit).is_some() {
+            Some(Limit::Block)
+        } else if !self.fits_allocation(unit) {
+            Some(Limit::Allocation)
+        } else {
+            self.full_accounts(unit).next().map(|_| Limit::Account)
+        }
+    }
+
+    pub fn busiest(&self, count: usize) -> Vec<(Pubkey, AccountUse)> {
+        let mut busiest: Vec<(Pubkey, AccountUse)> = Vec::with_capacity(count + 1);
+        for (key, used) in self.by_account.iter().filter(|(_, used)| used.periods != 0) {
+            let place = busiest.partition_point(|(other, busier)| (busier.cost, other) > (used.cost, key));
+            if place < count {
+                busiest.insert(place, (*key, *used));
+                busiest.truncate(count);
+            }
+        }
+        busiest
     }
 
     /// Returns the written account that has no room for the bytes that the unit copies, or `Some(None)` for the block.
@@ -83,10 +121,10 @@ impl CostTracker {
         self.total.cost += unit.cost;
         self.total.alloc_bytes += unit.alloc_bytes;
         self.total.entry_bytes += unit.entry_bytes;
-        for key in &unit.writes {
+        for (key, cost) in unit.written() {
             let used = self.by_account.entry(*key).or_default();
-            *used += unit.cost;
-            assert!(*used <= self.limits.account_cost, "an account stays within its cost limit");
+            used.cost += cost;
+            assert!(used.cost <= self.limits.account_cost, "an account stays within its cost limit");
         }
         assert!(self.total.cost <= self.limits.cost, "a block stays within its cost limit");
     }
@@ -96,17 +134,17 @@ impl CostTracker {
         self.copies(unit).for_each(|(key, bytes)| *self.copied.entry(key).or_default() -= bytes);
         self.total.alloc_bytes -= unit.alloc_bytes;
         self.total.entry_bytes -= unit.entry_bytes;
-        self.settle(unit, 0);
+        self.settle(unit, 0, 0);
     }
 
     /// Replaces the reservation of a committed unit by its actual cost.
-    pub fn settle(&mut self, unit: &Unit, actual: u64) {
+    pub fn settle(&mut self, unit: &Unit, actual: u64, periods: u64) {
         // The bank never lets a transaction use more than was reserved.
-        let unused = unit.cost.saturating_sub(actual);
-        self.total.cost -= unused;
-        for key in &unit.writes {
+        self.total.cost -= unit.cost.saturating_sub(actual);
+        for (key, reserved) in unit.written() {
             if let Some(used) = self.by_account.get_mut(key) {
-                *used -= unused;
+                *used =
+                    AccountUse { cost: used.cost - reserved.saturating_sub(actual), periods: used.periods | periods };
             }
         }
     }

@@ -17,7 +17,7 @@ pub(super) struct Rank {
 
 impl Rank {
     pub(super) fn of(unit: &Unit, arrival: u64) -> Self {
-        Self { priority: Reverse(if unit.queue.is_atomic() { 0 } else { unit.priority() }), arrival, id: unit.id }
+        Self { priority: Reverse(if unit.queue.is_ordered() { 0 } else { unit.priority() }), arrival, id: unit.id }
     }
 
     pub(super) fn pays_more_than(self, other: Self) -> bool {
@@ -39,6 +39,10 @@ pub(super) enum Group {
     Copying { key: Option<Pubkey>, bytes_class: u32 },
     /// The bank refused these units in the block with this number.
     RefusedBy { block: u64 },
+    /// These ordered units conflict with an earlier one that is not done.
+    Behind,
+    /// These units pay tips, which would go to somebody else.
+    Tips,
 }
 
 #[derive(Default)]
@@ -80,9 +84,9 @@ impl WaitingQueue {
         self.leave(rank, group);
     }
 
-    pub(super) fn regroup(&mut self, rank: Rank, from: Option<Group>, to: Group) {
+    pub(super) fn regroup(&mut self, rank: Rank, from: Option<Group>, to: Option<Group>) {
         self.leave(rank, from);
-        self.join(rank, Some(to));
+        self.join(rank, to);
     }
 
     fn join(&mut self, rank: Rank, group: Option<Group>) {

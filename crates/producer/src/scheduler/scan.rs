@@ -24,7 +24,7 @@ impl Scheduler {
         reservations: &mut Reservations,
         dropped: &mut Vec<Dropped>,
     ) -> (Vec<u64>, Pause) {
-        let units_max = if queue.is_atomic() { 1 } else { self.config.batch_units_max };
+        let units_max = if queue.is_ordered() { 1 } else { self.config.batch_units_max };
         let (mut ids, mut batch_cost, mut cursor, mut moves) = (Vec::new(), 0_u64, None, 0);
         let mut batch_bytes = 0_u64;
         let (has_free_worker, mut best_locked) = (self.in_flight.len() < self.config.workers, None::<Rank>);
@@ -37,8 +37,18 @@ impl Scheduler {
             if moves >= MOVES_PER_SCAN_MAX {
                 return (ids, Pause::Interrupted);
             }
-            if !costs.could_ever_fit(&entry.unit) {
-                self.drop_waiting(rank.id, DropReason::TooCostly, dropped);
+            let refusal = match queue {
+                Queue::Bam => entry.turn.and_then(|_| costs.exceeded(&entry.unit)).map(DropReason::NoRoom),
+                Queue::TipCrank | Queue::Votes | Queue::Bundles | Queue::Transactions => {
+                    (!costs.could_ever_fit(&entry.unit)).then_some(DropReason::TooCostly)
+                }
+            };
+            if let Some(reason) = refusal {
+                // A batch of BAM may fit once those in flight have returned their unused cost, and nothing passes it.
+                if queue == Queue::Bam && !self.in_flight.is_empty() {
+                    break;
+                }
+                self.drop_waiting(rank.id, reason, dropped);
                 moves += 1;
                 continue;
             }
@@ -66,7 +76,7 @@ impl Scheduler {
             };
             let before = self.units.get_mut(&rank.id).expect(IS_HELD).group.replace(group);
             if before != Some(group) {
-                self.queues[queue as usize].regroup(rank, before, group);
+                self.queues[queue as usize].regroup(rank, before, Some(group));
                 moves += 1;
             }
         }
@@ -82,8 +92,14 @@ impl Scheduler {
             Some(refused @ Group::RefusedBy { block }) if block == self.blocks_begun => {
                 return Some(Obstacle::Limit(refused));
             }
+            Some(Group::Behind) => {
+                let is_locked = unit.accounts().any(|(key, is_written)| self.locks.excludes(key, is_written));
+                return Some(if is_locked { Obstacle::Lock(Group::Behind) } else { Obstacle::Limit(Group::Behind) });
+            }
+            _ if unit.pays_tip && self.holds_tips => return Some(Obstacle::Limit(Group::Tips)),
             Some(Group::Account { key, is_written, .. }) => Some((key, is_written)),
             Some(Group::RefusedBy { .. } | Group::Block { .. } | Group::Allocation { .. } | Group::Copying { .. })
+            | Some(Group::Tips)
             | None => None,
         };
         let group_of = |(key, is_written): (Pubkey, bool)| Group::Account { key, is_written, cost_class };
@@ -96,11 +112,10 @@ impl Scheduler {
         if let Some(key) = costs.copying_obstacle(unit) {
             return Some(Obstacle::Limit(Group::Copying { key, bytes_class: size_class(unit.copied_bytes) }));
         }
-        let (writes, reads) = (unit.writes.iter().map(|key| (*key, true)), unit.reads.iter().map(|key| (*key, false)));
-        let mut accounts = own_account.into_iter().chain(writes).chain(reads);
-        if let Some(full) = accounts.clone().find(|(key, is_written)| *is_written && !costs.fits_account(key, unit)) {
-            return Some(Obstacle::Limit(group_of(full)));
+        if let Some(full) = costs.full_accounts(unit).min_by_key(|key| own_account != Some((**key, true))) {
+            return Some(Obstacle::Limit(group_of((*full, true))));
         }
+        let mut accounts = own_account.into_iter().chain(unit.accounts().map(|(key, is_written)| (*key, is_written)));
         let is_taken = |(key, is_written): &(Pubkey, bool)| {
             self.locks.excludes(key, *is_written) || reservations.excludes(key, *is_written)
         };

@@ -1,5 +1,6 @@
 mod contention;
 mod heavy;
+mod order;
 mod random;
 
 use super::*;
@@ -20,6 +21,7 @@ const CONFIG: SchedulerConfig = SchedulerConfig {
     batch_units_max: 3,
     batch_cost_max: 300,
     bundled_transactions_max: 6,
+    bam_transactions_max: 6,
     tip_payment_program: Some(Pubkey::new_from_array([250; 32])),
 };
 
@@ -43,6 +45,8 @@ fn unit(id: u64, reward: u64, writes: &[u8], reads: &[u8]) -> Unit {
         copied_bytes: 0,
         writes: writes.iter().map(|number| key(*number)).collect(),
         reads: reads.iter().map(|number| key(*number)).collect(),
+        write_costs: Vec::new(),
+        pays_tip: false,
         last_block_height: 100,
         conflict: None,
     }
@@ -93,7 +97,7 @@ impl Run {
 
     fn done(&mut self, batch: BatchId, outcomes: &[Outcome]) {
         let count = self.scheduler.in_flight[&batch].ids.len();
-        self.scheduler.complete(batch, &outcomes[..count], &mut self.drops);
+        self.scheduler.complete(batch, &outcomes[..count], 1, &mut self.drops);
     }
 
     #[track_caller]
@@ -102,7 +106,7 @@ impl Run {
     }
 }
 
-const ALL: [Queue; 4] = [Queue::TipCrank, Queue::Votes, Queue::Bundles, Queue::Transactions];
+const ALL: [Queue; 5] = [Queue::TipCrank, Queue::Votes, Queue::Bundles, Queue::Bam, Queue::Transactions];
 const ALL_DONE: [Outcome; 3] = [Outcome::Committed { cost: 99 }; 3];
 
 #[test]

@@ -11,16 +11,18 @@ pub enum Queue {
     Votes,
     /// Holds bundles in the order of their arrival.
     Bundles,
+    /// Holds the batches of BAM in the order of their arrival. One that the block has no room for is refused.
+    Bam,
     /// Holds ordinary transactions, by priority.
     Transactions,
 }
 
 impl Queue {
-    pub(super) const COUNT: usize = 4;
+    pub(super) const COUNT: usize = 5;
 
-    /// Returns whether a unit of this queue is executed alone, and committed whole or not at all.
-    pub fn is_atomic(self) -> bool {
-        matches!(self, Self::TipCrank | Self::Bundles)
+    /// Returns whether each unit of this queue has a batch of its own, and waits for earlier ones that it conflicts with.
+    pub fn is_ordered(self) -> bool {
+        matches!(self, Self::TipCrank | Self::Bundles | Self::Bam)
     }
 }
 
@@ -45,6 +47,10 @@ pub struct Unit {
     /// The accounts include programs, and those from lookup tables. None occurs twice in `writes` and `reads` together.
     pub writes: Vec<Pubkey>,
     pub reads: Vec<Pubkey>,
+    /// Has for each of `writes` the cost of the transactions that write it. If this is empty, all transactions do.
+    pub write_costs: Vec<u64>,
+    /// The unit writes a tip account.
+    pub pays_tip: bool,
     /// The last block height that accepts the unit.
     pub last_block_height: u64,
     pub conflict: Option<Conflict>,
@@ -85,18 +91,49 @@ impl Unit {
             copied_bytes: 0,
             writes,
             reads,
+            write_costs: Vec::new(),
+            pays_tip: false,
             last_block_height,
             conflict,
         }
     }
 
-    /// Lists each account once, as written if any transaction writes it.
-    pub fn merge_accounts(&mut self) {
-        for keys in [&mut self.writes, &mut self.reads] {
-            keys.sort_unstable();
-            keys.dedup();
+    /// Adds the cost and the accounts of one transaction. An account is listed as written if any transaction writes it.
+    pub fn add_transaction(&mut self, cost: u64, accounts: impl Iterator<Item = (Pubkey, bool)>) {
+        if self.transactions == 1 {
+            self.write_costs = vec![self.cost; self.writes.len()];
         }
-        self.reads.retain(|key| self.writes.binary_search(key).is_err());
+        (self.transactions, self.cost) = (self.transactions + 1, self.cost.saturating_add(cost));
+        for (key, is_written) in accounts {
+            if self.transactions == 1 {
+                if is_written {
+                    self.writes.push(key)
+                } else {
+                    self.reads.push(key)
+                }
+                continue;
+            }
+            match self.writes.iter().position(|written| *written == key) {
+                Some(at) if is_written => self.write_costs[at] = self.write_costs[at].saturating_add(cost),
+                None if is_written => {
+                    self.reads.retain(|read| *read != key);
+                    self.writes.push(key);
+                    self.write_costs.push(cost);
+                }
+                None if !self.reads.contains(&key) => self.reads.push(key),
+                Some(_) | None => {}
+            }
+        }
+    }
+
+    /// Returns each written account with the cost that counts towards its limit.
+    pub(super) fn written(&self) -> impl Iterator<Item = (&Pubkey, u64)> {
+        self.writes.iter().enumerate().map(|(at, key)| (key, self.write_costs.get(at).copied().unwrap_or(self.cost)))
+    }
+
+    /// Returns each account, and whether it is written.
+    pub(super) fn accounts(&self) -> impl Iterator<Item = (&Pubkey, bool)> + Clone {
+        self.writes.iter().map(|key| (key, true)).chain(self.reads.iter().map(|key| (key, false)))
     }
 
     /// Returns the priority by which the unit is ranked.
@@ -153,6 +190,16 @@ pub enum DropReason {
     Processed,
     /// The payer's balance is needed for its better offers.
     Unpaid,
+    /// A batch of BAM exceeds what is left of this limit.
+    NoRoom(Limit),
+}
+
+/// Names a limit of a block.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Limit {
+    Block,
+    Account,
+    Allocation,
 }
 
 /// Tells the caller that it may forget a unit.

@@ -2,7 +2,7 @@
 
 use {crate::figures::Figures, tandem_admin::status::NodeStatus, tandem_telemetry::Page};
 
-/// Adds all of them. The block engine's gauge is there only if one is configured.
+/// Adds all of them. The gauges of the block engine and of BAM are there only if these are configured.
 pub fn add(page: &mut Page, figures: &Figures, status: &NodeStatus) {
     let total = figures.earnings.report().total;
     let sources =
@@ -21,5 +21,9 @@ pub fn add(page: &mut Page, figures: &Figures, status: &NodeStatus) {
     page.gauge("scheduler_waiting", "Ordinary transactions that wait for a block", scheduler.waiting() as i64);
     if let Some(engine) = &status.block_engine {
         page.gauge("block_engine_connected", "1 while this machine is logged in", i64::from(engine.is_connected));
+    }
+    if let Some(bam) = &status.bam {
+        page.gauge("bam_connected", "1 while this machine is logged in to BAM", i64::from(bam.is_connected));
+        page.counter("bam_blocks", "This machine's finalized blocks that BAM has filled", total.bam_blocks);
     }
 }

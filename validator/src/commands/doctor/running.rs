@@ -19,6 +19,7 @@ use {
     tandem_admin::{
         client::AdminClient,
         health::Check,
+        leading::BAM_ROUND_TRIP_MAX_US,
         pair::{Level, describe_build},
         problem::{Problem, ProblemKind},
         socket_path,
@@ -31,6 +32,20 @@ use {
 pub struct Running {
     pub status: NodeStatus,
     pub pid: u32,
+}
+
+/// Judges a machine's round trip to its BAM node.
+pub fn bam_round_trip(subject: String, micros: u64) -> Finding {
+    let fact = format!("round trip {:.1} ms", micros as f64 / 1e3);
+    if micros <= BAM_ROUND_TRIP_MAX_US {
+        return Finding::ok(subject, fact);
+    }
+    Finding::warn(
+        subject,
+        fact,
+        "BAM drops a validator whose round trip is above 30 ms",
+        "give that machine a nearer --bam-url",
+    )
 }
 
 pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
@@ -84,6 +99,12 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
                 ));
             }
             findings.extend(status.problems.iter().map(problem));
+            findings.extend(status.bam.as_ref().map(|bam| match bam.round_trip_us {
+                Some(micros) => bam_round_trip("BAM".to_owned(), micros),
+                None => {
+                    Finding::warn("BAM", bam.summary(), "BAM cannot fill the blocks of this machine", "check --bam-url")
+                }
+            }));
             findings.extend(status.standing.as_ref().map(standing));
             findings.extend(status.standing.as_ref().and_then(|standing| arrival(standing.recent)));
             findings

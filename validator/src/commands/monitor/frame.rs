@@ -168,10 +168,14 @@ fn facts(report: &PairReport) -> Vec<String> {
         .filter(|total| total.blocks > 0)
         .map(|total| format!("Earned here in {}", total.summary()));
     let engine = node.block_engine.as_ref().map(|engine| format!("Block engine: {}", engine.summary()));
+    let epoch = node.earnings.epoch_total;
+    let bam = node.bam.as_ref().map(|bam| {
+        format!("BAM: {}; it filled {} of this epoch's {} blocks", bam.summary(), epoch.bam_blocks, epoch.blocks)
+    });
     let standby = report.machines.iter().find(|machine| machine.role == "STANDBY");
     let outlook =
         standby.and_then(|machine| Some(format!("{} {}", machine.host, in_plain_words(machine.auto.as_ref()?))));
-    [Some(chain), votes, earned, engine, outlook].into_iter().flatten().collect()
+    [Some(chain), votes, earned, engine, bam, outlook].into_iter().flatten().collect()
 }
 
 fn problems(report: &PairReport) -> Vec<String> {

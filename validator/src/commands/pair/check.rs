@@ -70,6 +70,12 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
         findings.extend(other(machine, *age));
         findings.extend(problems_of(&machine.host, &PeerProblems::from_presence(machine)));
         findings.extend(here.as_ref().and_then(|here| compare_tips(here, machine)));
+        findings.extend(here.as_ref().and_then(|here| compare_routes(here, machine)));
+        findings.extend(
+            machine
+                .bam_round_trip_us
+                .map(|micros| doctor::bam_round_trip(format!("BAM from {}", machine.host), micros)),
+        );
         findings.push(addresses::compare(ledger, &mut client, here.as_ref().map(|here| here.host.as_str()), machine));
     }
     findings.push(takeover(&mut client)?);
@@ -126,6 +132,14 @@ fn compare_tips(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding
     ))
 }
 
+fn compare_routes(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding> {
+    let (has_here, has_other) = (here.has_multicast_route?, other.has_multicast_route?);
+    let fact = format!("only {} has a route to the multicast group", if has_here { &here.host } else { &other.host });
+    let (why, remedy) =
+        ("a handover changes whether DoubleZero gets our shreds", "connect both machines to DoubleZero");
+    (has_here != has_other).then(|| Finding::warn("shreds for DoubleZero", fact, why, remedy))
+}
+
 fn takeover(client: &mut AdminClient) -> Result<Finding, Failure> {
     // The role is read again, because it may have changed during the seconds of the checks before this one.
     let status: NodeStatus = client.call("tandemStatus", json!([]))?;
@@ -168,6 +182,13 @@ mod tests {
         assert_eq!(verdict(&[], false), None);
         assert_eq!(verdict(&["small buffers"], false), Some(Verdict::Warn));
         assert_eq!([verdict(&["port 8001"], true), verdict(&[], true)], [Some(Verdict::Fail); 2]);
+    }
+
+    #[test]
+    fn a_multicast_route_on_one_machine_is_named() {
+        let machine = |has_multicast_route| PresenceRecord { has_multicast_route, ..PresenceRecord::default() };
+        let warns = |other| compare_routes(&machine(Some(true)), &machine(other)).is_some();
+        assert_eq!([Some(false), Some(true), None].map(warns), [true, false, false]);
     }
 
     #[test]

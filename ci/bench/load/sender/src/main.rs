@@ -7,7 +7,7 @@
 //!
 //! KIND: cheap (asks for what it uses), plain (no budget), greedy (asks for 200,000 units and uses 450), hot (cheap, all to one account),
 //! token (a transfer of tokens), memo (BYTES of a memo: real work), as `memo:200`.
-//! The kinds mainnet, contended and unpayable are those of `market.rs`, and list their transactions in the file $ARRIVALS.
+//! The kinds mainnet, contended, unpayable and overload are those of `market.rs`, and list their transactions in the file $ARRIVALS.
 //!
 //! A signature of Ed25519 is (R, r + H(R, A, M) a). The costly part, R = r B, does not depend on the message: `nonces` makes pairs (r, R) ahead of time, and while
 //! the load runs a signature costs a hash and a multiplication. So blockhashes can always be fresh. The keys are test keys.
@@ -214,6 +214,7 @@ async fn main() {
                 _ if kind == "mainnet" => Kind::Market(market::Profile::Mainnet),
                 _ if kind == "contended" => Kind::Market(market::Profile::Contended),
                 _ if kind == "unpayable" => Kind::Market(market::Profile::Unpayable),
+                _ if kind == "overload" => Kind::Market(market::Profile::Overload),
                 _ if kind == "defi" || kind == "burst" => Kind::Defi { is_burst: kind == "burst" },
                 _ => panic!("no such kind of load: {kind}"),
             };

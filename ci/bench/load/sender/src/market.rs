@@ -14,6 +14,8 @@ pub enum Profile {
     Contended,
     /// Twenty offers with a high price and a payer without lamports come for each cheap transaction.
     Unpayable,
+    /// Every hundredth of many cheap transfers pays well.
+    Overload,
 }
 
 /// Makes the transactions of one run.
@@ -98,7 +100,8 @@ impl Market {
             Profile::Unpayable if !number.is_multiple_of(21) => {
                 Offer { price: 1_000_000_000, flaw: Some(Flaw::Unpayable), ..cheap }
             }
-            Profile::Contended | Profile::Unpayable => cheap,
+            Profile::Overload if number.is_multiple_of(100) => Offer { price: 1_000_000_000, ..cheap },
+            Profile::Contended | Profile::Unpayable | Profile::Overload => cheap,
             Profile::Mainnet => self.mainnet_offer(),
         }
     }

@@ -101,7 +101,6 @@ pub const GROUPS: &[Group] = &[
         why: "packets from a block engine are always verified",
         flags: "trust-block-engine-packets",
     },
-    Group { fate: Fate::Unneeded, why: "multicast is not used", flags: "disable-multicast-shred-check" },
     Group {
         fate: Fate::Unneeded,
         why: "all peers are treated alike",

@@ -86,7 +86,7 @@ fn every_command_of_agave_validator_is_known() {
 #[test]
 fn the_table_has_no_flag_that_agave_never_had() {
     let of_jito = "relayer-url relayer-expected-heartbeat-interval-ms relayer-max-failed-heartbeats trust-relayer-packets \
-        trust-block-engine-packets disable-multicast-shred-check";
+        trust-block-engine-packets";
     let known: BTreeSet<&str> = known().map(|known| known.name).chain(of_jito.split(' ')).collect();
     for (name, _) in GROUPS.iter().flat_map(Group::flags) {
         assert!(known.contains(name), "{name}");

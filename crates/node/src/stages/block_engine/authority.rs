@@ -1,4 +1,4 @@
-//! Speaks for the identity in one block engine session, as long as this machine has recent proof that it is the owner.
+//! Speaks for the identity in one session with an engine or BAM, as long as this machine has recent proof that it is the owner.
 
 use {
     crate::topology::Shared,
@@ -6,7 +6,7 @@ use {
     tandem_block_engine::{Authority, Login},
     tandem_env::Seen,
     tandem_identity::{EngineKeys, Permit},
-    tandem_types::{Pubkey, Tick},
+    tandem_types::{Pubkey, Signature, Tick},
 };
 
 pub(super) struct SessionAuthority {
@@ -46,5 +46,10 @@ impl Authority for SessionAuthority {
         let (text, signature) =
             self.keys.sign_login(identity, permit, challenge).map_err(|refusal| refusal.to_string())?;
         Ok(Login { text, signature })
+    }
+
+    fn sign_bam_login(&self, challenge: &str) -> Result<Signature, String> {
+        let (identity, permit) = &*self.owner;
+        self.keys.sign_bam_login(identity, permit, challenge).map_err(|refusal| refusal.to_string())
     }
 }

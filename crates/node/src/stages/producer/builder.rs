@@ -4,9 +4,12 @@
 //! A transaction that a worker has committed to the bank must be recorded in the block. The builder therefore forbids
 //! further commits before it ends a block, and waits for the batches that have committed.
 
+mod bam;
 mod dispatch;
 mod early_start;
 mod handover;
+mod report;
+mod timeline;
 mod tips;
 
 use {
@@ -16,14 +19,16 @@ use {
         schedule::params_of,
     },
     crate::{
+        leading::Supplier,
         parting,
         stage::Progress,
         stages::votor::block_of,
         topology::{
-            ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedBundle, VerifiedTransaction, VotorInput,
+            ProducerOut, ReplayInput, RoleInput, Shared, ShredInput, VerifiedBatch, VerifiedTransaction, VotorInput,
         },
         workers::Workers,
     },
+    bam::BlockBam,
     handover::QueueHandover,
     std::{
         collections::{BTreeMap, VecDeque},
@@ -47,6 +52,7 @@ use {
     tandem_shred::Shredded,
     tandem_state::{BlockInProgress, EndError},
     tandem_types::{Block, Hash, Slot, Tick},
+    timeline::Timeline,
     tips::BlockTips,
 };
 
@@ -68,6 +74,9 @@ pub struct BlockBuilder {
     /// These transactions were executed in a block that was given up, and wait to be scheduled again.
     discarded: VecDeque<TransactionRecord>,
     handover: QueueHandover,
+    supplier: Option<Arc<Supplier>>,
+    /// These batches of BAM wait until the block's parent is settled.
+    unchecked_batches: VecDeque<VerifiedBatch>,
 }
 
 /// Holds the block in production.
@@ -77,6 +86,8 @@ struct Open {
     signer: BlockSigner,
     begun_at: Tick,
     tips: BlockTips,
+    bam: BlockBam,
+    timeline: Timeline,
     /// The block was started early, and `ParentReady` has not settled its parent yet.
     is_optimistic: bool,
     /// Under Alpenglow, this holds the certificates for the footer.
@@ -87,9 +98,8 @@ impl BlockBuilder {
     /// Creates a builder that can build on `root`. `bell` rings when a worker is done.
     pub fn new(shared: Shared, out: ProducerOut, bell: &Doorbell, root: Arc<Bank>) -> io::Result<Self> {
         let crew = execute::crew(shared.threads.block_production);
-        let tip_payment_program = shared.leading.tips.map(|programs| programs.config.payment_program);
         Ok(Self {
-            pool: TransactionPool::new(crew, tip_payment_program, shared.views.clone()),
+            pool: TransactionPool::new(crew, shared.leading.tips.as_ref(), shared.views.clone()),
             shared,
             out,
             workers: Workers::start(crew, bell, Job::run)?,
@@ -101,6 +111,8 @@ impl BlockBuilder {
             open: None,
             discarded: VecDeque::new(),
             handover: QueueHandover::default(),
+            supplier: None,
+            unchecked_batches: VecDeque::new(),
         })
     }
 
@@ -143,13 +155,6 @@ impl BlockBuilder {
         }
     }
 
-    /// Keeps a bundle for the present or the coming leader window.
-    pub fn insert_bundle(&mut self, bundle: VerifiedBundle) {
-        if let Some(bank) = working_bank(self.open.as_ref(), &self.banks) {
-            self.pool.insert_bundle(bundle, bank);
-        }
-    }
-
     /// Advances the block in production: takes results back, adds due ticks, hands out batches and cuts shreds. Under
     /// Alpenglow `deadline` is the block's end.
     pub fn produce(&mut self, now: Tick, deadline: Option<Tick>) -> Result<Progress, Failure> {
@@ -160,7 +165,9 @@ impl BlockBuilder {
         self.pass_queue_on(now);
         let pace = self.pace(now);
         // The workers come first, so that they work while shreds are cut.
-        self.start_crank();
+        self.follow_supplier();
+        self.steer_tips();
+        let bam = self.serve_bam(now, deadline);
         let pause = self.hand_out(now, deadline);
         self.cut(now)?;
         self.shared.leading.priority_floor.store(self.pool.priority_floor(), Relaxed);
@@ -174,7 +181,7 @@ impl BlockBuilder {
             Pace::Wait(tick) => {
                 let cut = self.open.as_ref().and_then(|open| open.making.next_cut());
                 let paced = (pause == Pause::Paced || self.handover.is_under_way()).then(|| now + PACING_STEP);
-                Progress::Idle([tick, cut, paced].into_iter().flatten().min())
+                Progress::Idle([tick, cut, paced, bam].into_iter().flatten().min())
             }
         })
     }
@@ -220,8 +227,10 @@ impl BlockBuilder {
             None if is_optimistic => self.shared.views.counters.add("leader_early_starts", 1),
             None => self.out.ballots.send(VotorInput::OwnBegun(slot))?,
         }
-        let (target, tips) = (Target::new(bank), BlockTips::default());
-        self.open = Some(Open { making, target, signer, begun_at: now, tips, is_optimistic, votes: None });
+        let timeline = Timeline::new(self.shared.threads.block_production, slot_time(&bank));
+        let (target, (tips, bam)) = (Target::new(bank), Default::default());
+        self.open =
+            Some(Open { making, target, signer, begun_at: now, tips, bam, timeline, is_optimistic, votes: None });
         self.add_ticks(now, &ticks);
         // Its header, or the ticks of the slots before it.
         self.cut(now)
@@ -266,6 +275,7 @@ impl BlockBuilder {
         let (slot, records) = (signer.slot(), making.discard());
         drop(target);
         self.discarded.extend(records.into_iter().filter(|record| !tips.bundled.contains(&record.info.signature)));
+        self.pool.flow.abandon_block();
         self.pool.end_block();
         self.pacer.iter_mut().for_each(Pacer::give_up_block);
         self.out.replay.send(ReplayInput::OwnAbandoned { slot })
@@ -331,14 +341,17 @@ impl BlockBuilder {
 
     /// Hands a block whose last shreds are sent to replay, as if it had come over the network.
     fn finish(&mut self) -> Result<(), Failure> {
-        let Some(Open { making, target, begun_at, tips, .. }) = self.open.take() else { return Ok(()) };
+        let Some(Open { making, target, begun_at, mut tips, bam, timeline, .. }) = self.open.take() else {
+            return Ok(());
+        };
         assert_eq!(target.seal(), 0, "all that is committed is in the block");
+        let accounts = self.pool.busiest_accounts();
         self.pool.end_block();
         self.pacer.iter_mut().for_each(Pacer::end_block);
         let last_root = making.last_root();
         let (bank, records) = making.finish();
         self.end_bundles_after(&bank, bank.slot());
-        self.report_earnings(&bank, &tips, records.len());
+        self.report_block(&bank, (&mut tips, &bam), timeline.describe(accounts), records.len());
         self.last = Some((block_of(&bank), last_root));
         self.shared.views.counters.add("blocks_produced", 1);
         self.shared.views.figures.leader_slots.made(bank.slot());
@@ -359,6 +372,11 @@ impl BlockBuilder {
 /// Returns the bank that arriving transactions are checked against: the block in production, or else the newest one.
 fn working_bank<'a>(open: Option<&'a Open>, banks: &'a BTreeMap<Slot, Arc<Bank>>) -> Option<&'a Arc<Bank>> {
     open.map(|open| open.making.bank()).or_else(|| banks.values().next_back())
+}
+
+fn slot_time(bank: &Bank) -> Duration {
+    let params = params_of(bank);
+    Duration::from_nanos(params.tick_ns().saturating_mul(params.ticks_per_slot))
 }
 
 /// The footer names the software that made the block.

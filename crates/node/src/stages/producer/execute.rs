@@ -2,12 +2,16 @@
 
 use {
     super::pool::{Completion, Work, WorkBatch},
-    crate::workers::Crew,
+    crate::workers::{Crew, worker_number},
     solana_svm_transaction::svm_message::SVMMessage,
     solana_transaction_error::TransactionError,
-    std::sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, Ordering::Relaxed},
+    std::{
+        ops::Range,
+        sync::{
+            Arc, Mutex, MutexGuard,
+            atomic::{AtomicBool, Ordering::Relaxed},
+        },
+        time::Instant,
     },
     tandem_bank::{Bank, Fate, Mode, PreparedBy, PreparedTx},
     tandem_producer::scheduler::Outcome,
@@ -78,18 +82,27 @@ pub struct Done {
     pub completion: Completion,
     /// This is `None` if the batch has not committed.
     pub executed: Option<Executed>,
+    pub worker: usize,
+    pub ran: Range<Instant>,
 }
 
 impl Job {
     /// Runs the batch. A unit of which one transaction cannot be prepared any more is dropped whole.
     pub fn run(self) -> Done {
+        let began = Instant::now();
+        let (completion, executed) = self.execute();
+        Done { completion, executed, worker: worker_number(), ran: began..Instant::now() }
+    }
+
+    fn execute(self) -> (Completion, Option<Executed>) {
         let (Target { bank, is_closed, .. }, WorkBatch { id, queue, mut units }) = (&*self.target, self.batch);
+        let (first_unit, is_atomic) = ((units[0].id, units[0].transactions.len()), units[0].is_atomic);
         let mut outcomes = vec![Outcome::Retry; units.len()];
         let light = if is_closed.load(Relaxed) { 0 } else { weigh(bank, &mut units, &mut outcomes) };
         outcomes[..light].fill(Outcome::Dropped);
-        let mut completion = Completion { id, queue, outcomes, again: units.split_off(light) };
+        let mut completion = Completion { id, queue, first_unit, outcomes, again: units.split_off(light) };
         if units.is_empty() {
-            return Done { completion, executed: None };
+            return (completion, None);
         }
         let (mut members, mut txs, mut costs) = (Vec::new(), Vec::new(), Vec::new());
         for (position, mut work) in units.into_iter().enumerate() {
@@ -102,7 +115,7 @@ impl Job {
                 txs.truncate(first);
             }
         }
-        let mode = if queue.is_atomic() { Mode::Bundle(&costs) } else { Mode::Leader(&costs) };
+        let mode = if is_atomic { Mode::Bundle(&costs) } else { Mode::Leader(&costs) };
         let (executed, fates) = match Executed::of(bank, txs, mode, || self.target.begin_commit()) {
             Ok(committed) => committed,
             Err(txs) => {
@@ -112,7 +125,7 @@ impl Job {
                     completion.outcomes[position] = Outcome::Late;
                     completion.again.push(Work { prepared_by: bank.prepared_by(), ..work });
                 }
-                return Done { completion, executed: None };
+                return (completion, None);
             }
         };
         let mut results = fates.into_iter().zip(costs);
@@ -137,7 +150,7 @@ impl Job {
                 completion.again.push(Work { prepared_by: bank.prepared_by(), ..work });
             }
         }
-        Done { completion, executed: Some(executed) }
+        (completion, Some(executed))
     }
 }
 
@@ -194,7 +207,7 @@ mod tests {
             before(&target);
             let Done { completion, .. } = Job { target: target.clone(), batch }.run();
             let outcomes = completion.outcomes.clone();
-            pool.complete(completion);
+            pool.complete(completion, 1);
             pool.end_block();
             Some((outcomes, target.bank.transaction_count()))
         };

@@ -1,17 +1,23 @@
 //! Holds the transactions and bundles that wait for a block, checks them on arrival, and describes them to the scheduler.
 
 mod admission;
+mod bam;
+mod flow;
 mod payers;
 
 use {
-    crate::workers::Crew,
+    crate::{topology::VerifiedTransaction, workers::Crew},
     ahash::AHashMap,
+    flow::FlowCounts,
     payers::Payers,
     std::{iter::successors, sync::Arc},
+    tandem_admin::earnings::BusyAccount,
     tandem_bank::{Bank, PreparedBy, PreparedTx, RequestedCost},
+    tandem_block_engine::bam::Reply,
     tandem_producer::scheduler::{
         BatchId, BlockLimits, DropReason, Dropped, Outcome, Pause, Queue, Scheduler, SchedulerConfig, Unit,
     },
+    tandem_tips::TipPrograms,
     tandem_types::{Pubkey, Slot},
     tandem_views::Views,
 };
@@ -20,6 +26,12 @@ pub struct TransactionPool {
     scheduler: Scheduler,
     waiting: AHashMap<u64, Work>,
     payers: Payers,
+    /// These transactions wait for their blockhash to be replayed, each up to a block height.
+    deferred: Vec<(VerifiedTransaction, u64)>,
+    /// Holds the way back to BAM for each of its batches that waits or is in flight.
+    replies: AHashMap<u64, Reply>,
+    tip_accounts: Vec<Pubkey>,
+    pub flow: FlowCounts,
     /// The transactions of the blocks up to this slot have been removed.
     replayed: Slot,
     next_id: u64,
@@ -40,6 +52,8 @@ pub struct Work {
     /// Names the payer and the fee of an ordinary transaction.
     pub fee: Option<(Pubkey, u64)>,
     pub priority: u64,
+    /// The transactions are committed only if all of them succeed.
+    pub is_atomic: bool,
     /// The scheduler allows for this many copied bytes.
     pub copied_bytes: u64,
     pub is_prefetched: bool,
@@ -56,6 +70,8 @@ pub struct WorkBatch {
 pub struct Completion {
     pub id: BatchId,
     pub queue: Queue,
+    /// These are the id and the number of transactions of the first unit. A unit of several is alone in its batch.
+    pub first_unit: (u64, usize),
     /// Has one outcome for each unit.
     pub outcomes: Vec<Outcome>,
     /// These units are to be tried again.
@@ -64,20 +80,35 @@ pub struct Completion {
 
 impl TransactionPool {
     /// Creates an empty pool that hands its batches to `crew`.
-    pub fn new(crew: Crew, tip_payment_program: Option<Pubkey>, views: Arc<Views>) -> Self {
+    pub fn new(crew: Crew, tips: Option<&TipPrograms>, views: Arc<Views>) -> Self {
         let scheduler = Scheduler::new(SchedulerConfig {
             transactions_max: 100_000,
             votes_max: 4_000,
             bundled_transactions_max: 2_000,
+            bam_transactions_max: 10_000,
             batches_in_flight_max: crew.room,
             workers: crew.threads,
             batch_units_max: 64,
             batch_cost_max: BATCH_COST_MAX,
-            tip_payment_program,
+            tip_payment_program: tips.map(|programs| programs.config.payment_program),
         });
-        let (waiting, payers) = Default::default();
+        let (waiting, payers, replies, flow) = Default::default();
+        let tip_accounts = Vec::from_iter(tips.into_iter().flat_map(|programs| programs.tip_accounts));
         let heavy_chains = (crew.threads as u64 / 2).clamp(1, HEAVY_CHAINS_MAX);
-        Self { scheduler, waiting, payers, replayed: 0, next_id: 0, expired_bundles: 0, heavy_chains, views }
+        Self {
+            scheduler,
+            waiting,
+            payers,
+            deferred: Vec::new(),
+            replies,
+            tip_accounts,
+            flow,
+            replayed: 0,
+            next_id: 0,
+            expired_bundles: 0,
+            heavy_chains,
+            views,
+        }
     }
 
     /// Opens the budget of a block. `shreds_used` counts the slot's data shreds up to an UpdateParent marker: they
@@ -98,15 +129,34 @@ impl TransactionPool {
         self.schedule(|scheduler, dropped| scheduler.begin_block(bank.block_height(), limits, dropped));
     }
 
-    /// Closes the block. A crank is good for its own block only.
+    /// Closes the block. A crank and the batches of BAM are good for their own block only.
     pub fn end_block(&mut self) {
         self.scheduler.end_block();
         self.clear(Queue::TipCrank);
+        self.clear(Queue::Bam);
+    }
+
+    /// Works like `Scheduler::hold_tips`.
+    pub fn hold_tips(&mut self, holds_tips: bool) {
+        self.scheduler.hold_tips(holds_tips);
+    }
+
+    /// Returns the accounts that the open block has written most.
+    pub fn busiest_accounts(&self) -> Vec<BusyAccount> {
+        let busiest = self.scheduler.busiest_accounts(BUSIEST_ACCOUNTS).into_iter();
+        busiest
+            .map(|(key, used)| BusyAccount {
+                address: key.to_string(),
+                compute_units: used.cost,
+                periods: used.periods,
+            })
+            .collect()
     }
 
     /// Drops what a child of `bank` would not accept any more.
     pub fn expire(&mut self, bank: &Arc<Bank>) {
         self.remove_processed(bank);
+        self.retry_deferred(bank);
         self.schedule(|scheduler, dropped| scheduler.expire(bank.block_height(), dropped));
         self.views.figures.scheduler.set_waiting(self.scheduler.waiting(Queue::Transactions));
     }
@@ -137,7 +187,7 @@ impl TransactionPool {
         if !accounts.rooted().has_slow_reads() {
             return;
         }
-        let queues = [Queue::Bundles, Queue::Transactions];
+        let queues = [Queue::Bundles, Queue::Bam, Queue::Transactions];
         let front = queues.into_iter().flat_map(|queue| self.scheduler.front(queue).take(PREFETCHED_UNITS_MAX));
         let is_new = |unit: &&Unit| {
             self.waiting.get_mut(&unit.id).is_some_and(|work| !std::mem::replace(&mut work.is_prefetched, true))
@@ -161,10 +211,18 @@ impl TransactionPool {
         Ok(WorkBatch { id: batch.id, queue: batch.queue, units: batch.ids.iter().map(|id| self.take(*id)).collect() })
     }
 
-    /// Takes a batch back, which frees its accounts.
-    pub fn complete(&mut self, Completion { id, outcomes, again, .. }: Completion) {
+    /// Takes a batch back, which frees its accounts. `periods` says when it ran.
+    pub fn complete(&mut self, Completion { id, queue, first_unit, outcomes, again }: Completion, periods: u64) {
+        let (size, failure) = (first_unit.1, if queue == Queue::Bundles { "bundle_failed" } else { "failed" });
+        for outcome in &outcomes {
+            match outcome {
+                Outcome::Committed { .. } => self.flow.land(size),
+                Outcome::Dropped => self.flow.lose(failure, size),
+                Outcome::Retry | Outcome::Heavy { .. } | Outcome::Late | Outcome::NextBlock => {}
+            }
+        }
         again.into_iter().for_each(|work| self.hold(work));
-        self.schedule(|scheduler, dropped| scheduler.complete(id, &outcomes, dropped));
+        self.schedule(|scheduler, dropped| scheduler.complete(id, &outcomes, periods, dropped));
     }
 
     /// Drops the transactions that the new blocks on the fork of `bank` have.
@@ -204,13 +262,17 @@ impl TransactionPool {
                 DropReason::TipProgram => "tip_program",
                 DropReason::Processed => "processed",
                 DropReason::Unpaid => "fee_payer",
+                DropReason::NoRoom(_) => "no_room",
             };
-            match self.take(id).queue {
+            let work = self.take(id);
+            self.flow.lose(label, work.transactions.len());
+            match work.queue {
                 Queue::Transactions | Queue::Votes => self.views.figures.scheduler.dropped.add(label),
                 Queue::Bundles => {
                     self.expired_bundles += u64::from(reason == DropReason::Expired);
                     self.views.figures.scheduler.bundles.add(label);
                 }
+                Queue::Bam => self.refuse_dropped(id, reason),
                 Queue::TipCrank => {}
             }
         }
@@ -235,6 +297,7 @@ const COPIED_BYTES_PER_NS: u64 = 1;
 const PREFETCHED_UNITS_MAX: usize = 256;
 /// After a longer gap, the transactions of the older blocks are found out when they are scheduled or expire.
 const REPLAYED_BLOCKS_MAX: usize = 16;
+const BUSIEST_ACCOUNTS: usize = 5;
 const HEAVY_CHAINS_MAX: u64 = 4;
 /// This is a few milliseconds of work.
 const BATCH_COST_MAX: u64 = 2_000_000;

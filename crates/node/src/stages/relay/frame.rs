@@ -1,7 +1,7 @@
 //! The relay's wire format. A frame is a kind (u8), a length (u16, little-endian) and that many bytes.
 
 use {
-    crate::topology::RelayedMessage,
+    crate::topology::{EarningsMessage, RelayedMessage},
     bytes::Bytes,
     std::io,
     tandem_shred::Shred,
@@ -15,7 +15,7 @@ pub struct Hello {
     pub genesis_hash: Hash,
     pub vote_account: Pubkey,
     pub instance: InstanceId,
-    /// This process reads frames with transactions. Version 0.2.0 would close the connection at a long one.
+    /// This process reads frames with transactions and earnings. Version 0.2.0 would close the connection at a long one.
     pub reads_long_frames: bool,
 }
 
@@ -26,6 +26,7 @@ pub(super) enum Frame {
     Message(RelayedMessage),
     Shred(Shred),
     Transaction { bytes: Bytes, is_staked: bool },
+    Earnings(EarningsMessage),
 }
 
 impl Frame {
@@ -51,6 +52,8 @@ impl Frame {
             Self::Message(RelayedMessage { voter: Some(voter), bytes }) => append(VOTE, &[voter.as_ref(), bytes]),
             Self::Shred(shred) => append(SHRED, &[shred.payload()]),
             Self::Transaction { bytes, is_staked } => append(TRANSACTION, &[&[u8::from(*is_staked)], bytes]),
+            Self::Earnings(EarningsMessage::Request(first)) => append(EARNINGS_REQUEST, &[&first.to_le_bytes()]),
+            Self::Earnings(EarningsMessage::Record(json)) => append(EARNINGS_RECORD, &[json]),
         }
     }
 
@@ -90,13 +93,21 @@ impl Frame {
             TRANSACTION => {
                 Some(Self::Transaction { is_staked: *body.first()? == 1, bytes: Bytes::from(body).slice(1..) })
             }
+            EARNINGS_REQUEST => {
+                Some(Self::Earnings(EarningsMessage::Request(u64::from_le_bytes(*body.first_chunk()?))))
+            }
+            EARNINGS_RECORD => Some(Self::Earnings(EarningsMessage::Record(body))),
             _ => None,
         }
     }
 }
 
 fn body_max(kind: u8) -> u16 {
-    if kind == TRANSACTION { 1 + TRANSACTION_BYTES_MAX } else { BODY_MAX }
+    match kind {
+        TRANSACTION => 1 + TRANSACTION_BYTES_MAX,
+        EARNINGS_RECORD => 16 << 10,
+        _ => BODY_MAX,
+    }
 }
 
 const HELLO: u8 = 1;
@@ -105,6 +116,8 @@ const CERTIFICATE: u8 = 3;
 const VOTE: u8 = 4;
 const SHRED: u8 = 5;
 const TRANSACTION: u8 = 6;
+const EARNINGS_REQUEST: u8 = 7;
+const EARNINGS_RECORD: u8 = 8;
 const TRANSACTION_BYTES_MAX: u16 = 4_096;
 /// Every shred and every Alpenglow message fits into one network packet, and so into this.
 pub(super) const BODY_MAX: u16 = 1_536;

@@ -128,6 +128,10 @@ impl RelayLink {
                     self.out.transactions.offer(TpuPacket { peer: None, from, bytes, is_staked });
                     "relay_transactions_received"
                 }
+                Some(Frame::Earnings(message)) => {
+                    self.out.earnings.offer(message);
+                    continue;
+                }
                 Some(Frame::Hello(_)) | None => "relay_frames_ignored",
             };
             self.views.counters.add(counter, 1);

@@ -10,6 +10,7 @@ use {
     tandem_env::wall_clock,
     tandem_failover::Fitness,
     tandem_fence::hints::HoldRecord,
+    tandem_producer::block_source::Service,
     tandem_role::event::RoleState,
     tandem_types::{Tick, UnixMillis},
     tandem_views::Views,
@@ -56,6 +57,15 @@ impl RoleStage {
             is_unfit: all.iter().any(|problem| problem.prevents_duty),
             asks_for_handover: is_failing_as_owner(views),
             tip_flags: self.wires.shared.leading.tip_flags(),
+            bam_round_trip_us: self.wires.shared.leading.status(Service::Bam).and_then(|bam| bam.round_trip_us),
+            has_multicast_route: self
+                .wires
+                .shared
+                .leading
+                .multicast
+                .load()
+                .as_deref()
+                .map(|routes| routes.own.is_some()),
             problem_kinds: all.iter().map(|problem| problem.kind.clone()).collect(),
             objection: self.shell.takeover_objection(&by_hand, &self.wires),
             commit: self.commit.map(str::to_owned),

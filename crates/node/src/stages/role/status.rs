@@ -14,6 +14,7 @@ use {
         status::{FailoverStatus, NodeStatus, StepDownReport, TwinReport},
     },
     tandem_env::{exit::Failure, unix_nanos},
+    tandem_producer::block_source::Service,
     tandem_role::event::{HandoverReport, Refused, RefusedKind, RoleState, Transition},
     tandem_types::{Slot, Tick},
 };
@@ -53,7 +54,8 @@ impl RoleStage {
             failover: self.failover_status(now),
             problems: views.figures.problems.all(),
             disks: views.figures.disks.load().to_vec(),
-            block_engine: self.wires.shared.leading.engine_status(),
+            block_engine: self.wires.shared.leading.status(Service::Engine),
+            bam: self.wires.shared.leading.status(Service::Bam),
             earnings: views.figures.earnings.report(),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             commit: self.commit.map(str::to_owned),

@@ -7,6 +7,7 @@ use {
     super::{admission::is_in_force, ahead::Ahead},
     crate::{
         leading::LeadingState,
+        multicast,
         workers::{Crew, Workers},
     },
     agave_feature_set::switch_to_chacha8_turbine,
@@ -22,6 +23,7 @@ use {
     tandem_env::Doorbell,
     tandem_epoch::PubkeyMap,
     tandem_net::UdpPort,
+    tandem_producer::block_source::Service,
     tandem_shred::{Shred, ShredId},
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
     tandem_types::{Epoch, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot, Tick},
@@ -33,6 +35,8 @@ pub(super) struct Turbine {
     port: UdpPort,
     /// Each worker sends from a sibling of this socket.
     worker_port: UdpPort,
+    /// This socket is opened for the first copy that goes to a multicast group.
+    multicast_port: Option<UdpPort>,
     rule: AddressRule,
     clusters: BTreeMap<Epoch, Arc<ClusterNodes>>,
     /// What they were made of.
@@ -88,6 +92,7 @@ impl Turbine {
         Ok(Self {
             port,
             worker_port,
+            multicast_port: None,
             rule,
             clusters: BTreeMap::new(),
             me: Pubkey::default(),
@@ -153,13 +158,15 @@ impl Turbine {
     }
 
     /// Sends shreds of one block of ours, which are durable and logged, to the roots of their trees. The next leader,
-    /// the operator's receivers and the block engine get all of them.
+    /// the operator's receivers, the block engine or BAM, and DoubleZero get all of them.
     pub fn broadcast(&mut self, views: &Views, leading: &LeadingState, bank: &Bank, shreds: &[Shred]) {
         let mut out: Vec<(SocketAddr, &Shred)> = Vec::new();
         let mut copies = Vec::new();
         let next_leader = shreds.first().and_then(|shred| self.next_leader(bank, shred.slot()));
         let mut receivers = leading.own_shred_receivers.load().to_vec();
-        receivers.extend(next_leader.into_iter().chain(leading.session().shred_receiver));
+        receivers
+            .extend(next_leader.into_iter().chain(leading.multicast.load().as_ref().and_then(|groups| groups.own)));
+        receivers.extend(leading.supplier.load().iter().flat_map(|supplier| &supplier.terms.shred_receivers));
         receivers.sort_unstable();
         receivers.dedup();
         for shred in shreds {
@@ -170,23 +177,40 @@ impl Turbine {
             copies.extend(receivers.iter().filter(|to| Some(**to) != peer).map(|to| (*to, shred)));
         }
         views.counters.add("shreds_broadcast", send(&self.port, out.into_iter()));
-        views.counters.add("shreds_copied", send(&self.port, copies.into_iter()));
+        self.send_copies(views, copies);
     }
 
-    /// Sends verified shreds of other leaders to the operator's receivers. The block engine gets those of whose tree
-    /// this node is the root.
+    /// Sends verified shreds of other leaders to the operator's receivers. The block engine and DoubleZero get those of
+    /// whose tree this node is the root, and BAM gets those of the window before ours.
     pub fn copy_retransmitted(&mut self, views: &Views, leading: &LeadingState, bank: &Bank, shreds: &[Shred]) {
-        let (receivers, engine) = (leading.retransmit_shred_receivers.load(), leading.session().shred_receiver);
-        if receivers.is_empty() && engine.is_none() {
+        let (receivers, supplier) = (leading.retransmit_shred_receivers.load(), leading.supplier.load());
+        let of =
+            |service| supplier.iter().filter(move |it| it.service == service).flat_map(|it| &it.terms.shred_receivers);
+        let group = leading.multicast.load().as_ref().and_then(|groups| groups.root);
+        let (as_root, bam) = (Vec::from_iter(of(Service::Engine).chain(&group)), Vec::from_iter(of(Service::Bam)));
+        if receivers.is_empty() && as_root.is_empty() && bam.is_empty() {
             return;
         }
         let (mut copies, mut room) = (Vec::new(), Room::default());
         for shred in shreds {
             let Some(Tree { leader, cluster }) = self.tree(bank, shred.slot()) else { continue };
-            let engine = engine.filter(|_| cluster.is_root(&mut room, shred.id().seed(&leader), &leader));
-            copies.extend(receivers.iter().copied().chain(engine).map(|to| (to, shred)));
+            let is_root = !as_root.is_empty() && cluster.is_root(&mut room, shred.id().seed(&leader), &leader);
+            let next_window = shred.slot().saturating_add(NUM_CONSECUTIVE_LEADER_SLOTS);
+            let precedes_ours =
+                !bam.is_empty() && bank.leader_at(next_window).is_some_and(|next| next.identity == self.me);
+            let more = as_root.iter().filter(|_| is_root).chain(bam.iter().filter(|_| precedes_ours)).copied();
+            copies.extend(receivers.iter().chain(more.filter(|to| !receivers.contains(to))).map(|to| (*to, shred)));
         }
-        views.counters.add("shreds_copied", send(&self.port, copies.into_iter()));
+        self.send_copies(views, copies);
+    }
+
+    fn send_copies(&mut self, views: &Views, copies: Vec<(SocketAddr, &Shred)>) {
+        let (groups, hosts): (Vec<_>, Vec<_>) = copies.into_iter().partition(|(to, _)| to.ip().is_multicast());
+        if !groups.is_empty() && self.multicast_port.is_none() {
+            self.multicast_port = multicast::sender().ok();
+        }
+        let to_groups = self.multicast_port.as_ref().map_or(0, |port| send(port, groups.into_iter()));
+        views.counters.add("shreds_copied", to_groups + send(&self.port, hosts.into_iter()));
     }
 
     /// Returns the Turbine address of the leader of the window after that of `slot`, unless that is this node.

@@ -11,14 +11,13 @@ use {
     serde::Serialize,
     std::{
         collections::VecDeque,
-        io,
         path::{Path, PathBuf},
         sync::{Arc, Weak},
         time::{Duration, Instant},
     },
     tandem_admin::{
         desk::{Desk, report::HistoryEntry, terms::SlotCounts},
-        earnings::{self, BlockEarnings, EarningsTotal},
+        earnings::{BlockEarnings, EarningsTotal, EpochBlocks, Records},
     },
     tandem_env::wall_clock,
     tandem_types::{Epoch, Slot},
@@ -66,6 +65,10 @@ struct EpochEarnings {
     total: EarningsTotal,
     /// Lists the newest blocks, the newest last.
     blocks: Vec<BlockEarnings>,
+    /// Sums the blocks of both machines.
+    identity_total: EarningsTotal,
+    /// Lists the newest blocks of the other machine.
+    other_blocks: Vec<BlockEarnings>,
     /// Says why some or all blocks are missing.
     error: Option<String>,
 }
@@ -92,6 +95,12 @@ impl EpochView {
         Some(json)
     }
 
+    /// Returns the details of one block as JSON, if they are recorded. It waits for the disk.
+    pub fn block_json(&self, slot: Slot) -> Option<Bytes> {
+        let (block, is_this_machine) = Records::find(&self.ledger, slot).ok()??;
+        Some(block.report(is_this_machine).to_string().into())
+    }
+
     fn report(&self, views: &Views) -> EpochReport {
         let (recorded, banks) = (self.sampler.recorded(), views.chain.load_full());
         let (bank, epoch) = (&banks.finalized, banks.finalized.epoch());
@@ -103,8 +112,9 @@ impl EpochView {
         let end = Some(recorded.votes.end()).filter(|end| *end > 0).unwrap_or(Slot::MAX).min(bank.slot() + 1);
         let slots = first_slot.max(end.saturating_sub(SLOTS_MAX as u64))..end.max(first_slot);
         let (blocks, error) = read_blocks(&self.ledger, epoch);
-        let mut total = EarningsTotal::default();
-        blocks.iter().for_each(|block| total.add(block));
+        let mut all = Vec::from_iter(blocks.all().copied());
+        all.sort_by_key(|block| block.slot);
+        let newest = |blocks: &[BlockEarnings]| blocks[blocks.len().saturating_sub(BLOCKS_MAX)..].to_vec();
         let next_windows = |identity| chain::next_leader_windows(&banks.processed, &identity, banks.processed.slot());
         EpochReport {
             at_unix_ms: wall_clock().0,
@@ -118,11 +128,13 @@ impl EpochView {
             leader_slots: identity.map_or(0, |identity| chain::scheduled_slots(bank, &identity, epoch).len()),
             next_leader_slots: identity.map_or_else(Vec::new, next_windows),
             total: records.count(slots.clone()),
-            buckets: records.buckets(slots, &blocks),
+            buckets: records.buckets(slots, &all),
             handovers: records.handovers(&self.claims),
             earnings: EpochEarnings {
-                total,
-                blocks: blocks[blocks.len().saturating_sub(BLOCKS_MAX)..].to_vec(),
+                total: EarningsTotal::of(&blocks.own),
+                blocks: newest(&blocks.own),
+                identity_total: EarningsTotal::of(&all),
+                other_blocks: newest(&blocks.other),
                 error,
             },
             samples: recorded.samples,
@@ -130,12 +142,14 @@ impl EpochView {
     }
 }
 
-fn read_blocks(ledger: &Path, epoch: Epoch) -> (Vec<BlockEarnings>, Option<String>) {
-    match earnings::read(ledger, epoch) {
-        Ok((blocks, 0)) => (blocks, None),
-        Ok((blocks, unreadable)) => (blocks, Some(format!("Unreadable lines in the earnings file: {unreadable}."))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), None),
-        Err(error) => (Vec::new(), Some(format!("The earnings file cannot be read: {error}."))),
+fn read_blocks(ledger: &Path, epoch: Epoch) -> (EpochBlocks, Option<String>) {
+    match EpochBlocks::read(ledger, epoch) {
+        Ok(blocks @ EpochBlocks { unreadable_lines: 0, .. }) => (blocks, None),
+        Ok(blocks) => {
+            let error = format!("Unreadable lines in the earnings file: {}.", blocks.unreadable_lines);
+            (blocks, Some(error))
+        }
+        Err(error) => (EpochBlocks::default(), Some(format!("The earnings file cannot be read: {error}."))),
     }
 }
 
@@ -155,7 +169,8 @@ mod tests {
         let (views, ledger) = (&world.shared.views, world.folder.path());
         for slot in 0..100 {
             let block = BlockEarnings { slot, is_finalized: true, tips: 2, ..BlockEarnings::default() };
-            earnings::append(ledger, &block).unwrap();
+            let detail = tandem_admin::earnings::BlockDetail { earnings: block, ..Default::default() };
+            Records::both(ledger)[0].append(&detail).unwrap();
         }
         let view = EpochView::new(Arc::downgrade(views), Arc::default(), ledger.to_owned(), None);
         let report = view.report(views);
@@ -164,7 +179,7 @@ mod tests {
         assert_eq!((report.cluster.name, report.cluster.stake_lamports), (None, validator.stake_lamports));
         assert_eq!((report.leader_slots as u64, &report.next_leader_slots[..2]), (report.slots_in_epoch, &[4, 8][..]));
         assert_eq!((report.total.produced, report.total.skipped, report.total.unseen), (1, 0, 1));
-        let EpochEarnings { total, blocks, error } = report.earnings;
+        let EpochEarnings { total, blocks, error, .. } = report.earnings;
         assert_eq!((total.tips, blocks.len(), blocks[0].slot, error), (200, BLOCKS_MAX, 36, None));
     }
 }

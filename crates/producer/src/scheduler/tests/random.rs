@@ -19,7 +19,8 @@ fn step() -> impl Strategy<Value = Step> {
             let conflict = Some(Conflict::Vote { account: key(100 + kind), slot });
             Step::Add(match kind {
                 0 | 1 => Unit { queue: Queue::Votes, conflict, ..unit },
-                2 => Unit { queue: Queue::Bundles, ..unit },
+                2..=4 => Unit { queue: Queue::Bundles, ..unit },
+                5 | 6 => Unit { queue: Queue::Bam, ..unit },
                 _ => unit,
             })
         },
@@ -52,7 +53,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_conflict_no_exceeded_limit_and_no_forgotten_unit(steps in proptest::collection::vec(step(), 1..120)) {
+    fn no_conflict_no_overtaking_no_exceeded_limit_and_no_forgotten_unit(steps in proptest::collection::vec(step(), 1..120)) {
         let mut run = Run::new(SchedulerConfig { batches_in_flight_max: 3, workers: 2, ..CONFIG });
         let mut all: AHashMap<u64, Unit> = AHashMap::new();
         let (mut waiting, mut refused) = (HashSet::new(), HashSet::new());
@@ -70,10 +71,15 @@ proptest! {
                 }
                 Step::Next => {
                     if let Ok(batch) = run.scheduler.next_batch(&ALL, u64::MAX, &mut run.drops) {
-                        prop_assert!(batch.ids.len() == 1 || batch.queue != Queue::Bundles);
+                        prop_assert!(batch.ids.len() == 1 || !batch.queue.is_ordered());
                         prop_assert!(batch.ids.is_sorted_by_key(|id| std::cmp::Reverse(all[id].priority())));
                         for id in &batch.ids {
                             prop_assert!(waiting.remove(id) && !refused.contains(id));
+                            let is_overtaken = |earlier: &&u64| {
+                                let is_dropped = run.drops.iter().any(|dropped| dropped.id == **earlier);
+                                *earlier < id && !is_dropped && all[*earlier].queue.is_ordered() && conflict(&all[id], &all[*earlier])
+                            };
+                            prop_assert_eq!(waiting.iter().find(is_overtaken).filter(|_| batch.queue.is_ordered()), None);
                             prop_assert!(flying.iter().flat_map(|other| &other.ids).all(|other| !conflict(&all[id], &all[other])));
                         }
                         flying.push(batch);

@@ -1,17 +1,14 @@
 //! The builder's part in scheduling: it hands paced batches to the workers, and takes their results back.
 
 use {
-    super::{BlockBuilder, working_bank},
-    crate::stages::producer::{
-        execute::{Done, Job},
-        schedule::params_of,
-    },
+    super::{BlockBuilder, slot_time, working_bank},
+    crate::stages::producer::execute::{Done, Job},
     std::time::{Duration, Instant},
     tandem_producer::{
         pacer::Pacer,
-        scheduler::{Outcome, Pause, paced_cost},
+        scheduler::{Outcome, Pause, Queue, paced_cost},
     },
-    tandem_types::Tick,
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Tick},
 };
 
 impl BlockBuilder {
@@ -19,25 +16,32 @@ impl BlockBuilder {
         if let Some(bank) = working_bank(self.open.as_ref(), &self.banks) {
             self.pool.expire(bank);
             self.pool.prefetch(bank);
+            // The waterfall of a window's first block begins with the window before it.
+            let (identity, window) = (**self.shared.views.identity.load(), NUM_CONSECUTIVE_LEADER_SLOTS);
+            let leads = |ahead| bank.leader_at(bank.slot() + ahead).is_some_and(|leader| leader.identity == identity);
+            if self.open.is_none() && !(1..=window).any(leads) {
+                self.pool.flow.take(&self.shared.views);
+            }
         }
     }
 
     /// Gives batches to the workers, and returns why there are no more.
     pub(super) fn hand_out(&mut self, now: Tick, deadline: Option<Tick>) -> Pause {
         let Some(open) = self.open.as_ref().filter(|open| open.takes_transactions()) else { return Pause::Idle };
-        let (room, params) = (self.pacer.as_ref().map_or(u64::MAX, Pacer::room), params_of(open.making.bank()));
+        let (room, slot_time) = (self.pacer.as_ref().map_or(u64::MAX, Pacer::room), slot_time(open.making.bank()));
         let deadline = deadline.filter(|_| self.pacer.is_none() && !open.is_optimistic);
-        let slot_time = Duration::from_nanos(params.tick_ns().saturating_mul(params.ticks_per_slot));
         let block_time = deadline.map_or(slot_time, |end| end.since(open.begun_at).min(slot_time));
         let limit = open.making.bank().block_limits().block_cost;
         let fill_time = self.shared.leading.pacing_fill_time.load().as_deref().copied();
         let paced = paced_cost(limit, now.since(open.begun_at), block_time, fill_time);
         self.pool.prefetch(open.making.bank());
+        self.pool.hold_tips(open.tips.holds_tips());
+        let queues = open.queues(self.supplier.as_deref());
         while (self.workers.out() as u64) < room {
-            match self.pool.next_batch(open.tips.open_queues(), paced) {
+            match self.pool.next_batch(queues, paced) {
                 Ok(batch) => self.workers.give(Job { target: open.target.clone(), batch }),
                 Err(Pause::Idle) if open.tips.is_cranking() && self.workers.out() == 0 => {
-                    self.fail_crank("the block has no room for it");
+                    self.postpone_crank();
                     return Pause::Interrupted;
                 }
                 Err(pause) => return pause,
@@ -47,10 +51,14 @@ impl BlockBuilder {
     }
 
     /// Keeps a batch's accounts locked until it is an entry, so that the entries are in an order in which they could run.
-    pub(super) fn take_back(&mut self, now: Tick, Done { completion, executed }: Done) {
+    pub(super) fn take_back(&mut self, now: Tick, Done { mut completion, executed, worker, ran }: Done) {
+        let periods = self.open.as_mut().map_or(0, |open| open.timeline.add(worker, ran));
+        if completion.queue == Queue::Bam {
+            self.pool.answer_batch(&mut completion, executed.as_ref());
+        }
         if let Some(executed) = executed {
-            if completion.queue.is_atomic() {
-                self.note_atomic(completion.queue, completion.outcomes[0], &executed);
+            if completion.queue.is_ordered() {
+                self.note_ordered(now, completion.queue, completion.outcomes[0], &executed);
             }
             let open = self.open.as_mut().expect("invariant: a block waits for the batches that have committed");
             open.making.add(now, executed, self.pacer.as_mut());
@@ -63,7 +71,7 @@ impl BlockBuilder {
                 Outcome::Committed { .. } | Outcome::Retry | Outcome::NextBlock | Outcome::Dropped => {}
             }
         }
-        self.pool.complete(completion);
+        self.pool.complete(completion, periods);
     }
 
     /// Waits for the batches that have begun, and leaves the others for the next block.

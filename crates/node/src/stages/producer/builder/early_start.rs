@@ -40,6 +40,7 @@ impl BlockBuilder {
             return self.abort_and_lose(now, slot, reason);
         }
         *target = Target::new(making.bank().clone());
+        self.pool.flow.abandon_block();
         self.pool.begin_block(making.bank(), making.data_shreds().0);
         self.shared.views.counters.add("leader_parent_updates", 1);
         // Replay must learn the new parent from us before it finds the marker in the blockstore.

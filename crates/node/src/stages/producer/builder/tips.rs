@@ -1,4 +1,8 @@
-//! The builder's part in tips: it cranks the tip programs before the first bundle, and counts what a block has earned.
+//! The builder's part in tips. A transaction that writes a tip account runs only while our epoch's account is the
+//! receiver, and the builder's percent is within the operator's limit.
+//!
+//! The crank sets the supplier's builder. Without a supplier, or if that crank fails, it sets the identity with 0 %.
+//! Only if that fails too do such transactions run, for their fees.
 
 use {
     super::{BlockBuilder, Open},
@@ -10,109 +14,167 @@ use {
     tandem_bank::Bank,
     tandem_producer::scheduler::{Outcome, Queue},
     tandem_state::Executed,
-    tandem_tips::{Crank, PaymentState, TipPrograms},
-    tandem_types::{Signature, Slot},
+    tandem_tips::{BuilderFee, Crank, PaymentState, TipPrograms},
+    tandem_types::{Pubkey, Signature, Slot, Tick},
 };
 
 /// Holds the tips and bundles of the block in production.
 #[derive(Default)]
 pub(super) struct BlockTips {
-    crank: CrankState,
-    bundles: BundleCounts,
-    /// Lists the committed transactions of bundles and of the crank. They are never scheduled again one by one.
+    state: TipState,
+    /// The batches in flight have to end before the builder changes, so that their tips count for the old one.
+    pub(super) is_draining: bool,
+    /// The cranks for these builders have failed in this block.
+    failed: Vec<BuilderFee>,
+    /// Only the fields about tips, cranks and bundles are set.
+    earned: BlockEarnings,
+    /// Lists the committed transactions of bundles, batches and cranks. They are never scheduled again one by one.
     pub(super) bundled: ahash::AHashSet<Signature>,
 }
 
-#[derive(Clone, Copy, Default)]
-enum CrankState {
-    /// The block's parent is not settled yet, or the node has no tip flags.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum TipState {
+    /// The tips would go to somebody else, or the node has no tip flags.
     #[default]
-    NotPlanned,
-    /// The crank waits or is in flight, and will leave the builder with this percent.
-    Running {
-        builder_percent: u64,
-    },
+    NotOurs,
+    /// The crank for this builder waits or is in flight.
+    Cranking(BuilderFee),
     /// The tips go to us from this balance of the tip accounts on.
-    Done {
-        builder_percent: u64,
-        balance: u64,
-    },
+    Ours { builder: BuilderFee, balance: u64 },
+    /// The block has no room for the crank, so the tips wait for the next one.
+    Postponed,
+    /// No crank can succeed.
     Failed,
 }
 
 impl BlockTips {
-    /// Returns the scheduler's queues that may be served now, in their order.
-    pub(super) fn open_queues(&self) -> &'static [Queue] {
-        match self.crank {
-            CrankState::Running { .. } => &[Queue::TipCrank],
-            CrankState::Done { .. } => &[Queue::Votes, Queue::Bundles, Queue::Transactions],
-            CrankState::NotPlanned | CrankState::Failed => &[Queue::Votes, Queue::Transactions],
-        }
+    pub(super) fn is_cranking(&self) -> bool {
+        matches!(self.state, TipState::Cranking(_))
     }
 
-    pub(super) fn is_cranking(&self) -> bool {
-        matches!(self.crank, CrankState::Running { .. })
+    pub(super) fn holds_tips(&self) -> bool {
+        !matches!(self.state, TipState::Ours { .. } | TipState::Failed)
+    }
+
+    /// Returns the builder in force, while the tips are ours.
+    pub(super) fn builder(&self) -> Option<BuilderFee> {
+        if let TipState::Ours { builder, .. } = self.state { Some(builder) } else { None }
+    }
+
+    /// Counts the tips since the last crank, and returns all that the block has earned by tips.
+    pub(super) fn settle(&mut self, bank: &Bank, programs: &TipPrograms) -> BlockEarnings {
+        let share = |lamports: u64, part: u64, whole: u128| (u128::from(lamports) * u128::from(part) / whole) as u64;
+        if let TipState::Ours { builder, balance } = &mut self.state {
+            let before = std::mem::replace(balance, tip_balance(bank, programs));
+            self.earned.tips += balance.saturating_sub(before);
+            self.earned.builder_share += share(balance.saturating_sub(before), builder.percent, 100);
+        }
+        let left = self.earned.tips - self.earned.builder_share;
+        BlockEarnings { tip_commission: share(left, programs.config.commission_bps.into(), 10_000), ..self.earned }
     }
 }
 
 impl BlockBuilder {
-    /// Plans and queues the crank, once for a block. It waits for the block's final parent, because the signer gives
-    /// only one crank, and a switch of the parent would discard that.
-    pub(super) fn start_crank(&mut self) {
-        let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) else { return };
-        if open.is_optimistic || !matches!(open.tips.crank, CrankState::NotPlanned) {
-            return;
-        }
-        let (bank, builder) = (open.making.bank().clone(), self.shared.leading.builder_fee());
-        let state =
-            bank.account(&programs.payment_state).filter(|state| *state.owner() == programs.config.payment_program);
-        let Some(before) = state.and_then(|state| PaymentState::parse(state.data())) else {
-            return self.fail_crank("the tip payment program has no configuration account on this cluster");
-        };
-        let owner_of = |key: &_| bank.account(key).map(|account| *account.owner());
-        let vote_account = self.shared.views.vote_account.unwrap_or(bank.leader().vote);
-        let crank = Crank::plan(programs, vote_account, bank.epoch(), before, builder, owner_of);
-        open.tips.crank = CrankState::Running { builder_percent: crank.after().builder.percent };
-        if !crank.is_needed() {
-            return self.finish_crank();
-        }
-        match open.signer.sign_tip_crank(&crank, bank.last_blockhash()) {
-            Ok(signed) if self.pool.insert_crank(signed.clone(), &bank) => {}
-            Ok(_) => self.fail_crank("the bank cannot prepare it"),
-            Err(refusal) => self.fail_crank(&refusal.to_string()),
+    /// Cranks for the builder that should be in force. It waits for the block's final parent, because a switch of the
+    /// parent would discard the crank.
+    pub(super) fn steer_tips(&mut self) {
+        while let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) {
+            let (bank, tips) = (open.making.bank(), &mut open.tips);
+            if open.is_optimistic || !matches!(tips.state, TipState::NotOurs | TipState::Ours { .. }) {
+                return;
+            }
+            let own = BuilderFee { account: bank.leader().identity, percent: 0 };
+            let mut builders = self.supplier.iter().map(|supplier| supplier.terms.builder).chain([own]);
+            let wanted = builders.find(|builder| !tips.failed.contains(builder)).or(tips.builder());
+            tips.is_draining = tips.builder().is_some() && wanted != tips.builder() && self.workers.out() > 0;
+            match wanted {
+                None => tips.state = TipState::Failed,
+                Some(_) if wanted == tips.builder() || tips.is_draining => return,
+                Some(builder) => {
+                    tips.settle(bank, programs);
+                    tips.state = TipState::Cranking(builder);
+                    self.queue_crank(builder).into_iter().for_each(|result| self.end_crank(result));
+                }
+            }
         }
     }
 
-    /// Notes what became of the crank or of a bundle. Its accounts must still be locked.
-    pub(super) fn note_atomic(&mut self, queue: Queue, outcome: Outcome, executed: &Executed) {
-        let Some(Open { tips, .. }) = &mut self.open else { return };
-        tips.bundled.extend(executed.signatures());
-        let counts = &self.shared.views.figures.scheduler.bundles;
-        match (queue, outcome) {
-            (Queue::TipCrank, Outcome::Committed { .. }) => self.finish_crank(),
-            (Queue::TipCrank, _) => {
-                self.fail_crank(&executed.first_error().map_or("it was not executed".to_owned(), ToString::to_string));
+    /// Returns the crank's result if it has one at once.
+    fn queue_crank(&mut self, builder: BuilderFee) -> Option<Result<(), String>> {
+        let (open, programs) = (self.open.as_mut()?, self.shared.leading.tips.as_ref()?);
+        let bank = open.making.bank();
+        let Some(crank) = plan(bank, programs, self.shared.views.vote_account, builder) else {
+            return Some(Err("the tip payment program has no configuration account on this cluster".to_owned()));
+        };
+        if !crank.is_needed() {
+            return Some(Ok(()));
+        }
+        match open.signer.sign_tip_crank(&crank, bank.last_blockhash()) {
+            Ok(signed) => (!self.pool.insert_crank(signed, bank)).then(|| Err("the bank cannot prepare it".to_owned())),
+            Err(refusal) => Some(Err(refusal.to_string())),
+        }
+    }
+
+    /// Reads from the bank whose the tips are, whatever the crank has done.
+    fn end_crank(&mut self, result: Result<(), String>) {
+        let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) else { return };
+        let TipState::Cranking(wanted) = open.tips.state else { return };
+        let (bank, tips, views) = (open.making.bank(), &mut open.tips, &self.shared.views);
+        let is_ours = |builder: &BuilderFee| {
+            builder.percent <= self.shared.leading.builder_percent_max
+                && plan(bank, programs, views.vote_account, *builder).is_some_and(|crank| !crank.is_needed())
+        };
+        let builder = payment_state(bank, programs).map(|state| state.builder).filter(is_ours);
+        let balance = tip_balance(bank, programs);
+        tips.state = builder.map_or(TipState::NotOurs, |builder| TipState::Ours { builder, balance });
+        if builder == Some(wanted) {
+            if tips.failed.is_empty() {
+                views.figures.problems.clear(ProblemKind::TipCrankFailed);
             }
+            return;
+        }
+        views.counters.add("tip_cranks_failed", u64::from(tips.failed.is_empty()));
+        tips.failed.push(wanted);
+        let cause = result.err().unwrap_or_else(|| "it has not changed the receiver".to_owned());
+        let loss = if wanted.account == bank.leader().identity { "no bundles and no tips" } else { "no bundles" };
+        let what = format!(
+            "the tip crank for the builder {} failed, so the block of slot {} has {loss}: {cause}",
+            wanted.account,
+            bank.slot()
+        );
+        views.figures.problems.raise(ProblemKind::TipCrankFailed, what, CRANK_REMEDY.to_owned());
+    }
+
+    /// Lets a block that has no room for the crank go on without tips.
+    pub(super) fn postpone_crank(&mut self) {
+        self.pool.clear(Queue::TipCrank);
+        self.open.iter_mut().for_each(|open| open.tips.state = TipState::Postponed);
+        self.shared.views.counters.add("tip_cranks_postponed", 1);
+    }
+
+    /// Notes what became of a crank, a bundle or a batch of BAM. Its accounts must still be locked.
+    pub(super) fn note_ordered(&mut self, now: Tick, queue: Queue, outcome: Outcome, executed: &Executed) {
+        let Some(Open { tips, bam, .. }) = &mut self.open else { return };
+        tips.bundled.extend(executed.committed().map(|(info, _)| info.signature));
+        let (counts, BundleCounts { landed, failed, .. }) =
+            (&self.shared.views.figures.scheduler.bundles, &mut tips.earned.bundles);
+        match (queue, outcome) {
+            (_, Outcome::Retry | Outcome::Heavy { .. } | Outcome::Late | Outcome::NextBlock) => {}
+            (Queue::TipCrank, _) => {
+                tips.earned.crank_fees += executed.committed().map(|(info, _)| info.fee).sum::<u64>();
+                self.end_crank(executed.first_error().map_or(Ok(()), |(_, error)| Err(error.to_string())));
+            }
+            (Queue::Bam, Outcome::Committed { .. }) => (bam.has_committed, bam.active_at) = (true, Some(now)),
+            (Queue::Bam, Outcome::Dropped) => {}
             (_, Outcome::Committed { .. }) => {
-                tips.bundles.landed += 1;
+                *landed += 1;
                 counts.add("landed");
             }
             (_, Outcome::Dropped) => {
-                tips.bundles.failed += 1;
+                *failed += 1;
                 counts.add("failed");
             }
-            (_, Outcome::Retry | Outcome::Heavy { .. } | Outcome::Late | Outcome::NextBlock) => {}
         }
-    }
-
-    /// Lets the block go on without bundles.
-    pub(super) fn fail_crank(&mut self, cause: &str) {
-        let Some(open) = &mut self.open else { return };
-        open.tips.crank = CrankState::Failed;
-        let (slot, views) = (open.signer.slot(), &self.shared.views);
-        views.counters.add("tip_cranks_failed", 1);
-        let what = format!("the tip crank failed, so the block of slot {slot} has no bundles and no tips: {cause}");
-        views.figures.problems.raise(ProblemKind::TipCrankFailed, what, CRANK_REMEDY.to_owned());
     }
 
     /// Drops the waiting bundles unless the slot after `slot` is ours too.
@@ -121,43 +183,17 @@ impl BlockBuilder {
             self.pool.clear(Queue::Bundles);
         }
     }
+}
 
-    /// Publishes what the frozen block of `bank` has earned. It counts once the cluster has finalized the block.
-    pub(super) fn report_earnings(&mut self, bank: &Bank, tips: &BlockTips, transactions: usize) {
-        let (leading, figures) = (&self.shared.leading, &self.shared.views.figures);
-        let (gained, percent) = match (tips.crank, &leading.tips) {
-            (CrankState::Done { builder_percent, balance }, Some(programs)) => {
-                (tip_balance(bank, programs).saturating_sub(balance), builder_percent.min(100))
-            }
-            _ => (0, 0),
-        };
-        let (fees, cost) = (bank.leader_fees(), bank.block_cost());
-        figures.earnings.made(BlockEarnings {
-            slot: bank.slot(),
-            epoch: bank.epoch(),
-            is_finalized: false,
-            transactions: transactions as u64,
-            signature_fees: fees.signature_fees,
-            priority_fees: fees.priority_fees,
-            tips: gained,
-            builder_share: (u128::from(gained) * u128::from(percent) / 100) as u64,
-            compute_units: cost.used,
-            compute_units_limit: cost.limit,
-            bundles: BundleCounts { expired: self.pool.take_expired_bundles(), ..tips.bundles },
-        });
-        if let Some(cause) = leading.why_not_connected() {
-            let what = format!("the block of slot {} was made without the block engine: {cause}", bank.slot());
-            figures.problems.raise(ProblemKind::BlockEngineDisconnected, what, ENGINE_REMEDY.to_owned());
-        }
-    }
+fn plan(bank: &Bank, programs: &TipPrograms, vote_account: Option<Pubkey>, builder: BuilderFee) -> Option<Crank> {
+    let vote_account = vote_account.unwrap_or(bank.leader().vote);
+    let owner_of = |key: &_| bank.account(key).map(|account| *account.owner());
+    Some(Crank::plan(programs, vote_account, bank.epoch(), payment_state(bank, programs)?, builder, owner_of))
+}
 
-    fn finish_crank(&mut self) {
-        let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) else { return };
-        if let CrankState::Running { builder_percent } = open.tips.crank {
-            open.tips.crank = CrankState::Done { builder_percent, balance: tip_balance(open.making.bank(), programs) };
-            self.shared.views.figures.problems.clear(ProblemKind::TipCrankFailed);
-        }
-    }
+fn payment_state(bank: &Bank, programs: &TipPrograms) -> Option<PaymentState> {
+    let account = bank.account(&programs.payment_state)?;
+    PaymentState::parse(account.data()).filter(|_| *account.owner() == programs.config.payment_program)
 }
 
 fn tip_balance(bank: &Bank, programs: &TipPrograms) -> u64 {
@@ -165,4 +201,3 @@ fn tip_balance(bank: &Bank, programs: &TipPrograms) -> u64 {
 }
 
 const CRANK_REMEDY: &str = "check the tip program flags and the identity's balance";
-const ENGINE_REMEDY: &str = "check --block-engine-url and this machine's way to it";

@@ -2,10 +2,7 @@
 
 use {
     super::{TransactionPool, Work},
-    crate::{
-        stages::tpu::is_simple_vote,
-        topology::{VerifiedBundle, VerifiedTransaction},
-    },
+    crate::{stages::tpu::is_simple_vote, topology::VerifiedTransaction},
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     solana_transaction_error::TransactionError,
     tandem_bank::{Bank, PackingFigures},
@@ -20,37 +17,70 @@ type Refusal = &'static str;
 impl TransactionPool {
     /// Queues a transaction that a child of `bank` could process, and counts any other.
     pub fn insert(&mut self, transaction: VerifiedTransaction, bank: &Bank) {
-        if let Err(refusal) = self.admit_transaction(transaction, bank) {
-            self.views.figures.scheduler.dropped.add(refusal);
-        }
+        self.insert_from(if transaction.is_vote { "votes" } else { "transactions" }, transaction, bank);
     }
 
     /// Queues a transaction again whose block was given up. Its signatures were verified when it first came.
     pub fn insert_again(&mut self, transaction: VersionedTransaction, bank: &Bank) {
         if let Some(verified) = already_verified(transaction) {
-            self.insert(verified, bank);
+            self.insert_from("abandoned", verified, bank);
         }
     }
 
     /// Queues a bundle, or counts its refusal. Its payers are not checked, because the bundle itself may fund them.
-    pub fn insert_bundle(&mut self, VerifiedBundle(transactions): VerifiedBundle, bank: &Bank) {
-        match self.describe(Queue::Bundles, transactions, bank) {
-            Ok((unit, work)) => self.enqueue(unit, work),
-            Err(refusal) => self.views.figures.scheduler.bundles.add(refusal),
+    pub fn insert_bundle(&mut self, transactions: Vec<VerifiedTransaction>, bank: &Bank) {
+        if !self.insert_unchecked(Queue::Bundles, "bundles", transactions, bank) {
+            self.views.figures.scheduler.bundles.add("invalid");
         }
     }
 
     /// Queues the leader's own tip crank for the block of `bank`. Returns false if that bank cannot take it.
     pub fn insert_crank(&mut self, crank: VersionedTransaction, bank: &Bank) -> bool {
-        let described = already_verified(crank).and_then(|crank| self.describe(Queue::TipCrank, [crank], bank).ok());
-        described.map(|(unit, work)| self.enqueue(unit, work)).is_some()
+        already_verified(crank).is_some_and(|crank| self.insert_unchecked(Queue::TipCrank, "crank", vec![crank], bank))
+    }
+
+    fn insert_unchecked(
+        &mut self,
+        queue: Queue,
+        origin: &'static str,
+        transactions: Vec<VerifiedTransaction>,
+        bank: &Bank,
+    ) -> bool {
+        let size = transactions.len();
+        self.flow.receive(origin, size);
+        let queued = self.describe(queue, transactions, bank).map(|(unit, work)| self.enqueue(unit, work));
+        queued.map_err(|_| self.flow.lose("invalid", size)).is_ok()
+    }
+
+    fn insert_from(&mut self, origin: &'static str, transaction: VerifiedTransaction, bank: &Bank) {
+        self.flow.receive(origin, 1);
+        self.admit_or_defer(transaction, bank.block_height() + DEFERRED_BLOCKS_MAX, bank);
+    }
+
+    /// Looks again at the transactions whose blockhash was unknown, because their sender may be ahead of our replay.
+    pub(super) fn retry_deferred(&mut self, bank: &Bank) {
+        for (transaction, last_height) in std::mem::take(&mut self.deferred) {
+            self.admit_or_defer(transaction, last_height, bank);
+        }
+    }
+
+    fn admit_or_defer(&mut self, verified: VerifiedTransaction, last_height: u64, bank: &Bank) {
+        let transaction = &verified.transaction;
+        let is_unknown = bank.blockhash_last_valid_block_height(transaction.message.recent_blockhash()).is_none();
+        let may_wait = bank.block_height() < last_height && self.deferred.len() < DEFERRED_MAX;
+        if is_unknown && may_wait && !verified.is_vote && !transaction.uses_durable_nonce() {
+            self.deferred.push((verified, last_height));
+        } else if let Err(refusal) = self.admit_transaction(verified, bank) {
+            self.views.figures.scheduler.dropped.add(refusal);
+            self.flow.lose(refusal, 1);
+        }
     }
 
     fn admit_transaction(&mut self, verified: VerifiedTransaction, bank: &Bank) -> Result<(), Refusal> {
         // Under Alpenglow a vote transaction decides nothing, so it competes and pays like any other.
         let vote = (verified.is_vote && !bank.is_alpenglow()).then(|| vote_conflict(&verified.transaction)).flatten();
         let queue = if vote.is_some() { Queue::Votes } else { Queue::Transactions };
-        let (mut unit, work) = self.describe(queue, [verified], bank)?;
+        let (mut unit, work) = self.describe(queue, [verified], bank).map_err(|_| "invalid")?;
         let tx = &work.transactions[0];
         (unit.message_hash, unit.conflict) = (Some(*tx.message_hash()), vote);
         let Some((payer, fee)) = work.fee else {
@@ -58,7 +88,7 @@ impl TransactionPool {
             self.enqueue(unit, work);
             return Ok(());
         };
-        let arrival = bank.check_arrival(tx, fee).map_err(|error| refusal_of(&error))?;
+        let arrival = bank.check_arrival(tx, fee).map_err(|error| label_of(&error))?;
         unit.conflict = arrival.nonce.map(|account| Conflict::Nonce { account, value: *tx.recent_blockhash() });
         self.enqueue(unit, work);
         self.fit_offers(&payer, arrival.spendable, bank);
@@ -82,15 +112,16 @@ impl TransactionPool {
         }
     }
 
-    /// Prepares the transactions of one unit, and sums what they pay, cost and lock.
-    fn describe(
+    /// Prepares the transactions of one unit, and sums what they pay, cost and lock. A failure has the index of the
+    /// transaction, and its error if it could be prepared.
+    pub(super) fn describe(
         &self,
         queue: Queue,
         transactions: impl IntoIterator<Item = VerifiedTransaction>,
         bank: &Bank,
-    ) -> Result<(Unit, Work), Refusal> {
+    ) -> Result<(Unit, Work), (usize, Option<TransactionError>)> {
         let (id, prepared_by) = (self.next_id, bank.prepared_by());
-        let lifetime = if queue.is_atomic() { BUNDLE_BLOCKS_MAX } else { BLOCKHASH_BLOCKS_MAX };
+        let lifetime = if queue.is_ordered() { BUNDLE_BLOCKS_MAX } else { BLOCKHASH_BLOCKS_MAX };
         let mut unit = Unit::empty(id, queue, bank.block_height() + lifetime);
         // An ordinary transaction is alone in its unit, and a vector would otherwise make room for four.
         let (prepared, costs) = (Vec::with_capacity(1), Vec::with_capacity(1));
@@ -102,21 +133,23 @@ impl TransactionPool {
             prepared_by,
             fee: None,
             priority: 0,
+            is_atomic: queue.is_ordered(),
             copied_bytes: 0,
             is_prefetched: false,
         };
-        for VerifiedTransaction { transaction, bytes, message_hash, .. } in transactions {
-            let tx = bank.prepare_hashed(transaction, message_hash).map_err(|_| "invalid")?;
+        for (index, VerifiedTransaction { transaction, bytes, message_hash, .. }) in
+            transactions.into_iter().enumerate()
+        {
+            let tx = bank.prepare_hashed(transaction, message_hash).map_err(|_| (index, None))?;
             let PackingFigures { reward, fee, cost, alloc_bytes, asked } =
-                bank.packing_figures(&tx).ok_or("invalid")?;
-            unit.transactions += 1;
+                bank.packing_figures(&tx).ok_or_else(|| (index, bank.check_without_payer(&tx).err()))?;
+            unit.add_transaction(
+                cost,
+                tx.account_keys().iter().enumerate().map(|(at, key)| (*key, tx.is_writable(at))),
+            );
             unit.reward = unit.reward.saturating_add(reward);
-            unit.cost = unit.cost.saturating_add(cost);
             unit.alloc_bytes = unit.alloc_bytes.saturating_add(alloc_bytes);
             unit.entry_bytes += bytes;
-            for (index, key) in tx.account_keys().iter().enumerate() {
-                if tx.is_writable(index) { unit.writes.push(*key) } else { unit.reads.push(*key) }
-            }
             let last_valid = bank.blockhash_last_valid_block_height(tx.recent_blockhash());
             if let Some(height) = last_valid.filter(|height| *height >= bank.block_height()) {
                 unit.last_block_height = unit.last_block_height.min(height);
@@ -125,9 +158,7 @@ impl TransactionPool {
             work.transactions.push(tx);
             work.costs.push(asked);
         }
-        if unit.transactions > 1 {
-            unit.merge_accounts();
-        }
+        unit.pays_tip = queue != Queue::TipCrank && unit.writes.iter().any(|key| self.tip_accounts.contains(key));
         work.priority = unit.priority();
         Ok((unit, work))
     }
@@ -143,7 +174,7 @@ fn vote_conflict(transaction: &VersionedTransaction) -> Option<Conflict> {
     Some(Conflict::Vote { account: vote.vote_account, slot: vote.last_slot()? })
 }
 
-fn refusal_of(error: &TransactionError) -> Refusal {
+pub(super) fn label_of(error: &TransactionError) -> Refusal {
     use TransactionError::{
         AccountNotFound, AlreadyProcessed, BlockhashNotFound, InsufficientFundsForFee, InsufficientFundsForRent,
         InvalidAccountForFee,
@@ -158,6 +189,9 @@ fn refusal_of(error: &TransactionError) -> Refusal {
     }
 }
 
+const DEFERRED_BLOCKS_MAX: u64 = 8;
+/// Looking at this many again takes a fraction of a millisecond for each block.
+const DEFERRED_MAX: usize = 4_096;
 /// This bounds the work that one arrival causes, however many offers its payer has.
 const OFFERS_CHECKED_MAX: usize = 4;
 /// A blockhash is good for this many blocks. A transaction with a durable nonce waits no longer than that either.

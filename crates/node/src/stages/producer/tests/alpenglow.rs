@@ -1,5 +1,6 @@
 //! A leader window is made from its claims, and what is sent replays to what we froze.
 
+mod bam;
 mod early_start;
 mod pool;
 mod slow_batch;

@@ -100,7 +100,7 @@ export function lineChart (id, samples, { fields, format, describe }) {
 
 // Draws the compute units of each block, and marks the blocks that the cluster has skipped.
 export function blockChart (id, blocks, { format, describe }) {
-  if (blocks.length === 0) return drawEmpty(id, 'This machine has made no block in this epoch')
+  if (blocks.length === 0) return drawEmpty(id, 'The identity has made no block in this epoch')
   const width = byId(id).clientWidth
   const step = Math.min((width - LEFT) / blocks.length, 24)
   const x = (index) => width - (blocks.length - index) * step
@@ -168,7 +168,7 @@ export function historyChart (id, { buckets, total, earnings }, handovers) {
     top: 190,
     height: 32,
     title: 'Fees and tips',
-    summary: `${sol(earnings.total.signature_fees + earnings.total.priority_fees + earnings.total.tips)} SOL on this machine`,
+    summary: `${sol(earnings.identity_total.signature_fees + earnings.identity_total.priority_fees + earnings.identity_total.tips)} SOL`,
     parts: (bucket) => [[bucket.earned, 'earned']],
     full: () => mostEarned
   }]

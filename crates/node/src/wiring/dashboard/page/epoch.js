@@ -1,6 +1,6 @@
-// Shows /epoch.json: the key figures, the epoch's history with its handovers, the charts and this machine's blocks.
-/* global balance, blockChart, compact, count, day, dayAndTime, duration, fill, fillTable, historyChart, html, isSet,
-   lineChart, millis, number, percent, progress, sentence, sol, time, totals */
+// Shows /epoch.json: the key figures, the epoch's history with its handovers, and the charts.
+/* global balance, compact, count, day, dayAndTime, duration, fill, fillTable, historyChart, html, isSet, lineChart,
+   millis, number, percent, progress, sentence, showBlocks, time */
 
 function tile (id, title, [value, unit], ...details) {
   return html('div', { id, class: 'card' }, html('h2', {}, title),
@@ -97,34 +97,6 @@ function showCharts ({ samples, slot_ms: slotMs }) {
   })
   fill('tps-now', isSet(tps) && `${number(tps)} TPS, ${number(slotMs)} ms slots`)
   lineChart('tps', samples, { fields: ['tps'], format: compact, describe: (sample) => `${number(sample.tps)} transactions a second.` })
-}
-
-function showBlocks ({ total, blocks, error }) {
-  const fullness = (block) => percent(block.compute_units, block.compute_units_limit)
-  const slot = (block) => number(block.slot) + (block.is_finalized ? '' : ' (skipped)')
-  fill('units-now', total.blocks > 0 && `${compact(total.compute_units / total.blocks)} mean`)
-  blockChart('units', blocks, {
-    format: compact,
-    describe: (block) => `Slot ${slot(block)}: ${number(block.compute_units)} units, ${fullness(block)} of the limit.`
-  })
-  fill('earned', totals([
-    ['Finalized blocks', number(total.blocks)],
-    ['Signature fees', `${sol(total.signature_fees)} SOL`],
-    ['Priority fees', `${sol(total.priority_fees)} SOL`],
-    ['Tips', `${sol(total.tips)} SOL`],
-    ['Block builder\'s share of tips', total.builder_share > 0 && `${sol(total.builder_share)} SOL`],
-    ['Bundles landed', total.bundles_landed > 0 && number(total.bundles_landed)]
-  ]))
-  fillTable('blocks', [...blocks].reverse().map((block) => [
-    { text: slot(block), tone: block.is_finalized ? '' : 'bad' },
-    number(block.transactions),
-    `${number(block.compute_units)} (${fullness(block)})`,
-    ...[block.signature_fees, block.priority_fees, block.tips].map((lamports) => (block.is_finalized ? sol(lamports) : '–')),
-    `${number(block.bundles.landed)} / ${number(block.bundles.failed)} / ${number(block.bundles.expired)}`
-  ]))
-  fill('blocks-note', error && html('strong', { class: 'warn' }, `${error} `),
-    'Amounts are in SOL, and tips include the stakers\' share. The other machine\'s blocks are on its own page. ',
-    html('code', {}, 'validator blocks'), ' lists older blocks.')
 }
 
 export function showEpoch (report, pair) {

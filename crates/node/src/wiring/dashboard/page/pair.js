@@ -132,7 +132,11 @@ function showStrip ({ slots, machines }) {
 }
 
 function showFacts ({ node, store, store_error: storeError }) {
-  const { block_engine: engine, vote_path: path } = node
+  const { block_engine: engine, bam, vote_path: path } = node
+  const service = (status) => (status.is_connected
+    ? `connected to ${status.region ?? status.url}, which takes ${status.builder_percent}% of the tips` +
+      (status.has_stream === false ? ', but has opened no stream' : '')
+    : status.last_error ?? 'not logged in')
   const hold = store?.held && store.hold
   fill('facts', terms([
     ['Slots', `${number(node.tip)} processed, ${number(node.root)} finalized`],
@@ -142,9 +146,8 @@ function showFacts ({ node, store, store_error: storeError }) {
     ['Vote store', storeError ? html('span', { class: 'bad' }, `no answer: ${storeError}`) : store?.store ?? node.store],
     ['Vote writes', path.votes > 0 && `${millis(path.record_p50_us)} median, ${millis(path.record_p99_us)} at the 99th percentile`],
     ['Failover hold', hold && `by ${hold.by}, ${hold.until ? `until ${dayAndTime(hold.until)}` : 'with no end'}: ${hold.reason}`],
-    ['Block engine', engine && (engine.is_connected
-      ? `connected to ${engine.region ?? engine.url}, which takes ${engine.builder_percent}% of the tips`
-      : engine.last_error ?? 'not logged in')],
+    ['Block engine', engine && service(engine)],
+    ['BAM', bam && service(bam) + (isSet(bam.round_trip_us) ? `; round trip ${millis(bam.round_trip_us)}` : '')],
     ['Free space', node.disks.map((disk) => `${disk.name} ${bytes(disk.free_bytes)}`).join(', ')]
   ]))
 }

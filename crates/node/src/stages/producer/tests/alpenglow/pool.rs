@@ -2,7 +2,7 @@
 
 use {
     super::*,
-    crate::{leading::LeadingState, topology::VerifiedBundle},
+    crate::leading::{LeadingState, Supplier},
     solana_system_transaction::transfer,
     tandem_admin::problem::ProblemKind,
     tandem_tips::TipConfig,
@@ -34,7 +34,7 @@ pub(super) fn finish(case: &mut Case) -> usize {
 }
 
 #[test]
-fn offers_that_cannot_pay_or_have_expired_never_reach_the_queue() {
+fn offers_that_cannot_pay_or_land_never_reach_the_queue() {
     let mut case = producing();
     let (blockhash, poor, to) = (case.world.root.last_blockhash(), Keypair::new(), Pubkey::new_from_array([9; 32]));
     let two_fees = case.world.root.minimum_balance(0) + 10_000;
@@ -46,7 +46,7 @@ fn offers_that_cannot_pay_or_have_expired_never_reach_the_queue() {
     }
     send(&mut case, transfer(&leader(), &to, SOL, Hash::new_from_array([1; 32])));
     send(&mut case, transfer(&leader(), &poor.pubkey(), two_fees, blockhash));
-    assert_eq!(dropped(&case), [("duplicate", 1), ("expired", 1), ("fee_payer", 198)]);
+    assert_eq!(dropped(&case), [("duplicate", 1), ("fee_payer", 198)]);
     assert_eq!(finish(&mut case), 2);
 }
 
@@ -102,6 +102,21 @@ fn the_queue_always_holds_a_payers_best_offers_that_can_still_land() {
 }
 
 #[test]
+fn a_transaction_that_comes_before_its_blockhash_is_replayed_waits_for_a_few_blocks() {
+    let mut case = new_case();
+    let mut bank = frozen(&case.world.root, 1);
+    for blockhash in [bank.last_blockhash(), Hash::new_unique()] {
+        send(&mut case, offer(&leader(), 1, blockhash));
+    }
+    for slot in 2..=9 {
+        assert_eq!(dropped(&case), []);
+        case.tell(ProducerInput::Frozen(bank.clone()));
+        bank = frozen(&bank, slot);
+    }
+    assert_eq!((case.stage.builder.pool.best().count(), dropped(&case)), (1, vec![("expired", 1)]));
+}
+
+#[test]
 fn the_old_owner_passes_on_its_queue_and_the_transactions_of_its_abandoned_block() {
     let mut case = producing();
     let transaction = offer(&leader(), 1, case.world.root.last_blockhash());
@@ -131,7 +146,11 @@ fn without_a_crank_a_block_has_no_bundles_and_no_stranger_calls_the_tip_program(
     case.ready(1, case.root());
     assert_eq!(case.claim(true), Some(1));
     let (blockhash, to) = (case.world.root.last_blockhash(), Pubkey::new_from_array([9; 32]));
-    let bundle = VerifiedBundle(vec![case.world.verified(transfer(&leader(), &to, SOL, blockhash))]);
+    let builder = tandem_tips::BuilderFee { account: to, percent: 0 };
+    let terms = tandem_block_engine::Terms { builder, shred_receivers: Vec::new(), tpu: None, leader_feed: None };
+    let service = tandem_producer::block_source::Service::Engine;
+    case.world.shared.leading.supplier.store(Some(Arc::new(Supplier { service, generation: 1, terms })));
+    let bundle = Supplied::Bundle(1, vec![case.world.verified(transfer(&leader(), &to, SOL, blockhash))]);
     case.world.writers.bundles.waits().send(bundle).expect("a reader");
     send(&mut case, transfer(&leader(), &payment_program, SOL, blockhash));
     send(&mut case, transfer(&leader(), &to, 2 * SOL, blockhash));

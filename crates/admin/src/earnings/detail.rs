@@ -1,0 +1,192 @@
+//! Explains what a block has earned: what became of the transactions on offer, and how its time was used.
+
+use {
+    super::{BlockEarnings, Source},
+    serde::{Deserialize, Serialize},
+    std::{cmp::Reverse, collections::BTreeMap},
+};
+
+/// A block's timeline has this many periods, of which 40 make a slot. JavaScript's numbers hold a bit for each.
+pub const PERIODS: usize = 50;
+
+/// Holds all that is recorded of one block.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BlockDetail {
+    pub earnings: BlockEarnings,
+    pub flow: Flow,
+    pub duration_us: u64,
+    pub period_us: u64,
+    /// Has for each worker and period the percent of the time in which it executed. The last period has all the rest.
+    pub workers: Vec<Vec<u8>>,
+    /// Lists the accounts whose writers have cost most, the busiest first.
+    pub accounts: Vec<BusyAccount>,
+    pub account_cost_limit: u64,
+}
+
+/// Counts transactions since our previous block, or since the leader window before ours. All that were waiting or
+/// have arrived are lost, still waiting or in the block.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Flow {
+    pub waiting_before: u64,
+    /// Counts the arrivals by their origin.
+    pub received: BTreeMap<String, u64>,
+    /// Counts the losses by their reason.
+    pub lost: BTreeMap<String, u64>,
+    pub waiting_after: u64,
+    pub landed: u64,
+}
+
+/// Describes an account that much of a block has written.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BusyAccount {
+    pub address: String,
+    pub compute_units: u64,
+    /// Has a bit for each period in which it was written, the lowest for the first.
+    pub periods: u64,
+}
+
+/// Is one row of the waterfall from received to landed transactions.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Step {
+    pub name: String,
+    pub label: String,
+    pub change: i64,
+}
+
+impl BlockDetail {
+    /// Returns the record with its waterfall and its explanation, as the dashboard and `validator blocks` give it.
+    pub fn report(&self, is_this_machine: bool) -> serde_json::Value {
+        let mut report = serde_json::json!(self);
+        report["is_this_machine"] = is_this_machine.into();
+        report["explanation"] = self.explanation().into();
+        report["waterfall"] = serde_json::json!(self.waterfall());
+        report
+    }
+
+    /// Returns the arrivals and then the losses, the largest first. Their sum is the number of landed transactions.
+    pub fn waterfall(&self) -> Vec<Step> {
+        let step = |name: &str, count: u64, sign: i64| {
+            let label = LABELS.iter().find(|(known, _)| *known == name).map_or(name, |(_, label)| label).to_owned();
+            Step { name: name.to_owned(), label, change: sign * i64::try_from(count).unwrap_or(i64::MAX) }
+        };
+        let sorted = |counts: &BTreeMap<String, u64>, sign| {
+            let mut steps = Vec::from_iter(counts.iter().map(|(name, count)| step(name, *count, sign)));
+            steps.sort_by_key(|step| Reverse(step.change.abs()));
+            steps
+        };
+        let Flow { waiting_before, received, lost, waiting_after, .. } = &self.flow;
+        let (first, last) = (step("waiting_before", *waiting_before, 1), step("waiting_after", *waiting_after, -1));
+        let steps = [vec![first], sorted(received, 1), sorted(lost, -1), vec![last]].concat();
+        steps.into_iter().filter(|step| step.change != 0).collect()
+    }
+
+    /// Names in one sentence what has limited the block's earnings most.
+    pub fn explanation(&self) -> String {
+        let (block, waiting) = (&self.earnings, self.flow.waiting_after);
+        let is_full = |used: u64, limit: u64| used >= limit - limit / 10;
+        let full_account = self.accounts.first().filter(|it| is_full(it.compute_units, self.account_cost_limit));
+        // A transaction that is a copy, or in another block, was never ours to earn from.
+        let is_loss =
+            |step: &Step| step.change < 0 && !["duplicate", "processed", "waiting_after"].contains(&&*step.name);
+        let loss =
+            self.waterfall().into_iter().find(is_loss).filter(|step| step.change.unsigned_abs() > self.flow.landed);
+        if !block.is_finalized {
+            "The cluster skipped this block, so it earned nothing.".to_owned()
+        } else if is_full(block.compute_units, block.compute_units_limit) {
+            "The block was full, so only higher prices would have earned more.".to_owned()
+        } else if block.source == Some(Source::Bam) && loss.is_none() {
+            "BAM chose the transactions, and sent no more in time.".to_owned()
+        } else if let Some(account) = full_account.filter(|_| waiting > 0) {
+            format!(
+                "The account {} reached its limit of compute units, and {waiting} transactions had to wait.",
+                account.address
+            )
+        } else if waiting > self.flow.landed / 2 && self.busy_percent() >= 70 {
+            format!(
+                "The workers were busy for {} % of the time, and {waiting} transactions had to wait.",
+                self.busy_percent()
+            )
+        } else if let Some(Step { label, change, .. }) = loss {
+            format!("More transactions were lost than landed. The largest loss was {}: {label}.", -change)
+        } else if waiting > self.flow.landed / 2 {
+            format!(
+                "The workers had time, but {waiting} transactions waited for accounts or the crank, or came at the very end."
+            )
+        } else {
+            "There was room for more, but few transactions arrived.".to_owned()
+        }
+    }
+
+    fn busy_percent(&self) -> u64 {
+        let busy: u64 = self.workers.iter().flatten().map(|percent| u64::from(*percent)).sum();
+        busy.saturating_mul(self.period_us) / self.duration_us.saturating_mul(self.workers.len() as u64).max(1)
+    }
+}
+
+const LABELS: [(&str, &str); 24] = [
+    ("waiting_before", "Already in the queue"),
+    ("transactions", "Transactions"),
+    ("votes", "Votes"),
+    ("bundles", "In bundles"),
+    ("bam", "In BAM's batches"),
+    ("crank", "Tip cranks"),
+    ("abandoned", "Queued again after an abandoned block"),
+    ("unverified", "Malformed or wrongly signed"),
+    ("duplicate", "Copies of another one"),
+    ("processed", "Landed in an earlier block"),
+    ("expired", "Expired"),
+    ("fee_payer", "The payer cannot pay"),
+    ("invalid", "Invalid accounts or budget"),
+    ("queue_full", "Too cheap for the full queue"),
+    ("superseded", "Replaced by a later vote or a better offer"),
+    ("tip_program", "Named the tip payment program"),
+    ("too_costly", "Too large or too slow for a block"),
+    ("no_room", "No room left in the block"),
+    ("not_leader", "Came outside their slot"),
+    ("failed", "Refused at execution"),
+    ("bundle_failed", "In bundles that failed"),
+    ("block_closed", "Running when the block ended"),
+    ("block_abandoned", "In an abandoned block"),
+    ("waiting_after", "Still in the queue"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_explanation_names_the_limit_that_was_met() {
+        let explain = |change: fn(&mut BlockDetail)| {
+            let earnings = BlockEarnings { is_finalized: true, compute_units_limit: 100, ..BlockEarnings::default() };
+            let flow = Flow { landed: 10, waiting_after: 50, ..Flow::default() };
+            let mut block = BlockDetail {
+                earnings,
+                flow,
+                duration_us: 10,
+                period_us: 5,
+                account_cost_limit: 40,
+                ..Default::default()
+            };
+            change(&mut block);
+            block.explanation()
+        };
+        type Change = fn(&mut BlockDetail);
+        let cases: [(Change, &str); 7] = [
+            (|it| it.earnings.is_finalized = false, "skipped"),
+            (|it| it.earnings.compute_units = 95, "was full"),
+            (
+                |it| it.accounts = vec![BusyAccount { address: "Pool".into(), compute_units: 39, periods: 1 }],
+                "account Pool",
+            ),
+            (|it| it.workers = vec![vec![100, 60]], "busy for 80 %"),
+            (
+                |it| it.flow.lost = [("duplicate".into(), 99), ("fee_payer".into(), 11)].into(),
+                "11: The payer cannot pay",
+            ),
+            (|_| {}, "had time"),
+            (|it| it.flow.waiting_after = 0, "few transactions"),
+        ];
+        cases.into_iter().for_each(|(change, part)| assert!(explain(change).contains(part), "{}", explain(change)));
+    }
+}

@@ -1,0 +1,129 @@
+//! Verifies what a block engine or BAM sends, on threads with a low priority, and gives it to the producer.
+
+use {
+    crate::{
+        stages::tpu::verify_each,
+        topology::{BlockEngineOut, Shared, Supplied, VerifiedBatch, VerifiedTransaction},
+    },
+    rayon::{ThreadPool, prelude::*},
+    tandem_block_engine::{
+        Session,
+        bam::{Batch, Refusal},
+    },
+    tandem_entry::TOGETHER,
+};
+
+pub(super) struct Intake<'a> {
+    pub shared: &'a Shared,
+    pub out: &'a BlockEngineOut,
+    pub verifiers: &'a ThreadPool,
+    pub generation: u64,
+}
+
+impl Intake<'_> {
+    pub(super) fn take_packets(&self, packets: &[Vec<u8>]) {
+        let (counters, mut taken) = (&self.shared.views.counters, 0);
+        for verified in packets.chunks(PACKETS_AT_ONCE).flat_map(|packets| self.verify(packets.iter())).flatten() {
+            taken += 1;
+            self.out.transactions.offer(verified);
+        }
+        counters.add("block_engine_packets", packets.len() as u64);
+        counters.add("block_engine_packets_refused", packets.len() as u64 - taken);
+    }
+
+    pub(super) fn take_bundles(&self, bundles: &[Vec<Vec<u8>>]) {
+        let (is_near, counts) = (self.leads_soon(), &self.shared.views.figures.scheduler.bundles);
+        if !is_near {
+            return bundles.iter().for_each(|_| counts.add("not_leader"));
+        }
+        for bundles in bundles.chunks(PACKETS_AT_ONCE) {
+            for bundle in self.verifiers.install(|| bundles.par_iter().map(|it| verify_bundle(it)).collect::<Vec<_>>())
+            {
+                match bundle.map(|bundle| self.out.bundles.offer(Supplied::Bundle(self.generation, bundle))) {
+                    None => counts.add("invalid"),
+                    Some(false) => counts.add("queue_full"),
+                    Some(true) => {}
+                }
+            }
+        }
+    }
+
+    /// Returns whether there were batches, and the producer had room for them.
+    pub(super) fn take_batches(&self, session: &mut Session) -> bool {
+        let room = if self.out.bundles.fill_percent() < 50 { PACKETS_AT_ONCE } else { 0 };
+        let batches = Vec::from_iter(std::iter::from_fn(|| session.next_batch()).take(room));
+        if batches.is_empty() {
+            return false;
+        }
+        self.shared.views.counters.add("bam_batches", batches.len() as u64);
+        let mut verified = self.verify(batches.iter().flat_map(|batch| batch.packets.iter().flatten())).into_iter();
+        for Batch { last_slot, is_atomic, packets, reply } in batches {
+            let transactions = packets.and_then(|packets| check_batch(verified.by_ref().take(packets.len()).collect()));
+            self.out
+                .bundles
+                .offer(Supplied::Batch(self.generation, VerifiedBatch { last_slot, is_atomic, transactions, reply }));
+        }
+        true
+    }
+
+    fn verify<'a>(&self, packets: impl Iterator<Item = &'a Vec<u8>>) -> Vec<Option<VerifiedTransaction>> {
+        let packets = Vec::from_iter(packets.map(Vec::as_slice));
+        self.verifiers
+            .install(|| packets.par_chunks(TOGETHER).flat_map_iter(|some| verify_each(some, |_, _| true)).collect())
+    }
+
+    fn leads_soon(&self) -> bool {
+        let (bank, owner) = (self.shared.views.chain.load().processed.clone(), self.shared.leading.owner.load());
+        let mut leaders = (1..=BUNDLE_SLOTS_AHEAD).filter_map(|ahead| bank.leader_at(bank.slot() + ahead));
+        owner.as_ref().is_some_and(|owner| leaders.any(|leader| leader.identity == owner.0))
+    }
+}
+
+/// Returns a bundle of one to five distinct transactions that are all well formed and signed.
+fn verify_bundle(packets: &[Vec<u8>]) -> Option<Vec<VerifiedTransaction>> {
+    if !(1..=BUNDLE_TRANSACTIONS_MAX).contains(&packets.len()) {
+        return None;
+    }
+    let verified = verify_each(&Vec::from_iter(packets.iter().map(Vec::as_slice)), |_, _| true);
+    let verified: Vec<_> = verified.into_iter().collect::<Option<_>>()?;
+    let is_repeated =
+        |at: usize| verified[..at].iter().any(|earlier| earlier.message_hash == verified[at].message_hash);
+    (!(0..verified.len()).any(is_repeated)).then_some(verified)
+}
+
+fn check_batch(verified: Vec<Option<VerifiedTransaction>>) -> Result<Vec<VerifiedTransaction>, Refusal> {
+    let verified = verified.into_iter().enumerate().map(|(index, it)| it.ok_or(Refusal::Malformed(index)));
+    let transactions: Vec<VerifiedTransaction> = verified.collect::<Result<_, _>>()?;
+    transactions.iter().position(|it| it.is_vote).map_or(Ok(transactions), |index| Err(Refusal::Vote(index)))
+}
+
+const BUNDLE_TRANSACTIONS_MAX: usize = 5;
+/// Bundles are taken if one of so many slots after the newest block is ours.
+const BUNDLE_SLOTS_AHEAD: u64 = 12;
+const PACKETS_AT_ONCE: usize = 128;
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::stages::testing::leader,
+        tandem_types::{Hash, Pubkey},
+    };
+
+    #[test]
+    fn a_bundle_with_any_fault_is_dropped_whole() {
+        let transfer = |lamports| {
+            let transfer =
+                solana_system_transaction::transfer(&leader(), &Pubkey::default(), lamports, Hash::default());
+            wincode::serialize(&tandem_types::VersionedTransaction::from(transfer)).expect("bytes")
+        };
+        let good: Vec<Vec<u8>> = (1..=6).map(transfer).collect();
+        assert_eq!(verify_bundle(&good[..5]).map(|bundle| bundle.len()), Some(5));
+        let mut forged = transfer(7);
+        forged[10] ^= 1;
+        let with = |last: Vec<u8>| [&good[..2], &[last]].concat();
+        for bad in [vec![], good.clone(), with(transfer(1)), with(forged), with(vec![]), with(vec![0; 5_000])] {
+            assert!(verify_bundle(&bad).is_none());
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Publishes what a finished block has earned, and raises a problem if a configured service has not supplied it.
+
+use {
+    super::{BlockBuilder, bam::BlockBam, tips::BlockTips},
+    tandem_admin::{
+        earnings::{BlockDetail, BlockEarnings, BundleCounts, Source},
+        problem::ProblemKind,
+    },
+    tandem_bank::Bank,
+    tandem_producer::block_source::Service,
+    tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
+};
+
+impl BlockBuilder {
+    /// Publishes the record of the frozen block of `bank`. It counts once the cluster has finalized the block.
+    pub(super) fn report_block(
+        &mut self,
+        bank: &Bank,
+        (tips, bam): (&mut BlockTips, &BlockBam),
+        timeline: BlockDetail,
+        transactions: usize,
+    ) {
+        let by_tips = self.shared.leading.tips.map(|programs| tips.settle(bank, &programs)).unwrap_or_default();
+        let supplier = self.supplier.as_ref().filter(|supplier| tips.builder() == Some(supplier.terms.builder));
+        let source = match supplier.map(|supplier| supplier.service) {
+            _ if bam.has_committed => Source::Bam,
+            Some(Service::Bam) if !bam.has_stalled => Source::Bam,
+            Some(Service::Engine) => Source::BlockEngine,
+            Some(Service::Bam) | None => Source::OwnQueue,
+        };
+        let (fees, cost) = (bank.leader_fees(), bank.block_cost());
+        let earnings = BlockEarnings {
+            slot: bank.slot(),
+            epoch: bank.epoch(),
+            transactions: transactions as u64,
+            signature_fees: fees.signature_fees,
+            priority_fees: fees.priority_fees,
+            compute_units: cost.used,
+            compute_units_limit: cost.limit,
+            bundles: BundleCounts { expired: self.pool.take_expired_bundles(), ..by_tips.bundles },
+            source: Some(source),
+            ..by_tips
+        };
+        let (flow, account_cost_limit) = (self.pool.flow.take(&self.shared.views), bank.block_limits().account_cost);
+        self.shared.views.figures.earnings.made(BlockDetail {
+            earnings: earnings.with_net(),
+            flow,
+            account_cost_limit,
+            ..timeline
+        });
+        self.report_missing_services(bank, source, bam);
+    }
+
+    fn report_missing_services(&self, bank: &Bank, source: Source, bam: &BlockBam) {
+        let (leading, problems, slot) = (&self.shared.leading, &self.shared.views.figures.problems, bank.slot());
+        let why_not = |service| {
+            let session = leading.session(service);
+            let cause = || session.last_error.clone().unwrap_or_else(|| "the login has not ended yet".to_owned());
+            session.terms.is_none().then(cause)
+        };
+        if source == Source::Bam {
+            return problems.clear(ProblemKind::BamDisconnected);
+        }
+        if leading.server(Service::Bam).is_some() {
+            let otherwise =
+                if bam.has_stalled { "it sent no batch that could run" } else { "its builder was not in force" };
+            let cause = why_not(Service::Bam).unwrap_or_else(|| otherwise.to_owned());
+            let what = format!("the block of slot {slot} was made without BAM: {cause}");
+            problems.raise(
+                ProblemKind::BamDisconnected,
+                what,
+                "check --bam-url and this machine's way to it".to_owned(),
+            );
+        }
+        // BAM's session has closed the engine's.
+        let is_wanted = leading.server(Service::Engine).is_some() && why_not(Service::Bam).is_some();
+        // A server may open its stream only with the first bundle, so it has until the end of the window.
+        let lacks_stream =
+            (slot + 1).is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) && !leading.session(Service::Engine).has_stream;
+        let cause =
+            why_not(Service::Engine).or_else(|| lacks_stream.then(|| "it has opened no stream of bundles".to_owned()));
+        if let Some(cause) = cause.filter(|_| is_wanted) {
+            let what = format!("the block of slot {slot} was made without the block engine: {cause}");
+            let remedy = "check --block-engine-url and this machine's way to it".to_owned();
+            problems.raise(ProblemKind::BlockEngineDisconnected, what, remedy);
+        }
+    }
+}

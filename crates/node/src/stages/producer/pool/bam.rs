@@ -1,0 +1,111 @@
+//! Checks the batches of BAM on their way into the pool, and gives each its result.
+
+use {
+    super::{Completion, TransactionPool, Work, admission::label_of},
+    crate::topology::{VerifiedBatch, VerifiedTransaction},
+    solana_transaction_error::TransactionError,
+    tandem_bank::Bank,
+    tandem_block_engine::bam::{Refusal, messages},
+    tandem_producer::scheduler::{DropReason, Limit, Outcome, Queue, Unit},
+    tandem_state::Executed,
+};
+
+impl TransactionPool {
+    /// Queues a batch for the block of `bank`, or refuses it. `is_leading` says whether BAM may fill that block.
+    pub fn insert_batch(&mut self, batch: VerifiedBatch, bank: &Bank, is_leading: bool) {
+        let VerifiedBatch { last_slot, is_atomic, transactions, reply } = batch;
+        let size = transactions.as_ref().map_or(1, Vec::len);
+        self.flow.receive("bam", size);
+        let outside = (Refusal::OutsideLeaderSlot, "not_leader");
+        let checked = match transactions {
+            _ if last_slot < bank.slot() + u64::from(bank.is_frozen()) => Err(outside),
+            Err(refusal) => Err((refusal, "unverified")),
+            Ok(transactions) => self.check_batch(transactions, bank),
+        };
+        match checked.and_then(|checked| is_leading.then_some(checked).ok_or(outside)) {
+            Ok((unit, work)) => {
+                self.replies.insert(unit.id, reply);
+                self.enqueue(unit, Work { is_atomic, ..work });
+            }
+            Err((refusal, label)) => {
+                self.flow.lose(label, size);
+                reply.refuse(refusal);
+            }
+        }
+    }
+
+    /// Answers a batch that a worker has had. BAM repeats a batch by itself, so only a heavy one is queued again.
+    pub fn answer_batch(&mut self, completion: &mut Completion, executed: Option<&Executed>) {
+        let result = match (completion.outcomes[0], executed) {
+            (Outcome::Heavy { .. }, _) => return,
+            (Outcome::Committed { .. }, Some(executed)) => Ok(executed),
+            (_, None) => Err(Refusal::BlockClosed),
+            // Without an error, a lookup table has changed since the batch was checked.
+            (_, Some(executed)) => {
+                Err(executed.first_error().map_or(Refusal::Malformed(0), |(at, error)| failure(*at, error)))
+            }
+        };
+        let reply = self.replies.remove(&completion.first_unit.0).expect("invariant: a batch in flight has its reply");
+        match result {
+            Ok(executed) => {
+                let transactions = executed.committed().map(|(info, payer_balance)| messages::Executed {
+                    compute_units: info.compute_units as u32,
+                    payer_balance,
+                    loaded_bytes: info.loaded_accounts_bytes,
+                    success: info.status.is_ok(),
+                });
+                reply.committed(transactions.collect());
+                self.views.counters.add("bam_batches_committed", 1);
+            }
+            Err(refusal) => {
+                reply.refuse(refusal);
+                (completion.outcomes[0], completion.again) = (Outcome::Dropped, Vec::new());
+            }
+        }
+    }
+
+    /// Answers a batch that the scheduler has dropped.
+    pub(super) fn refuse_dropped(&mut self, id: u64, reason: DropReason) {
+        let error = |error: TransactionError| failure(0, &error);
+        let refusal = match reason {
+            DropReason::QueueFull => Refusal::QueueFull,
+            DropReason::NoRoom(Limit::Block) | DropReason::TooCostly => {
+                error(TransactionError::WouldExceedMaxBlockCostLimit)
+            }
+            DropReason::NoRoom(Limit::Account) => error(TransactionError::WouldExceedMaxAccountCostLimit),
+            DropReason::NoRoom(Limit::Allocation) => error(TransactionError::WouldExceedAccountDataBlockLimit),
+            DropReason::TipProgram => error(TransactionError::SanitizeFailure),
+            DropReason::Expired
+            | DropReason::Duplicate
+            | DropReason::Superseded
+            | DropReason::Processed
+            | DropReason::Unpaid => Refusal::OutsideLeaderSlot,
+        };
+        self.replies.remove(&id).into_iter().for_each(|reply| reply.refuse(refusal));
+    }
+
+    fn check_batch(
+        &self,
+        transactions: Vec<VerifiedTransaction>,
+        bank: &Bank,
+    ) -> Result<(Unit, Work), (Refusal, &'static str)> {
+        let (unit, work) = self.describe(Queue::Bam, transactions, bank).map_err(|(index, error)| {
+            (error.map_or(Refusal::Malformed(index), |error| failure(index, &error)), "invalid")
+        })?;
+        for (index, tx) in work.transactions.iter().enumerate() {
+            // An earlier transaction of the batch may fund the later payers.
+            let checked = match bank.packing_figures(tx).filter(|_| index == 0) {
+                Some(figures) => bank.check_arrival(tx, figures.fee).map(drop),
+                None => bank.check_without_payer(tx),
+            };
+            checked.map_err(|error| (failure(index, &error), label_of(&error)))?;
+        }
+        Ok((unit, work))
+    }
+}
+
+/// BAM numbers the errors as bincode does.
+fn failure(index: usize, error: &TransactionError) -> Refusal {
+    let variant = bincode::serialize(error).ok().and_then(|bytes| bytes.first_chunk().copied().map(u32::from_le_bytes));
+    Refusal::Transaction(index, variant.unwrap_or(u32::MAX))
+}

@@ -1,0 +1,54 @@
+//! Counts what becomes of every transaction that is offered to the pool, for the waterfall of each block.
+
+use {std::collections::BTreeMap, tandem_admin::earnings::Flow, tandem_views::Views};
+
+#[derive(Default)]
+pub struct FlowCounts {
+    waiting_before: u64,
+    received: BTreeMap<&'static str, u64>,
+    lost: BTreeMap<&'static str, u64>,
+    landed: u64,
+    /// Counts the transactions that wait or are in flight.
+    held: u64,
+    /// Holds the counters of `BEFORE_THE_POOL` as they were last read.
+    counters: [u64; 3],
+}
+
+impl FlowCounts {
+    pub(super) fn receive(&mut self, origin: &'static str, transactions: usize) {
+        *self.received.entry(origin).or_default() += transactions as u64;
+        self.held += transactions as u64;
+    }
+
+    pub(super) fn lose(&mut self, reason: &'static str, transactions: usize) {
+        *self.lost.entry(reason).or_default() += transactions as u64;
+        self.held -= transactions as u64;
+    }
+
+    pub(super) fn land(&mut self, transactions: usize) {
+        (self.landed, self.held) = (self.landed + transactions as u64, self.held - transactions as u64);
+    }
+
+    /// Notes that what has landed so far is in a block that was given up.
+    pub fn abandon_block(&mut self) {
+        *self.lost.entry("block_abandoned").or_default() += std::mem::take(&mut self.landed);
+    }
+
+    /// Returns the counts, with what the TPU stage has dropped meanwhile, and begins anew.
+    pub fn take(&mut self, views: &Views) -> Flow {
+        let counters = BEFORE_THE_POOL.map(|(counter, _)| views.counters.get(counter));
+        for ((_, reason), (now, before)) in BEFORE_THE_POOL.into_iter().zip(counters.into_iter().zip(self.counters)) {
+            self.receive("transactions", (now - before) as usize);
+            self.lose(reason, (now - before) as usize);
+        }
+        let next = Self { waiting_before: self.held, held: self.held, counters, ..Self::default() };
+        let Self { waiting_before, received, lost, landed, held, .. } = std::mem::replace(self, next);
+        let owned = |counts: BTreeMap<&str, u64>| {
+            counts.into_iter().filter(|(_, count)| *count > 0).map(|(name, count)| (name.to_owned(), count)).collect()
+        };
+        Flow { waiting_before, received: owned(received), lost: owned(lost), waiting_after: held, landed }
+    }
+}
+
+const BEFORE_THE_POOL: [(&str, &str); 3] =
+    [("tpu_repeated", "duplicate"), ("tpu_refused", "unverified"), ("tpu_below_priority_floor", "queue_full")];

@@ -1,0 +1,173 @@
+//! Tests the result of each kind of BAM batch, and what a block holds when BAM waits, stalls or goes.
+
+use {
+    super::{pool::finish, *},
+    crate::{
+        leading::{LeadingState, Supplier},
+        stages::testing::VOTE,
+        topology::VerifiedBatch,
+    },
+    solana_account::AccountSharedData,
+    solana_system_transaction::transfer,
+    tandem_admin::problem::ProblemKind,
+    tandem_block_engine::{
+        Terms,
+        bam::{
+            Batch,
+            messages::{self, BatchResult, Outcome, Reason},
+        },
+    },
+    tandem_producer::block_source::Service,
+    tandem_tips::{BuilderFee, PaymentState, TipConfig, TipPrograms},
+    tandem_types::Keypair,
+    tokio::sync::mpsc,
+};
+
+const PAYMENT_PROGRAM: Pubkey = Pubkey::new_from_array([1; 32]);
+const SOL: u64 = 1_000_000_000;
+
+struct Bam {
+    case: Case,
+    results: (mpsc::Sender<BatchResult>, mpsc::Receiver<BatchResult>),
+    /// The blocks of slots 1 and 3 are on top of the root, and need no crank.
+    parents: [Block; 2],
+    blockhash: Hash,
+}
+
+impl Bam {
+    /// Returns a leader under BAM that has started slot 4 early.
+    fn started_early() -> Self {
+        let mut case = new_case();
+        let [distribution_program, upload_authority] = [2, 3].map(|n| Pubkey::new_from_array([n; 32]));
+        let tips =
+            TipConfig { payment_program: PAYMENT_PROGRAM, distribution_program, upload_authority, commission_bps: 0 };
+        case.restart_with(LeadingState::new(
+            &crate::config::Leading { tips: Some(tips), ..Default::default() },
+            Default::default(),
+        ));
+        let (programs, builder) = (TipPrograms::new(tips), BuilderFee { account: leader().pubkey(), percent: 0 });
+        let terms = Terms { builder, shred_receivers: Vec::new(), tpu: None, leader_feed: Some(Default::default()) };
+        case.world.shared.leading.supplier.store(Some(Arc::new(Supplier {
+            service: Service::Bam,
+            generation: 1,
+            terms,
+        })));
+
+        let (first, receiver) = (Bank::child(&case.world.root, 1), programs.epoch_account(&VOTE, 0).0);
+        let mut state = AccountSharedData::new(SOL, 0, &PAYMENT_PROGRAM);
+        state.set_data_from_slice(
+            &[&PaymentState::DISCRIMINATOR, receiver.as_ref(), builder.account.as_ref(), &[0; 8]].concat(),
+        );
+        first.store(&[
+            (programs.payment_state, state),
+            (receiver, AccountSharedData::new(SOL, 0, &distribution_program)),
+        ]);
+        first.register_tick(&Hash::new_unique());
+        first.set_block_id(BlockId(Hash::new_unique()));
+        first.freeze();
+        case.ready(1, case.root());
+        let second = frozen(&first, 2);
+        let third = frozen(&second, 3);
+        let parents = [&first, &third].map(|bank| crate::stages::votor::block_of(bank));
+        [first, second].into_iter().for_each(|bank| case.tell(ProducerInput::Frozen(bank)));
+        case.allow(Term(1));
+        case.claim(false);
+        case.tell(ProducerInput::Frozen(third));
+        assert_eq!(
+            (case.claim(true), case.claim(true), case.told()),
+            (Some(4), Some(5), vec!["begun 4 on 3".to_owned()])
+        );
+        Self { blockhash: case.world.root.last_blockhash(), case, results: mpsc::channel(99), parents }
+    }
+
+    fn pay(&self, lamports: u64) -> Transaction {
+        transfer(&leader(), &VOTE, lamports, self.blockhash)
+    }
+
+    fn send(&mut self, last_slot: Slot, is_atomic: bool, transactions: Vec<Transaction>) {
+        let reply = Batch::new(messages::Batch::default(), self.results.0.clone()).reply;
+        let transactions = Ok(transactions.into_iter().map(|it| self.case.world.verified(it)).collect());
+        let batch = VerifiedBatch { last_slot, is_atomic, transactions, reply };
+        self.case.world.writers.bundles.waits().send(Supplied::Batch(1, batch)).expect("a reader");
+        self.case.pass(0);
+    }
+
+    fn results(&mut self) -> Vec<String> {
+        let describe = |result: BatchResult| match result.outcome.expect("an outcome") {
+            Outcome::Committed(it) => {
+                format!("committed {:?}", Vec::from_iter(it.transactions.iter().map(|it| it.success)))
+            }
+            Outcome::NotCommitted(it) => match it.reason.expect("a reason") {
+                Reason::Transaction(error) => format!("error {} at {}", error.reason, error.index),
+                other @ (Reason::Scheduling(_) | Reason::Deserialization(_)) => format!("{other:?}"),
+            },
+        };
+        std::iter::from_fn(|| self.results.1.try_recv().ok()).map(describe).collect()
+    }
+}
+
+#[test]
+fn every_kind_of_batch_gets_its_one_result() {
+    let mut bam = Bam::started_early();
+    bam.case.ready(4, bam.parents[1]);
+    let (funded, blockhash) = (Keypair::new(), bam.blockhash);
+    let (fund, spend) = (transfer(&leader(), &funded.pubkey(), SOL, blockhash), transfer(&funded, &VOTE, 1, blockhash));
+    for (last_slot, is_atomic, transactions, result) in [
+        (3, true, vec![bam.pay(1)], "Scheduling(1)"),
+        (4, false, vec![bam.pay(1)], "committed [true]"),
+        (4, false, vec![bam.pay(1)], "error 6 at 0"),
+        (4, false, vec![bam.pay(u64::MAX)], "committed [false]"),
+        (4, true, vec![bam.pay(2), bam.pay(u64::MAX - 1)], "error 8 at 1"),
+        (4, true, vec![bam.pay(2), transfer(&leader(), &VOTE, 1, Hash::new_unique())], "error 7 at 1"),
+        (4, true, vec![bam.pay(2), bam.pay(2)], "error 6 at 1"),
+        (4, true, vec![spend.clone(), fund.clone()], "error 2 at 0"),
+        (9, true, vec![fund, spend], "committed [true, true]"),
+        (4, true, vec![transfer(&leader(), &PAYMENT_PROGRAM, 1, blockhash)], "error 14 at 0"),
+    ] {
+        bam.send(last_slot, is_atomic, transactions);
+        assert_eq!(bam.results(), [result]);
+    }
+    assert_eq!(finish(&mut bam.case), 4);
+    bam.case.tell(ProducerInput::Halt { abandon: true });
+    bam.send(9, true, vec![bam.pay(3)]);
+    assert_eq!(bam.results(), ["Scheduling(1)"]);
+}
+
+#[test]
+fn batches_wait_for_the_parent_and_are_never_queued_again() {
+    let mut bam = Bam::started_early();
+    (1..=3).for_each(|lamports| bam.send(4, false, vec![bam.pay(lamports)]));
+    bam.case.pass(bam.case.slot_ms());
+    assert!(bam.results().is_empty());
+    bam.case.ready(4, bam.parents[0]);
+    assert_eq!(
+        (bam.case.told(), bam.results()),
+        (vec!["begun 4 on 1".to_owned()], vec!["committed [true]".to_owned(); 3])
+    );
+    bam.case.tell(ProducerInput::Halt { abandon: true });
+    assert!(bam.case.stage.builder.pool.best().next().is_none() && bam.case.forwards.is_empty());
+}
+
+#[test]
+fn our_own_queue_waits_for_bam_but_fills_a_block_in_which_bam_stalls_or_goes() {
+    let mut bam = Bam::started_early();
+    let leading = bam.case.world.shared.leading.clone();
+    leading.change(tandem_admin::leading::Setting::Bam(Some("bam.example".to_owned()))).expect("valid");
+    bam.case.world.send_greedy(5);
+    bam.case.ready(4, bam.parents[1]);
+    for lamports in 1..=3 {
+        bam.case.pass(bam.case.slot_ms() / 4);
+        bam.send(4, false, vec![bam.pay(lamports)]);
+    }
+    assert_eq!(finish(&mut bam.case), 3);
+    assert_eq!(finish(&mut bam.case), 5);
+    assert!(bam.case.world.shared.views.figures.problems.get(ProblemKind::BamDisconnected).is_some());
+
+    assert_eq!(bam.case.claim(true), Some(6));
+    bam.case.world.send_greedy(6);
+    bam.case.pass(1);
+    assert_eq!(bam.case.stage.builder.pool.best().count(), 1);
+    leading.supplier.store(None);
+    bam.case.pass(1);
+    assert_eq!(bam.case.stage.builder.pool.best().count(), 0);
+}

@@ -1,0 +1,82 @@
+//! Chooses who supplies the blocks of this machine: BAM, else the block engine, else only our own queue.
+//!
+//! A new owner logs in to both services, so that the engine serves a window for which BAM refuses the login. Once BAM
+//! is ready the engine's session is closed, and it is opened again when BAM's ends. Each login passes a [`LoginGate`].
+
+use {
+    crate::engine_login::{AcceptedWrite, LoginAction, LoginGate},
+    std::time::Duration,
+    tandem_types::{Term, Tick},
+};
+
+/// Names a service that supplies transactions to a leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Service {
+    Bam,
+    Engine,
+}
+
+impl Service {
+    /// Lists the services, the preferred one first.
+    pub const ALL: [Self; 2] = [Self::Bam, Self::Engine];
+}
+
+/// Holds the state of both logins.
+#[derive(Default, Debug)]
+pub struct BlockSources {
+    gates: [LoginGate; 2],
+    is_configured: [bool; 2],
+    is_ready: [bool; 2],
+}
+
+impl BlockSources {
+    /// Notes that the operator has chosen another server for a service, or none. The caller drops the old session.
+    pub fn configure(&mut self, now: Tick, service: Service, is_configured: bool) {
+        self.gates[service as usize].poll(now, None, None);
+        (self.is_configured[service as usize], self.is_ready[service as usize]) = (is_configured, false);
+    }
+
+    /// Returns the next thing to do, and is called until there is none. The arguments are those of `LoginGate::poll`.
+    pub fn poll(
+        &mut self,
+        now: Tick,
+        term: Option<Term>,
+        write: Option<AcceptedWrite>,
+    ) -> Option<(Service, LoginAction)> {
+        Service::ALL.into_iter().find_map(|service| {
+            let is_displaced = service == Service::Engine && self.is_ready[Service::Bam as usize];
+            let term = term.filter(|_| self.is_configured[service as usize] && !is_displaced);
+            let action = self.gates[service as usize].poll(now, term, write)?;
+            self.is_ready[service as usize] = false;
+            Some((service, action))
+        })
+    }
+
+    /// Notes that a service has accepted the login, and has named a builder that the operator allows.
+    pub fn session_ready(&mut self, service: Service) {
+        self.is_ready[service as usize] = true;
+    }
+
+    /// Notes that a login has failed or a session has ended.
+    pub fn session_ended(&mut self, now: Tick, service: Service) {
+        let was_ready = std::mem::take(&mut self.is_ready[service as usize]);
+        let delay_max = if service == Service::Bam && !was_ready { BAM_RETRY_DELAY_MAX } else { RETRY_DELAY_MAX };
+        self.gates[service as usize].session_ended(now, delay_max);
+        // A successor's login may have ended it, so the other service needs new proof of ownership too.
+        self.doubt_ownership(now);
+    }
+
+    /// Notes a sign that another machine may have taken over, such as a pause of this process.
+    pub fn doubt_ownership(&mut self, now: Tick) {
+        self.gates.iter_mut().for_each(|gate| gate.doubt(now));
+    }
+
+    /// Returns the service that supplies blocks now, or `None` for our own queue alone.
+    pub fn supplier(&self) -> Option<Service> {
+        Service::ALL.into_iter().find(|service| self.is_ready[*service as usize])
+    }
+}
+
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// BAM refuses a login shortly before a leader window, so the next gap must not be missed.
+const BAM_RETRY_DELAY_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,64 @@
+//! Runs the strict BAM node of `ci/interop/jito`, and reads what it has seen.
+
+use {
+    crate::interop,
+    base64::{Engine, prelude::BASE64_STANDARD},
+    serde_json::{Value, json},
+    std::{io::Write, net::TcpStream, process::Command},
+    tandem_lab::harness::{Cluster, LIMIT, Process, javascript::JavaScript, process, until},
+    tandem_types::Pubkey,
+};
+
+pub const BUILDER: Pubkey = Pubkey::new_from_array([0xba; 32]);
+
+pub struct BamNode {
+    pub port: u16,
+    process: Process,
+    feed: TcpStream,
+}
+
+impl BamNode {
+    /// Starts the node, and gives the validators its registry and its certificate authority.
+    pub fn start(cluster: &mut Cluster, validators: &[&str]) -> Self {
+        let (folder, port) = (cluster.dir.join("bam"), cluster.spare_port(0));
+        let mut command = JavaScript::install(&folder, &[interop("jito")]).unwrap().command("bam.mjs");
+        for line in [
+            "-subj /CN=authority -keyout ca-key.pem -out ca.pem",
+            "-subj /CN=node -keyout node-key.pem -out node.pem -CA ca.pem -CAkey ca-key.pem \
+             -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1",
+        ] {
+            let mut openssl = Command::new("openssl");
+            openssl.args("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split(' '));
+            openssl.args(line.split_whitespace()).current_dir(&folder);
+            process::output(openssl, LIMIT).unwrap();
+        }
+        command.args([port.to_string(), BUILDER.to_string(), cluster.reference().url()]);
+        let mut process = Process::spawn("bam", command, &cluster.dir.join("bam.log")).unwrap();
+        let connect = || TcpStream::connect(("127.0.0.1", port + 2)).map_err(|error| error.to_string());
+        let feed = until("the BAM node listens", LIMIT, &mut [&mut process], connect).unwrap();
+        let node = Self { port, process, feed };
+        for name in validators {
+            cluster.node_mut(*name).flags.extend(["--bam-url".to_owned(), node.url()]);
+            cluster.node_mut(*name).environment.push(("SSL_CERT_FILE", folder.join("ca.pem").display().to_string()));
+        }
+        node
+    }
+
+    pub fn url(&self) -> String {
+        format!("127.0.0.1:{}/nodes", self.port + 1)
+    }
+
+    /// Gives the node a batch, which it sends once when the validator leads.
+    pub fn offer(&self, id: usize, is_atomic: bool, packets: &[Vec<u8>]) {
+        let packets = Vec::from_iter(packets.iter().map(|packet| BASE64_STANDARD.encode(packet)));
+        (&self.feed)
+            .write_all(format!("{}\n", json!({ "id": id, "atomic": is_atomic, "packets": packets })).as_bytes())
+            .unwrap();
+    }
+
+    /// Returns the node's events of one kind.
+    pub fn events(&self, kind: &str) -> Vec<Value> {
+        let (log, start) = (self.process.log(), format!(r#"{{"event":"{kind}""#));
+        log.lines().filter(|line| line.starts_with(&start)).filter_map(|line| serde_json::from_str(line).ok()).collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! A pair under BAM hands over and is killed, while BAM and our own queue both have work.
+
+use {
+    crate::{
+        AGAVE,
+        bam::{node::BamNode, offers::Offers},
+        number, spec,
+    },
+    solana_system_transaction::transfer,
+    std::time::Duration,
+    tandem_env::exit::Failure,
+    tandem_lab::{
+        block_engine::{searcher, server::Engine, tip_programs},
+        harness::{Sender, Stake, Traffic, landed_slots, standing_by},
+    },
+    tandem_types::{Keypair, Signer},
+};
+
+#[test]
+fn each_owner_logs_in_once_and_no_block_is_empty_while_our_queue_has_work_needs_nodejs() -> Result<(), Failure> {
+    let (engine, mut machines) = (Engine::start()?, ["primary", "secondary"]);
+    let spec = spec().tip_programs().inactive_gates(&[agave_feature_set::alpenglow_fast_leader_handover::ID]);
+    let spec = spec.epoch_slots(8_192).agave(AGAVE, Stake::percent(65)).pair(Stake::percent(35));
+    let spec = spec.pair_flags("--on-identity-loss standby --failback sticky");
+    let mut cluster = spec.pair_flags(&tip_programs::validator_flags(&engine.url).join(" ")).prepare()?;
+    let bam = BamNode::start(&mut cluster, &machines);
+    cluster.start_all()?;
+    let (rpc, mut offers) = (cluster.rpc(AGAVE), Offers::new(&cluster)?);
+    let (sender, faucet, ports) =
+        (Sender::new(&Keypair::new())?, cluster.keypair("faucet")?, machines.map(|it| cluster.node(it).tpu()));
+    let traffic = Traffic::start(cluster.rpc(AGAVE), Duration::from_millis(40), move |blockhash, number| {
+        ports.map(|port| sender.send(port, &transfer(&faucet, &faucet.pubkey(), number, blockhash)))[0]
+    });
+    let changes = number("TANDEM_TEST_HANDOVERS", 30);
+    for change in 0..=changes {
+        let [owner, standby] = machines;
+        cluster.wait(owner, "logged in to BAM", |status| status.bam.as_ref().unwrap().is_connected)?;
+        let status = cluster
+            .wait(standby, "stood by", |it| standing_by(it) && it.bam.as_ref().unwrap().round_trip_us.is_some())?;
+        assert!(!status.bam.unwrap().is_connected);
+        let blockhash = searcher::blockhash(&rpc).unwrap();
+        for id in Vec::from_iter((0..100).map(|_| offers.make(blockhash, true))) {
+            bam.offer(id, offers.made[id].is_atomic, &offers.made[id].packets);
+        }
+        cluster.wait_for_finalized(cluster.reference().tip()? + 5 + change % 4)?;
+        if change < changes {
+            (change % 3 == 2).then(|| cluster.kill(owner));
+            cluster.take_over(standby)?;
+            (change % 3 == 2).then(|| cluster.start(owner)).transpose()?;
+            machines.reverse();
+        }
+    }
+    let sent = traffic.stop();
+    cluster.wait_for_next_window(machines[0])?;
+
+    let listed = cluster.json(machines[0], "blocks")?;
+    let blocks = Vec::from_iter(["blocks", "other_blocks"].iter().flat_map(|name| listed[name].as_array().unwrap()));
+    let mut idle = Vec::new();
+    for block in blocks
+        .iter()
+        .filter(|block| block["transactions"].as_u64().unwrap() * 5_000 <= block["crank_fees"].as_u64().unwrap())
+    {
+        let detail = cluster.json(machines[0], &format!("blocks --slot {}", block["slot"]))?;
+        idle.extend((detail["flow"]["waiting_before"] != 0 && detail["flow"]["waiting_after"] != 0).then_some(detail));
+    }
+    let [logins, slow, displaced, refused] =
+        ["login", "slow", "displaced", "refused"].map(|kind| bam.events(kind).len());
+    let landed = landed_slots(&rpc, &sent)?.iter().flatten().count();
+    println!(
+        "{changes} changes of owner, a third by kill -9: {logins} logins, {displaced} while another was open, {refused} refused"
+    );
+    println!(
+        "{} blocks, {} by BAM, {} empty while our queue had work",
+        blocks.len(),
+        listed["identity_total"]["bam_blocks"],
+        idle.len()
+    );
+    println!(
+        "{landed} of {} transactions to our own ports have landed; BAM has dropped {slow} slow sessions",
+        sent.len()
+    );
+    assert_eq!((logins - slow, displaced, bam.events("violation"), idle), (changes as usize + 1, 0, vec![], vec![]));
+    cluster.finish()
+}

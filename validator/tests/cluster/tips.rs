@@ -1,0 +1,70 @@
+//! Ordinary transactions pay tips in our blocks, after a leader whose builder takes all, and whatever our engine does.
+
+use {
+    crate::{VALIDATOR, VOTER_A, VOTER_B, problem},
+    serde_json::{Value, json},
+    solana_system_transaction::transfer,
+    std::time::Duration,
+    tandem_admin::problem::ProblemKind,
+    tandem_env::exit::Failure,
+    tandem_lab::{
+        block_engine::{server::Engine, tip_programs},
+        harness::{Cluster, ClusterSpec, Sender, Stake, Traffic, landed_slots},
+    },
+    tandem_types::{Keypair, Pubkey},
+};
+
+const OURS: &str = VOTER_B;
+const EPOCH_ACCOUNT_RENT: u64 = 2_060_160;
+
+fn balance(cluster: &Cluster, account: Pubkey) -> u64 {
+    cluster.reference().call::<Value>("getBalance", json!([account.to_string()])).unwrap()["value"].as_u64().unwrap()
+}
+
+#[test]
+fn every_tip_in_our_blocks_reaches_our_account_less_the_agreed_commission() -> Result<(), Failure> {
+    let ([greedy, engine], taker) = ([Engine::start()?, Engine::start()?], Pubkey::new_from_array([0xb2; 32]));
+    greedy.state().percent = 100;
+    greedy.state().builder = Some(taker);
+    let flags = |engine: &Engine| tip_programs::validator_flags(&engine.url).join(" ");
+    let spec = ClusterSpec::new(VALIDATOR).voter(VOTER_A, Stake::percent(55)).voter(OURS, Stake::percent(45));
+    let spec = spec.with(VOTER_A, |node| node.flags(&flags(&greedy)).flags("--block-builder-max-commission 100"));
+    let mut cluster = spec.with(OURS, |node| node.flags(&flags(&engine))).tip_programs().epoch_slots(4_096).start()?;
+    let (programs, builder_before) = (tip_programs::programs(), balance(&cluster, tip_programs::BUILDER));
+    let (sender, faucet, tpu) = (Sender::new(&Keypair::new())?, cluster.keypair("faucet")?, cluster.node(OURS).tpu());
+    let traffic = Traffic::start(cluster.rpc(VOTER_A), Duration::from_millis(20), move |blockhash, number| {
+        let tip = 1_000_000 + 100 * number;
+        (sender.send(tpu, &transfer(&faucet, &programs.tip_accounts[number as usize % 8], tip, blockhash)), tip)
+    });
+    // The engine works, then it is down, and then it names a builder with which the crank fails.
+    for (is_down, builder, kind) in [
+        (false, None, None),
+        (true, None, Some(ProblemKind::BlockEngineDisconnected)),
+        (false, Some(solana_sdk_ids::sysvar::clock::ID), Some(ProblemKind::TipCrankFailed)),
+    ] {
+        let mut state = engine.state();
+        (state.is_down, state.builder) = (is_down, builder);
+        state.bundles.take_if(|_| kind.is_some());
+        drop(state);
+        cluster.wait(OURS, "named the fault", |status| kind.is_none_or(|kind| problem(status, kind).is_some()))?;
+        (0..2).try_for_each(|_| cluster.wait_for_next_window(OURS))?;
+    }
+    let (signatures, tips): (Vec<_>, Vec<u64>) = traffic.stop().into_iter().unzip();
+    // The next leader's crank pays our tips out.
+    [OURS, VOTER_A].into_iter().try_for_each(|leader| cluster.wait_for_next_window(leader))?;
+
+    let slots = landed_slots(&cluster.rpc(VOTER_A), &signatures)?;
+    let paid: u64 = tips.iter().zip(&slots).filter(|(_, slot)| slot.is_some()).map(|(tip, _)| tip).sum();
+    let account =
+        |node| balance(&cluster, programs.epoch_account(&cluster.node(node).vote_account, 0).0) - EPOCH_ACCOUNT_RENT;
+    let (builder, early_starts) = (
+        balance(&cluster, tip_programs::BUILDER) - builder_before,
+        cluster.node(OURS).counter("tandem_leader_early_starts_total")?,
+    );
+    println!("{paid} lamports of tips, {early_starts} early starts: {} to us, {builder} to our builder", account(OURS));
+    assert_eq!((account(OURS) + builder, account(VOTER_A), balance(&cluster, taker)), (paid, 0, 0));
+    assert!(slots.iter().all(Option::is_some) && builder > 0 && builder < paid / 20 && early_starts > 0);
+    let total = &cluster.json(OURS, "blocks")?["total"];
+    assert_eq!([&total["tips"], &total["builder_share"]], [paid, builder]);
+    cluster.finish()
+}
