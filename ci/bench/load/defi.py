@@ -209,6 +209,8 @@ def lead(who: Who, kind: str, rate: float, seconds: float, drain_s: float) -> No
             "what": "defi leader", "who": who, "load": kind, "rate": rate, "sent": len(found), "landed": len(rewards),
             "tps": round(len(rewards) / seconds), "leader_slots": own_slots, "slots_lost": own_slots - len(blocks),
             "lamports_per_second": round(sum(rewards) / seconds), "rss_mb": round(node.rss_mb()),
+            "lamports_per_leader_slot": round(sum(rewards) / own_slots),
+            "percent_of_offered_fees": round(100 * sum(rewards) / sum(fee for _, _, fee in sent.transactions), 1),
         })  # fmt: skip
     finally:
         node.stop()

@@ -17,7 +17,7 @@ import time
 from collections import Counter
 from dataclasses import dataclass
 
-from bench import ACCOUNTS, FIRST_SLOT, SENDER, as_who, fresh, save
+from bench import ACCOUNTS, FIRST_SLOT, SENDER, as_who, fresh, print_profile, profiled, save
 from node import WORK, Node
 
 DEFAULTS = {"overload": ["45000"], "mainnet": ["5000", "30"], "contended": ["4000", "20"], "unpayable": ["21000", "15"]}
@@ -131,7 +131,10 @@ def main(words: list[str]) -> None:
         if profile == "overload":
             overload(node, int(numbers[0]))
         else:
+            recording = profiled(node) if os.environ.get("PROFILE") else None
             measure(node, profile, *numbers)
+            if recording and recording.wait() == 0:
+                print_profile(f"{node.ledger}.perf")
     finally:
         node.stop()
 

@@ -16,6 +16,7 @@ FIGURES = {
     "defi kill": ("blocks_replayed", "seconds"),
     "leader": ("tps", "block_median", "block_max", "block_units_percent", "slot_ms_median", "slot_ms_max", "skipped", "cores", "cpu_ms_per_1000", "rss_mb", *SIDE_BY_SIDE),
     "income": ("lamports_per_leader_slot", "percent_of_bound", "block_units_percent", "cores", "rss_mb"),
+    "overload": ("sent", "landed", "seconds", "rss_mb"),
     "follow": ("tps", "late_ms_median", "late_ms_p90", "late_ms_p99", "follower_cores", "follower_rss_mb", *SIDE_BY_SIDE),
     "replay": ("seconds_without_start_up", "seconds", "cpu_s", "rss_mb"),
     "replay, signatures not checked": ("seconds_without_start_up", "seconds", "cpu_s", "rss_mb"),
