@@ -30,6 +30,8 @@ pub enum LedgerError {
     /// Two versions of one block are what slashing is about.
     #[error("slot {slot} already has {what} in this ledger; another version of our block for it must not be made")]
     OwnSlotTaken { slot: Slot, what: &'static str },
+    #[error("it is too late for slot {slot}, because the root has passed it and is at {root}")]
+    OwnSlotPassed { slot: Slot, root: Slot },
     #[error("slot {slot} was not begun as our own before its shreds were inserted")]
     OwnSlotNotBegun { slot: Slot },
     #[error("{refused} of our own shreds of slot {slot} do not fit what the ledger holds of it")]

@@ -117,7 +117,12 @@ impl Ledger {
     /// begun before, also by an earlier process that was killed. A machine that loses power may forget the mark; whoever calls
     /// this has made durable elsewhere that the slot is used up (the promise store's watermark), and does not wait here.
     pub fn begin_own_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
-        let taken = |what| Err(LedgerError::OwnSlotTaken { slot, what });
+        let root = self.shared.facts().root();
+        // The rest of a late block looks like a second block once the root has passed it.
+        let taken = |what| match slot < root {
+            true => Err(LedgerError::OwnSlotPassed { slot, root }),
+            false => Err(LedgerError::OwnSlotTaken { slot, what }),
+        };
         if self.shared.facts().own.contains(&slot) {
             return taken("a block of ours");
         }

@@ -257,6 +257,8 @@ fn our_own_slot_is_begun_once_and_never_over_foreign_shreds() {
     mixed.reverse();
     assert_eq!(run.ledger().insert_own(13, mixed, NOW).unwrap().unneeded, 32);
     run.ledger().sync().unwrap();
+    run.ledger().mark_root(14).unwrap();
+    assert!(matches!(run.ledger().begin_own_slot(13), Err(LedgerError::OwnSlotPassed { slot: 13, root: 14 })));
 }
 
 #[test]

@@ -118,7 +118,10 @@ fn check(dir: &Path, told: &Told) -> Slot {
     assert!(reader.root() >= told.root);
     for slot in &told.own {
         assert!(reader.is_own(*slot) || *slot < lowest);
-        assert!(matches!(ledger.begin_own_slot(*slot), Err(LedgerError::OwnSlotTaken { .. })));
+        assert!(matches!(
+            ledger.begin_own_slot(*slot),
+            Err(LedgerError::OwnSlotTaken { .. } | LedgerError::OwnSlotPassed { .. })
+        ));
     }
     let highest = reader.highest_slot().expect("something is there");
     for slot in lowest..=highest {

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        AccountIndex, Files,
+        AccountIndex, Files, Limits,
         commitment::Commitment,
         error::{Reply, no_transaction_history},
         scans::Scans,
@@ -11,7 +11,13 @@ use {
     solana_commitment_config::CommitmentConfig,
     solana_rpc_client_types::response::RpcContactInfo,
     solana_transaction_status::{TransactionConfirmationStatus, TransactionStatus},
-    std::{net::SocketAddr, ops::RangeInclusive, sync::Arc},
+    std::{
+        iter::successors,
+        net::SocketAddr,
+        ops::{Deref, RangeInclusive},
+        sync::Arc,
+    },
+    tandem_accounts::Pin,
     tandem_bank::Bank,
     tandem_chain::{Arrived, ChainEvent, ChainView, Found, History, VoteSeen},
     tandem_types::{Hash, Keypair, Pubkey, Signature, Slot},
@@ -104,12 +110,37 @@ pub struct Context {
     pub account_index: AccountIndex,
     pub files: Files,
     pub scans: Scans,
+    pub limits: Limits,
     pub faucet: Option<Keypair>,
 }
 
+/// Holds a bank together with its accounts, which later roots would otherwise replace.
+#[derive(Clone)]
+pub struct PinnedBank {
+    bank: Arc<Bank>,
+    _pin: Pin,
+}
+
+impl Deref for PinnedBank {
+    type Target = Arc<Bank>;
+
+    fn deref(&self) -> &Arc<Bank> {
+        &self.bank
+    }
+}
+
 impl Context {
-    pub fn bank(&self, commitment: Option<CommitmentConfig>) -> Arc<Bank> {
-        self.chain.load().at(commitment).clone()
+    /// Returns the newest bank of a commitment.
+    pub fn bank(&self, commitment: Option<CommitmentConfig>) -> PinnedBank {
+        loop {
+            let view = self.chain.load();
+            let bank = view.at(commitment).clone();
+            // The node pins the banks of its view. Once the view has changed, a root may have passed the bank.
+            let _pin = bank.pin();
+            if Arc::ptr_eq(&view, &self.chain.load()) {
+                return PinnedBank { bank, _pin };
+            }
+        }
     }
 
     /// How a transaction on the chain that ends with `tip` did, if it is recent enough for that bank to remember.
@@ -157,21 +188,14 @@ impl Context {
 
     /// Slots in `range` of blocks that are `tip` or its ancestors, ascending, at most `limit`.
     pub fn blocks(&self, tip: &Arc<Bank>, range: RangeInclusive<Slot>, limit: usize) -> Vec<Slot> {
-        let last = tip.slot().min(*range.end());
-        let mut slots = self.history.rooted(*range.start(), last, limit);
-        if slots.len() < limit {
-            let rooted = self.history.highest_rooted();
-            let mut newer = Vec::new();
-            let mut next = Some(tip.clone());
-            while let Some(bank) = next.filter(|bank| rooted.is_none_or(|rooted| bank.slot() > rooted)) {
-                if range.contains(&bank.slot()) {
-                    newer.push(bank.slot());
-                }
-                next = bank.parent();
-            }
-            slots.extend(newer.into_iter().rev());
-            slots.truncate(limit);
-        }
+        // A bank forgets its parent only after the history has its root. So the banks are read first, or a root between
+        // the two reads would leave a gap.
+        let banks: Vec<Slot> = successors(Some(tip.clone()), |bank| bank.parent()).map(|bank| bank.slot()).collect();
+        let rooted = self.history.highest_rooted();
+        let last = rooted.map(|rooted| rooted.min(tip.slot()).min(*range.end()));
+        let mut slots = last.map(|last| self.history.rooted(*range.start(), last, limit)).unwrap_or_default();
+        slots.extend(banks.into_iter().rev().filter(|slot| Some(*slot) > rooted && range.contains(slot)));
+        slots.truncate(limit);
         slots
     }
 

@@ -39,6 +39,12 @@ pub fn internal(reason: impl fmt::Display) -> Error {
     plain(INTERNAL, reason)
 }
 
+/// Returns the result of `read`, or an error in the rare case that it could not keep to the accounts of its slot.
+pub fn of_one_slot<T>(read: impl FnOnce() -> Reply<T>) -> Reply<T> {
+    let lost = || Err(internal("the node no longer has the accounts of this request's slot; try again"));
+    tandem_accounts::read_one_slot(read).unwrap_or_else(lost)
+}
+
 pub fn unhealthy(slots_behind: Option<u64>) -> Error {
     let message = match slots_behind {
         Some(slots) => format!("Node is behind by {slots} slots"),
@@ -49,7 +55,8 @@ pub fn unhealthy(slots_behind: Option<u64>) -> Error {
 
 pub fn preflight(reason: impl fmt::Display, simulation: RpcSimulateTransactionResult) -> Error {
     let message = format!("Transaction simulation failed: {reason}");
-    Error::owned(PREFLIGHT_FAILURE, message, Some(simulation))
+    // A `Value` sorts its keys as agave does, and some clients compare the text.
+    Error::owned(PREFLIGHT_FAILURE, message, Some(json!(simulation)))
 }
 
 pub fn block_not_available(slot: Slot) -> Error {

@@ -13,6 +13,7 @@ mod context;
 mod encode;
 mod error;
 mod files;
+mod limits;
 mod methods;
 mod pages;
 mod params;
@@ -29,6 +30,7 @@ pub use {
     account_index::{AccountIndex, IndexedBy},
     context::{ClusterNode, Context, Health, PubsubConfig, Submission, SubmitError},
     files::Files,
+    limits::Limits,
     pages::OPENMETRICS,
     scans::{SCANS_RUNNING_MAX, Scans},
     server::{RpcServer, ServeError},

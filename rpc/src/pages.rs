@@ -104,7 +104,7 @@ impl Site {
     }
 
     async fn call(&self, request: Request) -> HttpResponse {
-        let mut body = pin!(Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect());
+        let mut body = pin!(Limited::new(request.into_body(), self.context.limits.request_bytes).collect());
         // Nearly always it is all here, and nobody has to look at the time.
         let body = match poll_immediate(body.as_mut()).await {
             Some(body) => Ok(body),
@@ -178,8 +178,6 @@ pub const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; char
 const NOT_JSON: &str = "Supplied content type is not allowed. Content-Type: application/json is required\n";
 const NOT_POSTED: &str = "Used HTTP Method is not allowed. POST or OPTIONS is required\n";
 const TOO_LONG: &str = "request body size exceeds allowed maximum";
-/// Agave rpc_service.rs: MAX_REQUEST_BODY_SIZE is 50 kB.
-pub const REQUEST_BYTES_MAX: usize = 50 * 1024;
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 const LAMPORTS_PER_SOL: f64 = 1e9;
 

@@ -3,7 +3,7 @@
 
 use {
     crate::{
-        context::Context,
+        context::{Context, PinnedBank},
         error::{Error, Reply, invalid, min_context_slot, miscounted},
         protocol::Params,
     },
@@ -17,13 +17,7 @@ use {
         response::{Response, RpcApiVersion, RpcResponseContext},
     },
     solana_transaction_status::{TransactionBinaryEncoding, UiTransactionEncoding},
-    std::{
-        any::type_name,
-        fmt::Display,
-        ops::RangeInclusive,
-        str::FromStr,
-        sync::{Arc, LazyLock},
-    },
+    std::{any::type_name, fmt::Display, ops::RangeInclusive, str::FromStr, sync::LazyLock},
     tandem_bank::Bank,
     tandem_types::{AGAVE_RELEASE, PACKET_BYTES_MAX, Slot, VersionedTransaction},
 };
@@ -80,7 +74,7 @@ pub fn parse<T: FromStr<Err: std::fmt::Debug>>(text: &str) -> Reply<T> {
 }
 
 /// The bank of a commitment, no older than `minContextSlot`.
-pub fn bank(context: &Context, commitment: Option<CommitmentConfig>, min: Option<Slot>) -> Reply<Arc<Bank>> {
+pub fn bank(context: &Context, commitment: Option<CommitmentConfig>, min: Option<Slot>) -> Reply<PinnedBank> {
     let bank = context.bank(commitment);
     match min {
         Some(min) if bank.slot() < min => Err(min_context_slot(bank.slot())),
@@ -88,7 +82,7 @@ pub fn bank(context: &Context, commitment: Option<CommitmentConfig>, min: Option
     }
 }
 
-pub fn bank_of(context: &Context, config: Option<RpcContextConfig>) -> Reply<Arc<Bank>> {
+pub fn bank_of(context: &Context, config: Option<RpcContextConfig>) -> Reply<PinnedBank> {
     let config = config.unwrap_or_default();
     bank(context, config.commitment, config.min_context_slot)
 }

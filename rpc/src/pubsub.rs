@@ -1,16 +1,16 @@
-//! Subscriptions. Who wants the same gets the same: for each thing wanted one task wakes with every event of the chain, writes out what
-//! changed, once, and tells it to all connections that want it.
+//! Subscriptions. Clients who ask for the same share a channel, whose notifications are encoded once for all of them.
 
 mod feed;
-mod feeds;
 mod line;
+mod router;
+mod routes;
 pub mod socket;
 mod wanted;
 
 use {
     crate::context::Context,
-    feed::Feed,
     line::{Line, News},
+    router::{Change, Topic},
     serde::Serialize,
     std::{
         collections::{HashMap, VecDeque},
@@ -20,7 +20,7 @@ use {
         },
     },
     tokio::{
-        sync::Notify,
+        sync::{Notify, mpsc::UnboundedSender},
         task::{JoinSet, yield_now},
     },
     tungstenite::{
@@ -33,7 +33,7 @@ use {
     wanted::Wanted,
 };
 
-/// All that is subscribed to on this node.
+/// Holds all subscriptions of this node.
 #[derive(Clone)]
 pub struct Hub(Arc<Inner>);
 
@@ -41,110 +41,152 @@ struct Inner {
     context: Arc<Context>,
     next_id: AtomicU64,
     channels: Mutex<HashMap<Wanted, Arc<Channel>>>,
+    routers: Mutex<HashMap<Topic, UnboundedSender<Change>>>,
     recent: Mutex<Recent>,
+    subscription_count: Count,
+    /// Includes the channels that have ended and that a late router still holds.
+    channel_count: Count,
 }
 
-/// What one task tells, and to whom.
+/// Counts its own clones.
+type Count = Arc<()>;
+
 struct Channel {
     id: u64,
     wanted: Wanted,
-    /// Empty: it is over.
+    /// A channel without listeners has ended for good.
     listeners: Mutex<Vec<Line>>,
-    is_left: Notify,
+    has_ended: Notify,
+    _counted: Count,
 }
 
 impl Hub {
+    /// Creates a hub without subscriptions.
     pub fn new(context: Arc<Context>) -> Self {
-        let (next_id, channels, recent) = (AtomicU64::new(0), Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { context, next_id, channels, recent }))
+        let (next_id, channels, routers, recent, subscription_count, channel_count) = Default::default();
+        Self(Arc::new(Inner { context, next_id, channels, routers, recent, subscription_count, channel_count }))
     }
 
-    /// From now on `line` gets what changes.
-    fn subscribe(&self, wanted: Wanted, line: &Line) -> Arc<Channel> {
-        let mut channels = lock(&self.0.channels);
-        if let Some(channel) = channels.get(&wanted)
-            && channel.join(line)
+    /// Sends `line` what happens from now on, and returns the subscription's id. Returns `None` at the node's limit.
+    fn subscribe(&self, wanted: Wanted, line: &Line) -> Option<u64> {
+        let Inner { context, subscription_count, channel_count, .. } = &*self.0;
+        let limit = context.limits.subscriptions;
+        if (line.subscriptions() >= SUBSCRIPTIONS_RESERVED && Arc::strong_count(subscription_count) > limit)
+            || Arc::strong_count(channel_count) > limit.saturating_add(SUBSCRIPTIONS_RESERVED * CONNECTIONS_MAX)
         {
-            return channel.clone();
+            return None;
         }
-        let channel = Arc::new(Channel {
-            id: self.0.next_id.fetch_add(1, Relaxed),
-            wanted: wanted.clone(),
-            listeners: Mutex::new(vec![line.clone()]),
-            is_left: Notify::new(),
+        let mut channels = lock(&self.0.channels);
+        let channel = channels.get(&wanted).filter(|channel| channel.join(line)).cloned().unwrap_or_else(|| {
+            let channel = Arc::new(Channel {
+                id: self.0.next_id.fetch_add(1, Relaxed),
+                wanted: wanted.clone(),
+                listeners: Mutex::new(vec![line.clone()]),
+                has_ended: Notify::new(),
+                _counted: channel_count.clone(),
+            });
+            channels.insert(wanted, channel.clone());
+            self.start(channel.clone());
+            channel
         });
-        channels.insert(wanted, channel.clone());
-        let (hub, feed) = (self.clone(), Feed::open(self.clone(), channel.clone()));
-        tokio::spawn({
-            let channel = channel.clone();
-            async move {
-                // `None` only says that nobody listens any more.
-                let _ = feeds::serve(&channel.wanted, feed).await;
-                hub.forget(&channel);
-            }
-        });
-        channel
+        drop(channels);
+        line.begins(channel.clone(), subscription_count.clone());
+        Some(channel.id)
     }
 
-    fn forget(&self, channel: &Arc<Channel>) {
+    fn start(&self, channel: Arc<Channel>) {
+        let Some(topic) = Topic::of(&channel.wanted) else { return feed::start(self.clone(), channel) };
+        let mut routers = lock(&self.0.routers);
+        if routers.get(&topic).is_none_or(UnboundedSender::is_closed) {
+            routers.insert(topic, router::start(self, topic));
+        }
+        let _the_node_stops = routers[&topic].send(Change::Add(channel, self.0.context.bank(Some(topic.1))));
+    }
+
+    fn unsubscribe(&self, channel: &Arc<Channel>, line: &Line) {
+        let mut listeners = lock(&channel.listeners);
+        listeners.retain(|known| !known.is(line));
+        if listeners.is_empty() {
+            drop(listeners);
+            self.end(channel);
+        }
+    }
+
+    /// Ends a channel, and returns the listeners that it still had.
+    fn end(&self, channel: &Arc<Channel>) -> Vec<Line> {
+        let listeners = std::mem::take(&mut *lock(&channel.listeners));
         let mut channels = lock(&self.0.channels);
         // Another may have taken its place.
         if channels.get(&channel.wanted).is_some_and(|known| Arc::ptr_eq(known, channel)) {
             channels.remove(&channel.wanted);
         }
+        drop(channels);
+        channel.has_ended.notify_one();
+        if let Some(router) = Topic::of(&channel.wanted).and_then(|topic| lock(&self.0.routers).get(&topic).cloned()) {
+            let _it_has_ended = router.send(Change::Remove(channel.clone()));
+        }
+        listeners
     }
 
-    /// `is_last`: the subscription is over with it. `None`: nobody listens.
-    async fn publish<T: Serialize>(
-        &self,
-        channel: &Channel,
-        results: impl Iterator<Item = T> + Send,
-        is_last: bool,
-    ) -> Option<()> {
-        let letters = channel.write(results)?;
-        let news: Vec<News> = letters
-            .iter()
-            .map(|letter| News { subscription: channel.id, frames: Arc::downgrade(letter), is_last })
-            .collect();
-        letters.iter().for_each(|letter| lock(&self.0.recent).keep(letter.clone()));
-        let listeners = match is_last {
-            true => std::mem::take(&mut *lock(&channel.listeners)),
-            false => lock(&channel.listeners).clone(),
+    /// Closes the connections of a channel that has missed something. A gap that they do not know of would be worse.
+    fn disconnect(&self, channel: &Arc<Channel>) {
+        self.end(channel).iter().for_each(Line::cut_off);
+    }
+
+    fn publish<T: Serialize>(&self, channel: &Channel, results: impl IntoIterator<Item = T>) {
+        let listeners = lock(&channel.listeners).clone();
+        self.send(channel, results, &listeners, false);
+    }
+
+    /// Sends the only result of a subscription, and ends it. Clients count on that and do not unsubscribe.
+    fn publish_last(&self, channel: &Arc<Channel>, result: impl Serialize) {
+        self.send(channel, [result], &self.end(channel), true);
+    }
+
+    fn send<T: Serialize>(&self, channel: &Channel, results: impl IntoIterator<Item = T>, to: &[Line], is_last: bool) {
+        let mut results = results.into_iter();
+        while let Some(news) = self.encode(channel, &mut results, is_last) {
+            to.iter().for_each(|line| line.tell(news.clone()));
+        }
+    }
+
+    /// Works like `publish` on all threads of the runtime, because thousands of clients may follow the slots.
+    async fn publish_in_parallel(&self, channel: &Channel, result: impl Serialize) {
+        let Some(news) = self.encode(channel, &mut [result].into_iter(), false) else { return };
+        let listeners = lock(&channel.listeners).clone();
+        let tell = |lines: Vec<Line>, news: News| async move {
+            lines.iter().for_each(|line| line.tell(news.clone()));
+            yield_now().await;
         };
         let rounds = listeners.chunks(LINES_OF_A_ROUND).map(|lines| tell(lines.to_vec(), news.clone()));
-        // The next news must not overtake these.
+        // The next notification must not overtake this one.
         rounds.collect::<JoinSet<()>>().join_all().await;
-        (!lock(&channel.listeners).is_empty()).then_some(())
     }
-}
 
-async fn tell(lines: Vec<Line>, all: Vec<News>) {
-    for news in all {
-        lines.iter().for_each(|line| line.tell(news.clone()));
-        yield_now().await;
+    /// Encodes as many results as go out in one write, as WebSocket frames. Returns `None` if there are no more.
+    fn encode<T: Serialize>(
+        &self,
+        channel: &Channel,
+        results: &mut impl Iterator<Item = T>,
+        is_last: bool,
+    ) -> Option<News> {
+        let mut frames = Vec::new();
+        while let Some(result) = (frames.len() < WRITE_BYTES).then(|| results.next()).flatten() {
+            let params = Params { result, subscription: channel.id };
+            let notification = Notification { jsonrpc: "2.0", method: channel.wanted.notification(), params };
+            let text = serde_json::to_vec(&notification).expect("invariant: a notification is valid JSON");
+            let frame = Frame::message(text, OpCode::Data(Data::Text), true);
+            frame.format(&mut frames).expect("invariant: writing to memory does not fail");
+        }
+        let frames = Arc::new(Bytes::from(Some(frames).filter(|frames| !frames.is_empty())?));
+        let news = News { subscription: channel.id, frames: Arc::downgrade(&frames), is_last };
+        lock(&self.0.recent).keep(frames, self.0.context.limits.notification_bytes);
+        Some(news)
     }
 }
 
 impl Channel {
-    /// One notification for each result, as the frames of WebSocket; those that go out together in one piece. `None`: one of them cannot be written as JSON.
-    fn write<T: Serialize>(&self, results: impl Iterator<Item = T>) -> Option<Vec<Arc<Bytes>>> {
-        let (mut letters, mut frames) = (Vec::new(), Vec::new());
-        for result in results {
-            let params = Params { result, subscription: self.id };
-            let notification = Notification { jsonrpc: "2.0", method: self.wanted.notification(), params };
-            let text = serde_json::to_vec(&notification).ok()?;
-            Frame::message(text, OpCode::Data(Data::Text), true).format(&mut frames).ok()?;
-            if frames.len() >= LETTER_BYTES {
-                letters.push(Arc::new(std::mem::take(&mut frames).into()));
-            }
-        }
-        if !frames.is_empty() {
-            letters.push(Arc::new(frames.into()));
-        }
-        Some(letters)
-    }
-
-    /// False: it is over.
+    /// Returns false if the channel has ended.
     fn join(&self, line: &Line) -> bool {
         let mut listeners = lock(&self.listeners);
         if listeners.is_empty() {
@@ -156,18 +198,8 @@ impl Channel {
         true
     }
 
-    fn leave(&self, line: &Line) {
-        let mut listeners = lock(&self.listeners);
-        listeners.retain(|known| !known.is(line));
-        if listeners.is_empty() {
-            self.is_left.notify_one();
-        }
-    }
-
     async fn deserted(&self) {
-        while !lock(&self.listeners).is_empty() {
-            self.is_left.notified().await;
-        }
+        self.has_ended.notified().await;
     }
 }
 
@@ -184,19 +216,19 @@ struct Params<T> {
     subscription: u64,
 }
 
-/// Keeps the latest notifications alive, however many connections are still to send them: so what waits has a limit in bytes.
+/// Owns the latest notifications. Connections hold only weak references, so all queues together have a limit in bytes.
 #[derive(Default)]
 struct Recent {
-    letters: VecDeque<Arc<Bytes>>,
+    writes: VecDeque<Arc<Bytes>>,
     bytes: usize,
 }
 
 impl Recent {
-    fn keep(&mut self, letter: Arc<Bytes>) {
-        self.bytes += letter.len();
-        self.letters.push_back(letter);
-        while self.bytes > WAITING_BYTES_MAX && self.letters.len() > 1 {
-            self.bytes -= self.letters.pop_front().map_or(0, |letter| letter.len());
+    fn keep(&mut self, frames: Arc<Bytes>, bytes_max: usize) {
+        self.bytes += frames.len();
+        self.writes.push_back(frames);
+        while self.bytes > bytes_max && self.writes.len() > 1 {
+            self.bytes -= self.writes.pop_front().map_or(0, |frames| frames.len());
         }
     }
 }
@@ -205,29 +237,31 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// As many bytes of notifications are written in one go.
-const LETTER_BYTES: usize = 64 * 1024;
-/// Half of what tokio lets a task do before others have their turn.
+/// About this many bytes of notifications are written at once.
+const WRITE_BYTES: usize = 64 * 1024;
+/// This is half of what tokio lets a task do before others have their turn.
 const LINES_OF_A_ROUND: usize = 64;
-const WAITING_BYTES_MAX: usize = 128 << 20;
+/// A connection may have this many subscriptions even if others have used up the node's limit.
+const SUBSCRIPTIONS_RESERVED: usize = 1_024;
+/// This is the most that both ports accept together.
+const CONNECTIONS_MAX: usize = 2_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_waits_has_a_limit() {
+    fn queued_notifications_have_a_limit() {
         let mut recent = Recent::default();
-        let letter = || Arc::new(Bytes::from(vec![0; WAITING_BYTES_MAX / 4]));
-        let first = letter();
-        let (old, mut queued) = (Arc::downgrade(&first), Vec::new());
-        recent.keep(first);
-        for _ in 0..4 {
-            let letter = letter();
-            queued.push(Arc::downgrade(&letter));
-            recent.keep(letter);
-        }
-        assert!(old.upgrade().is_none() && queued.iter().all(|letter| letter.upgrade().is_some()));
-        assert_eq!(recent.bytes, WAITING_BYTES_MAX);
+        let keep = |_| {
+            let frames = Arc::new(Bytes::from(vec![0; 25]));
+            recent.keep(frames.clone(), 100);
+            Arc::downgrade(&frames)
+        };
+        let queued = [(); 5].map(keep);
+        assert_eq!(
+            (queued.map(|frames| frames.upgrade().is_some()), recent.bytes),
+            ([false, true, true, true, true], 100)
+        );
     }
 }

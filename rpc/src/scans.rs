@@ -4,7 +4,7 @@
 use {
     crate::{
         context::Context,
-        error::{Reply, internal, scan_too_large},
+        error::{Reply, internal, of_one_slot, scan_too_large},
     },
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
@@ -51,7 +51,7 @@ pub(crate) async fn run<T: Send + 'static>(
     let is_abandoned = client.is_gone.clone();
     let answered = spawn_blocking(move || {
         let _turn = turn;
-        work(&context, &context.scans.begin(&is_abandoned))
+        of_one_slot(|| work(&context, &context.scans.begin(&is_abandoned)))
     });
     answered.await.unwrap_or_else(|_panicked| Err(internal("Internal error")))
 }
@@ -65,6 +65,14 @@ impl Drop for Client {
     fn drop(&mut self) {
         self.is_gone.store(true, Relaxed);
     }
+}
+
+pub struct Found {
+    pub key: Pubkey,
+    /// It may have only a part of the data.
+    pub account: AccountSharedData,
+    /// The length of all of the data.
+    pub space: u64,
 }
 
 /// One request's access to all accounts. Its results count against the memory limit until it is dropped.
@@ -90,17 +98,17 @@ impl Scan<'_> {
         if self.is_abandoned.load(Relaxed) { Err(internal("the client has disconnected")) } else { Ok(()) }
     }
 
-    /// Returns the accounts of `owner` for which `wanted` holds, or an error if they exceed the memory limit.
+    /// Returns what `select` keeps of the accounts of `owner`, or an error if that exceeds the memory limit.
     pub fn collect(
         &self,
         bank: &Bank,
         owner: &Pubkey,
-        wanted: impl Fn(&AccountSharedData) -> bool,
-    ) -> Reply<Vec<(Pubkey, AccountSharedData)>> {
+        select: impl Fn(&AccountSharedData) -> Option<AccountSharedData>,
+    ) -> Reply<Vec<Found>> {
         let mut found = Vec::new();
-        self.visit(bank, Some(owner), |key, account| {
-            if wanted(account) && self.reserve(account) {
-                found.push((*key, account.clone()));
+        self.visit(bank, Some(owner), |key, whole| {
+            if let Some(account) = select(whole).filter(|account| self.reserve(account)) {
+                found.push(Found { key: *key, account, space: whole.data().len() as u64 });
             }
         })?;
         Ok(found)

@@ -3,7 +3,7 @@
 use {
     crate::{
         context::Context,
-        error::{self, Reply},
+        error::{self, Reply, of_one_slot},
         protocol::{Answer, Callee, Params},
         responses::ResponseMemory,
         scans::{self, Scan},
@@ -48,7 +48,7 @@ impl<T> Work<T> {
 impl Table {
     /// Without any method yet; all will read `context`.
     pub fn new(context: Arc<Context>) -> Self {
-        let scan_responses = ResponseMemory::new(LARGE_RESPONSE_BYTES_MAX);
+        let scan_responses = ResponseMemory::new(LARGE_RESPONSE_BYTES_MIN.max(3 * context.limits.scan_bytes));
         let responses = ResponseMemory::new(RESPONSE_BYTES_MAX).with_overflow(&scan_responses);
         Self { context, methods: HashMap::new(), responses, scan_responses }
     }
@@ -144,13 +144,13 @@ impl Callee for &Table {
                 Work::Long(rest) => rest(context),
             }))
         } else {
-            run(params, &self.context)?
+            of_one_slot(|| run(params, &self.context))?
         };
         match work {
             Work::Done(answer) => Ok(answer),
             Work::Long(rest) => {
                 let context = self.context.clone();
-                let answered = tokio::task::spawn_blocking(move || rest(&context));
+                let answered = tokio::task::spawn_blocking(move || of_one_slot(|| rest(&context)));
                 answered.await.unwrap_or_else(|_panicked| Err(error::internal("Internal error")))
             }
         }
@@ -173,8 +173,8 @@ const MINIMAL_METHODS: [&str; 12] = [
     "getVoteAccounts",
 ];
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// Scans may find 256 MiB of accounts, which take up to three times as much as JSON. `getMultipleAccounts` may ask for
-/// 100 accounts of 10 MiB, which take 1,334 MiB in base64.
-const LARGE_RESPONSE_BYTES_MAX: usize = 1_400 << 20;
+/// `getMultipleAccounts` may ask for 100 accounts of 10 MiB, which take 1,334 MiB in base64. The accounts that scans
+/// find take up to three times their size as JSON.
+const LARGE_RESPONSE_BYTES_MIN: usize = 1_400 << 20;
 /// Some microseconds of encoding.
 const QUICK_BYTES_MAX: usize = 16 << 10;

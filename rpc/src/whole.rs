@@ -3,7 +3,8 @@
 
 use {
     crate::{
-        pages::{JSON, REQUEST_BYTES_MAX, Site, is_json},
+        Limits,
+        pages::{JSON, Site, is_json},
         protocol::Calls,
         responses::ResponseText,
     },
@@ -206,6 +207,8 @@ thread_local! {
 /// All that decides how a request is read, who may ask, and how the connection goes on (hyper 1: proto/h1/role.rs, Server::parse). A second length or type counts, too.
 const CHANGES_MUCH: [&str; 7] =
     ["connection", "transfer-encoding", "content-length", "content-type", "expect", "upgrade", "origin"];
+/// A larger request goes to the library, which knows whether the operator allows it.
+const REQUEST_BYTES_MAX: usize = Limits::DEFAULT.request_bytes;
 const HEADERS_MAX: usize = 32;
 /// As much as the library reads at first.
 const READ_BYTES: usize = 8 * 1024;

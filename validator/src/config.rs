@@ -8,6 +8,7 @@ mod log;
 mod network;
 mod ownership;
 pub(crate) mod read_cache;
+mod rpc_limits;
 mod snapshots;
 mod store;
 mod threads;

@@ -1,18 +1,22 @@
 //! The line of slots a block stands on.
 
-use tandem_types::Slot;
+use {
+    crate::pins::{Pin, PinLink},
+    tandem_types::Slot,
+};
 
 /// The unrooted slots a block can see: itself and its parents down to the root that held when it was made.
 ///
 /// Rooted slots need not be listed: whatever they wrote is in the rooted store, which every block sees.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Ancestors {
     ascending: Vec<Slot>,
+    pub(crate) link: PinLink,
 }
 
 impl Ancestors {
     pub fn only(slot: Slot) -> Self {
-        Self { ascending: vec![slot] }
+        Self { ascending: vec![slot], ..Self::default() }
     }
 
     /// The view of a child at `slot`; slots up to `root` are left out because they are rooted already.
@@ -22,14 +26,23 @@ impl Ancestors {
         let mut ascending = Vec::with_capacity(self.ascending.len() - rooted_count + 1);
         ascending.extend_from_slice(&self.ascending[rooted_count..]);
         ascending.push(slot);
-        Self { ascending }
+        Self { ascending, ..Self::default() }
     }
 
     /// The same line without its tip: what the block saw before it wrote anything.
     pub fn without_tip(&self) -> Self {
         let mut parents = self.ascending.clone();
         parents.pop();
-        Self { ascending: parents }
+        Self { ascending: parents, ..Self::default() }
+    }
+
+    pub(crate) fn without_pin(&self) -> Self {
+        Self { ascending: self.ascending.clone(), ..Self::default() }
+    }
+
+    /// Returns the block's pin if somebody holds it.
+    pub(crate) fn pin(&self) -> Option<Pin> {
+        self.link.get()
     }
 
     pub fn contains(&self, slot: Slot) -> bool {

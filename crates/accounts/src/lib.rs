@@ -8,11 +8,13 @@
 
 mod account_ref;
 mod ancestors;
+mod block_writes;
 mod disk;
 mod lattice;
 mod load;
 mod overlay;
 mod owners;
+mod pins;
 mod prefetch;
 mod rooted;
 mod store;
@@ -21,6 +23,7 @@ mod write_cache;
 
 pub use account_ref::AccountRef;
 pub use ancestors::Ancestors;
+pub use block_writes::{BlockWrites, WriteWatch};
 pub use disk::{
     Damage, DiskStore, Progress, READ_CACHE_BYTES_MIN, ReadCacheStats, StoreError, StoreOptions,
     bypass_read_cache_on_this_thread, default_read_cache_bytes, index_bytes,
@@ -29,6 +32,7 @@ pub use lattice::{ElementCache, LatticeSum, LtHash, RunningSum, account_element}
 pub use load::{AccountChunk, Chunks, Filled};
 pub use overlay::OverlayStore;
 pub use owners::OwnerFilter;
+pub use pins::{Pin, read_one_slot};
 pub use rooted::{
     Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitIndexed, VisitRef, WriteStats,
 };

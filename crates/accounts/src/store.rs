@@ -10,7 +10,8 @@
 
 use {
     crate::{
-        Ancestors, Batch, ElementCache, MemoryStore, Note, RootedStore, StoreError, rooted::Version as RootedVersion,
+        Ancestors, Batch, BlockWrites, ElementCache, MemoryStore, Note, Pin, RootedStore, StoreError, WriteWatch,
+        block_writes::RootedWrites, pins::Pins, rooted::Version as RootedVersion,
     },
     ahash::RandomState,
     dashmap::DashMap,
@@ -18,9 +19,10 @@ use {
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         collections::{HashMap, HashSet},
+        iter::once_with,
         ops::ControlFlow,
         sync::{
-            Arc, Mutex, OnceLock,
+            Arc, Mutex, MutexGuard, OnceLock,
             atomic::{AtomicU64, Ordering::Relaxed},
         },
     },
@@ -36,6 +38,8 @@ pub struct Accounts {
     pub(crate) rooted: Arc<dyn RootedStore>,
     elements: ElementCache,
     broken: OnceLock<StoreError>,
+    pins: Pins,
+    rooted_writes: Mutex<RootedWrites>,
 }
 
 struct Version {
@@ -49,8 +53,8 @@ impl Accounts {
     }
 
     pub fn over(rooted: Arc<dyn RootedStore>) -> Self {
-        let (unrooted, written, unrooted_bytes, elements, broken) = Default::default();
-        Self { unrooted, written, unrooted_bytes, rooted, elements, broken }
+        let (unrooted, written, unrooted_bytes, elements, broken, pins, rooted_writes) = Default::default();
+        Self { unrooted, written, unrooted_bytes, rooted, elements, broken, pins, rooted_writes }
     }
 
     /// Returns the memory of the account data that unrooted slots have written.
@@ -92,10 +96,39 @@ impl Accounts {
     /// The account as a block on `ancestors` sees it, with the slot that wrote it. An account without lamports does not exist.
     pub fn load(&self, pubkey: &Pubkey, ancestors: &Ancestors) -> Option<(AccountSharedData, Slot)> {
         // Rooting moves a version by writing the rooted store first, so looking there second cannot miss it.
-        match self.unrooted_version(pubkey, ancestors) {
+        let current = match self.unrooted_version(pubkey, ancestors) {
             Some((account, slot)) => (account.lamports() > 0).then_some((account, slot)),
             None => self.rooted.load(pubkey),
+        };
+        match ancestors.pin() {
+            Some(pin) => pin.correct(pubkey, current),
+            None => current,
         }
+    }
+
+    /// Keeps what a frozen block sees readable. No root may have passed the block yet, unless it is pinned already.
+    pub fn pin(&self, ancestors: &Ancestors) -> Pin {
+        self.pins.pin(ancestors)
+    }
+
+    /// Starts to keep the writes of the blocks that are rooted from now on.
+    pub fn watch_writes(&self) -> WriteWatch {
+        self.rooted_writes().watch()
+    }
+
+    /// Returns what a frozen block wrote, or `None` if it was purged, or was rooted and no watch has kept its writes.
+    pub fn block_writes(&self, slot: Slot) -> Option<BlockWrites> {
+        self.unrooted_writes(slot).or_else(|| self.rooted_writes().get(slot))
+    }
+
+    fn unrooted_writes(&self, slot: Slot) -> Option<BlockWrites> {
+        let mut keys = Some(self.keys_written_in(slot)).filter(|keys| !keys.is_empty())?;
+        keys.sort_unstable();
+        keys.into_iter().map(|key| Some((key, self.written_in(&key, slot)?))).collect()
+    }
+
+    fn rooted_writes(&self) -> MutexGuard<'_, RootedWrites> {
+        self.rooted_writes.lock().expect("invariant: no panic while the rooted writes are held")
     }
 
     /// What `slot` itself wrote to the account, while the slot is unrooted; an account without lamports is a deletion.
@@ -122,8 +155,14 @@ impl Accounts {
         let version = |(key, slot)| self.written_in(&key, slot).map(|account| RootedVersion { key, account, slot });
         let newest = Vec::from_iter(newest).into_par_iter().with_min_len(KEYS_A_THREAD_MIN);
         let accounts: Vec<RootedVersion> = newest.filter_map(version).collect();
+        for pin in self.pins.all() {
+            slots.iter().filter(|slot| !pin.ancestors().contains(**slot)).for_each(|slot| self.keep_for(&pin, *slot));
+        }
         self.rooted.commit(&Batch { slot: *root, accounts: &accounts, notes })?;
-        slots.iter().for_each(|slot| self.purge(*slot));
+        for slot in slots {
+            self.rooted_writes().add(*slot, || self.unrooted_writes(*slot));
+            self.remove_slot(*slot);
+        }
         Ok(())
     }
 
@@ -136,6 +175,19 @@ impl Accounts {
 
     /// Forgets what a dropped slot wrote.
     pub fn purge(&self, slot: Slot) {
+        for pin in self.pins.all().iter().filter(|pin| pin.ancestors().contains(slot)) {
+            self.keep_for(pin, slot);
+            pin.distrust_from(slot);
+        }
+        self.remove_slot(slot);
+    }
+
+    /// Copies into the pin what its block sees of the accounts that `slot` wrote.
+    fn keep_for(&self, pin: &Pin, slot: Slot) {
+        pin.keep(&self.keys_written_in(slot), |key| self.load(key, pin.ancestors()));
+    }
+
+    fn remove_slot(&self, slot: Slot) {
         self.take_keys(slot).par_iter().with_min_len(KEYS_A_THREAD_MIN).for_each(|key| self.remove_version(key, slot));
     }
 
@@ -158,22 +210,26 @@ impl Accounts {
             if is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         let load = |key: &Pubkey| self.load(key, ancestors).map(|(account, _)| account);
+        let changed = || ancestors.pin().map(|pin| pin.changed_keys()).unwrap_or_default();
         let indexed = owner.and_then(|owner| self.rooted.keys_of(owner));
         // What is unrooted now may be rooted before the scan comes to it, and must not be seen twice.
         let may_match = |versions: &[Version]| indexed.is_none() || versions.iter().any(|one| is_owned(&one.account));
-        let unrooted: HashSet<Pubkey> =
+        let mut keys: HashSet<Pubkey> =
             self.unrooted.iter().filter(|entry| may_match(entry.value())).map(|entry| *entry.key()).collect();
-        if unrooted.iter().try_for_each(|key| offer(key, load(key).as_ref())).is_break() {
+        if let Some(indexed) = indexed {
+            // The index follows the root, so the accounts that have changed meanwhile are asked for last.
+            let (unrooted, changed) = (std::mem::take(&mut keys), once_with(changed).flatten());
+            let mut unseen = unrooted.into_iter().chain(indexed).chain(changed).filter(|key| keys.insert(*key));
+            let _is_cancelled = unseen.try_for_each(|key| offer(&key, load(&key).as_ref()));
             return;
         }
-        match indexed {
-            Some(keys) => {
-                let mut rooted = keys.filter(|key| !unrooted.contains(key));
-                let _is_cancelled = rooted.try_for_each(|key| offer(&key, load(&key).as_ref()));
-            }
-            None => {
-                self.rooted.for_each(&mut |key, account, _| offer(key, (!unrooted.contains(key)).then_some(account)))
-            }
+        let rooted = self.rooted.frozen();
+        keys.extend(changed());
+        if keys.iter().try_for_each(|key| offer(key, load(key).as_ref())).is_continue()
+            && let Err(error) =
+                rooted.for_each_after(None, &mut |key, account, _| offer(key, (!keys.contains(key)).then_some(account)))
+        {
+            let _the_first_counts = self.broken.set(error);
         }
     }
 
@@ -251,146 +307,4 @@ impl Default for Accounts {
 }
 
 #[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        rand::{Rng, SeedableRng, rngs::StdRng},
-        std::collections::BTreeMap,
-    };
-
-    fn key(n: u8) -> Pubkey {
-        Pubkey::new_from_array([n; 32])
-    }
-
-    fn with(lamports: u64) -> AccountSharedData {
-        AccountSharedData::new(lamports, 0, &key(200))
-    }
-
-    fn line(slots: &[Slot]) -> Ancestors {
-        slots.iter().skip(1).fold(Ancestors::only(slots[0]), |line, slot| line.child(*slot, 0))
-    }
-
-    fn lamports(accounts: &Accounts, n: u8, slots: &[Slot]) -> Option<(u64, Slot)> {
-        accounts.load(&key(n), &line(slots)).map(|(account, slot)| (account.lamports(), slot))
-    }
-
-    // 1 - 2 - 4
-    //  `- 3
-    #[test]
-    fn forks_do_not_see_each_other() {
-        let accounts = Accounts::new();
-        accounts.store(1, &[(key(1), with(10))]);
-        accounts.store(2, &[(key(1), with(20))]);
-        accounts.store(3, &[(key(1), with(30)), (key(2), with(1))]);
-        assert_eq!(lamports(&accounts, 1, &[1, 2, 4]), Some((20, 2)));
-        assert_eq!(lamports(&accounts, 1, &[1, 3]), Some((30, 3)));
-        assert_eq!(lamports(&accounts, 1, &[1]), Some((10, 1)));
-        assert_eq!(lamports(&accounts, 2, &[1, 2, 4]), None);
-    }
-
-    #[test]
-    fn a_deletion_hides_the_rooted_account_and_then_removes_it() {
-        let accounts = Accounts::new();
-        accounts.store(1, &[(key(1), with(10))]);
-        accounts.root(&[1], &[]).unwrap();
-        accounts.store(2, &[(key(1), with(0))]);
-        assert_eq!(lamports(&accounts, 1, &[2]), None);
-        assert_eq!(lamports(&accounts, 1, &[3]), Some((10, 1)), "a fork without the deletion still sees it");
-        accounts.root(&[2], &[]).unwrap();
-        assert_eq!(lamports(&accounts, 1, &[3]), None);
-        assert_eq!(accounts.rooted().len(), 0);
-    }
-
-    #[test]
-    fn an_account_that_was_cut_short_does_not_keep_its_buffer() {
-        let (accounts, mut account) = (Accounts::new(), AccountSharedData::new(1, 10 << 20, &key(200)));
-        account.resize(8, 0);
-        accounts.store(1, &[(key(1), account.clone())]);
-        assert_eq!(accounts.unrooted_bytes(), 8);
-        accounts.root(&[1], &[]).unwrap();
-        assert_eq!(accounts.unrooted_bytes(), 0);
-        let (kept, _) = accounts.load(&key(1), &line(&[2])).unwrap();
-        assert_eq!((kept.capacity(), account.capacity(), kept), (8, 10 << 20, account));
-    }
-
-    #[test]
-    fn a_purged_slot_leaves_nothing() {
-        let accounts = Accounts::new();
-        accounts.store(1, &[(key(1), with(10))]);
-        accounts.store(2, &[(key(1), with(20))]);
-        accounts.purge(2);
-        assert_eq!(lamports(&accounts, 1, &[1, 2]), Some((10, 1)));
-        assert_eq!(accounts.unrooted_slots(), [1]);
-    }
-
-    #[test]
-    fn owners_are_followed_through_rooting() {
-        let accounts = Accounts::new();
-        let owner = key(200);
-        accounts.store(1, &[(key(1), with(10)), (key(2), with(20))]);
-        accounts.root(&[1], &[]).unwrap();
-        let other = AccountSharedData::new(10, 0, &key(201));
-        accounts.store(2, &[(key(1), other), (key(3), with(5))]);
-        let sorted = |view: &[Slot]| {
-            let mut keys: Vec<_> =
-                accounts.collect(Some(&owner), &line(view), |_, _| true).into_iter().map(|(key, _)| key).collect();
-            keys.sort_unstable();
-            keys
-        };
-        assert_eq!(sorted(&[2]), [key(2), key(3)]);
-        assert_eq!(sorted(&[9]), [key(1), key(2)]);
-        accounts.root(&[2], &[]).unwrap();
-        assert_eq!(sorted(&[9]), [key(2), key(3)]);
-    }
-
-    /// Random trees of writes and roots against a model that walks parents.
-    #[test]
-    fn agrees_with_a_walk_over_parents() {
-        for seed in 0..50 {
-            let mut rng = StdRng::seed_from_u64(seed);
-            let accounts = Accounts::new();
-            let mut parents: BTreeMap<Slot, Slot> = BTreeMap::new();
-            let mut writes: BTreeMap<(Slot, u8), u64> = BTreeMap::new();
-            for slot in 1..30u64 {
-                let parent = rng.random_range(slot.saturating_sub(3)..slot);
-                parents.insert(slot, parent);
-                for _ in 0..rng.random_range(0..4) {
-                    let (n, amount) = (rng.random_range(0..5u8), rng.random_range(0..3u64));
-                    writes.insert((slot, n), amount);
-                    accounts.store(slot, &[(key(n), with(amount))]);
-                }
-            }
-            let path = |tip: Slot| {
-                let mut path = vec![tip];
-                while let Some(parent) = parents.get(path.last().unwrap()).filter(|parent| **parent > 0) {
-                    path.push(*parent);
-                }
-                path.reverse();
-                path
-            };
-            let model = |path: &[Slot], n: u8| {
-                path.iter().rev().find_map(|slot| writes.get(&(*slot, n))).copied().filter(|amount| *amount > 0)
-            };
-            for tip in 1..30 {
-                for n in 0..5 {
-                    assert_eq!(
-                        lamports(&accounts, n, &path(tip)).map(|(amount, _)| amount),
-                        model(&path(tip), n),
-                        "seed {seed} tip {tip} key {n}"
-                    );
-                }
-            }
-            let rooted_path = path(29);
-            let (rooted, rest) = rooted_path.split_at(rooted_path.len() / 2);
-            accounts.root(rooted, &[]).unwrap();
-            (1..30).filter(|slot| !rooted_path.contains(slot)).for_each(|slot| accounts.purge(slot));
-            for n in 0..5 {
-                assert_eq!(
-                    lamports(&accounts, n, rest).map(|(amount, _)| amount),
-                    model(&rooted_path, n),
-                    "seed {seed} rooted key {n}"
-                );
-            }
-        }
-    }
-}
+mod tests;

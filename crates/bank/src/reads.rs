@@ -1,10 +1,7 @@
 //! What others may ask a bank.
 
 use {
-    crate::{
-        Bank, BlockhashQueue, Forks, PreparedTx,
-        alpenglow::{CLOSING_STAKES, INFLATION, TIME},
-    },
+    crate::{Bank, BlockhashQueue, Forks, PreparedTx},
     agave_feature_set::FeatureSet,
     solana_account::AccountSharedData,
     solana_inflation::Inflation,
@@ -14,6 +11,7 @@ use {
     solana_slot_hashes::SlotHashes,
     solana_transaction_error::TransactionError,
     std::sync::{Arc, atomic::Ordering::Relaxed},
+    tandem_accounts::Pin,
     tandem_epoch::{
         EpochStakes, InflationInputs, InflationRates, LeaderSchedule, RewardInfo, SlotLeader, SlotParams, VoteAccounts,
     },
@@ -164,12 +162,9 @@ impl Bank {
         self.forks.accounts.keys_written_in(self.slot)
     }
 
-    /// Accounts that blocks write by themselves, without a transaction: this one may have written some of them.
-    /// Vote accounts, which Alpenglow's blocks write too, are not among them.
-    pub fn own_accounts(&self) -> [Pubkey; 8] {
-        let [clock, hashes] = [sysvar::clock::id(), sysvar::slot_hashes::id()];
-        let [history, rewards] = [sysvar::slot_history::id(), sysvar::epoch_rewards::id()];
-        [clock, hashes, history, rewards, TIME, INFLATION, CLOSING_STAKES, self.leader.identity]
+    /// Keeps this frozen bank's accounts readable after later banks are rooted. Call it before a root passes the bank.
+    pub fn pin(&self) -> Pin {
+        self.forks.accounts.pin(&self.ancestors)
     }
 
     pub fn minimum_balance(&self, data_bytes: usize) -> u64 {

@@ -17,6 +17,7 @@ mod notify;
 mod operate;
 mod pair;
 mod pair_jobs;
+mod rpc_limits;
 mod run;
 mod shadow;
 mod snapshots;
@@ -62,6 +63,7 @@ pub use {
     operate::{AuthorizedVoterCommand, ExitArgs, MonitorArgs, Monitoring, OutputFormat, SetIdentityArgs, WaitArgs},
     pair::{PairCommand, PairInitArgs},
     pair_jobs::{ChangeArgs, MachinesArgs, PairFolderArgs, PairJob},
+    rpc_limits::RpcLimitArgs,
     run::{Failback, FailoverMode, OnLoss, OnRestart, PublicArgs, RunArgs, UseArchives},
     shadow::ShadowArgs,
     snapshots::{ArchiveFormat, SnapshotArgs},

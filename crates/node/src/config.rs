@@ -5,7 +5,7 @@ pub use {
     tandem_accounts::OwnerFilter,
     tandem_bootstrap::{Fetch, Survey},
     tandem_net::QuicServerOptions,
-    tandem_rpc::{AccountIndex, IndexedBy, PubsubConfig},
+    tandem_rpc::{AccountIndex, IndexedBy, Limits, PubsubConfig},
     tandem_snapshot::{Compression, Retention},
     tandem_tips::TipConfig,
 };
@@ -217,6 +217,7 @@ pub struct Network {
     /// Whether gossip tells others where JSON-RPC is.
     pub announce_rpc: bool,
     pub pubsub: PubsubConfig,
+    pub rpc_limits: Limits,
     pub allow_private_addresses: bool,
     /// Is true if the node asks other nodes to probe its ports.
     pub check_ports: bool,

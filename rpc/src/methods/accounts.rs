@@ -4,10 +4,10 @@ use {
     super::tokens,
     crate::{
         IndexedBy,
-        context::Context,
+        context::{Context, PinnedBank},
         error::{Reply, invalid, refused},
         params::{bank, bank_of, parse, with_context},
-        scans::Scan,
+        scans::{Found, Scan},
         table::{Table, Work},
     },
     serde::{Serialize, Serializer},
@@ -22,7 +22,6 @@ use {
         response::{OptionalContext, Response, RpcKeyedAccount},
     },
     solana_sdk_ids::bpf_loader_upgradeable,
-    std::sync::Arc,
     tandem_bank::Bank,
     tandem_epoch::VoteAccount,
     tandem_types::Pubkey,
@@ -48,8 +47,8 @@ pub fn register(table: &mut Table) {
     });
     table.sized("getMultipleAccounts", |params, context| {
         let (keys, config): (Vec<String>, Option<RpcAccountInfoConfig>) = params.read(1..=2)?;
-        if keys.len() > MULTIPLE_ACCOUNTS_MAX {
-            return Err(invalid(format!("Too many inputs provided; max {MULTIPLE_ACCOUNTS_MAX}")));
+        if keys.len() > context.limits.multiple_accounts {
+            return Err(invalid(format!("Too many inputs provided; max {}", context.limits.multiple_accounts)));
         }
         let keys = keys.iter().map(|text| parse(text)).collect::<Reply<Vec<Pubkey>>>()?;
         let config = config.unwrap_or_default();
@@ -83,7 +82,7 @@ fn bytes(account: &Option<AccountSharedData>) -> usize {
 
 /// Loads and encodes one account at a time while the response is written, because a hundred may have a gigabyte.
 pub(super) struct Several {
-    pub bank: Arc<Bank>,
+    pub bank: PinnedBank,
     pub keys: Vec<Pubkey>,
     /// The results of a simulation, which are shown in place of the bank's accounts.
     pub changed: Vec<(Pubkey, Option<AccountSharedData>)>,
@@ -103,7 +102,7 @@ impl Serialize for Several {
 }
 
 fn several(
-    bank: Arc<Bank>,
+    bank: PinnedBank,
     keys: Vec<Pubkey>,
     encoding: UiAccountEncoding,
     slice: Option<UiDataSliceConfig>,
@@ -125,12 +124,8 @@ fn program_accounts(
     let bank = bank(context, account_config.commitment, account_config.min_context_slot)?;
     let by_token = tokens::refine(owner, &mut filters)?;
     context.account_index.check(by_token.into_iter().chain([(IndexedBy::Program, *owner)]))?;
-    let mut found = scan.collect(&bank, owner, |account| filters.iter().all(|filter| matches(filter, account)))?;
-    if config.sort_results.unwrap_or(true) {
-        found.sort_unstable_by_key(|(key, _)| *key);
-    }
-    let encoding = account_config.encoding.unwrap_or(UiAccountEncoding::Binary);
-    let accounts = keyed(&bank, owner, found, encoding, account_config.data_slice)?;
+    let is_wanted = |account: &AccountSharedData| filters.iter().all(|filter| matches(filter, account));
+    let accounts = find(scan, &bank, owner, is_wanted, &account_config)?;
     Ok(match config.with_context.unwrap_or(false) {
         true => OptionalContext::Context(with_context(&bank, accounts)),
         false => OptionalContext::NoContext(accounts),
@@ -160,24 +155,39 @@ pub fn matches(filter: &RpcFilterType, account: &AccountSharedData) -> bool {
     }
 }
 
-/// Accounts of one program. Of a token program, parsed, those that cannot be are left out.
-pub fn keyed(
+/// Returns the wanted accounts of a program, sorted by address. Token accounts that cannot be parsed are left out.
+pub fn find(
+    scan: &Scan<'_>,
     bank: &Bank,
     owner: &Pubkey,
-    found: Vec<(Pubkey, AccountSharedData)>,
-    encoding: UiAccountEncoding,
-    slice: Option<UiDataSliceConfig>,
+    is_wanted: impl Fn(&AccountSharedData) -> bool,
+    config: &RpcAccountInfoConfig,
 ) -> Reply<Vec<RpcKeyedAccount>> {
+    let encoding = config.encoding.unwrap_or(UiAccountEncoding::Binary);
+    // Parsing needs all of the data. Otherwise only the slice is kept and counts against the memory limit.
+    let early_slice = config.data_slice.filter(|_| encoding != UiAccountEncoding::JsonParsed);
+    let late_slice = config.data_slice.filter(|_| early_slice.is_none());
+    let mut found = scan.collect(bank, owner, |account| is_wanted(account).then(|| sliced(account, early_slice)))?;
+    found.sort_unstable_by_key(|found| found.key);
     if tokens::is_token_program(owner) && encoding == UiAccountEncoding::JsonParsed {
-        return Ok(tokens::parsed(bank, found));
+        return Ok(tokens::parsed(bank, found.into_iter().map(|found| (found.key, found.account)).collect()));
     }
-    found
-        .into_iter()
-        .map(|(key, account)| {
-            let pubkey = key.to_string();
-            Ok(RpcKeyedAccount { pubkey, account: encode(bank, &key, &account, encoding, slice)? })
-        })
-        .collect()
+    if is_base58(encoding) {
+        found.iter().try_for_each(|found| check_base58(&found.account, None))?;
+    }
+    let keyed = |Found { key, account, space }| RpcKeyedAccount {
+        pubkey: key.to_string(),
+        account: UiAccount { space: Some(space), ..show(bank, &key, &account, encoding, late_slice) },
+    };
+    Ok(found.into_iter().map(keyed).collect())
+}
+
+fn sliced(account: &AccountSharedData, slice: Option<UiDataSliceConfig>) -> AccountSharedData {
+    let Some(UiDataSliceConfig { offset, length }) = slice else { return account.clone() };
+    let rest = account.data().get(offset..).unwrap_or_default();
+    let data = rest[..length.min(rest.len())].to_vec().into();
+    let (lamports, owner, is_executable) = (account.lamports(), *account.owner(), account.executable());
+    AccountSharedData::create_from_existing_shared_data(lamports, data, owner, is_executable, account.rent_epoch())
 }
 
 pub fn encode(
@@ -245,9 +255,7 @@ fn substitute_for_parsing(account: &AccountSharedData) -> Option<AccountSharedDa
     VoteAccount::parse(account).ok()?.in_v4()
 }
 
-/// Agave request.rs: MAX_MULTIPLE_ACCOUNTS, MAX_GET_PROGRAM_ACCOUNT_FILTERS; system-interface:
-/// MAX_PERMITTED_DATA_LENGTH.
-const MULTIPLE_ACCOUNTS_MAX: usize = 100;
+/// Agave request.rs: MAX_GET_PROGRAM_ACCOUNT_FILTERS; system-interface: MAX_PERMITTED_DATA_LENGTH.
 const FILTERS_MAX: usize = 4;
 const ACCOUNT_BYTES_MAX: usize = 10 * 1024 * 1024;
 /// As many are read at once, without a thread of their own.

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        context::Context,
+        context::{Context, PinnedBank},
         encode,
         error::{Error, Reply, block_cleaned_up, block_not_available, invalid, not_encodable, slot_skipped},
         params::{at_least_confirmed, bank_of, check_encoding, parse},
@@ -14,8 +14,6 @@ use {
         response::{RpcPrioritizationFee, UiConfirmedBlock},
     },
     solana_transaction_status::{BlockEncodingOptions, UiTransactionEncoding},
-    std::sync::Arc,
-    tandem_bank::Bank,
     tandem_types::{Pubkey, Slot},
 };
 
@@ -52,7 +50,8 @@ pub fn register(table: &mut Table) {
         if limit as u64 > BLOCKS_RANGE_MAX {
             return Err(invalid(format!("Limit too large; max {BLOCKS_RANGE_MAX}")));
         }
-        Ok(context.blocks(&bank_of(context, config)?, start..=Slot::MAX, limit))
+        let tip = bank_of(context, config)?;
+        Ok(context.blocks(&tip, start..=Slot::MAX, limit))
     });
     for name in ["getFirstAvailableBlock", "minimumLedgerSlot"] {
         table.quick(name, |params, context| {
@@ -70,7 +69,7 @@ pub fn register(table: &mut Table) {
     });
 }
 
-fn confirmed_tip(context: &Context, config: Option<RpcContextConfig>) -> Reply<Arc<Bank>> {
+fn confirmed_tip(context: &Context, config: Option<RpcContextConfig>) -> Reply<PinnedBank> {
     at_least_confirmed(config.and_then(|config| config.commitment))?;
     bank_of(context, config)
 }

@@ -1,7 +1,7 @@
 //! SPL token accounts: balances, supplies, holders.
 
 use {
-    super::{accounts::keyed, supply::Largest},
+    super::{accounts::find, supply::Largest},
     crate::{
         IndexedBy,
         account_index::TOKEN_PROGRAM,
@@ -129,13 +129,11 @@ fn token_accounts(
         return Err(invalid(format!("Invalid param: {what}")));
     }
     context.account_index.check(found_by(who, mint).into_iter().chain([(IndexedBy::Program, program)]))?;
-    let mut found = scan.collect(&bank, &program, |account| {
+    let is_wanted = |account: &AccountSharedData| {
         let data = account.data();
         is_token_account_data(data) && is_of(data, &who) && mint.is_none_or(|mint| has_mint(data, &mint))
-    })?;
-    found.sort_unstable_by_key(|(key, _)| *key);
-    let encoding = config.encoding.unwrap_or(UiAccountEncoding::Binary);
-    Ok(with_context(&bank, keyed(&bank, &program, found, encoding, config.data_slice)?))
+    };
+    Ok(with_context(&bank, find(scan, &bank, &program, is_wanted, &config)?))
 }
 
 /// Token accounts with their amounts written out. What cannot be parsed is left out.

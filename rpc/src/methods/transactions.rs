@@ -3,7 +3,7 @@
 use {
     super::{accounts::Several, cluster::health_reply},
     crate::{
-        context::{Context, Health, Submission},
+        context::{Context, Health, PinnedBank, Submission},
         encode,
         error::{Reply, internal, invalid, preflight, refused},
         params::{bank, bank_of, message, parse, transaction, with_context},
@@ -28,7 +28,6 @@ use {
     solana_transaction_status::{
         UiInnerInstructions, UiTransactionEncoding, map_inner_instructions, parse_ui_inner_instructions,
     },
-    std::sync::Arc,
     tandem_bank::{Bank, PreparedTx, SimulationResult, Verify},
     tandem_entry::verify_signatures,
     tandem_types::{Hash, Pubkey, Signature, TransactionError, VersionedTransaction},
@@ -233,7 +232,7 @@ impl Serialize for Simulated {
 
 /// Returns the accounts that a client wants to see as they would be after the transaction.
 fn post_accounts(
-    bank: &Arc<Bank>,
+    bank: &PinnedBank,
     prepared: &PreparedTx,
     simulation: &SimulationResult,
     wanted: &RpcSimulateTransactionAccountsConfig,

@@ -2,7 +2,7 @@
 //! client had no room for: to wake a thousand tasks, each for one short message, would take 40 % longer.
 
 use {
-    super::{Channel, lock},
+    super::{Channel, Count, lock},
     hyper::upgrade::Upgraded,
     hyper_util::rt::TokioIo,
     std::{
@@ -26,7 +26,7 @@ struct State {
     rest: Bytes,
     waiting: VecDeque<News>,
     /// What the client subscribed to, by the name it has for each.
-    channels: HashMap<u64, Arc<Channel>>,
+    channels: HashMap<u64, (Arc<Channel>, Count)>,
     /// The connection's task, while it has nothing to do. Only then others write.
     idle: Option<Waker>,
     is_lost: bool,
@@ -107,24 +107,31 @@ impl Line {
         .await
     }
 
+    /// Makes the connection's task close it.
+    pub fn cut_off(&self) {
+        let mut state = lock(&self.0);
+        state.is_lost = true;
+        state.idle.take().into_iter().for_each(Waker::wake);
+    }
+
     /// How many there are.
     pub fn subscriptions(&self) -> usize {
         lock(&self.0).channels.len()
     }
 
     /// What the channel tells is for this client, until `ends`.
-    pub fn begins(&self, channel: Arc<Channel>) {
-        lock(&self.0).channels.insert(channel.id, channel);
+    pub fn begins(&self, channel: Arc<Channel>, counted: Count) {
+        lock(&self.0).channels.insert(channel.id, (channel, counted));
     }
 
     /// `None`: the client has no such subscription, or all of it was told.
     pub fn ends(&self, subscription: u64) -> Option<Arc<Channel>> {
-        lock(&self.0).channels.remove(&subscription)
+        lock(&self.0).channels.remove(&subscription).map(|(channel, _)| channel)
     }
 
     /// The client is gone.
     pub fn end_all(&self) -> impl Iterator<Item = Arc<Channel>> {
-        std::mem::take(&mut lock(&self.0).channels).into_values()
+        std::mem::take(&mut lock(&self.0).channels).into_values().map(|(channel, _)| channel)
     }
 }
 

@@ -104,18 +104,13 @@ impl Subscriber {
     }
 
     fn subscribe(&mut self, wanted: Wanted) -> Reply<u64> {
-        if self.line.subscriptions() >= SUBSCRIPTIONS_MAX {
-            return Err(error::internal("Internal Error: Subscription refused. Node subscription limit reached"));
-        }
-        let channel = self.hub.subscribe(wanted, &self.line);
-        let id = channel.id;
-        self.line.begins(channel);
-        Ok(id)
+        let refused = || error::internal("Internal Error: Subscription refused. Node subscription limit reached");
+        self.hub.subscribe(wanted, &self.line).ok_or_else(refused)
     }
 
     fn unsubscribe(&mut self, id: u64) -> Reply<bool> {
         let channel = self.line.ends(id).ok_or_else(|| invalid("Invalid subscription id."))?;
-        channel.leave(&self.line);
+        self.hub.unsubscribe(&channel, &self.line);
         Ok(true)
     }
 }
@@ -141,7 +136,7 @@ impl Callee for Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        self.line.end_all().for_each(|channel| channel.leave(&self.line));
+        self.line.end_all().for_each(|channel| self.hub.unsubscribe(&channel, &self.line));
     }
 }
 
@@ -161,5 +156,4 @@ const MESSAGE_BYTES_MAX: usize = 4_096;
 /// The library fills as much with zeros whenever it looks whether something has come, and keeps it: with its own 128 kB that was half the work of a notification.
 /// Subscriptions are shorter; a longer message is read in parts.
 const READ_BYTES: usize = 512;
-const SUBSCRIPTIONS_MAX: usize = 1_024;
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);

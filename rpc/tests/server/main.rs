@@ -7,6 +7,7 @@ mod http;
 mod large_responses;
 mod messages;
 mod node;
+mod notifications;
 mod prices;
 mod program_data;
 mod rewards;

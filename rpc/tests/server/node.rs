@@ -15,13 +15,16 @@ use {
     tandem_bank::{Bank, Verify},
     tandem_chain::{Arrived, BlockRecord, ChainEvent, ChainView, History, TransactionRecord, VoteSeen},
     tandem_genesis::{DevelopmentGenesis, GenesisConfig, ValidatorSpec, bls_pubkey},
-    tandem_rpc::{AccountIndex, Context, Files, Health, PubsubConfig, RpcServer, Scans, Submission, SubmitError},
+    tandem_rpc::{
+        AccountIndex, Context, Files, Health, Limits, PubsubConfig, RpcServer, Scans, Submission, SubmitError,
+    },
     tandem_types::{Hash, Keypair, Pubkey, Signer, VersionedTransaction},
     tempfile::TempDir,
     tokio::{runtime::Runtime, sync::broadcast},
 };
 
 pub const SOL: u64 = 1_000_000_000;
+pub const SUBSCRIPTIONS_MAX: usize = 3_000;
 
 pub struct Node {
     runtime: Runtime,
@@ -140,6 +143,7 @@ impl Node {
             account_index,
             files: Files { ledger: folder.path().into(), archives: folder.path().into() },
             scans: Scans::new(SCAN_BYTES),
+            limits: Limits { subscriptions: SUBSCRIPTIONS_MAX, ..Limits::DEFAULT },
             faucet: Some(faucet.insecure_clone()),
         };
         let runtime = Runtime::new().unwrap();
@@ -166,7 +170,11 @@ impl Node {
     /// A processed block with these transactions.
     pub fn block(&self, transactions: &[VersionedTransaction]) -> Arc<Bank> {
         let parent = self.chain.load().processed.clone();
-        let bank = Bank::child(&parent, parent.slot() + 1);
+        self.block_on(&parent, parent.slot() + 1, transactions)
+    }
+
+    pub fn block_on(&self, parent: &Arc<Bank>, slot: u64, transactions: &[VersionedTransaction]) -> Arc<Bank> {
+        let bank = Bank::child(parent, slot);
         let root = self.chain.load().finalized.slot();
         let _ = self.events.send(ChainEvent::Created { slot: bank.slot(), parent: parent.slot(), root });
         let prepared: Vec<_> =
@@ -186,9 +194,17 @@ impl Node {
     }
 
     pub fn finalize(&self, bank: &Arc<Bank>) {
-        let report = bank.forks().set_root(bank).unwrap();
-        let chain: Vec<_> = report.rooted.iter().map(|slot| (*slot, self.history.block_time(*slot).unwrap())).collect();
+        let banks = std::iter::successors(Some(bank.clone()), |bank| bank.parent());
+        let slots = banks.map(|bank| bank.slot()).filter(|slot| *slot > bank.forks().root());
+        let mut chain: Vec<_> = slots.map(|slot| (slot, self.history.block_time(slot).unwrap())).collect();
+        chain.reverse();
+        self.publish(|view| view.finalized = bank.clone());
         self.history.root(&chain);
+        bank.forks().set_root(bank).unwrap();
+        let _ = self.events.send(ChainEvent::Rooted(bank.slot()));
+    }
+
+    pub fn announce_finalized(&self, bank: &Arc<Bank>) {
         self.publish(|view| view.finalized = bank.clone());
         let _ = self.events.send(ChainEvent::Rooted(bank.slot()));
     }

@@ -1,14 +1,14 @@
-//! Scans of a store that is too large to read to its end: they delay no other method, and end with their clients.
+//! Slow reads: they delay no other method and no root, keep to their slot, and end with their clients.
 
 use {
-    crate::node::{Node, key},
+    crate::node::{Node, SOL, key},
     serde_json::json,
     solana_account::AccountSharedData,
     std::{
         io::Write,
         net::TcpStream,
         sync::{
-            Arc,
+            Arc, Barrier, Mutex,
             atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
         },
         thread,
@@ -25,19 +25,35 @@ struct EndlessStore {
     accounts: MemoryStore,
     is_endless: AtomicBool,
     begun: AtomicUsize,
-    ended: AtomicUsize,
+    ended: Arc<AtomicUsize>,
+    /// The next read of this account waits at the barrier twice.
+    pause: Mutex<Option<(Pubkey, Arc<Barrier>)>>,
+}
+
+struct Endless(Arc<AtomicUsize>);
+
+impl FrozenAccounts for Endless {
+    fn for_each_after(&self, _: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
+        while visit(&key(200), &AccountSharedData::new(1, 0, &key(201)), 0).is_continue() {
+            thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+
+    fn len(&self) -> usize {
+        usize::MAX
+    }
+}
+
+impl Drop for Endless {
+    fn drop(&mut self) {
+        self.0.fetch_add(1, SeqCst);
+    }
 }
 
 impl RootedStore for EndlessStore {
     fn for_each(&self, visit: &mut Visit<'_>) {
-        if !self.is_endless.load(SeqCst) {
-            return self.accounts.for_each(visit);
-        }
-        self.begun.fetch_add(1, SeqCst);
-        while visit(&key(200), &AccountSharedData::new(1, 0, &key(201)), 0).is_continue() {
-            thread::sleep(Duration::from_millis(1));
-        }
-        self.ended.fetch_add(1, SeqCst);
+        self.accounts.for_each(visit);
     }
 
     fn keys_of(&self, _: &Pubkey) -> Option<Keys<'_>> {
@@ -45,6 +61,11 @@ impl RootedStore for EndlessStore {
     }
 
     fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
+        let pause = self.pause.lock().unwrap().take_if(|(key, _)| key == pubkey);
+        if let Some((_, barrier)) = pause {
+            barrier.wait();
+            barrier.wait();
+        }
         self.accounts.load(pubkey)
     }
 
@@ -57,7 +78,11 @@ impl RootedStore for EndlessStore {
     }
 
     fn frozen(&self) -> Box<dyn FrozenAccounts> {
-        self.accounts.frozen()
+        if !self.is_endless.load(SeqCst) {
+            return self.accounts.frozen();
+        }
+        self.begun.fetch_add(1, SeqCst);
+        Box::new(Endless(self.ended.clone()))
     }
 
     fn len(&self) -> usize {
@@ -137,4 +162,41 @@ fn waiting_scans_hold_no_thread_and_other_methods_are_answered() {
         node.result("getProgramAccounts", json!([solana_sdk_ids::stake::id().to_string(), { "encoding": "base64" }]));
     assert!(stakes.as_array().unwrap().iter().any(|found| found["pubkey"] == node.stake.to_string()));
     wait_until("all scans have ended", || store.ended.load(SeqCst) == SCANS_RUNNING_MAX);
+}
+
+#[test]
+fn roots_between_two_reads_of_a_request_neither_wait_nor_show() {
+    for commitment in ["finalized", "processed"] {
+        let ((store, node), barrier) = (start(), Arc::new(Barrier::new(2)));
+        let pay = || {
+            let bank = node.block(&[node.transfer(key(50), SOL), node.transfer(key(51), SOL)]);
+            node.confirm(&bank);
+            node.finalize(&bank);
+        };
+        pay();
+        *store.pause.lock().unwrap() = Some((key(99), barrier.clone()));
+        let keys = [50, 99, 51].map(|byte| key(byte).to_string());
+        let answer = thread::scope(|scope| {
+            let ask = || node.result("getMultipleAccounts", json!([keys, { "commitment": commitment }]));
+            let asking = scope.spawn(ask);
+            barrier.wait();
+            (0..3).for_each(|_| pay());
+            barrier.wait();
+            asking.join().unwrap()
+        });
+        let seen = [&answer["context"]["slot"], &answer["value"][0]["lamports"], &answer["value"][2]["lamports"]];
+        assert_eq!(seen, [1, SOL, SOL]);
+    }
+}
+
+#[test]
+fn only_the_requested_slice_counts_against_the_memory_limit() {
+    let (node, sysvars) = (Node::start(), solana_sdk_ids::sysvar::id().to_string());
+    assert_eq!(node.error("getProgramAccounts", json!([sysvars, { "encoding": "base64" }]))["code"], -32012);
+    let config = json!({ "encoding": "base64", "dataSlice": { "offset": 30, "length": 20 } });
+    let found = node.result("getProgramAccounts", json!([sysvars, config]));
+    assert!(found.as_array().unwrap().len() > 5);
+    for keyed in found.as_array().unwrap() {
+        assert_eq!(keyed["account"], node.result("getAccountInfo", json!([keyed["pubkey"], config]))["value"]);
+    }
 }

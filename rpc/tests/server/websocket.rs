@@ -14,11 +14,11 @@ use {
     tungstenite::{Message, WebSocket},
 };
 
-struct Client(WebSocket<TcpStream>);
+pub struct Client(pub WebSocket<TcpStream>);
 
 impl Client {
     /// On the port after the RPC port, as clients expect it.
-    fn connect(node: &Node) -> Self {
+    pub fn connect(node: &Node) -> Self {
         Self::on(SocketAddr::new(node.address.ip(), node.address.port() + 1))
     }
 
@@ -37,17 +37,17 @@ impl Client {
         serde_json::from_str(self.0.read().unwrap().to_text().unwrap()).unwrap()
     }
 
-    fn call(&mut self, method: &str, params: Value) -> Value {
+    pub fn call(&mut self, method: &str, params: Value) -> Value {
         self.send(method, params);
         self.read()
     }
 
-    fn subscribe(&mut self, method: &str, params: Value) -> u64 {
+    pub fn subscribe(&mut self, method: &str, params: Value) -> u64 {
         self.call(method, params)["result"].as_u64().expect("the id of a subscription is a number")
     }
 
     /// The next message is a notification of this kind to that subscription.
-    fn expect(&mut self, kind: &str, subscription: u64) -> Value {
+    pub fn expect(&mut self, kind: &str, subscription: u64) -> Value {
         let mut message = self.read();
         assert_eq!(
             (&message["method"], &message["params"]["subscription"]),
@@ -99,7 +99,7 @@ fn accounts_and_programs_tell_of_writes() {
     let program = client.subscribe("programSubscribe", json!([system, config]));
     node.finalize(&second);
     let keys: Vec<Value> =
-        (0..4).map(|_| client.expect("programNotification", program)["value"]["pubkey"].take()).collect();
+        (0..6).map(|_| client.expect("programNotification", program)["value"]["pubkey"].take()).collect();
     // No transaction names the leader, who gets the fees.
     for key in [node.faucet.pubkey(), key(50), key(51), second.leader().identity] {
         assert!(keys.contains(&json!(key.to_string())), "{keys:?}");

@@ -8,7 +8,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_env::exit::Failure,
+    tandem_env::{exit::Failure, machine::total_memory},
     tandem_node::config::{Network, PortRange, Public, PubsubConfig},
 };
 
@@ -88,6 +88,7 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
         return Err(Failure::usage(format!("--gossip-port {gossip} and --rpc-port {rpc} collide: both listen on TCP"))
             .remedy("choose another --rpc-port (it takes that port and the next)"));
     }
+    let (rpc_limits, of_limits) = super::rpc_limits::read(&args.rpc_limits, total_memory().unwrap_or_default());
     let network = Network {
         bind,
         announce,
@@ -99,6 +100,7 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
         metrics: args.metrics_port.map(|port| SocketAddr::new(metrics, port)),
         dashboard: args.dashboard_port.map(|port| SocketAddr::new(args.dashboard_bind_address, port)),
         announce_rpc: !args.private_rpc,
+        rpc_limits,
         pubsub: PubsubConfig {
             blocks: args.rpc_pubsub_enable_block_subscription,
             votes: args.rpc_pubsub_enable_vote_subscription,
@@ -109,7 +111,7 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
         public: public(&args.public)?,
         pair: args.pair_address.as_ref().map(|text| socket("--pair-address", text)).transpose()?,
     };
-    Ok((network, warnings))
+    Ok((network, [warnings, of_limits].concat()))
 }
 
 /// One that is known is enough; while DNS does not answer, none is given up.

@@ -17,6 +17,7 @@ mod operator;
 mod partition;
 mod ports;
 mod power_cuts;
+mod reads;
 mod slow_transactions;
 mod stranded;
 mod tips;

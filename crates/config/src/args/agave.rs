@@ -7,8 +7,8 @@ mod table;
 mod tests;
 
 use {
-    super::{ThreadArgs, TpuLimitArgs},
-    clap::{Arg, ArgAction, ArgMatches, Command, parser::ValueSource},
+    super::{RpcLimitArgs, ThreadArgs, TpuLimitArgs},
+    clap::{Arg, ArgAction, ArgMatches, Args, Command, parser::ValueSource},
 };
 
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub fn stand_in_value(word: &str) -> Option<&'static str> {
     // Version 0.2.0 ignored the peer, so it converted a script that computes one. The start warns of the stand-in.
     let is_size = name == "rpc-send-transaction-tpu-peer"
         || name == "accounts-db-write-cache-limit"
-        || <ThreadArgs as clap::Args>::augment_args(<TpuLimitArgs as clap::Args>::augment_args(Command::new("")))
+        || RpcLimitArgs::augment_args(ThreadArgs::augment_args(TpuLimitArgs::augment_args(Command::new(""))))
             .get_arguments()
             .any(|arg| arg.get_long() == Some(name));
     is_ignored.then_some("0").or(is_size.then_some(AUTO))

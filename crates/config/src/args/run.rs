@@ -2,8 +2,8 @@
 
 use {
     super::{
-        AgaveArgs, FetchArgs, IndexArgs, LeadingArgs, NotifyArgs, PublicCluster, SendArgs, SnapshotArgs, StoreArgs,
-        ThreadArgs, TpuLimitArgs, store::VOTE_STORE,
+        AgaveArgs, FetchArgs, IndexArgs, LeadingArgs, NotifyArgs, PublicCluster, RpcLimitArgs, SendArgs, SnapshotArgs,
+        StoreArgs, ThreadArgs, TpuLimitArgs, store::VOTE_STORE,
     },
     clap::{Args, ValueEnum},
     std::path::PathBuf,
@@ -297,6 +297,9 @@ pub struct RunArgs {
 
     #[command(flatten)]
     pub threads: ThreadArgs,
+
+    #[command(flatten)]
+    pub rpc_limits: RpcLimitArgs,
 
     #[command(flatten)]
     pub tpu_limits: TpuLimitArgs,

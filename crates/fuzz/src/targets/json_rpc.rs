@@ -122,6 +122,7 @@ fn start() -> (SocketAddr, RpcServer) {
         account_index: AccountIndex::default(),
         files: Files { ledger: files.clone(), archives: files },
         scans: Scans::new(16 << 20),
+        limits: tandem_rpc::Limits::DEFAULT,
         faucet: Some(KEYPAIR.insecure_clone()),
     };
     // The server needs two adjacent ports, so each process has a loopback address of its own.

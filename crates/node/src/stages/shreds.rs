@@ -249,6 +249,7 @@ impl ShredStage {
             }
             Err(
                 error @ (LedgerError::OwnSlotTaken { .. }
+                | LedgerError::OwnSlotPassed { .. }
                 | LedgerError::OwnSlotNotBegun { .. }
                 | LedgerError::OwnShredsRefused { .. }),
             ) => {

@@ -29,8 +29,6 @@ use {
     zeroize::Zeroizing,
 };
 
-/// Of accounts that requests look for. Written out for the client they take up to three times as much.
-const SCAN_BYTES_MAX: usize = 256 << 20;
 const NODES_EVERY: Duration = Duration::from_secs(1);
 
 pub fn start(
@@ -100,7 +98,8 @@ pub fn start(
         votes: views.votes.subscribers.clone(),
         pubsub: config.network.pubsub,
         account_index: config.account_index.clone(),
-        scans: Scans::new(SCAN_BYTES_MAX),
+        scans: Scans::new(config.network.rpc_limits.scan_bytes),
+        limits: config.network.rpc_limits,
         files: Files { ledger: config.ledger.clone(), archives: config.archives.clone() },
         faucet: faucet.map_err(|error| Failure::failed(format!("the faucet's keypair: {error}")))?,
     };

@@ -28,7 +28,7 @@ pub const GROUPS: &[Group] = &[
              accounts-db-test-hash-calculation accounts-db-verify-experimental-accumulator-hash accounts-db-verify-index \
              accounts-db-verify-refcounts accounts-hash-cache-path= accounts-index-bins= \
              accounts-index-initial-accounts-count= accounts-index-limit= accounts-index-memory-limit-mb= accounts-index-path=+ \
-             accounts-index-scan-results-limit-mb= accounts-shrink-optimize-total-space= accounts-shrink-ratio= \
+             accounts-shrink-optimize-total-space= accounts-shrink-ratio= \
              disable-accounts-disk-index enable-accounts-disk-index no-accounts-db-experimental-accumulator-hash \
              no-accounts-db-snapshots-direct-io no-skip-initial-accounts-db-clean",
     },
@@ -73,11 +73,9 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         fate: Fate::Unneeded,
-        why: "JSON-RPC limits are fixed",
-        flags: "health-check-slot-distance= rpc-max-multiple-accounts= rpc-max-request-body-size= \
-             rpc-pubsub-max-active-subscriptions= rpc-pubsub-max-connections= rpc-pubsub-max-fragment-size= \
-             rpc-pubsub-max-in-buffer-capacity= rpc-pubsub-max-out-buffer-capacity= rpc-pubsub-queue-capacity-bytes= \
-             rpc-pubsub-queue-capacity-items=",
+        why: "these JSON-RPC limits are fixed",
+        flags: "health-check-slot-distance= rpc-pubsub-max-connections= rpc-pubsub-max-fragment-size= \
+             rpc-pubsub-max-in-buffer-capacity= rpc-pubsub-max-out-buffer-capacity= rpc-pubsub-queue-capacity-items=",
     },
     Group {
         fate: Fate::Unneeded,

@@ -7,6 +7,7 @@ use {
         collections::{BTreeMap, HashMap},
         sync::{Arc, atomic::Ordering::Relaxed},
     },
+    tandem_accounts::{Pin, WriteWatch},
     tandem_bank::Bank,
     tandem_chain::{ChainEvent, ChainView},
     tandem_env::{Owes, exit::Failure},
@@ -23,13 +24,21 @@ pub struct Publisher {
     chain: BTreeMap<Slot, Arc<Bank>>,
     /// Listeners are woken when what is urgent is done.
     news: Vec<ChainEvent>,
+    /// Keeps the writes of blocks that are rooted here and not finalized yet. A node without the full JSON-RPC API has
+    /// no watch and no pins.
+    watch: Option<WriteWatch>,
+    pins: Vec<Pin>,
 }
 
 impl Publisher {
     /// `root` is frozen.
     pub fn new(views: Arc<Views>, root: Arc<Bank>) -> Self {
         let chain = BTreeMap::from([(root.slot(), root.clone())]);
-        Self { views, banks: HashMap::from([(key_of(&root), root)]), chain, news: Vec::new() }
+        let watch = root.forks().records_transactions().then(|| root.forks().accounts().watch_writes());
+        let banks = HashMap::from([(key_of(&root), root)]);
+        let mut publisher = Self { views, banks, chain, news: Vec::new(), watch, pins: Vec::new() };
+        publisher.pin_published();
+        publisher
     }
 
     /// It is frozen.
@@ -79,10 +88,12 @@ impl Publisher {
         }
         self.banks.retain(|known, _| known.slot >= key.slot);
         self.views.root.store(key.slot, Relaxed);
-        replay.answer(ReplayInput::Root(key))?;
+        // The view moves first, so that the root passes no pinned bank unless a request is still reading it.
         if let Some(majority) = majority {
             self.finalize(majority);
         }
+        self.pin_published();
+        replay.answer(ReplayInput::Root(key))?;
         self.news.extend(roots.into_iter().rev().filter(|slot| *slot > before).map(ChainEvent::Rooted));
         Ok(())
     }
@@ -107,7 +118,7 @@ impl Publisher {
     }
 
     /// Keeps the order of the view: finalized, confirmed, processed never pass each other the wrong way round.
-    pub(in crate::stages) fn publish(&self, change: impl FnOnce(&mut ChainView)) {
+    pub(in crate::stages) fn publish(&mut self, change: impl FnOnce(&mut ChainView)) {
         let chain = &self.views.chain;
         let mut view = (**chain.load()).clone();
         change(&mut view);
@@ -118,9 +129,23 @@ impl Publisher {
             view.processed = view.confirmed.clone();
         }
         chain.store(Arc::new(view));
+        self.pin_published();
+    }
+
+    /// Pins the banks that requests can get. Under Tower BFT our root is ahead of the cluster's, so that includes the
+    /// rooted banks that will be finalized next.
+    fn pin_published(&mut self) {
+        let Some(watch) = &self.watch else { return };
+        let view = self.views.chain.load();
+        let rooted = self.chain.range(view.finalized.slot()..).map(|(_, bank)| bank).rev().take(ROOTS_PINNED_MAX);
+        self.pins = rooted.chain([&view.finalized, &view.confirmed, &view.processed]).map(|bank| bank.pin()).collect();
+        watch.advance(view.finalized.slot());
     }
 }
 
 pub(super) fn key_of(bank: &Bank) -> BlockKey {
     BlockKey::new(bank.slot(), bank.hash())
 }
+
+/// The cluster's root is usually one or two slots behind ours.
+const ROOTS_PINNED_MAX: usize = 8;

@@ -43,6 +43,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
             metrics: None,
             announce_rpc: false,
             pubsub: PubsubConfig { blocks: false, votes: false },
+            rpc_limits: tandem_rpc::Limits::DEFAULT,
             allow_private_addresses: true,
             check_ports: false,
             public: Default::default(),

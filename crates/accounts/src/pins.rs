@@ -1,0 +1,152 @@
+//! Lets a reader see one block's accounts for as long as it needs, while later blocks are rooted.
+//!
+//! The rooted store has one version of each account. Before a root or a purge changes what a pinned block shows, the
+//! old values are copied into its pin. Nobody waits for a reader, and a pin costs nothing until a root passes it.
+
+use {
+    crate::Ancestors,
+    ahash::RandomState,
+    arc_swap::{ArcSwap, ArcSwapOption},
+    dashmap::{DashMap, Entry},
+    solana_account::{AccountSharedData, ReadableAccount},
+    std::{
+        cell::Cell,
+        sync::{
+            Arc, Weak,
+            atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst},
+        },
+    },
+    tandem_types::{Pubkey, Slot},
+};
+
+type Found = Option<(AccountSharedData, Slot)>;
+
+/// Keeps a frozen block's accounts readable until the last clone is dropped.
+#[derive(Clone)]
+pub struct Pin(Arc<OldValues>);
+
+struct OldValues {
+    ancestors: Ancestors,
+    values: DashMap<Pubkey, Found, RandomState>,
+    /// A value that is not in `values` is right if a slot below this one wrote it.
+    trusted_below: AtomicU64,
+    is_full: AtomicBool,
+    bytes: AtomicUsize,
+    bytes_of_all: Arc<AtomicUsize>,
+}
+
+impl Pin {
+    pub(crate) fn ancestors(&self) -> &Ancestors {
+        &self.0.ancestors
+    }
+
+    /// Copies the values of accounts that are about to change, as far as the memory limit allows.
+    pub(crate) fn keep(&self, keys: &[Pubkey], load: impl Fn(&Pubkey) -> Found) {
+        let old = &*self.0;
+        for key in keys.iter().take_while(|_| !old.is_full.load(SeqCst)).filter(|key| !old.values.contains_key(key)) {
+            let found = load(key);
+            let bytes = ENTRY_BYTES + found.as_ref().map_or(0, |(account, _)| account.data().len());
+            if old.bytes_of_all.load(SeqCst) + bytes > PINNED_BYTES_MAX {
+                self.distrust_from(old.ancestors.tip().map_or(0, |tip| tip + 1));
+                old.is_full.store(true, SeqCst);
+            } else if let Entry::Vacant(entry) = old.values.entry(*key) {
+                entry.insert(found);
+                old.bytes.fetch_add(bytes, SeqCst);
+                old.bytes_of_all.fetch_add(bytes, SeqCst);
+            }
+        }
+    }
+
+    /// Notes that values of `slot` and later slots may belong to other blocks than the pinned one and its ancestors.
+    pub(crate) fn distrust_from(&self, slot: Slot) {
+        self.0.trusted_below.fetch_min(slot, SeqCst);
+    }
+
+    /// Returns the pinned block's value. `current` must have been read before this call.
+    pub(crate) fn correct(&self, key: &Pubkey, current: Found) -> Found {
+        if let Some(old) = self.0.values.get(key) {
+            return old.clone();
+        }
+        let is_doubtful = match &current {
+            Some((_, slot)) => *slot >= self.0.trusted_below.load(SeqCst),
+            None => self.0.is_full.load(SeqCst),
+        };
+        HAS_READ_OTHER_SLOT.set(HAS_READ_OTHER_SLOT.get() || is_doubtful);
+        current
+    }
+
+    /// Returns the accounts that have changed since the block. Once the pin is full, it does not know all of them.
+    pub(crate) fn changed_keys(&self) -> Vec<Pubkey> {
+        let keys = self.0.values.iter().map(|entry| *entry.key()).collect();
+        HAS_READ_OTHER_SLOT.set(HAS_READ_OTHER_SLOT.get() || self.0.is_full.load(SeqCst));
+        keys
+    }
+}
+
+impl Drop for OldValues {
+    fn drop(&mut self) {
+        self.bytes_of_all.fetch_sub(*self.bytes.get_mut(), SeqCst);
+    }
+}
+
+/// Runs `read` on this thread. Returns `None` if a pin could not give it an account of the pinned block, because the
+/// pins were out of memory or another version has replaced the block.
+pub fn read_one_slot<T>(read: impl FnOnce() -> T) -> Option<T> {
+    HAS_READ_OTHER_SLOT.set(false);
+    let result = read();
+    (!HAS_READ_OTHER_SLOT.get()).then_some(result)
+}
+
+thread_local! {
+    static HAS_READ_OTHER_SLOT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Leads from a block to its pin, without keeping the pin alive.
+#[derive(Debug, Default)]
+pub(crate) struct PinLink(ArcSwapOption<Weak<OldValues>>);
+
+impl PinLink {
+    pub(crate) fn get(&self) -> Option<Pin> {
+        self.0.load().as_ref()?.upgrade().map(Pin)
+    }
+}
+
+/// Lists all pins. It has no lock, because readers have a low priority and replay purges slots.
+#[derive(Default)]
+pub(crate) struct Pins {
+    all: ArcSwap<Vec<Weak<OldValues>>>,
+    bytes: Arc<AtomicUsize>,
+}
+
+impl Pins {
+    /// Returns the block's pin, which is created if nobody holds it.
+    pub(crate) fn pin(&self, ancestors: &Ancestors) -> Pin {
+        ancestors.pin().unwrap_or_else(|| {
+            let new = Arc::new(OldValues {
+                ancestors: ancestors.without_pin(),
+                values: DashMap::with_hasher_and_shard_amount(RandomState::new(), 16),
+                trusted_below: AtomicU64::new(Slot::MAX),
+                is_full: AtomicBool::new(false),
+                bytes: AtomicUsize::new(0),
+                bytes_of_all: self.bytes.clone(),
+            });
+            let weak = Arc::downgrade(&new);
+            self.all.rcu(|all| Vec::from_iter(all.iter().chain([&weak]).filter(|pin| pin.strong_count() > 0).cloned()));
+            // Another thread may have pinned the block meanwhile, and then its pin counts.
+            let mut pin = new.clone();
+            ancestors.link.0.rcu(|known| {
+                pin = known.as_ref().and_then(|known| known.upgrade()).unwrap_or_else(|| new.clone());
+                Some(Arc::new(Arc::downgrade(&pin)))
+            });
+            Pin(pin)
+        })
+    }
+
+    pub(crate) fn all(&self) -> Vec<Pin> {
+        self.all.load().iter().filter_map(Weak::upgrade).map(Pin).collect()
+    }
+}
+
+/// All pins together keep at most this much.
+pub(crate) const PINNED_BYTES_MAX: usize = 1 << 30;
+const ENTRY_BYTES: usize = 160;

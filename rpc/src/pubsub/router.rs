@@ -1,0 +1,180 @@
+//! Follows the chain at one commitment for all subscriptions of one kind, so that an idle subscription costs no time.
+//!
+//! The router finds its subscribers by the addresses and signatures in each new block. It may run late: the block's
+//! writes and transactions are kept for it. If they are gone, it disconnects the subscribers who would have a gap.
+
+use {
+    super::{
+        Channel, Hub, lock,
+        routes::{Route, Routes},
+        wanted::Wanted,
+    },
+    crate::context::PinnedBank,
+    solana_commitment_config::CommitmentConfig,
+    std::{collections::BTreeSet, future::pending, sync::Arc},
+    tandem_accounts::WriteWatch,
+    tandem_chain::{Arrived, ChainEvent},
+    tandem_types::{Hash, Slot},
+    tokio::{
+        sync::{
+            broadcast::{Receiver, error::RecvError},
+            mpsc::{self, UnboundedReceiver, UnboundedSender},
+        },
+        task::spawn_blocking,
+    },
+};
+
+/// Names a router. Each runs on its own, so that large program notifications do not delay a signature's.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Topic(pub Kind, pub CommitmentConfig);
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Kind {
+    Account,
+    Program,
+    Logs,
+    Block,
+    Signature { with_arrival: bool },
+}
+
+impl Topic {
+    /// Returns `None` for subscriptions that do not depend on the content of blocks.
+    pub fn of(wanted: &Wanted) -> Option<Self> {
+        Some(match *wanted {
+            Wanted::Account { commitment, .. } => Self(Kind::Account, commitment),
+            Wanted::Program { commitment, .. } => Self(Kind::Program, commitment),
+            Wanted::Logs { commitment, .. } => Self(Kind::Logs, commitment),
+            Wanted::Block(ref block) => Self(Kind::Block, block.commitment),
+            Wanted::Signature { commitment, with_arrival, .. } => Self(Kind::Signature { with_arrival }, commitment),
+            Wanted::Slot | Wanted::SlotsUpdates | Wanted::Root | Wanted::Vote => return None,
+        })
+    }
+}
+
+pub enum Change {
+    /// The bank is the newest block that is no news to the subscriber.
+    Add(Arc<Channel>, PinnedBank),
+    Remove(Arc<Channel>),
+}
+
+struct Router {
+    hub: Hub,
+    topic: Topic,
+    routes: Routes,
+    watch: Option<WriteWatch>,
+    /// The slot and bank hash of the last block that was sent.
+    tip: (Slot, Hash),
+    finalized: Slot,
+    /// The blocks above `finalized` that were sent. A switch to another fork takes some of them back.
+    sent: BTreeSet<Slot>,
+}
+
+/// Starts a router, which ends when it has no subscription left.
+pub fn start(hub: &Hub, topic: Topic) -> UnboundedSender<Change> {
+    let (context, Topic(kind, commitment)) = (&hub.0.context, topic);
+    let (changes, inbox) = mpsc::unbounded_channel();
+    // The router listens before it looks at the chain, so that it misses no block after the one that it sees.
+    let events = context.events.subscribe();
+    let arrivals = (kind == Kind::Signature { with_arrival: true }).then(|| context.arrivals.subscribe());
+    let needs_writes = matches!(kind, Kind::Account | Kind::Program);
+    let watch = needs_writes.then(|| context.bank(None).forks().accounts().watch_writes());
+    let view = context.chain.load();
+    let (tip, finalized) = (view.at(Some(commitment)), view.finalized.slot());
+    let sent = context.blocks(tip, finalized + 1..=tip.slot(), usize::MAX).into_iter().collect();
+    let (tip, routes) = ((tip.slot(), tip.hash()), Routes::new(hub.clone()));
+    tokio::spawn(run(Router { hub: hub.clone(), topic, routes, watch, tip, finalized, sent }, inbox, events, arrivals));
+    changes
+}
+
+async fn run(
+    mut router: Router,
+    mut inbox: UnboundedReceiver<Change>,
+    mut events: Receiver<ChainEvent>,
+    mut arrivals: Option<Receiver<Arc<Arrived>>>,
+) -> Option<()> {
+    loop {
+        let mut changes = Vec::new();
+        tokio::select! {
+            biased;
+            _ = inbox.recv_many(&mut changes, usize::MAX) => {}
+            Some(arrived) = next_arrival(&mut arrivals) => router.routes.send_arrival(&arrived),
+            // Any event is an occasion to look at the chain, so lost events do no harm.
+            event = events.recv() => if matches!(event, Err(RecvError::Closed)) { return None },
+        }
+        let tip = router.hub.0.context.chain.load().at(Some(router.topic.1)).clone();
+        if changes.is_empty() && (tip.slot(), tip.hash()) == router.tip {
+            continue;
+        }
+        (router, inbox, arrivals) = spawn_blocking(move || {
+            router.catch_up(changes, &mut inbox, &mut arrivals);
+            (router, inbox, arrivals)
+        })
+        .await
+        .ok()?;
+        let mut routers = lock(&router.hub.0.routers);
+        if router.routes.is_empty() && inbox.is_empty() {
+            return routers.remove(&router.topic).map(drop);
+        }
+    }
+}
+
+/// Lost arrivals are not made up for, because the result is sent all the same.
+async fn next_arrival(arrivals: &mut Option<Receiver<Arc<Arrived>>>) -> Option<Arc<Arrived>> {
+    match arrivals {
+        Some(arrivals) => arrivals.recv().await.ok(),
+        None => pending().await,
+    }
+}
+
+impl Router {
+    fn catch_up(
+        &mut self,
+        mut changes: Vec<Change>,
+        inbox: &mut UnboundedReceiver<Change>,
+        arrivals: &mut Option<Receiver<Arc<Arrived>>>,
+    ) {
+        let context = self.hub.0.context.clone();
+        // Subscribers look at the chain under this lock too. So those in `changes` saw no later block than `tip`, and
+        // all others will see no earlier one.
+        let routers = lock(&self.hub.0.routers);
+        changes.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
+        let (finalized, tip) = (context.chain.load().finalized.slot(), context.bank(Some(self.topic.1)));
+        drop(routers);
+        for change in changes {
+            match change {
+                Change::Add(channel, bank) => self.routes.add(Route::new(channel, &bank)),
+                Change::Remove(channel) => self.routes.remove(&channel),
+            }
+        }
+        while let Some(arrived) = arrivals.as_mut().and_then(|arrivals| arrivals.try_recv().ok()) {
+            self.routes.send_arrival(&arrived);
+        }
+        let chain = BTreeSet::from_iter(context.blocks(&tip, self.finalized + 1..=tip.slot(), usize::MAX));
+        if self.tip.0 == tip.slot() && self.tip.1 != tip.hash() {
+            // Another version has replaced the block.
+            self.sent.remove(&tip.slot());
+        }
+        if let Some(abandoned) = self.sent.difference(&chain).next() {
+            self.routes.abandon(*abandoned);
+        }
+        for slot in chain.difference(&self.sent) {
+            let is_sent = self.routes.send_block(self.topic.0, *slot, &tip).is_some();
+            // A block that is gone and was never rooted belongs to a fork that has been dropped.
+            if !is_sent && context.history.is_rooted(*slot) {
+                self.routes.disconnect_before(*slot);
+            }
+        }
+        self.routes.send_rollbacks(&tip);
+        self.finalized = if self.topic.1.is_finalized() { tip.slot() } else { finalized };
+        self.sent = chain.into_iter().filter(|slot| *slot > self.finalized).collect();
+        self.tip = (tip.slot(), tip.hash());
+        self.watch.iter().for_each(|watch| watch.advance(self.finalized));
+    }
+}
+
+impl Drop for Router {
+    /// After a panic, the subscribers must not wait for notifications that never come.
+    fn drop(&mut self) {
+        self.routes.disconnect_before(Slot::MAX);
+    }
+}

@@ -1,0 +1,269 @@
+//! Finds the subscriptions that a block concerns, and writes their notifications.
+
+use {
+    super::{
+        Channel, Hub,
+        router::Kind,
+        wanted::{Mentioned, Wanted, WantedBlock},
+    },
+    crate::{encode, methods::accounts},
+    solana_account::{AccountSharedData, ReadableAccount},
+    solana_commitment_config::CommitmentConfig,
+    solana_rpc_client_types::response::{
+        ProcessedSignatureResult, ReceivedSignatureResult, Response, RpcBlockUpdate, RpcBlockUpdateError,
+        RpcKeyedAccount, RpcLogsResponse, RpcResponseContext, RpcSignatureResult,
+    },
+    solana_transaction_status::{BlockEncodingOptions, EncodeError},
+    std::{
+        collections::{BTreeMap, HashMap},
+        sync::Arc,
+    },
+    tandem_bank::Bank,
+    tandem_chain::{Arrived, BlockRecord, TransactionRecord},
+    tandem_types::{Pubkey, Signature, Slot},
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Key {
+    All,
+    Address(Pubkey),
+    Signature(Signature),
+}
+
+impl Key {
+    fn of(wanted: &Wanted) -> Self {
+        match *wanted {
+            Wanted::Account { key, .. }
+            | Wanted::Program { program: key, .. }
+            | Wanted::Logs { of: Mentioned::Account(key), .. }
+            | Wanted::Block(WantedBlock { mentioned: Some(key), .. }) => Self::Address(key),
+            Wanted::Signature { signature, .. } => Self::Signature(signature),
+            _ => Self::All,
+        }
+    }
+}
+
+pub struct Route {
+    channel: Arc<Channel>,
+    /// Blocks up to this slot came before the subscription.
+    after: Slot,
+    /// The slot that wrote the account as the subscriber knows it. It is `None` if the account does not exist.
+    written_in: Option<Slot>,
+}
+
+impl Route {
+    /// `bank` is the newest block before the subscription.
+    pub fn new(channel: Arc<Channel>, bank: &Bank) -> Self {
+        let written_in = match &channel.wanted {
+            Wanted::Account { key, .. } => bank.account_with_slot(key).map(|(_, slot)| slot),
+            _ => None,
+        };
+        Self { channel, after: bank.slot(), written_in }
+    }
+
+    fn send_account(&mut self, hub: &Hub, tip: &Bank, slot: Slot, found: Option<(AccountSharedData, Slot)>) {
+        let Wanted::Account { key, encoding, .. } = &self.channel.wanted else { return };
+        // As in agave, every write is sent, even one that changes nothing, unless the account stays absent.
+        if found.is_some() || self.written_in.is_some() {
+            self.written_in = found.as_ref().map(|(_, slot)| *slot);
+            let shown = accounts::show(tip, key, &found.unwrap_or_default().0, *encoding, None);
+            hub.publish(&self.channel, [of_slot(slot, shown)]);
+        }
+    }
+}
+
+/// Holds the subscriptions of one router by the key that they wait for, and then by their id.
+pub struct Routes {
+    hub: Hub,
+    by_key: HashMap<Key, BTreeMap<u64, Route>>,
+    /// The first slot of a fork that was left, until its writes are taken back.
+    abandoned: Option<Slot>,
+}
+
+impl Routes {
+    /// Creates an empty table.
+    pub fn new(hub: Hub) -> Self {
+        Self { hub, by_key: HashMap::new(), abandoned: None }
+    }
+
+    /// Returns true if there is no subscription.
+    pub fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
+    /// Adds a subscription. One to a transaction that has its commitment already is answered at once.
+    pub fn add(&mut self, route: Route) {
+        if !send_status(&self.hub, &route.channel) {
+            self.by_key.entry(Key::of(&route.channel.wanted)).or_default().insert(route.channel.id, route);
+        }
+    }
+
+    /// Removes a subscription that has no listener left.
+    pub fn remove(&mut self, channel: &Channel) {
+        let key = Key::of(&channel.wanted);
+        if self.by_key.get_mut(&key).is_some_and(|routes| routes.remove(&channel.id).is_some() && routes.is_empty()) {
+            self.by_key.remove(&key);
+        }
+    }
+
+    /// Disconnects the subscribers who had to get the block of `slot`.
+    pub fn disconnect_before(&self, slot: Slot) {
+        let missed = self.by_key.values().flat_map(BTreeMap::values).filter(|route| route.after < slot);
+        missed.for_each(|route| self.hub.disconnect(&route.channel));
+    }
+
+    /// Notes that the blocks from `slot` on that were sent are on another fork.
+    pub fn abandon(&mut self, slot: Slot) {
+        self.abandoned = Some(slot);
+        let routes = self.by_key.values_mut().flat_map(BTreeMap::values_mut);
+        routes.for_each(|route| route.after = route.after.min(slot - 1));
+    }
+
+    /// Sends the accounts whose last notification came from a fork that was left.
+    pub fn send_rollbacks(&mut self, tip: &Bank) {
+        let Some(abandoned) = self.abandoned.take() else { return };
+        for route in self.by_key.values_mut().flat_map(BTreeMap::values_mut) {
+            if let Wanted::Account { key, .. } = &route.channel.wanted
+                && route.written_in.is_none_or(|slot| slot >= abandoned)
+                && let found = tip.account_with_slot(key)
+                && found.as_ref().map(|(_, slot)| *slot) != route.written_in
+            {
+                route.send_account(&self.hub, tip, tip.slot(), found);
+            }
+        }
+    }
+
+    /// Tells subscribers that their transactions are in a block that is being received.
+    pub fn send_arrival(&self, arrived: &Arrived) {
+        let result = || RpcSignatureResult::ReceivedSignature(ReceivedSignatureResult::ReceivedSignature);
+        for route in arrived.signatures.iter().flat_map(|signature| self.waiting(Key::Signature(*signature), Slot::MAX))
+        {
+            self.hub.publish(&route.channel, [of_slot(arrived.slot, result())]);
+        }
+    }
+
+    /// Sends the notifications of a block, which is `tip` or its ancestor. Returns `None` if the block is gone.
+    pub fn send_block(&mut self, kind: Kind, slot: Slot, tip: &Bank) -> Option<()> {
+        let writes = || tip.forks().accounts().block_writes(slot);
+        let record = self.hub.0.context.history.recent(slot);
+        match kind {
+            Kind::Account => self.send_accounts(slot, tip, &writes()?),
+            Kind::Program => self.send_programs(slot, tip, &writes()?),
+            Kind::Logs => self.send_logs(slot, record.as_ref()?),
+            Kind::Block => self.send_whole_block(slot, record.as_ref()?),
+            Kind::Signature { .. } => self.send_results(slot, record.as_ref()?),
+        }
+        Some(())
+    }
+
+    fn waiting(&self, key: Key, slot: Slot) -> impl Iterator<Item = &Route> {
+        self.by_key.get(&key).into_iter().flat_map(BTreeMap::values).filter(move |route| route.after < slot)
+    }
+
+    /// Groups items by the keys that have subscribers, and visits each subscriber with its items in their order.
+    fn for_each_group<'a, T: 'a>(
+        &self,
+        slot: Slot,
+        items: impl Iterator<Item = (Key, &'a T)>,
+        visit: impl Fn(&Channel, &[&'a T]),
+    ) {
+        let mut groups: HashMap<Key, Vec<&T>> = HashMap::new();
+        items.filter(|(key, _)| self.by_key.contains_key(key)).for_each(|(key, item)| {
+            groups.entry(key).or_default().push(item);
+        });
+        for (key, items) in groups {
+            self.waiting(key, slot).for_each(|route| visit(&route.channel, &items));
+        }
+    }
+
+    fn send_accounts(&mut self, slot: Slot, tip: &Bank, writes: &[(Pubkey, AccountSharedData)]) {
+        for (key, account) in writes {
+            let routes = self.by_key.get_mut(&Key::Address(*key)).into_iter().flat_map(BTreeMap::values_mut);
+            for route in routes.filter(|route| route.after < slot) {
+                route.send_account(&self.hub, tip, slot, (account.lamports() > 0).then(|| (account.clone(), slot)));
+            }
+        }
+    }
+
+    fn send_programs(&self, slot: Slot, tip: &Bank, writes: &[(Pubkey, AccountSharedData)]) {
+        let existing = writes.iter().filter(|(_, account)| account.lamports() > 0);
+        self.for_each_group(slot, existing.map(|write| (Key::Address(*write.1.owner()), write)), |channel, writes| {
+            let Wanted::Program { filters, encoding, .. } = &channel.wanted else { return };
+            let wanted = writes.iter().filter(|(_, account)| filters.iter().all(|one| accounts::matches(one, account)));
+            let keyed = wanted.map(|(key, account)| RpcKeyedAccount {
+                pubkey: key.to_string(),
+                account: accounts::show(tip, key, account, *encoding, None),
+            });
+            self.hub.publish(channel, keyed.map(|keyed| of_slot(slot, keyed)));
+        });
+    }
+
+    fn send_logs(&self, slot: Slot, block: &BlockRecord) {
+        self.for_each_group(slot, by_mention(block), |channel, records| {
+            let skips_votes =
+                matches!(channel.wanted, Wanted::Logs { of: Mentioned::Anybody { with_votes: false }, .. });
+            let infos = records.iter().map(|record| &record.info).filter(|info| !(skips_votes && info.is_simple_vote));
+            let logs = infos.map(|info| RpcLogsResponse {
+                signature: info.signature.to_string(),
+                err: info.status.clone().err().map(Into::into),
+                logs: info.logs.clone().unwrap_or_default(),
+            });
+            self.hub.publish(channel, logs.map(|logs| of_slot(slot, logs)));
+        });
+    }
+
+    fn send_whole_block(&self, slot: Slot, block: &BlockRecord) {
+        let send = |channel: &Channel| {
+            let Wanted::Block(wanted) = &channel.wanted else { return };
+            let options = BlockEncodingOptions {
+                transaction_details: wanted.details,
+                show_rewards: wanted.with_rewards,
+                max_supported_transaction_version: wanted.version_max,
+            };
+            let is_wanted = |record: &TransactionRecord| wanted.mentioned.is_none_or(|key| record.names(&key));
+            let update = match encode::block(block, is_wanted).encode_with_options(wanted.encoding, options) {
+                Ok(block) => RpcBlockUpdate { slot, block: Some(block), err: None },
+                Err(EncodeError::UnsupportedTransactionVersion(version)) => {
+                    let err = Some(RpcBlockUpdateError::UnsupportedTransactionVersion(version));
+                    RpcBlockUpdate { slot, block: None, err }
+                }
+            };
+            self.hub.publish(channel, [of_slot(slot, update)]);
+        };
+        self.waiting(Key::All, slot).for_each(|route| send(&route.channel));
+        self.for_each_group(slot, by_mention(block).filter(|(key, _)| *key != Key::All), |channel, _| send(channel));
+    }
+
+    fn send_results(&mut self, slot: Slot, block: &BlockRecord) {
+        for TransactionRecord { info, .. } in &block.transactions {
+            for route in self.by_key.remove(&Key::Signature(info.signature)).unwrap_or_default().into_values() {
+                let result = ProcessedSignatureResult { err: info.status.clone().err().map(Into::into) };
+                self.hub.publish_last(&route.channel, of_slot(slot, RpcSignatureResult::ProcessedSignature(result)));
+            }
+        }
+    }
+}
+
+/// Lists each transaction under `Key::All`, and under each account that it names.
+fn by_mention(block: &BlockRecord) -> impl Iterator<Item = (Key, &TransactionRecord)> {
+    block.transactions.iter().flat_map(|record| {
+        record.accounts().map(|key| Key::Address(*key)).chain([Key::All]).map(move |key| (key, record))
+    })
+}
+
+/// Ends a subscription to a transaction that has reached its commitment, and returns whether it did.
+fn send_status(hub: &Hub, channel: &Arc<Channel>) -> bool {
+    let (context, Wanted::Signature { signature, commitment, .. }) = (&hub.0.context, &channel.wanted) else {
+        return false;
+    };
+    let status = context.status(&context.bank(Some(CommitmentConfig::processed())), signature);
+    let Some(status) = status.filter(|status| status.satisfies_commitment(*commitment)) else { return false };
+    let result = RpcSignatureResult::ProcessedSignature(ProcessedSignatureResult { err: status.err.map(Into::into) });
+    hub.publish_last(channel, of_slot(context.bank(Some(*commitment)).slot(), result));
+    true
+}
+
+/// Unlike responses, notifications do not name a version.
+fn of_slot<T>(slot: Slot, value: T) -> Response<T> {
+    Response { context: RpcResponseContext { slot, api_version: None }, value }
+}
