@@ -85,6 +85,7 @@ function judge(name, question, theirs, ours) {
     if (isEqual(theirs, ours)) { entry.count += 1; return; }
   }
   for (const entry of explained.filter(({ of }) => of.includes(name))) {
+    if (entry.asking && !question.includes(entry.asking)) continue;
     if (entry.theirsIsNull && theirs.answer?.result?.value !== null) continue;
     const [one, other] = [theirs, ours].map((value) => structuredClone(value));
     (entry.without ?? []).forEach((path) => { without(one, path.split('.')); without(other, path.split('.')); });

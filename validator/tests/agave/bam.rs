@@ -108,8 +108,9 @@ fn batches_and_bundles_keep_their_order_and_agave_finalizes_them_needs_nodejs() 
             }
         }
         let blocks = cluster.json(TANDEM, "blocks")?;
-        let has_switched =
-            |block: &Value| block["slot"].as_u64().unwrap() % 4 > 0 && block["crank_fees"] != 0 && block["tips"] != 0;
+        let has_switched = |block: &Value| {
+            !block["slot"].as_u64().unwrap().is_multiple_of(4) && block["crank_fees"] != 0 && block["tips"] != 0
+        };
         Ok(blocks["blocks"].as_array().unwrap().iter().any(has_switched).then_some(()))
     })?;
     [TANDEM, AGAVE].into_iter().try_for_each(|leader| cluster.wait_for_next_window(leader))?;

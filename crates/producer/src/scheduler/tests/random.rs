@@ -4,7 +4,7 @@ use {super::*, proptest::prelude::*, std::collections::HashSet};
 
 #[derive(Clone, Debug)]
 enum Step {
-    Add(Unit),
+    Add(Box<Unit>),
     Next,
     Complete(usize, Vec<Outcome>),
     NewBlock,
@@ -17,12 +17,12 @@ fn step() -> impl Strategy<Value = Step> {
             let (reads, writes) = (Vec::from_iter(reads.difference(&writes).copied()), Vec::from_iter(writes));
             let unit = Unit { cost, alloc_bytes, message_hash: None, ..unit(0, reward, &writes, &reads) };
             let conflict = Some(Conflict::Vote { account: key(100 + kind), slot });
-            Step::Add(match kind {
+            Step::Add(Box::new(match kind {
                 0 | 1 => Unit { queue: Queue::Votes, conflict, ..unit },
                 2..=4 => Unit { queue: Queue::Bundles, ..unit },
                 5 | 6 => Unit { queue: Queue::Bam, ..unit },
                 _ => unit,
-            })
+            }))
         },
     );
     let outcome = prop_oneof![
@@ -65,7 +65,7 @@ proptest! {
         for (number, step) in (0..).zip(steps.into_iter().chain(drain)) {
             match step {
                 Step::Add(unit) => {
-                    all.insert(number, Unit { id: number, ..unit });
+                    all.insert(number, Unit { id: number, ..*unit });
                     waiting.insert(number);
                     run.add([all[&number].clone()]);
                 }
