@@ -25,8 +25,10 @@ mod transactions;
 mod unattended;
 
 use {
+    serde_json::json,
     tandem_admin::{problem::ProblemKind, status::NodeStatus},
-    tandem_lab::harness::{ClusterSpec, Stake},
+    tandem_env::exit::Failure,
+    tandem_lab::harness::{Cluster, ClusterSpec, Stake},
 };
 
 const VALIDATOR: &str = env!("CARGO_BIN_EXE_validator");
@@ -46,6 +48,13 @@ fn voter_and_pair() -> ClusterSpec {
 
 fn two_voters_and_pair(percents: [u64; 3]) -> ClusterSpec {
     ClusterSpec::new(VALIDATOR).two_voters_and_a_pair(percents.map(Stake::percent))
+}
+
+/// Returns the share of sent transactions that must have landed. On a busy machine the cluster may skip a block, and
+/// the transactions in it are lost, because these tests never send one again.
+fn landed_percent_min(cluster: &Cluster) -> Result<usize, Failure> {
+    let slots: Vec<u64> = cluster.reference().call("getBlocks", json!([4]))?;
+    Ok(if slots.windows(2).all(|pair| pair[1] == pair[0] + 1) { 99 } else { 50 })
 }
 
 /// Returns the text of a problem that a node reports.

@@ -51,7 +51,8 @@ impl Disk {
     }
 
     fn reboot(&self) {
-        self.run("umount disk && mount -o loop image disk");
+        // Another test's mount namespace may still hold the stopped file system. A copy gets a loop device of its own.
+        self.run("umount disk && cp --sparse=always image copy && mv copy image && mount -o loop image disk");
         for file in ["ledger/accounts/committed", "ledger/facts.committed"] {
             CommitFile::simulate_reboot(&self.path().join(file)).unwrap();
         }

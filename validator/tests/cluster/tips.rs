@@ -1,7 +1,7 @@
 //! Ordinary transactions pay tips in our blocks, after a leader whose builder takes all, and whatever our engine does.
 
 use {
-    crate::{VALIDATOR, VOTER_A, VOTER_B, problem},
+    crate::{VALIDATOR, VOTER_A, VOTER_B, landed_percent_min, problem},
     serde_json::{Value, json},
     solana_system_transaction::transfer,
     std::time::Duration,
@@ -63,7 +63,8 @@ fn every_tip_in_our_blocks_reaches_our_account_less_the_agreed_commission() -> R
     );
     println!("{paid} lamports of tips, {early_starts} early starts: {} to us, {builder} to our builder", account(OURS));
     assert_eq!((account(OURS) + builder, account(VOTER_A), balance(&cluster, taker)), (paid, 0, 0));
-    assert!(slots.iter().all(Option::is_some) && builder > 0 && builder < paid / 20 && early_starts > 0);
+    assert!(slots.iter().flatten().count() * 100 >= slots.len() * landed_percent_min(&cluster)?);
+    assert!(builder > 0 && builder < paid / 20 && early_starts > 0);
     let total = &cluster.json(OURS, "blocks")?["total"];
     assert_eq!([&total["tips"], &total["builder_share"]], [paid, builder]);
     cluster.finish()

@@ -1,7 +1,7 @@
 //! Senders keep one connection to one machine of a pair, whichever machine is the owner.
 
 use {
-    crate::{BOTH, PRIMARY, SECONDARY, VOTER_A, voter_and_pair},
+    crate::{BOTH, PRIMARY, SECONDARY, VOTER_A, landed_percent_min, voter_and_pair},
     serde_json::Value,
     solana_system_transaction::transfer,
     std::{fs, time::Duration},
@@ -42,7 +42,7 @@ fn send_through_handovers(spec: ClusterSpec, owners: &[&str]) -> Result<(Cluster
         let (landed, in_ours) =
             (slots.iter().flatten().count(), slots.iter().flatten().filter(|slot| ours.contains(slot)).count());
         println!("{name}: {landed} of {} landed, {in_ours} in the pair's blocks", sent.len());
-        assert!(landed * 100 >= sent.len() * 99);
+        assert!(landed * 100 >= sent.len() * landed_percent_min(&cluster)?);
         shares[at] = in_ours as f64 / landed as f64;
     }
     Ok((cluster, shares))

@@ -324,8 +324,8 @@ fn garbage_is_given_back() {
     }
     fs::remove_file(folder.path().join(super::full_disk::RESERVE_FILE)).unwrap();
     let bytes: u64 = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len()).sum();
-    // 20 accounts of 600 bytes, after 1.3 MB of writes.
-    assert!(bytes < 200_000, "{bytes} bytes");
+    // 1.3 MB were written. Compacted segments go at the next checkpoint, which is due at 16 times its own size.
+    assert!(bytes < 450_000, "{bytes} bytes");
 }
 
 /// A snapshot that turns out to be damaged, or a process that ends while it loads one, costs nothing of what was there.

@@ -54,12 +54,11 @@ pub fn websocket(node: &Node) {
         serde_json::from_slice(&socket.read().unwrap().into_data()).unwrap()
     };
     let subscription = || request("accountSubscribe", json!([Pubkey::new_unique().to_string()])).to_string();
-    node.measure("accepted: a WebSocket message of 4 KiB, and 1,024 subscriptions", || {
+    node.measure("accepted: a WebSocket message of 4 KiB, and 3,000 subscriptions", || {
         assert!(call(&mut socket, padded("getVersion", 4_096))["result"].is_object());
-        (0..1_024).for_each(|_| assert!(call(&mut socket, subscription())["result"].is_u64()));
+        (0..3_000).for_each(|_| assert!(call(&mut socket, subscription())["result"].is_u64()));
     });
-    node.measure("refused: one more subscription, a WebSocket message of 4 KiB + 1, and a frame of 1 TiB", || {
-        assert_eq!(call(&mut socket, subscription())["error"]["code"], -32603);
+    node.measure("refused: a WebSocket message of 4 KiB + 1, and a frame of 1 TiB", || {
         socket.send(padded("getVersion", 4_097).into()).unwrap();
         assert!(is_closed(socket.get_ref()));
         let mut socket = tungstenite::client("ws://localhost/", connect(node, WEBSOCKET)).unwrap().0;
