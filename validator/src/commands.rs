@@ -34,6 +34,7 @@ mod set_identity;
 mod set_log_filter;
 mod shadow;
 mod slots;
+mod test_validator;
 mod tower;
 mod unsupported;
 
@@ -71,6 +72,7 @@ pub use {
     set_identity::set_identity,
     set_log_filter::set_log_filter,
     shadow::shadow,
+    test_validator::test_validator,
     tower::{inherit_vote_history, tower},
     unsupported::{init, unsupported},
 };

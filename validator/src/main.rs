@@ -57,10 +57,14 @@ fn dispatch(cli: &Cli, words: &[OsString]) -> Result<(), Failure> {
         let prepared = config::start_log(&config).and_then(|()| commands::inherit_vote_history(&config));
         return prepared.and_then(|()| tandem_node::run(config)).map_err(|failure| folders.explain(failure));
     }
+    if let Some(Command::TestValidator(args)) = &cli.command {
+        signals::answer()?;
+        return commands::test_validator(cli, args, words);
+    }
     signals::let_go();
     let ledger = &cli.ledger;
     match &cli.command {
-        None | Some(Command::Run(_) | Command::Shadow(_)) => Ok(()),
+        None | Some(Command::Run(_) | Command::Shadow(_) | Command::TestValidator(_)) => Ok(()),
         Some(Command::Genesis(args)) => commands::genesis(ledger, args),
         Some(Command::Dev(args)) => commands::lab("dev", args),
         Some(Command::SetIdentity(args)) => commands::set_identity(ledger, args),

@@ -22,6 +22,7 @@ mod run;
 mod shadow;
 mod snapshots;
 mod store;
+mod test_validator;
 mod threads;
 mod tower;
 mod tpu;
@@ -68,6 +69,7 @@ pub use {
     shadow::ShadowArgs,
     snapshots::{ArchiveFormat, SnapshotArgs},
     store::{StoreArgs, TowerStorageKind},
+    test_validator::TestValidatorArgs,
     threads::ThreadArgs,
     tower::{
         TowerCommand, TowerDiffArgs, TowerExportArgs, TowerFormat, TowerImportArgs, TowerPlaceArgs, TowerShowArgs,
@@ -184,6 +186,8 @@ pub enum Command {
     /// This starts the program tandem-lab, which must be in the same folder. `validator dev --help` lists its flags.
     #[command(disable_help_flag = true)]
     Dev(LabArgs),
+    /// Run one node for an application's tests, in place of solana-test-validator
+    TestValidator(Box<TestValidatorArgs>),
     /// Make a running validator take over the staked identity, or give it up by switching to another key
     SetIdentity(SetIdentityArgs),
     /// Wait for a good moment to hand over or restart

@@ -5,6 +5,7 @@ mod bam;
 mod block_engine;
 mod hot_spare;
 mod long;
+mod test_validator;
 
 use {
     std::path::{Path, PathBuf},

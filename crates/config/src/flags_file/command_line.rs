@@ -12,7 +12,7 @@ const PAIR_ON_MACHINE: [&str; 3] = ["pair check", "pair rehearse", "pair validat
 
 /// These commands make something new or work on their own inputs, so their flags do not describe this machine's
 /// validator. They never use the installed configuration.
-const STANDALONE: [&str; 12] = [
+const STANDALONE: [&str; 13] = [
     "audit",
     "certs",
     "completions",
@@ -25,6 +25,7 @@ const STANDALONE: [&str; 12] = [
     "monitoring",
     "pair",
     "shadow",
+    "test-validator",
 ];
 
 pub(super) struct CommandLine {

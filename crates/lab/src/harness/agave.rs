@@ -56,7 +56,7 @@ pub fn write_memo_program(file: &Path) -> Result<(), Failure> {
 }
 
 /// Compiles the library that lets agave start where it may not open a million files. Returns its path in `folder`.
-pub(super) fn build_limit_shim(folder: &Path) -> Result<PathBuf, Failure> {
+pub fn build_limit_shim(folder: &Path) -> Result<PathBuf, Failure> {
     let (source, library) = (folder.join("limit-shim.c"), folder.join("limit-shim.so"));
     fs::write(&source, LIMIT_SHIM).map_err(Failure::failed)?;
     let mut command = Command::new("cc");
