@@ -69,9 +69,9 @@ impl Drop for Client {
 
 pub struct Found {
     pub key: Pubkey,
-    /// It may have only a part of the data.
+    /// The account's data is cut to the request's `dataSlice`, if there is one.
     pub account: AccountSharedData,
-    /// The length of all of the data.
+    /// The length of the account's data before it was cut.
     pub space: u64,
 }
 

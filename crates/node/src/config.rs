@@ -144,7 +144,7 @@ pub struct Tpu {
     pub forwards_port: QuicServerOptions,
     /// Every transaction of a JSON-RPC client goes to these TPUs.
     pub peers: Vec<SocketAddr>,
-    /// It goes to the next leaders too.
+    /// Is true if `sendTransaction` also sends each transaction to the next leaders.
     pub sends_to_leaders: bool,
 }
 

@@ -143,7 +143,7 @@ links! {
     role: RoleInput, 1_024 => role;
     /// From the network: QUIC.
     tpu_packets: tandem_net::TpuPacket, 16_384 => tpu;
-    /// The same from the forwards port.
+    /// Transactions that arrive over QUIC at the TPU forwards port.
     tpu_forwards_packets: tandem_net::TpuPacket, 16_384 => tpu;
     /// Transactions that the other machine of the pair has accepted.
     relayed_transactions: tandem_net::TpuPacket, 32_768 => tpu;

@@ -50,7 +50,7 @@ pub struct SchedulerConfig {
     pub votes_max: usize,
     /// All waiting bundles together have at most this many transactions.
     pub bundled_transactions_max: usize,
-    /// The same for BAM's batches.
+    /// All waiting BAM batches together have at most this many transactions.
     pub bam_transactions_max: usize,
     /// This many batches may be in flight at once.
     pub batches_in_flight_max: usize,

@@ -1,7 +1,8 @@
 //! The TPU stage verifies the transactions that come over QUIC or the pair's relay, and the votes that come over UDP.
 //! It gives them to the producer, passes on those that are meant for another machine, and tells the voter of votes.
 //!
-//! It takes transactions only while the producer keeps up. The QUIC servers then stop reading, so senders wait.
+//! The TPU stage takes no transactions while the producer is behind. The QUIC servers then stop reading, so that
+//! senders wait.
 
 use {
     super::{

@@ -199,9 +199,9 @@ pub struct Forward {
 /// Says whose forwards port gets a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Destination {
-    /// That of the leader two slots ahead.
+    /// The TPU forwards port of the leader two slots ahead.
     Leader,
-    /// The one that gossip has for the identity of our vote account.
+    /// The TPU forwards port that gossip has for the identity of our vote account, which is the pair's owner.
     Identity,
 }
 
