@@ -14,7 +14,7 @@ import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -145,7 +145,7 @@ def node_of(args: argparse.Namespace, client: str, state: State) -> Iterator[Nod
         shutil.rmtree(node.ledger)
 
 
-def generate(args: argparse.Namespace, name: str, shape: list[int], epoch_slots: int) -> State:
+def generate(args: argparse.Namespace, name: str, shape: Sequence[int | str], epoch_slots: int) -> State:
     """Makes a state, unless the work folder has it from an earlier run."""
     folder, programs = args.work / name, args.peer / "bin"
     if not (folder / "made").exists():

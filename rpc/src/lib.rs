@@ -27,11 +27,11 @@ mod whole;
 mod write_timeout;
 
 pub use {
-    account_index::{AccountIndex, IndexedBy},
     context::{ClusterNode, Context, Health, PubsubConfig, Submission, SubmitError},
     files::Files,
     limits::Limits,
     pages::OPENMETRICS,
     scans::{SCANS_RUNNING_MAX, Scans},
     server::{RpcServer, ServeError},
+    tandem_accounts::{AccountIndex, IndexedBy},
 };

@@ -199,7 +199,7 @@ impl TryFrom<Value> for Id {
 }
 
 /// The names are told to clients, in errors.
-#[derive(Default, Debug, Deserialize)]
+#[derive(Clone, Default, Debug, Deserialize)]
 #[serde(try_from = "Value")]
 pub enum Params {
     Array(Vec<Value>),

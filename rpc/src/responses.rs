@@ -1,6 +1,7 @@
 //! Holds responses until their clients have taken them, within a memory limit that all connections share.
 
 use {
+    crate::error::{Reply, internal},
     hyper::body::Bytes,
     std::{
         io::{self, Write},
@@ -29,6 +30,12 @@ impl ResponseMemory {
     /// fail for that nor keep ordinary calls from being answered.
     pub fn with_overflow(self, other: &Self) -> Self {
         Self { room_for_large: other.room.clone(), ..self }
+    }
+
+    /// Refuses a response that is sure not to fit, before it is encoded.
+    pub fn ensure_room(&self, bytes: usize) -> Reply<()> {
+        let room = self.room_for_large.available_permits() + LARGE_BYTES + PIECE_BYTES;
+        if bytes > room { Err(internal(FULL)) } else { Ok(()) }
     }
 }
 
@@ -149,7 +156,8 @@ mod tests {
     fn a_large_response_continues_in_the_overflow_until_that_is_full_too() {
         let memory = ResponseMemory::new(3 * LARGE_BYTES).with_overflow(&ResponseMemory::new(4 * PIECE_BYTES));
         let write = |text: &mut ResponseText, size: usize| text.writer(&memory).write_all(&vec![7; size]).is_ok();
-        let mut large = ResponseText::default();
+        let (mut large, most) = (ResponseText::default(), LARGE_BYTES + 5 * PIECE_BYTES);
+        assert!(memory.ensure_room(most).is_ok() && memory.ensure_room(most + 1).is_err());
         assert!(write(&mut large, LARGE_BYTES + 5 * PIECE_BYTES) && !write(&mut large, 1));
         assert!(write(&mut ResponseText::default(), 2 << 20), "an ordinary response still fits");
     }

@@ -5,6 +5,7 @@ use {
     crate::{
         context::Context,
         error::{Reply, internal, of_one_slot, scan_too_large},
+        responses::ResponseMemory,
     },
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
@@ -14,6 +15,7 @@ use {
             atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
         },
     },
+    tandem_accounts::Selection,
     tandem_bank::Bank,
     tandem_types::Pubkey,
     tokio::{sync::Semaphore, task::spawn_blocking},
@@ -27,33 +29,45 @@ pub struct Scans {
     bytes_max: usize,
     held: AtomicUsize,
     turns: Arc<Semaphore>,
+    /// The responses of scans are far larger than others, and must not keep those from being answered.
+    pub(crate) responses: ResponseMemory,
 }
 
 impl Scans {
     /// The results of all running scans together may take `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, held: AtomicUsize::new(0), turns: Arc::new(Semaphore::new(SCANS_RUNNING_MAX)) }
+        let responses = ResponseMemory::new(LARGE_RESPONSE_BYTES_MIN.max(3 * bytes_max));
+        Self { bytes_max, held: AtomicUsize::new(0), turns: Arc::new(Semaphore::new(SCANS_RUNNING_MAX)), responses }
     }
 
-    fn begin<'a>(&'a self, is_abandoned: &'a AtomicBool) -> Scan<'a> {
-        Scan { all: self, is_abandoned, held: Cell::new(0), is_too_large: Cell::new(false) }
+    fn begin<'a>(&'a self, is_abandoned: &'a AtomicBool, has_turn: bool) -> Scan<'a> {
+        let (held, is_too_large, needs_turn) = Default::default();
+        Scan { all: self, is_abandoned, has_turn, held, is_too_large, needs_turn }
     }
 }
 
-/// Waits for a turn, and runs `work` on a blocking thread. The server drops this future when the client disconnects,
-/// which cancels the scan.
+/// Runs `work` on a blocking thread: at once if an index has few accounts for it, and otherwise when it has a turn. The
+/// server drops this future when the client disconnects, which cancels the scan.
 pub(crate) async fn run<T: Send + 'static>(
     context: Arc<Context>,
-    work: impl FnOnce(&Context, &Scan<'_>) -> Reply<T> + Send + 'static,
+    work: impl Fn(&Context, &Scan<'_>) -> Reply<T> + Send + Sync + 'static,
 ) -> Reply<T> {
-    let turn = context.scans.turns.clone().acquire_owned().await.expect("invariant: the semaphore is never closed");
-    let client = Client::default();
-    let is_abandoned = client.is_gone.clone();
-    let answered = spawn_blocking(move || {
-        let _turn = turn;
-        of_one_slot(|| work(&context, &context.scans.begin(&is_abandoned)))
-    });
-    answered.await.unwrap_or_else(|_panicked| Err(internal("Internal error")))
+    let (client, work, turns) = (Client::default(), Arc::new(work), context.scans.turns.clone());
+    let mut turn = turns.clone().try_acquire_owned().ok();
+    loop {
+        if turn.is_some() || !context.account_index.by.is_empty() {
+            let (context, work, is_abandoned) = (context.clone(), work.clone(), client.is_gone.clone());
+            let answered = spawn_blocking(move || {
+                let scan = context.scans.begin(&is_abandoned, turn.as_ref().is_some());
+                let reply = of_one_slot(|| work(&context, &scan));
+                (!scan.needs_turn.get()).then_some(reply)
+            });
+            if let Some(reply) = answered.await.unwrap_or_else(|_panicked| Some(Err(internal("Internal error")))) {
+                return reply;
+            }
+        }
+        turn = Some(turns.clone().acquire_owned().await.expect("invariant: the semaphore is never closed"));
+    }
 }
 
 #[derive(Default)]
@@ -79,39 +93,50 @@ pub struct Found {
 pub struct Scan<'a> {
     all: &'a Scans,
     is_abandoned: &'a AtomicBool,
+    has_turn: bool,
     held: Cell<usize>,
     is_too_large: Cell<bool>,
+    needs_turn: Cell<bool>,
 }
 
 impl Scan<'_> {
-    /// Visits the accounts of `owner`, or all accounts. Returns an error if the scan did not reach its end.
+    /// Visits the selected accounts. Returns an error if the scan did not reach its end.
     pub fn visit(
         &self,
         bank: &Bank,
-        owner: Option<&Pubkey>,
+        selection: &Selection,
         visit: impl FnMut(&Pubkey, &AccountSharedData),
     ) -> Reply<()> {
-        bank.visit_accounts(owner, || self.is_too_large.get() || self.is_abandoned.load(Relaxed), visit);
+        if !self.has_turn && bank.forks().accounts().rooted().candidates(selection, FEW_CANDIDATES).is_none() {
+            self.needs_turn.set(true);
+            return Err(internal("the scan has to wait for its turn"));
+        }
+        bank.visit_accounts(selection, || self.is_too_large.get() || self.is_abandoned.load(Relaxed), visit);
         if self.is_too_large.get() {
             return Err(scan_too_large());
         }
         if self.is_abandoned.load(Relaxed) { Err(internal("the client has disconnected")) } else { Ok(()) }
     }
 
-    /// Returns what `select` keeps of the accounts of `owner`, or an error if that exceeds the memory limit.
+    /// Returns what `select` keeps of the selected accounts, or an error if that exceeds the memory limit.
     pub fn collect(
         &self,
         bank: &Bank,
-        owner: &Pubkey,
+        selection: &Selection,
         select: impl Fn(&AccountSharedData) -> Option<AccountSharedData>,
     ) -> Reply<Vec<Found>> {
         let mut found = Vec::new();
-        self.visit(bank, Some(owner), |key, whole| {
+        self.visit(bank, selection, |key, whole| {
             if let Some(account) = select(whole).filter(|account| self.reserve(account)) {
                 found.push(Found { key: *key, account, space: whole.data().len() as u64 });
             }
         })?;
         Ok(found)
+    }
+
+    /// Refuses a response of `bytes` that is sure not to fit.
+    pub fn ensure_room(&self, bytes: usize) -> Reply<()> {
+        self.all.responses.ensure_room(bytes)
     }
 
     /// Counts the account against the memory limit, and returns whether it fits.
@@ -132,6 +157,10 @@ impl Drop for Scan<'_> {
 }
 
 const ACCOUNT_OVERHEAD_BYTES: usize = 128;
+const FEW_CANDIDATES: usize = 1_000;
+/// `getMultipleAccounts` may ask for 100 accounts of 10 MiB, which take 1,334 MiB in base64. The accounts that scans
+/// find take up to three times their size as JSON.
+const LARGE_RESPONSE_BYTES_MIN: usize = 1_400 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -141,7 +170,7 @@ mod tests {
     fn scans_share_the_memory_limit_and_give_their_part_back() {
         let (scans, is_abandoned) = (Scans::new(3 * (100 + ACCOUNT_OVERHEAD_BYTES)), AtomicBool::new(false));
         let account = AccountSharedData::new(1, 100, &Pubkey::default());
-        let (one, other) = (scans.begin(&is_abandoned), scans.begin(&is_abandoned));
+        let (one, other) = (scans.begin(&is_abandoned, true), scans.begin(&is_abandoned, true));
         assert!(one.reserve(&account) && one.reserve(&account) && other.reserve(&account));
         assert!(!other.reserve(&account) && other.is_too_large.get() && !one.is_too_large.get());
         drop(other);

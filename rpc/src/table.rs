@@ -16,8 +16,6 @@ pub struct Table {
     context: Arc<Context>,
     methods: HashMap<&'static str, Method>,
     responses: ResponseMemory,
-    /// The responses of scans are far larger than others, and must not keep those from being answered.
-    scan_responses: ResponseMemory,
 }
 
 type Run = dyn Fn(Params, &Context) -> Reply<Work<Answer>> + Send + Sync;
@@ -48,9 +46,8 @@ impl<T> Work<T> {
 impl Table {
     /// Without any method yet; all will read `context`.
     pub fn new(context: Arc<Context>) -> Self {
-        let scan_responses = ResponseMemory::new(LARGE_RESPONSE_BYTES_MIN.max(3 * context.limits.scan_bytes));
-        let responses = ResponseMemory::new(RESPONSE_BYTES_MAX).with_overflow(&scan_responses);
-        Self { context, methods: HashMap::new(), responses, scan_responses }
+        let responses = ResponseMemory::new(RESPONSE_BYTES_MAX).with_overflow(&context.scans.responses);
+        Self { context, methods: HashMap::new(), responses }
     }
 
     /// A method that answers from what is at hand.
@@ -80,13 +77,14 @@ impl Table {
         self.add(name, move |params, context| run(params, context).map(Work::Done), true);
     }
 
-    /// Adds a method that may read all accounts. It waits for its turn among the scans, and ends with its client.
+    /// Adds a method that may read all accounts. Unless an index has few of them, it waits for its turn among the
+    /// scans. It ends with its client.
     pub fn scan<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
         run: impl Fn(Params, &Context, &Scan<'_>) -> Reply<T> + Send + Sync + 'static,
     ) {
-        let memory = self.scan_responses.clone();
+        let memory = self.context.scans.responses.clone();
         self.insert(
             name,
             Method::Scan(Arc::new(move |params, context, scan| Answer::with(&run(params, context, scan)?, &memory))),
@@ -99,7 +97,6 @@ impl Table {
             context: self.context.clone(),
             methods: MINIMAL_METHODS.iter().map(|name| (*name, self.methods[name].clone())).collect(),
             responses: self.responses.clone(),
-            scan_responses: self.scan_responses.clone(),
         }
     }
 
@@ -134,7 +131,7 @@ impl Callee for &Table {
             Method::Plain { run, takes_long } => (run, takes_long),
             Method::Scan(run) => {
                 let run = run.clone();
-                return scans::run(self.context.clone(), move |context, scan| run(params, context, scan)).await;
+                return scans::run(self.context.clone(), move |context, scan| run(params.clone(), context, scan)).await;
             }
         };
         let work = if *takes_long {
@@ -173,8 +170,5 @@ const MINIMAL_METHODS: [&str; 12] = [
     "getVoteAccounts",
 ];
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// `getMultipleAccounts` may ask for 100 accounts of 10 MiB, which take 1,334 MiB in base64. The accounts that scans
-/// find take up to three times their size as JSON.
-const LARGE_RESPONSE_BYTES_MIN: usize = 1_400 << 20;
 /// Some microseconds of encoding.
 const QUICK_BYTES_MAX: usize = 16 << 10;

@@ -4,6 +4,7 @@
 //!   00000003.log   [K owner lamports ... data][J ...][commit 7]      a batch counts only with its commit record
 //!   00000017.idx   hash of K -> segment 3, byte 4096                 one mapped file for each shard of the index
 //!   index          the index checkpoint: the shards' files, their changes, and a position in the log
+//!   8412….run      hash of a wallet -> hash of K                     the secondary indexes, if there are any
 //!   committed      how far the log was written, so that damage is never taken for a crash
 //!   reserve        empty space, which lets compaction work on a full disk
 //! ```
@@ -23,6 +24,7 @@ mod read_cache;
 mod read_many;
 mod record;
 mod recovery;
+mod secondary;
 mod segment;
 #[cfg(test)]
 mod tests;
@@ -39,14 +41,15 @@ pub use {
 
 use {
     crate::{
-        Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Visit, VisitIndexed, WriteStats,
-        owners::Owners, prefetch::ReadTime,
+        AccountIndex, Batch, Chunks, Filled, FrozenAccounts, Keys, OwnerFilter, RootedStore, Selection, Visit,
+        VisitIndexed, WriteStats, owners::Owners, prefetch::ReadTime,
     },
     bulk_load::Increment,
     folders::Folders,
     index::Index,
     read_cache::{Cached, ReadCache},
     record::{Head, Place},
+    secondary::Secondary,
     segment::Segment,
     solana_account::AccountSharedData,
     std::{
@@ -70,6 +73,7 @@ pub struct DiskStore {
     index: Arc<Index>,
     segments: RwLock<BTreeMap<u32, Arc<Segment>>>,
     owners: Owners,
+    secondary: Secondary,
     cache: ReadCache,
     read_time: ReadTime,
     segment_bytes_min: u64,
@@ -102,8 +106,10 @@ enum Access {
 pub struct StoreOptions {
     /// The size of the read cache.
     pub cache_bytes_max: u64,
-    /// The owners whose accounts are indexed. `None` keeps those of the last run, and indexes none in a new store.
+    /// The programs whose addresses are kept in memory. `None` keeps those of the last run, and none in a new store.
     pub owners: Option<OwnerFilter>,
+    /// The secondary indexes on disk. `None` means the same as for `owners`.
+    pub secondary: Option<AccountIndex>,
     /// The size of a segment of the log while there are few accounts.
     pub segment_bytes_min: u64,
     /// A shard of the index keeps at least this many changes in memory before they are merged into its file.
@@ -119,6 +125,7 @@ impl Default for StoreOptions {
         Self {
             cache_bytes_max: READ_CACHE_BYTES_MIN,
             owners: None,
+            secondary: None,
             segment_bytes_min: 16 << 20,
             merge_changes_min: 512,
             // One thread decompresses, and it cannot feed more than this many.
@@ -260,7 +267,8 @@ impl RootedStore for DiskStore {
     }
 
     fn write_stats(&self) -> WriteStats {
-        *self.stats()
+        let is_building_indexes = !self.secondary.is_complete();
+        WriteStats { is_building_indexes, ..*self.stats() }
     }
 
     fn fill(&self, chunks: &mut Chunks<'_>) -> Result<Filled, StoreError> {
@@ -273,6 +281,18 @@ impl RootedStore for DiskStore {
 
     fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
         self.owners.keys_of(owner)
+    }
+
+    fn secondary_indexes(&self) -> AccountIndex {
+        self.secondary.wanted.clone()
+    }
+
+    fn candidates(&self, selection: &Selection, count_max: usize) -> Option<Keys<'_>> {
+        self.find_candidates(selection, count_max)
+    }
+
+    fn tend_secondary_indexes(&self, is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
+        self.build_or_merge_secondary(is_cancelled)
     }
 
     fn for_each(&self, visit: &mut Visit<'_>) {
@@ -315,7 +335,7 @@ impl RootedStore for DiskStore {
         }
         self.sync_log()?;
         self.save_cached_keys()?;
-        let is_worth_it = self.writer().since_checkpoint > self.segment_bytes_min;
+        let is_worth_it = self.secondary.needs_checkpoint() || self.writer().since_checkpoint > self.segment_bytes_min;
         if is_worth_it { self.write_checkpoint() } else { self.sync_log().map(drop) }
     }
 

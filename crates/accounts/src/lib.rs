@@ -17,6 +17,7 @@ mod owners;
 mod pins;
 mod prefetch;
 mod rooted;
+mod secondary;
 mod store;
 mod totals;
 mod write_cache;
@@ -36,6 +37,7 @@ pub use pins::{Pin, read_one_slot};
 pub use rooted::{
     Batch, FrozenAccounts, Keys, MemoryStore, Note, RootedStore, Version, Visit, VisitIndexed, VisitRef, WriteStats,
 };
-pub use store::Accounts;
+pub use secondary::{AccountIndex, IndexKey, IndexedBy, Selection, TOKEN_PROGRAMS};
+pub use store::{Accounts, without_spare_room};
 pub use totals::Totals;
 pub use write_cache::WriteCache;

@@ -2,13 +2,13 @@
 
 use {
     crate::{
-        AccountRef, Batch, FrozenAccounts, Note, RootedStore, StoreError, Version, Visit, VisitIndexed, VisitRef,
-        rooted::Keys,
+        AccountIndex, AccountRef, Batch, FrozenAccounts, IndexKey, Note, RootedStore, Selection, StoreError, Version,
+        Visit, VisitIndexed, VisitRef, rooted::Keys,
     },
     dashmap::DashMap,
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
-        collections::{BTreeMap, HashMap},
+        collections::{BTreeMap, HashMap, HashSet},
         ops::ControlFlow,
         sync::{Mutex, MutexGuard},
     },
@@ -20,6 +20,9 @@ pub struct OverlayStore<S> {
     base: S,
     /// An account without lamports hides the one in the base.
     accounts: DashMap<Pubkey, Changed<(AccountSharedData, Slot)>, ahash::RandomState>,
+    indexes: AccountIndex,
+    /// Lists the changed accounts under the keys of the base's secondary indexes.
+    listed: DashMap<IndexKey, HashSet<Pubkey, ahash::RandomState>, ahash::RandomState>,
     /// A commit holds this lock, so whoever holds it sees whole commits.
     state: Mutex<State>,
 }
@@ -47,7 +50,13 @@ impl<S: RootedStore> OverlayStore<S> {
     /// Creates an empty overlay on `base`, which must not change while the overlay exists.
     pub fn new(base: S) -> Self {
         let state = Mutex::new(State { len: base.len(), ..State::default() });
-        Self { base, accounts: DashMap::default(), state }
+        Self {
+            indexes: base.secondary_indexes(),
+            base,
+            accounts: DashMap::default(),
+            listed: DashMap::default(),
+            state,
+        }
     }
 
     pub(crate) fn base(&self) -> &S {
@@ -77,6 +86,7 @@ impl<S: RootedStore> OverlayStore<S> {
         for Version { key, account, .. } in &accounts {
             if self.accounts.remove_if(key, |_, changed| changed.commit <= commit).is_some() {
                 state.bytes -= account_bytes(account);
+                self.relist(key, Some(account), None);
             }
         }
         let moved: u64 = state.notes.extract_if(|_, it| it.commit <= commit).map(|(_, it)| note_bytes(&it.value)).sum();
@@ -87,6 +97,17 @@ impl<S: RootedStore> OverlayStore<S> {
     /// Counts the accounts again after the base was filled. The overlay must be empty.
     pub(crate) fn count_base(&self) {
         self.state().len = self.base.len();
+    }
+
+    /// Moves an address in `listed`. A key that both versions have lists the address all the time.
+    fn relist(&self, address: &Pubkey, old: Option<&AccountSharedData>, new: Option<&AccountSharedData>) {
+        let keys = |account| Option::into_iter(account).flat_map(|it: &AccountSharedData| self.indexes.keys_of(it));
+        for key in keys(new).filter(|key| keys(old).all(|other| other != *key)) {
+            self.listed.entry(key).or_default().insert(*address);
+        }
+        for key in keys(old).filter(|key| keys(new).all(|other| other != *key)) {
+            self.listed.remove_if_mut(&key, |_, addresses| addresses.remove(address) && addresses.is_empty());
+        }
     }
 
     fn changed(&self) -> impl Iterator<Item = (Pubkey, (AccountSharedData, Slot))> {
@@ -137,6 +158,7 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
             }
             let before = self.accounts.insert(*key, Changed { value: (account.clone(), *slot), commit });
             let before = before.map(|before| before.value.0);
+            self.relist(key, before.as_ref(), Some(account));
             let existed = before.as_ref().map_or(existed, |before| before.lamports() > 0);
             state.len = state.len + usize::from(account.lamports() > 0) - usize::from(existed);
             state.bytes = state.bytes + account_bytes(account) - before.as_ref().map_or(0, account_bytes);
@@ -161,6 +183,18 @@ impl<S: RootedStore> RootedStore for OverlayStore<S> {
         let of_base = self.base.keys_of(owner)?;
         let owned: Vec<Pubkey> = changed.iter().filter(|(_, is_owned)| **is_owned).map(|(key, _)| *key).collect();
         Some(Box::new(of_base.filter(move |key| !changed.contains_key(key)).chain(owned)))
+    }
+
+    fn candidates(&self, selection: &Selection, count_max: usize) -> Option<Keys<'_>> {
+        // The changes come first, because an account leaves them only after the base has it.
+        let key = selection.keys().find(|key| self.indexes.covers(key))?;
+        let changed = match self.listed.get(&key) {
+            Some(addresses) => (addresses.len() <= count_max).then(|| addresses.clone())?,
+            None => HashSet::default(),
+        };
+        let of_base = self.base.candidates(selection, count_max - changed.len())?;
+        let first = Vec::from_iter(changed.iter().copied());
+        Some(Box::new(first.into_iter().chain(of_base.filter(move |address| !changed.contains(address)))))
     }
 
     fn for_each(&self, visit: &mut Visit<'_>) {

@@ -1,4 +1,5 @@
-//! Which accounts a program owns, for programs that are asked for.
+//! Keeps in memory the addresses of the few programs whose accounts the bank lists at a start and at each epoch. Unlike
+//! the secondary indexes on disk, these lists are always complete.
 
 use {
     crate::Keys,
@@ -8,7 +9,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Whose accounts a store finds without a walk through all of them. Each account takes some 60 bytes of memory for it.
+/// Selects programs, wallets or mints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnerFilter {
     Only(BTreeSet<Pubkey>),
@@ -50,8 +51,8 @@ impl Default for OwnerFilter {
 }
 
 pub(crate) struct Owners {
-    /// An owner's keys are spread over buckets, because the token program alone has hundreds of millions. A reader
-    /// copies one bucket at a time, and a bucket that grows moves only its own keys.
+    /// An owner's keys are spread over buckets, because the stake program has millions. A reader copies one bucket at
+    /// a time, and a bucket that grows moves only its own keys.
     by_owner: DashMap<(Pubkey, u8), HashSet<Pubkey, RandomState>, RandomState>,
     known: OwnerFilter,
 }
@@ -59,6 +60,17 @@ pub(crate) struct Owners {
 impl Owners {
     pub(crate) fn of(known: OwnerFilter) -> Self {
         Self { by_owner: DashMap::default(), known }
+    }
+
+    /// Keeps only the lists of `wanted`. Returns false if that leaves lists to be filled from all accounts.
+    pub(crate) fn change_to(&mut self, wanted: &OwnerFilter) -> bool {
+        let is_known = match wanted {
+            OwnerFilter::Only(owners) => owners.iter().all(|owner| self.known.contains(owner)),
+            OwnerFilter::AllBut(_) => *wanted == self.known,
+        };
+        self.by_owner.retain(|(owner, _), _| is_known && wanted.contains(owner));
+        self.known = wanted.clone();
+        is_known
     }
 
     /// `None` if nobody kept them.

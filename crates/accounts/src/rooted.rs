@@ -1,7 +1,10 @@
 //! The rooted state: what no fork can take back.
 
 use {
-    crate::{AccountRef, Chunks, Filled, ReadCacheStats, StoreError, load::fill_by_commits, owners::Owners},
+    crate::{
+        AccountIndex, AccountRef, Chunks, Filled, ReadCacheStats, Selection, StoreError, load::fill_by_commits,
+        owners::Owners,
+    },
     dashmap::DashMap,
     rayon::prelude::*,
     solana_account::{AccountSharedData, ReadableAccount},
@@ -29,6 +32,22 @@ pub trait RootedStore: Send + Sync {
     fn check(&self) -> Result<(), &StoreError>;
     /// Whether the next process finds it again.
     fn is_durable(&self) -> bool;
+
+    /// Returns which secondary indexes the store keeps.
+    fn secondary_indexes(&self) -> AccountIndex {
+        AccountIndex::default()
+    }
+
+    /// Returns the selected accounts and possibly a few others, each once, from a secondary index. Returns `None` if no
+    /// index has at most `count_max` of them, or if reading all accounts is faster.
+    fn candidates(&self, _selection: &Selection, _count_max: usize) -> Option<Keys<'_>> {
+        None
+    }
+
+    /// Builds the secondary indexes if they are missing or damaged, and merges their files. This may take long.
+    fn tend_secondary_indexes(&self, _is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
+        Ok(())
+    }
 
     /// Returns true while reads wait for a disk, so that it pays to make them ahead.
     fn has_slow_reads(&self) -> bool {
@@ -98,8 +117,10 @@ pub struct WriteStats {
     pub unflushed_bytes: u64,
     pub root_bytes: u64,
     pub compaction_bytes: u64,
-    /// The bytes of the index's shard files and checkpoints.
+    /// The bytes of the index's shard files and checkpoints, and of the secondary indexes.
     pub index_bytes: u64,
+    /// Is true while the secondary indexes are being built.
+    pub is_building_indexes: bool,
 }
 
 /// All rooted accounts as they were at one moment.

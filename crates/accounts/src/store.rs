@@ -10,8 +10,8 @@
 
 use {
     crate::{
-        Ancestors, Batch, BlockWrites, ElementCache, MemoryStore, Note, Pin, RootedStore, StoreError, WriteWatch,
-        block_writes::RootedWrites, pins::Pins, rooted::Version as RootedVersion,
+        Ancestors, Batch, BlockWrites, ElementCache, MemoryStore, Note, Pin, RootedStore, Selection, StoreError,
+        WriteWatch, block_writes::RootedWrites, pins::Pins, rooted::Version as RootedVersion,
     },
     ahash::RandomState,
     dashmap::DashMap,
@@ -19,7 +19,6 @@ use {
     solana_account::{AccountSharedData, ReadableAccount},
     std::{
         collections::{HashMap, HashSet},
-        iter::once_with,
         ops::ControlFlow,
         sync::{
             Arc, Mutex, MutexGuard, OnceLock,
@@ -191,38 +190,46 @@ impl Accounts {
         self.take_keys(slot).par_iter().with_min_len(KEYS_A_THREAD_MIN).for_each(|key| self.remove_version(key, slot));
     }
 
-    /// Visits once each account that a block on `ancestors` sees, or only those of `owner`, until it is cancelled.
+    /// Visits once each selected account that a block on `ancestors` sees, until it is cancelled.
     ///
-    /// The scan reads all rooted accounts unless the owner is indexed. It calls `is_cancelled` after every account that
-    /// it reads, whichever program owns that account.
+    /// The scan reads all rooted accounts unless an index has the selection. It calls `is_cancelled` after every
+    /// account that it reads, whether that is selected or not.
     pub fn scan(
         &self,
-        owner: Option<&Pubkey>,
+        selection: &Selection,
         ancestors: &Ancestors,
         is_cancelled: impl Fn() -> bool,
         mut visit: impl FnMut(&Pubkey, &AccountSharedData),
     ) {
-        let is_owned = |account: &AccountSharedData| owner.is_none_or(|owner| account.owner() == owner);
         let mut offer = |key: &Pubkey, account: Option<&AccountSharedData>| {
-            if let Some(account) = account.filter(|account| is_owned(account)) {
+            if let Some(account) = account.filter(|account| selection.matches(*account)) {
                 visit(key, account);
             }
             if is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         let load = |key: &Pubkey| self.load(key, ancestors).map(|(account, _)| account);
         let changed = || ancestors.pin().map(|pin| pin.changed_keys()).unwrap_or_default();
-        let indexed = owner.and_then(|owner| self.rooted.keys_of(owner));
         // What is unrooted now may be rooted before the scan comes to it, and must not be seen twice.
-        let may_match = |versions: &[Version]| indexed.is_none() || versions.iter().any(|one| is_owned(&one.account));
-        let mut keys: HashSet<Pubkey> =
-            self.unrooted.iter().filter(|entry| may_match(entry.value())).map(|entry| *entry.key()).collect();
-        if let Some(indexed) = indexed {
+        let unrooted = |is_wanted: &dyn Fn(&Version) -> bool| -> HashSet<Pubkey> {
+            self.unrooted.iter().filter(|entry| entry.value().iter().any(is_wanted)).map(|entry| *entry.key()).collect()
+        };
+        let matching = unrooted(&|version| selection.matches(&version.account));
+        let indexed = self.rooted.candidates(selection, usize::MAX);
+        if let Some(indexed) = indexed.or_else(|| self.rooted.keys_of(selection.program.as_ref()?)) {
+            // A hash stands for each address that was seen, because a mint may have millions of accounts.
+            let (hasher, mut seen) = (RandomState::new(), Vec::new());
+            let mut first = matching.iter().copied().chain(indexed.filter(|key| !matching.contains(key)));
+            let flow = first.try_for_each(|key| {
+                seen.push(hasher.hash_one(key));
+                offer(&key, load(&key).as_ref())
+            });
             // The index follows the root, so the accounts that have changed meanwhile are asked for last.
-            let (unrooted, changed) = (std::mem::take(&mut keys), once_with(changed).flatten());
-            let mut unseen = unrooted.into_iter().chain(indexed).chain(changed).filter(|key| keys.insert(*key));
-            let _is_cancelled = unseen.try_for_each(|key| offer(&key, load(&key).as_ref()));
+            let mut late: HashMap<u64, Pubkey> = changed().into_iter().map(|key| (hasher.hash_one(key), key)).collect();
+            seen.iter().for_each(|hash| _ = late.remove(hash));
+            let _is_done = flow.is_continue() && late.values().all(|key| offer(key, load(key).as_ref()).is_continue());
             return;
         }
+        let mut keys = unrooted(&|_| true);
         let rooted = self.rooted.frozen();
         keys.extend(changed());
         if keys.iter().try_for_each(|key| offer(key, load(key).as_ref())).is_continue()
@@ -242,7 +249,7 @@ impl Accounts {
     ) -> Vec<(Pubkey, AccountSharedData)> {
         let mut found = Vec::new();
         self.scan(
-            owner,
+            &Selection { program: owner.copied(), ..Selection::default() },
             ancestors,
             || false,
             |key, account| found.extend(wanted(key, account).then(|| (*key, account.clone()))),
@@ -287,7 +294,7 @@ impl Accounts {
 
 /// Returns the account in a buffer that fits it. The engine's buffers have room to grow, and keep their size when a
 /// program shrinks the account, but every cache after this point counts the length of the data.
-fn without_spare_room(account: &AccountSharedData) -> AccountSharedData {
+pub fn without_spare_room(account: &AccountSharedData) -> AccountSharedData {
     let data = account.data();
     if account.capacity() <= data.len() + data.len() / 8 {
         return account.clone();

@@ -6,8 +6,8 @@
 
 use {
     crate::{
-        Batch, Chunks, Filled, FrozenAccounts, Keys, OverlayStore, ReadCacheStats, RootedStore, StoreError, Visit,
-        VisitIndexed, WriteStats,
+        Batch, Chunks, Filled, FrozenAccounts, Keys, OverlayStore, ReadCacheStats, RootedStore, Selection, StoreError,
+        Visit, VisitIndexed, WriteStats,
     },
     solana_account::AccountSharedData,
     std::sync::Mutex,
@@ -80,6 +80,14 @@ impl<S: RootedStore> RootedStore for WriteCache<S> {
 
     fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
         self.overlay.keys_of(owner)
+    }
+
+    fn candidates(&self, selection: &Selection, count_max: usize) -> Option<Keys<'_>> {
+        self.overlay.candidates(selection, count_max)
+    }
+
+    fn tend_secondary_indexes(&self, is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(), StoreError> {
+        self.overlay.base().tend_secondary_indexes(is_cancelled)
     }
 
     fn for_each(&self, visit: &mut Visit<'_>) {

@@ -139,14 +139,14 @@ impl Bank {
         self.load(pubkey)
     }
 
-    /// Visits each account of `owner`, or of all owners, until `is_cancelled` returns true.
+    /// Visits each selected account until `is_cancelled` returns true.
     pub fn visit_accounts(
         &self,
-        owner: Option<&Pubkey>,
+        selection: &tandem_accounts::Selection,
         is_cancelled: impl Fn() -> bool,
         visit: impl FnMut(&Pubkey, &AccountSharedData),
     ) {
-        self.forks.accounts.scan(owner, &self.ancestors, is_cancelled, visit);
+        self.forks.accounts.scan(selection, &self.ancestors, is_cancelled, visit);
     }
 
     /// Walks all accounts.

@@ -2,10 +2,10 @@
 
 pub use {
     crate::{leading::EngineChoice, stages::replay::snapshots::Intervals},
-    tandem_accounts::OwnerFilter,
+    tandem_accounts::{AccountIndex, IndexedBy, OwnerFilter},
     tandem_bootstrap::{Fetch, Survey},
     tandem_net::QuicServerOptions,
-    tandem_rpc::{AccountIndex, IndexedBy, Limits, PubsubConfig},
+    tandem_rpc::{Limits, PubsubConfig},
     tandem_snapshot::{Compression, Retention},
     tandem_tips::TipConfig,
 };

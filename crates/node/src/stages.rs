@@ -1,5 +1,6 @@
 //! The shells: each owns its ends of links and the machines or stores behind them.
 
+pub(crate) mod account_index;
 pub(crate) mod accounts;
 pub mod block_engine;
 pub mod courier;

@@ -16,7 +16,7 @@ use {
     tempfile::TempDir,
 };
 
-const SHAPE: Shape = Shape { accounts: 100_000, delegations: 1_000, voters: 20, large_accounts: 10 };
+const SHAPE: Shape = Shape { accounts: 100_000, delegations: 1_000, voters: 20, large_accounts: 10, has_tokens: false };
 const LARGE_BYTES: u64 = 55 << 20;
 
 fn open(folder: &Path) -> DiskStore {

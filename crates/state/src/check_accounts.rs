@@ -19,6 +19,8 @@ pub struct Checked {
     pub lattice: Hash,
     /// The size of a write that a crash interrupted. The next start removes these bytes.
     pub uncommitted_bytes: u64,
+    /// The entries of the secondary indexes, if the node has complete ones.
+    pub index_entries: Option<u64>,
 }
 
 /// The node must not run: the folder is locked meanwhile. An error is the first thing that is wrong.
@@ -48,6 +50,14 @@ pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Resu
     });
     walked.map_err(|error| failed(&error))?;
 
+    let mut done = 0;
+    let index_entries = store.verify_secondary_indexes(&mut || {
+        done += 1;
+        progress(Progress { doing: "checking the account indexes", done, of, unit: "accounts" });
+    });
+    let remedy = format!("remove the files {}/*.run, and the next start builds the indexes again", folder.display());
+    let index_entries = index_entries.map_err(|error| failed(&error).remedy(remedy))?;
+
     let (slot, (lattice, lamports)) = (root.slot(), root.totals().map_err(|error| failed(&error))?);
     let found = Checked {
         slot,
@@ -55,6 +65,7 @@ pub fn check_accounts(folder: &Path, progress: &mut dyn FnMut(Progress)) -> Resu
         lamports: totals.lamports,
         lattice: totals.lattice.checksum(),
         uncommitted_bytes: store.uncommitted_bytes(),
+        index_entries,
     };
     let differs = |what: &str, ours: &dyn std::fmt::Display, said: &dyn std::fmt::Display| {
         Failure::failed(format!(

@@ -7,8 +7,8 @@ use {
         time::{Duration, Instant},
     },
     tandem_accounts::{
-        Accounts, DiskStore, OverlayStore, OwnerFilter, Progress, READ_CACHE_BYTES_MIN, StoreError, StoreOptions,
-        WriteCache,
+        AccountIndex, Accounts, DiskStore, OverlayStore, OwnerFilter, Progress, READ_CACHE_BYTES_MIN, StoreError,
+        StoreOptions, WriteCache,
     },
     tandem_bank::{Bank, SavedBank},
     tandem_env::{
@@ -29,15 +29,16 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Opens the accounts for a validator. `owners` are those whose accounts are indexed; `None` keeps those of the last
+    /// Opens the accounts for a validator. `indexes` are the secondary indexes; `None` keeps those of the last
     /// run. The log is spread over `folder` and `other_folders`. Accounts that cannot be read end the start.
     pub fn open(
         (folder, other_folders): (&Path, &[PathBuf]),
-        owners: Option<OwnerFilter>,
+        indexes: Option<AccountIndex>,
         read_cache_bytes: u64,
         report: &dyn Fn(Progress),
     ) -> Result<Self, Failure> {
-        let options = StoreOptions { other_folders: other_folders.to_vec(), ..store_options(owners, read_cache_bytes) };
+        let options =
+            StoreOptions { other_folders: other_folders.to_vec(), ..store_options(indexes, read_cache_bytes) };
         let opened = Self::open_with(folder, options, |options, log| {
             let progress = &mut |progress| {
                 report(progress);
@@ -144,10 +145,11 @@ fn failed(error: &dyn std::error::Error) -> Failure {
     Failure::caused(Status::Failed, error)
 }
 
-/// Stakes are asked for at each start, features at each epoch.
-pub(crate) fn store_options(owners: Option<OwnerFilter>, cache_bytes_max: u64) -> StoreOptions {
-    let always = [solana_sdk_ids::vote::id(), solana_sdk_ids::stake::id(), solana_sdk_ids::feature::id()];
-    StoreOptions { owners: owners.map(|owners| owners.and(always)), cache_bytes_max, ..StoreOptions::default() }
+/// The bank lists the vote and stake accounts at each start, and the features at each epoch.
+pub(crate) fn store_options(secondary: Option<AccountIndex>, cache_bytes_max: u64) -> StoreOptions {
+    let programs = [solana_sdk_ids::vote::id(), solana_sdk_ids::stake::id(), solana_sdk_ids::feature::id()];
+    let owners = secondary.is_some().then(|| OwnerFilter::default().and(programs));
+    StoreOptions { owners, secondary, cache_bytes_max, ..StoreOptions::default() }
 }
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 use {
     crate::kept::store_options,
     std::{env, fs, iter, path::Path, sync::Arc},
-    tandem_accounts::{Accounts, DiskStore, OwnerFilter, READ_CACHE_BYTES_MIN, StoreOptions},
+    tandem_accounts::{AccountIndex, Accounts, DiskStore, READ_CACHE_BYTES_MIN, StoreOptions},
     tandem_env::{
         exit::{Failure, Status},
         machine::{disk_space, nearest_existing},
@@ -36,7 +36,7 @@ pub fn scratch_failure(error: &SnapshotError) -> Option<Failure> {
 }
 
 fn on_disk(folder: &Path) -> Result<Accounts, Failure> {
-    let options = store_options(Some(OwnerFilter::default()), READ_CACHE_BYTES_MIN);
+    let options = store_options(Some(AccountIndex::default()), READ_CACHE_BYTES_MIN);
     // Large files keep mainnet's accounts within the usual limit of 1,024 open files.
     let store = DiskStore::scratch(folder, &StoreOptions { segment_bytes_min: 1 << 30, ..options });
     let store = store.map_err(|error| Failure::caused(Status::Failed, &error).remedy(REMEDY))?;

@@ -4,6 +4,7 @@ use {
     super::tokens,
     crate::{
         IndexedBy,
+        account_index::check_indexed,
         context::{Context, PinnedBank},
         error::{Reply, invalid, refused},
         params::{bank, bank_of, parse, with_context},
@@ -22,6 +23,7 @@ use {
         response::{OptionalContext, Response, RpcKeyedAccount},
     },
     solana_sdk_ids::bpf_loader_upgradeable,
+    tandem_accounts::Selection,
     tandem_bank::Bank,
     tandem_epoch::VoteAccount,
     tandem_types::Pubkey,
@@ -58,10 +60,10 @@ pub fn register(table: &mut Table) {
         let slice = config.data_slice;
         // Each may have to come from the disk.
         if keys.len() > FEW_ACCOUNTS {
-            return Ok(Work::Long(Box::new(move |_| several(bank, keys, encoding, slice))));
+            return Ok(Work::Long(Box::new(move |context| several(context, bank, keys, encoding, slice))));
         }
         let bytes = keys.iter().map(|key| bytes(&bank.account(key))).sum();
-        Work::of(bytes, context, move |_| several(bank, keys, encoding, slice))
+        Work::of(bytes, context, move |context| several(context, bank, keys, encoding, slice))
     });
     table.scan("getProgramAccounts", |params, context, scan| {
         let (program, config): (String, Option<RpcProgramAccountsConfig>) = params.read(1..=2)?;
@@ -102,6 +104,7 @@ impl Serialize for Several {
 }
 
 fn several(
+    context: &Context,
     bank: PinnedBank,
     keys: Vec<Pubkey>,
     encoding: UiAccountEncoding,
@@ -109,6 +112,12 @@ fn several(
 ) -> Reply<Response<Several>> {
     if is_base58(encoding) {
         keys.iter().filter_map(|key| bank.account(key)).try_for_each(|account| check_base58(&account, slice))?;
+    }
+    // The accounts are loaded for their sizes only if the largest possible ones would not fit.
+    let (responses, largest) = (&context.scans.responses, keys.len() * ACCOUNT_BYTES_MAX / 3 * 4);
+    if responses.ensure_room(largest).is_err() {
+        let accounts = keys.iter().filter_map(|key| bank.account(key));
+        responses.ensure_room(accounts.map(|account| encoded_bytes_min(&account, encoding, slice)).sum())?;
     }
     Ok(with_context(&bank.clone(), Several { bank, keys, changed: Vec::new(), encoding, slice }))
 }
@@ -123,9 +132,10 @@ fn program_accounts(
     let account_config = config.account_config;
     let bank = bank(context, account_config.commitment, account_config.min_context_slot)?;
     let by_token = tokens::refine(owner, &mut filters)?;
-    context.account_index.check(by_token.into_iter().chain([(IndexedBy::Program, *owner)]))?;
+    check_indexed(&context.account_index, by_token.into_iter().chain([(IndexedBy::Program, *owner)]))?;
+    let selection = by_token.into_iter().fold(Selection::program(*owner), Selection::and);
     let is_wanted = |account: &AccountSharedData| filters.iter().all(|filter| matches(filter, account));
-    let accounts = find(scan, &bank, owner, is_wanted, &account_config)?;
+    let accounts = find(scan, &bank, &selection, is_wanted, &account_config)?;
     Ok(match config.with_context.unwrap_or(false) {
         true => OptionalContext::Context(with_context(&bank, accounts)),
         false => OptionalContext::NoContext(accounts),
@@ -159,7 +169,7 @@ pub fn matches(filter: &RpcFilterType, account: &AccountSharedData) -> bool {
 pub fn find(
     scan: &Scan<'_>,
     bank: &Bank,
-    owner: &Pubkey,
+    selection: &Selection,
     is_wanted: impl Fn(&AccountSharedData) -> bool,
     config: &RpcAccountInfoConfig,
 ) -> Reply<Vec<RpcKeyedAccount>> {
@@ -167,9 +177,15 @@ pub fn find(
     // Parsing needs all of the data. Otherwise only the slice is kept and counts against the memory limit.
     let early_slice = config.data_slice.filter(|_| encoding != UiAccountEncoding::JsonParsed);
     let late_slice = config.data_slice.filter(|_| early_slice.is_none());
-    let mut found = scan.collect(bank, owner, |account| is_wanted(account).then(|| sliced(account, early_slice)))?;
+    let mut found =
+        scan.collect(bank, selection, |account| is_wanted(account).then(|| sliced(account, early_slice)))?;
+    scan.ensure_room(
+        found.iter().map(|found| KEYED_BYTES_MIN + encoded_bytes_min(&found.account, encoding, None)).sum(),
+    )?;
     found.sort_unstable_by_key(|found| found.key);
-    if tokens::is_token_program(owner) && encoding == UiAccountEncoding::JsonParsed {
+    if selection.program.is_some_and(|program| tokens::is_token_program(&program))
+        && encoding == UiAccountEncoding::JsonParsed
+    {
         return Ok(tokens::parsed(bank, found.into_iter().map(|found| (found.key, found.account)).collect()));
     }
     if is_base58(encoding) {
@@ -203,13 +219,26 @@ pub fn encode(
     Ok(show(bank, key, account, encoding, slice))
 }
 
+/// Returns a lower bound for the size of an account's data in a response.
+fn encoded_bytes_min(
+    account: &AccountSharedData,
+    encoding: UiAccountEncoding,
+    slice: Option<UiDataSliceConfig>,
+) -> usize {
+    if encoding == UiAccountEncoding::Base64 { sliced_bytes(account, slice) / 3 * 4 } else { 0 }
+}
+
+fn sliced_bytes(account: &AccountSharedData, slice: Option<UiDataSliceConfig>) -> usize {
+    let bytes = account.data().len();
+    slice.map_or(bytes, |slice| slice.length.min(bytes.saturating_sub(slice.offset)))
+}
+
 fn is_base58(encoding: UiAccountEncoding) -> bool {
     matches!(encoding, UiAccountEncoding::Binary | UiAccountEncoding::Base58)
 }
 
 fn check_base58(account: &AccountSharedData, slice: Option<UiDataSliceConfig>) -> Reply<()> {
-    let bytes = account.data().len();
-    if slice.map_or(bytes, |slice| slice.length.min(bytes.saturating_sub(slice.offset))) > MAX_BASE58_BYTES {
+    if sliced_bytes(account, slice) > MAX_BASE58_BYTES {
         return Err(refused(format!(
             "Encoded binary (base 58) data should be less than {MAX_BASE58_BYTES} bytes, please use Base64 encoding."
         )));
@@ -258,5 +287,7 @@ fn substitute_for_parsing(account: &AccountSharedData) -> Option<AccountSharedDa
 /// Agave request.rs: MAX_GET_PROGRAM_ACCOUNT_FILTERS; system-interface: MAX_PERMITTED_DATA_LENGTH.
 const FILTERS_MAX: usize = 4;
 const ACCOUNT_BYTES_MAX: usize = 10 * 1024 * 1024;
+/// The JSON of an account and its address takes this much without the data.
+const KEYED_BYTES_MIN: usize = 160;
 /// As many are read at once, without a thread of their own.
 const FEW_ACCOUNTS: usize = 8;

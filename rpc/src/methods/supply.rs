@@ -14,6 +14,7 @@ use {
         collections::{BinaryHeap, HashSet},
         sync::LazyLock,
     },
+    tandem_accounts::Selection,
     tandem_bank::Bank,
     tandem_chain::clock,
     tandem_types::Pubkey,
@@ -60,7 +61,7 @@ fn held_back(scan: &Scan<'_>, bank: &Bank) -> Reply<HashSet<Pubkey>> {
         Ok(StakeStateV2::Uninitialized | StakeStateV2::RewardsPool) | Err(_) => false,
     };
     let mut held = ACCOUNTS.clone();
-    scan.visit(bank, Some(&stake::id()), |key, account| held.extend(is_held(account).then_some(*key)))?;
+    scan.visit(bank, &Selection::program(stake::id()), |key, account| held.extend(is_held(account).then_some(*key)))?;
     Ok(held)
 }
 
@@ -77,7 +78,7 @@ fn largest_accounts(
         Some(RpcLargestAccountsFilter::NonCirculating) => held_back.contains(key),
     };
     let mut largest = Largest::default();
-    scan.visit(&bank, None, |key, account| {
+    scan.visit(&bank, &Selection::default(), |key, account| {
         if is_wanted(key) {
             largest.offer(account.lamports(), *key);
         }

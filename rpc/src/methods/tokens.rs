@@ -4,7 +4,7 @@ use {
     super::{accounts::find, supply::Largest},
     crate::{
         IndexedBy,
-        account_index::TOKEN_PROGRAM,
+        account_index::check_indexed,
         context::Context,
         error::{Reply, invalid},
         params::{bank, parse, with_context},
@@ -33,6 +33,7 @@ use {
         state::{Account as TokenAccount, Mint},
     },
     std::collections::HashMap,
+    tandem_accounts::{Selection, TOKEN_PROGRAMS},
     tandem_bank::Bank,
     tandem_chain::clock,
     tandem_types::Pubkey,
@@ -90,9 +91,10 @@ fn largest_holders(
     if !is_token_program(&program) {
         return Err(invalid("Invalid param: not a Token mint"));
     }
-    context.account_index.check([(IndexedBy::TokenMint, *mint), (IndexedBy::Program, program)])?;
+    let selection = Selection::program(program).and((IndexedBy::TokenMint, *mint));
+    check_indexed(&context.account_index, selection.keys())?;
     let mut largest = Largest::default();
-    scan.visit(bank, Some(&program), |key, account| {
+    scan.visit(bank, &selection, |key, account| {
         if has_mint(account.data(), mint) {
             largest.offer(read_account(account).map_or(0, |token| token.amount), *key);
         }
@@ -128,12 +130,13 @@ fn token_accounts(
         let what = if mint.is_some() { "not a Token mint" } else { "unrecognized Token program id" };
         return Err(invalid(format!("Invalid param: {what}")));
     }
-    context.account_index.check(found_by(who, mint).into_iter().chain([(IndexedBy::Program, program)]))?;
+    let selection = found_by(who, mint).into_iter().fold(Selection::program(program), Selection::and);
+    check_indexed(&context.account_index, selection.keys())?;
     let is_wanted = |account: &AccountSharedData| {
         let data = account.data();
         is_token_account_data(data) && is_of(data, &who) && mint.is_none_or(|mint| has_mint(data, &mint))
     };
-    Ok(with_context(&bank, find(scan, &bank, &program, is_wanted, &config)?))
+    Ok(with_context(&bank, find(scan, &bank, &Selection { token_mint: mint, ..selection }, is_wanted, &config)?))
 }
 
 /// Token accounts with their amounts written out. What cannot be parsed is left out.
@@ -191,7 +194,7 @@ pub fn refine(program: &Pubkey, filters: &mut Vec<RpcFilterType>) -> Reply<Optio
 }
 
 pub fn is_token_program(program: &Pubkey) -> bool {
-    *program == spl_token_2022_interface::id() || *program == TOKEN_PROGRAM
+    TOKEN_PROGRAMS.contains(program)
 }
 
 pub fn is_token_account_data(data: &[u8]) -> bool {
@@ -206,7 +209,7 @@ fn additional(bank: &Bank, mint: &Pubkey) -> Option<AccountAdditionalDataV3> {
 /// A mint's program, and how its amounts are written.
 fn mint_of(bank: &Bank, mint: &Pubkey) -> Reply<(Pubkey, SplTokenAdditionalDataV2)> {
     if *mint == NATIVE_MINT {
-        return Ok((TOKEN_PROGRAM, SplTokenAdditionalDataV2::with_decimals(NATIVE_DECIMALS)));
+        return Ok((TOKEN_PROGRAMS[0], SplTokenAdditionalDataV2::with_decimals(NATIVE_DECIMALS)));
     }
     let account = bank.account(mint).ok_or_else(|| invalid("Invalid param: could not find mint"))?;
     let (_, data) =

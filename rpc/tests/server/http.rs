@@ -163,6 +163,10 @@ fn what_preflight_refuses_is_not_sent() {
     let error = node.error("sendTransaction", json!([too_much, config]));
     assert_eq!(error["code"], -32002);
     assert_eq!(error["data"]["err"], json!({ "InstructionError": [0, { "Custom": 1 }] }));
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "sendTransaction", "params": [too_much, config] });
+    let (text, keys) = (node.post(&call.to_string()).1, error["data"].as_object().unwrap().keys());
+    let places = Vec::from_iter(keys.map(|key| (key, text.find(&format!("\"{key}\":")))));
+    assert!(places.len() > 5 && places.is_sorted() && places.is_sorted_by_key(|(_, at)| *at), "as in agave: {text}");
     let mut forged = node.transfer(key(50), SOL);
     forged.signatures[0] = Default::default();
     let error = node.error("sendTransaction", json!([base64(&forged), config]));

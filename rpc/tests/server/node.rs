@@ -56,8 +56,8 @@ impl Node {
     }
 
     /// Starts a chain whose accounts are kept in `accounts`, which is empty.
-    pub fn start_over(accounts: Accounts) -> Self {
-        Self::start_from(PubsubConfig { blocks: false, votes: false }, AccountIndex::default(), false, accounts, |_| {})
+    pub fn start_over(accounts: Accounts, account_index: AccountIndex) -> Self {
+        Self::start_from(PubsubConfig { blocks: false, votes: false }, account_index, false, accounts, |_| {})
     }
 
     /// Starts a chain under Alpenglow, from the usual genesis after `change`.

@@ -14,12 +14,15 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Visit},
+    tandem_accounts::{
+        AccountIndex, Accounts, Batch, FrozenAccounts, IndexedBy, Keys, MemoryStore, OwnerFilter, RootedStore,
+        Selection, StoreError, Visit,
+    },
     tandem_rpc::SCANS_RUNNING_MAX,
     tandem_types::{Pubkey, Slot},
 };
 
-/// Has no index by owner. While `is_endless` is set, a scan gets one account a millisecond for ever.
+/// Has an index only for mints. While `is_endless` is set, a scan gets one account a millisecond for ever.
 #[derive(Default)]
 struct EndlessStore {
     accounts: MemoryStore,
@@ -58,6 +61,10 @@ impl RootedStore for EndlessStore {
 
     fn keys_of(&self, _: &Pubkey) -> Option<Keys<'_>> {
         None
+    }
+
+    fn candidates(&self, selection: &Selection, _: usize) -> Option<Keys<'_>> {
+        selection.token_mint.map(|_| Box::new(std::iter::empty()) as Keys<'_>)
     }
 
     fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
@@ -100,7 +107,8 @@ impl RootedStore for EndlessStore {
 
 fn start() -> (Arc<EndlessStore>, Node) {
     let store = Arc::new(EndlessStore::default());
-    let node = Node::start_over(Accounts::over(store.clone()));
+    let index = AccountIndex { by: [IndexedBy::TokenMint].into(), keys: OwnerFilter::AllBut([].into()) };
+    let node = Node::start_over(Accounts::over(store.clone()), index);
     store.is_endless.store(true, SeqCst);
     (store, node)
 }
@@ -155,6 +163,8 @@ fn waiting_scans_hold_no_thread_and_other_methods_are_answered() {
     let clients: Vec<TcpStream> = (0..40).map(|_| send(&node, &request)).collect();
     wait_until("all turns are taken", || store.begun.load(SeqCst) >= SCANS_RUNNING_MAX);
     assert!(node.result("getVoteAccounts", json!([]))["current"].is_array());
+    let holders = node.result("getTokenLargestAccounts", json!(["So11111111111111111111111111111111111111112"]));
+    assert_eq!(holders["value"], json!([]), "an indexed request needs no turn");
     assert_eq!(store.begun.load(SeqCst), SCANS_RUNNING_MAX);
     store.is_endless.store(false, SeqCst);
     drop(clients);

@@ -32,7 +32,7 @@ pub fn check_accounts(ledger: &Path, args: &CheckAccountsArgs) -> Result<(), Fai
                 Ok(found) => json!({
                     "clean": true, "slot": found.slot, "accounts": found.accounts, "capitalization": found.lamports,
                     "lattice_checksum": found.lattice.to_string(), "uncommitted_bytes": found.uncommitted_bytes,
-                    "seconds": seconds,
+                    "index_entries": found.index_entries, "seconds": seconds,
                 }),
                 Err(failure) => json!({ "clean": false, "difference": failure.what, "seconds": seconds }),
             }
@@ -40,6 +40,9 @@ pub fn check_accounts(ledger: &Path, args: &CheckAccountsArgs) -> Result<(), Fai
     } else if let Ok(found) = &checked {
         println!("slot {}: {} accounts with {} lamports", found.slot, found.accounts, found.lamports);
         println!("lattice hash {}, as the root has it; read and added up in {seconds:.1} s", found.lattice);
+        if let Some(entries) = found.index_entries {
+            println!("the account indexes have the right {entries} entries");
+        }
         if found.uncommitted_bytes > 0 {
             println!("{} more bytes were never committed; the next start removes them", found.uncommitted_bytes);
         }

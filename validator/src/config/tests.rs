@@ -62,7 +62,7 @@ fn accounts_are_indexed_as_the_usual_command_of_public_nodes_has_it() {
     assert_eq!(index.by, [IndexedBy::Program, IndexedBy::TokenOwner].into());
     assert_eq!(index.keys, OwnerFilter::AllBut([token.parse().expect("a key")].into()));
     let none = bench.config(&line("")).expect("all is well").account_index;
-    assert_eq!(none.programs(), OwnerFilter::default());
+    assert!(none.by.is_empty());
     bench.failure(
         &line("--account-index program-id --account-index-include-key nobody"),
         Status::Usage,

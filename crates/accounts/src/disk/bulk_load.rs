@@ -10,6 +10,7 @@ use {
         index::{Entry, Hashed, SHARDS},
         record::{HEAD_BYTES, Head, Kind, Place},
         recovery::NO_PREDECESSOR,
+        secondary::{RunBuilder, Tags},
         segment::{FIRST_READ_BYTES, Segment},
     },
     crate::{AccountChunk, Chunks, Filled, LtHash, RootedStore, Totals, totals::TotalsChange},
@@ -42,6 +43,7 @@ struct Worker {
     /// The segment that the worker writes to, and its length.
     segment: Option<(Arc<Segment>, u64)>,
     buffer: Vec<u8>,
+    secondary: RunBuilder,
 }
 
 /// Holds one version of a key that has several.
@@ -76,6 +78,7 @@ impl DiskStore {
         let (mut order, mut shards) = (BTreeMap::new(), vec![Vec::new(); SHARDS]);
         for worker in self.write_chunks(chunks)? {
             totals.add_totals(&worker.totals.finish());
+            self.secondary.add_runs(worker.secondary.finish(self.folders.main())?);
             order.extend(worker.chunks);
             shards.iter_mut().zip(worker.entries).for_each(|(shard, entries)| shard.push(entries));
         }
@@ -92,6 +95,7 @@ impl DiskStore {
         if let Some(increment) = &self.increment {
             totals.add_totals(&self.remove_unnamed(increment)?);
         }
+        self.flush_secondary()?;
         self.start_detached_tail()?;
         Ok(Filled { deleted, totals })
     }
@@ -101,7 +105,8 @@ impl DiskStore {
         let next = || queue.lock().expect(NO_PANIC).as_mut()?.next();
         let work = || {
             let (totals, entries) = (TotalsChange::default(), vec![Vec::new(); SHARDS]);
-            let mut worker = Worker { totals, entries, chunks: Vec::new(), segment: None, buffer: Vec::new() };
+            let (chunks, buffer, secondary) = Default::default();
+            let mut worker = Worker { totals, entries, chunks, segment: None, buffer, secondary };
             while let Some((number, chunk)) = next() {
                 // Emptying the queue stops the other workers too.
                 self.write_chunk(&mut worker, number, &*chunk)
@@ -128,7 +133,7 @@ impl DiskStore {
             Some(_) | None => (self.create_detached_segment()?, HEAD_BYTES as u64),
         };
         let (slot, mut live) = (chunk.slot(), 0);
-        let Worker { totals, entries, buffer, .. } = worker;
+        let Worker { totals, entries, buffer, secondary, .. } = worker;
         buffer.clear();
         chunk.for_each(&mut |key, account| {
             let (Hashed { shard, tag }, at) = (self.index.hashed(key), begin + buffer.len() as u64);
@@ -142,8 +147,10 @@ impl DiskStore {
                 live += head.write(account.data, buffer).record_bytes();
                 totals.add(key, account);
                 self.owners.moved(key, None, Some(head.owner));
+                secondary.add(Hashed { shard, tag }, self.secondary.tags(account));
             }
         });
+        secondary.spill(self.folders.main())?;
         let end = begin + buffer.len() as u64;
         segment.reaches(slot);
         segment.write(buffer, begin)?;
@@ -205,7 +212,7 @@ impl DiskStore {
                 }
                 if head.kind != Kind::Deletion {
                     totals.subtract(&head.key, &head.account_ref(&data));
-                    self.owners.moved(&head.key, Some(head.owner), None);
+                    self.unlist(&head, &data);
                     garbage.push((place, head.record_bytes()));
                 }
             }
@@ -228,6 +235,13 @@ impl DiskStore {
             self.merge(shard)?;
         }
         Ok(Filled { deleted, totals: totals.finish() })
+    }
+
+    /// Takes a version of an account out of the indexes by program, wallet and mint.
+    fn unlist(&self, head: &Head, data: &[u8]) {
+        self.owners.moved(&head.key, Some(head.owner), None);
+        let tags = self.secondary.tags(&head.account_ref(data));
+        self.secondary.moved(self.index.hashed(&head.key), tags, Tags::default());
     }
 
     /// Reads a version of an account. `order` is given for a new record. Returns `None` if the record is a note.
@@ -264,7 +278,7 @@ impl DiskStore {
                     totals.subtract(&head.key, &head.account_ref(data));
                     self.writer().forget(place, head.record_bytes());
                     self.index.replace(key, Some(place), None, || self.cache.remove(&head.key));
-                    self.owners.moved(&head.key, Some(head.owner), None);
+                    self.unlist(head, data);
                 }
                 Ok(())
             })?;

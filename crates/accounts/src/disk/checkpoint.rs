@@ -9,6 +9,7 @@
 //! indexed owners: count u32 (for all but those that follow: u32::MAX, count u32), each 32
 //! their accounts: count u32, each owner 32, count u32, each key 32
 //! the log must reach: segment u32, byte u64 | CRC-32 of all before u32
+//! the secondary indexes, if there are any: see `secondary/saved.rs`
 //! ```
 
 mod read;
@@ -20,6 +21,7 @@ use {
         DiskStore, NO_PANIC, SYNC_FAILED, StoreError, Usage, Writer,
         index::{SHARDS, ShardState},
         record::Place,
+        secondary::Saved,
     },
     crate::OwnerFilter,
     std::{
@@ -43,14 +45,15 @@ impl DiskStore {
     pub(super) fn is_checkpoint_due(&self) -> bool {
         let writer = self.writer();
         let freed = writer.retired.len() as u64 * self.segment_bytes(&writer.usage) + writer.merged_bytes;
-        writer.since_checkpoint.max(freed) > (16 * writer.checkpoint_bytes).max(4 * self.segment_bytes_min)
+        self.secondary.needs_checkpoint()
+            || writer.since_checkpoint.max(freed) > (16 * writer.checkpoint_bytes).max(4 * self.segment_bytes_min)
     }
 
     /// Writes a checkpoint, and removes the segments and index files that it makes unnecessary.
     pub(super) fn write_checkpoint(&self) -> Result<(), StoreError> {
         self.ensure_writable()?;
         let _no_merge_meanwhile = self.maintenance.lock().expect(NO_PANIC);
-        let (position, segments, shards, retired, replayed) = {
+        let (position, segments, shards, secondary, retired, replayed) = {
             let writer = self.writer();
             let open = self.segments.read().expect(NO_PANIC);
             let state = |(number, usage): (&u32, &Usage)| SegmentState {
@@ -60,9 +63,10 @@ impl DiskStore {
             };
             let segments: Vec<SegmentState> = writer.usage.iter().map(state).collect();
             let shards: Vec<ShardState> = (0..SHARDS).map(|shard| self.index.copy_shard(shard)).collect();
-            (writer.log_end(), segments, shards, writer.retired.clone(), writer.since_checkpoint)
+            (writer.log_end(), segments, shards, self.secondary.save(), writer.retired.clone(), writer.since_checkpoint)
         };
-        let bytes = self.replace_checkpoint_file(position, &segments, &shards)?;
+        let bytes = self.replace_checkpoint_file(position, &segments, &shards, &secondary)?;
+        self.secondary.set_saved(secondary);
         self.stats().index_bytes += bytes;
         {
             let mut writer = self.writer();
@@ -89,6 +93,7 @@ impl DiskStore {
         position: LogEnd,
         segments: &[SegmentState],
         shards: &[ShardState],
+        secondary: &Saved,
     ) -> Result<u64, StoreError> {
         let unfinished = self.folders.main().join(NAME_UNFINISHED);
         let writing = |source| StoreError::io("writing", &unfinished)(source);
@@ -99,10 +104,12 @@ impl DiskStore {
         // Everything that the checkpoint names must survive a power cut before the checkpoint does.
         let required_end = self.sync_log()?;
         shards.iter().filter_map(|shard| shard.file.as_ref()).try_for_each(|file| file.sync())?;
+        secondary.keep()?;
         self.folders.sync()?;
         write_position(&mut out, required_end).map_err(writing)?;
         let Summed { mut file, sum, bytes } = out.into_inner().map_err(|error| writing(error.into_error()))?;
-        file.write_all(&sum.finalize().to_le_bytes()).and_then(|()| file.sync_all()).map_err(writing)?;
+        let end = [&sum.finalize().to_le_bytes()[..], &secondary.section].concat();
+        file.write_all(&end).and_then(|()| file.sync_all()).map_err(writing)?;
         fs::rename(&unfinished, self.folders.main().join(NAME)).map_err(writing)?;
         sync_folder(self.folders.main())?;
         Ok(bytes)

@@ -38,6 +38,7 @@ impl DiskStore {
             let mut due: Vec<usize> = (0..SHARDS).filter(|shard| self.is_merge_due(*shard)).collect();
             due.sort_by_cached_key(|shard| Reverse(self.index.changes(*shard)));
             due.into_iter().take(MERGES_AT_ONCE).try_for_each(|shard| self.merge(shard))?;
+            self.flush_secondary()?;
         }
         if !self.is_checkpoint_due() {
             return Ok(());

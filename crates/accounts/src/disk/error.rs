@@ -31,6 +31,8 @@ pub enum StoreError {
         first.display(), second.display()
     )]
     Twice { first: PathBuf, second: PathBuf },
+    #[error("the account index in {} is damaged; the accounts themselves are not affected", path.display())]
+    SecondaryDamaged { path: PathBuf },
     #[error("the accounts cannot be used any more, because {0}")]
     Unusable(&'static str),
     #[error("an account could not be read: {0}")]
@@ -82,6 +84,7 @@ impl StoreError {
             Self::Disk(DiskError::Locked { .. })
             | Self::Sync { .. }
             | Self::Damaged { .. }
+            | Self::SecondaryDamaged { .. }
             | Self::Twice { .. }
             | Self::Unusable(_)
             | Self::Unreadable(_)

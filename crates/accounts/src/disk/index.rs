@@ -58,6 +58,16 @@ pub(super) struct Hashed {
     pub(super) tag: u32,
 }
 
+impl Hashed {
+    pub(super) fn to_bits(self) -> u64 {
+        (self.shard as u64) << u32::BITS | u64::from(self.tag)
+    }
+
+    pub(super) fn from_bits(bits: u64) -> Self {
+        Self { shard: (bits >> u32::BITS) as usize % SHARDS, tag: bits as u32 }
+    }
+}
+
 impl Index {
     pub(super) fn new(seed: Seed) -> Self {
         Self { shards: (0..SHARDS).map(|_| RwLock::default()).collect(), seed }
@@ -70,8 +80,7 @@ impl Index {
     pub(super) fn hashed(&self, key: &Pubkey) -> Hashed {
         let mut hasher = SipHasher13::new_with_keys(self.seed[0], self.seed[1]);
         hasher.write(key.as_ref());
-        let hash = hasher.finish();
-        Hashed { shard: (hash >> u32::BITS) as usize % SHARDS, tag: hash as u32 }
+        Hashed::from_bits(hasher.finish())
     }
 
     /// Returns the places where the key's record may lie.

@@ -9,6 +9,7 @@ use {
         read_cache::ReadCache,
         record::HEAD_BYTES,
         recovery::NO_PREDECESSOR,
+        secondary::Secondary,
         segment::Segment,
     },
     crate::{FrozenAccounts, owners::Owners},
@@ -78,6 +79,7 @@ impl DiskStore {
     pub fn take_place(&self) -> Result<(), StoreError> {
         self.write_checkpoint()?;
         self.create_commit_file()?;
+        self.secondary.remove_unused_runs(self.folders.main())?;
         self.remove_unused_segments()
     }
 
@@ -90,7 +92,9 @@ impl DiskStore {
         let segments = BTreeMap::from([(first, tail.clone())]);
         let writer = Writer { end, ..Writer::new(tail, BTreeMap::from([(first, Usage { live: 0, total: end })])) };
         let owners = Owners::of(options.owners.clone().unwrap_or_default());
-        Ok(Self::over(folders, Index::new([half(0), half(8)]), owners, segments, writer, options))
+        let index = Index::new([half(0), half(8)]);
+        let secondary = Secondary::new(options.secondary.clone().unwrap_or_default(), index.seed(), true);
+        Ok(Self::over(folders, index, (owners, secondary), segments, writer, options))
     }
 
     /// Builds the store in memory and verifies the end of its log. It writes nothing.
@@ -100,7 +104,8 @@ impl DiskStore {
         options: &StoreOptions,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, StoreError> {
-        let Checkpoint { index, owners, segments: listed, position, required_end, bytes, .. } = checkpoint;
+        let Checkpoint { index, mut owners, secondary, segments: listed, position, required_end, bytes, .. } =
+            checkpoint;
         let committed = CommitFile::required_end(&folders.main().join(COMMIT_FILE), log_id(index.seed()))?;
         let usage: BTreeMap<u32, Usage> = listed.iter().map(|segment| (segment.number, segment.usage)).collect();
         let mut segments = BTreeMap::new();
@@ -119,10 +124,10 @@ impl DiskStore {
             segment.set_newest_slot(newest_slot);
         }
         let tail = segments.get(&position.segment).cloned().ok_or_else(|| folders.missing_segment(position.segment))?;
-        let other_owners = options.owners.clone().filter(|wanted| wanted != owners.known());
-        let needs_owners = other_owners.is_some();
+        let needs_owners = options.owners.as_ref().is_some_and(|wanted| !owners.change_to(wanted));
+        let secondary = Secondary::open(folders.main(), index.seed(), &secondary, options.secondary.as_ref());
         let writer = Writer { checkpoint_bytes: bytes, ..Writer::new(tail, usage) };
-        let mut store = Self::over(folders, index, other_owners.map_or(owners, Owners::of), segments, writer, options);
+        let mut store = Self::over(folders, index, (owners, secondary), segments, writer, options);
         let remainder = store.replay_log(position, progress)?;
         remainder.verify(required_end, committed, &store.folders)?;
         store.uncommitted_bytes = remainder.bytes()?;
@@ -153,6 +158,7 @@ impl DiskStore {
         }
         self.remove_unused_segments()?;
         self.remove_unused_shard_files()?;
+        self.secondary.remove_unused_runs(self.folders.main())?;
         let writer = self.writer();
         // Besides the tail, a compaction that no checkpoint has committed leaves a segment too long.
         for (number, segment) in self.segments.read().expect(NO_PANIC).iter() {
@@ -181,7 +187,7 @@ impl DiskStore {
     fn over(
         folders: Folders,
         index: Index,
-        owners: Owners,
+        (owners, secondary): (Owners, Secondary),
         segments: BTreeMap<u32, Arc<Segment>>,
         writer: Writer,
         options: &StoreOptions,
@@ -193,6 +199,7 @@ impl DiskStore {
             index: Arc::new(index),
             segments: RwLock::new(segments),
             owners,
+            secondary,
             cache: ReadCache::new(options.cache_bytes_max),
             read_time: Default::default(),
             segment_bytes_min: options.segment_bytes_min,

@@ -68,18 +68,17 @@ impl DiskStore {
         reached: &mut dyn FnMut(u64),
     ) -> Result<(u64, Walked), StoreError> {
         let mut committed = range.start;
-        let mut batch: Vec<(Head, Place)> = Vec::new();
-        let walked = segment.walk(range.start, range.end, |place, head, _| {
+        let mut batch: Vec<Written<'_>> = Vec::new();
+        let walked = segment.walk(range.start, range.end, |place, head, data| {
             if head.kind != Kind::Commit {
-                batch.push((*head, place));
+                let tags = self.secondary.tags(&head.account_ref(data));
+                batch.push(Written { head: *head, place, tags, account: None });
                 return Ok(());
             }
             if head.lamports != batch.len() as u64 {
                 return Err(segment.damaged(place.at_bytes(), Damage::Uncommitted));
             }
-            for (head, place) in batch.drain(..) {
-                self.apply(writer, Written { head, place, account: None })?;
-            }
+            batch.drain(..).try_for_each(|written| self.apply(writer, written))?;
             committed = place.at_bytes() + head.record_bytes();
             segment.reaches(head.slot);
             reached(committed);

@@ -11,6 +11,7 @@ mod generations;
 mod owners;
 mod reads;
 mod released;
+mod secondary;
 mod write_cache;
 
 use {
@@ -27,6 +28,7 @@ fn options() -> StoreOptions {
     StoreOptions {
         cache_bytes_max: 4 << 10,
         owners: Some(only_one()),
+        secondary: None,
         segment_bytes_min: 8 << 10,
         merge_changes_min: 0,
         load_threads: 32,

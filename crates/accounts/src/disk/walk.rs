@@ -5,7 +5,7 @@
 
 use {
     super::{
-        DiskStore, NO_PANIC, StoreError,
+        DiskStore, NO_PANIC, StoreError, Writer,
         index::Index,
         record::{Head, Place},
         segment::Segment,
@@ -69,7 +69,10 @@ impl Replaced {
 
 impl DiskStore {
     pub(super) fn freeze(&self) -> Frozen {
-        let mut writer = self.writer();
+        self.freeze_with(&mut self.writer())
+    }
+
+    pub(super) fn freeze_with(&self, writer: &mut Writer) -> Frozen {
         let replaced = Arc::new(Replaced { end: (writer.tail.number, writer.end), ahead: Mutex::default() });
         writer.walks.push(Arc::downgrade(&replaced));
         let segments = self.segments.read().expect(NO_PANIC);

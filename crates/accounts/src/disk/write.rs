@@ -1,10 +1,11 @@
-//! Appends a batch to the log, and then updates the index, the read cache and the index by owner.
+//! Appends a batch to the log, and then updates the index, the read cache and the secondary indexes.
 
 use {
     super::{
         DiskStore, NO_PANIC, StoreError, Usage, Writer, note_key,
         read_cache::Cached,
         record::{self, HEAD_BYTES, Head, Kind, Place, record_bytes},
+        secondary::{Secondary, Tags},
         segment::Segment,
     },
     crate::{Batch, Version},
@@ -19,12 +20,14 @@ struct Previous {
     place: Place,
     owner: Pubkey,
     bytes: u64,
+    tags: Tags,
 }
 
 /// Describes a record that is in the log and not yet in the index.
 pub(super) struct Written<'a> {
     pub(super) head: Head,
     pub(super) place: Place,
+    pub(super) tags: Tags,
     /// An account that is given here is also put into the read cache.
     pub(super) account: Option<&'a AccountSharedData>,
 }
@@ -62,7 +65,7 @@ impl DiskStore {
             self.begin_segment(&mut writer)?;
         }
         writer.tail.reaches(batch.slot);
-        let written = append(&writer.tail, writer.end, batch).inspect_err(|_| {
+        let written = append(&writer.tail, writer.end, batch, &self.secondary).inspect_err(|_| {
             let _the_next_start_cuts_it_otherwise = writer.tail.cut(writer.end);
         })?;
         let segment = writer.tail.number;
@@ -88,8 +91,8 @@ impl DiskStore {
 
     /// Makes the index name a record instead of the one before it.
     pub(super) fn apply(&self, writer: &mut Writer, written: Written<'_>) -> Result<(), StoreError> {
-        let Written { head, place, account } = written;
-        let old = self.newest(&head)?;
+        let Written { head, place, tags, account } = written;
+        let (hashed, old) = (self.index.hashed(&head.key), self.newest(&head)?);
         let new = matches!(head.kind, Kind::Account | Kind::Program | Kind::Note).then_some(place);
         if let Some(old) = old {
             writer.forget(old.place, old.bytes);
@@ -97,7 +100,7 @@ impl DiskStore {
         if let Some(new) = new {
             writer.usage.entry(new.segment).or_default().live += head.record_bytes();
         }
-        self.index.replace(self.index.hashed(&head.key), old.map(|old| old.place), new, || {
+        self.index.replace(hashed, old.map(|old| old.place), new, || {
             match account.filter(|account| account.lamports() > 0) {
                 Some(account) => {
                     self.cache.insert(head.key, Cached { account: account.clone(), slot: head.slot, place });
@@ -110,6 +113,7 @@ impl DiskStore {
         });
         if !head.is_note() {
             self.owners.moved(&head.key, old.map(|old| old.owner), new.map(|_| head.owner));
+            self.secondary.moved(hashed, old.map(|old| old.tags).unwrap_or_default(), tags);
         }
         Ok(())
     }
@@ -120,18 +124,21 @@ impl DiskStore {
             && let Some(cached) = self.cache.peek(&head.key)
         {
             let bytes = record_bytes(cached.account.data().len() as u32);
-            return Ok(Some(Previous { place: cached.place, owner: *cached.account.owner(), bytes }));
+            let (owner, tags) = (*cached.account.owner(), self.secondary.tags(&cached.account));
+            return Ok(Some(Previous { place: cached.place, owner, bytes, tags }));
         }
         for place in self.index.candidates(self.index.hashed(&head.key))?.iter() {
             let segment = self.segment(place).ok_or_else(|| self.folders.missing_segment(place.segment))?;
             let is_same = |found: &Head| found.key == head.key && found.is_note() == head.is_note();
             // The header alone has no checksum. If it differs from the new one, the whole record is read and verified.
-            let found = match segment.head(place)? {
-                found if is_same(&found) && found.owner == head.owner => Some(found),
-                _ => segment.read(place, is_same)?.map(|(found, _)| found),
+            let alone = (!self.secondary.wanted.reads_data_of(&head.owner)).then(|| segment.head(place)).transpose()?;
+            let found = match alone {
+                Some(found) if is_same(&found) && found.owner == head.owner => Some((found, Vec::new())),
+                _ => segment.read(place, is_same)?,
             };
-            if let Some(found) = found {
-                return Ok(Some(Previous { place, owner: found.owner, bytes: found.record_bytes() }));
+            if let Some((found, data)) = found {
+                let tags = self.secondary.tags(&found.account_ref(&data));
+                return Ok(Some(Previous { place, owner: found.owner, bytes: found.record_bytes(), tags }));
             }
         }
         Ok(None)
@@ -139,11 +146,17 @@ impl DiskStore {
 }
 
 /// Writes a batch from `at` on, in pieces, so that a flush needs no second copy of its accounts.
-fn append<'a>(segment: &Segment, mut at: u64, batch: &Batch<'a>) -> Result<Vec<Written<'a>>, StoreError> {
+fn append<'a>(
+    segment: &Segment,
+    mut at: u64,
+    batch: &Batch<'a>,
+    secondary: &Secondary,
+) -> Result<Vec<Written<'a>>, StoreError> {
     let (mut buffer, mut written) = (Vec::new(), Vec::with_capacity(batch.accounts.len() + batch.notes.len()));
     for (head, data, account) in records(batch) {
         let place = Place::new(segment.number, at + buffer.len() as u64);
-        written.push(Written { head: head.write(data, &mut buffer), place, account });
+        let tags = secondary.tags(&head.account_ref(data));
+        written.push(Written { head: head.write(data, &mut buffer), place, tags, account });
         if buffer.len() >= PIECE_BYTES {
             let end = at + buffer.len() as u64;
             segment.write(&buffer, at)?;

@@ -189,7 +189,7 @@ fn a_root_in_the_middle_of_a_scan_changes_nothing() {
             }
             found.push((*found_key, account.lamports()));
         };
-        accounts.scan(owner, &block, || false, visit);
+        accounts.scan(&Selection { program: owner.copied(), ..Selection::default() }, &block, || false, visit);
         found.sort_unstable();
         assert_eq!(found, Vec::from_iter((0..100).map(|n| (key(n), 1))));
     }

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 #[command(next_help_heading = "Account indexes (for RPC nodes)")]
 pub struct IndexArgs {
     /// Build secondary indexes, so that getProgramAccounts and getTokenAccountsByOwner need not scan all accounts. Each
-    /// indexed account takes about 60 bytes of memory
+    /// index takes about 16 bytes of disk for an account, and is built in the background
     #[arg(long, value_enum, value_name = "INDEX", num_args = 1..)]
     pub account_index: Vec<Indexed>,
 

@@ -12,6 +12,7 @@ use {
         durable::DurablePoint,
         stage::{ExitLatch, Stage, StageThread},
         stages::{
+            account_index::AccountIndexStage,
             accounts::AccountsStage,
             block_engine::BlockEngineStage,
             courier::CourierStage,
@@ -216,6 +217,10 @@ impl Parts<'_> {
         let durable = Arc::new(durable);
         let roots = RootStage { orders: readers.roots, out: RootsOut::of(writers), durable: durable.clone() };
         spawn("roots", Box::new(roots), &bells.roots)?;
+        if !config.account_index.by.is_empty() {
+            let stage = AccountIndexStage::new(forks.clone(), views.clone(), exit.clone());
+            spawn("account-index", Box::new(stage), &Doorbell::default())?;
+        }
         spawn("accounts", Box::new(AccountsStage::new(forks, views, durable.clone(), exit.clone())), &bells.accounts)?;
         if let Some(writer) = history {
             spawn("history", Box::new(HistoryStage::new(shared.clone(), writer)), &bells.history)?;

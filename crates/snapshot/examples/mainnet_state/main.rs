@@ -1,7 +1,7 @@
 //! Writes snapshot archives whose accounts have mainnet's mix of sizes, for `ci/bench/snapshot`.
 //!
-//! Usage: `mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS VOTERS LARGE_ACCOUNTS`. LEDGER has the genesis. Each
-//! archive is followed by a line with the flags with which the genesis' validator goes on from it.
+//! Usage: `mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS VOTERS LARGE_ACCOUNTS [tokens]`. LEDGER has the genesis.
+//! Each archive is followed by a line with the flags with which the genesis' validator goes on from it.
 
 mod state;
 
@@ -9,11 +9,11 @@ use {state::Shape, std::path::Path, tandem_genesis::Genesis, tandem_shred::shred
 
 fn main() -> state::Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let [ledger, folder, accounts, delegations, voters, large] = args.as_slice() else {
-        return Err("usage: mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS VOTERS LARGE_ACCOUNTS".into());
+    let [ledger, folder, accounts, delegations, voters, large, rest @ ..] = args.as_slice() else {
+        return Err("usage: mainnet_state LEDGER FOLDER ACCOUNTS DELEGATIONS VOTERS LARGE_ACCOUNTS [tokens]".into());
     };
     let (accounts, delegations, voters) = (accounts.parse()?, delegations.parse()?, voters.parse()?);
-    let shape = Shape { accounts, delegations, voters, large_accounts: large.parse()? };
+    let shape = Shape { accounts, delegations, voters, large_accounts: large.parse()?, has_tokens: rest == ["tokens"] };
     for (bank, written) in state::write_archives(&Genesis::load(Path::new(ledger))?, shape, Path::new(folder))? {
         println!("{} ({} accounts, {} MB)", written.path.display(), written.accounts, written.bytes / 1_000_000);
         let (slot, version) = (bank.slot(), shred_version(&bank.genesis_hash(), &bank.hard_forks()));

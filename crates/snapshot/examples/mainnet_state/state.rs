@@ -15,7 +15,9 @@ use {
         path::Path,
         sync::{Arc, Mutex},
     },
-    tandem_accounts::{Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, Version, Visit},
+    tandem_accounts::{
+        Accounts, Batch, FrozenAccounts, Keys, MemoryStore, RootedStore, StoreError, TOKEN_PROGRAMS, Version, Visit,
+    },
     tandem_bank::{Bank, RootView},
     tandem_genesis::Genesis,
     tandem_snapshot::{Base, Compression, Snapshot, Written, write},
@@ -35,6 +37,8 @@ pub struct Shape {
     pub voters: u64,
     /// Counts the accounts of 1 to 10 MiB, like the programs that mainnet's blocks keep naming.
     pub large_accounts: u8,
+    /// Makes every ordinary account a token account. Each wallet has ten, and each mint a thousand.
+    pub has_tokens: bool,
 }
 
 /// Returns the address of a large account.
@@ -155,13 +159,16 @@ struct Plan {
 impl Plan {
     fn accounts_of(self, slot: Slot) -> impl Iterator<Item = (Pubkey, AccountSharedData)> {
         let before = |slot: Slot| self.shape.accounts * slot / self.blocks;
-        let usual = (before(slot - 1)..before(slot)).map(|_| None);
+        let usual = (before(slot - 1)..before(slot)).map(Ok);
         let large = (0..self.shape.large_accounts).filter(move |index| u64::from(*index) % self.blocks == slot - 1);
         let mut rng = StdRng::seed_from_u64(slot);
-        usual.chain(large.map(Some)).map(move |large| {
-            let (key, data_bytes) = match large {
-                Some(index) => (large_account(index), (usize::from(index) % 10 + 1) << 20),
-                None => (Pubkey::new_from_array(rng.random()), draw_size(&mut rng)),
+        usual.chain(large.map(Err)).map(move |number| {
+            let (key, data_bytes) = match number {
+                Ok(number) if self.shape.has_tokens => {
+                    return (Pubkey::new_from_array(rng.random()), self.token(number));
+                }
+                Err(index) => (large_account(index), (usize::from(index) % 10 + 1) << 20),
+                Ok(_) => (Pubkey::new_from_array(rng.random()), draw_size(&mut rng)),
             };
             let lamports = self.lamports_min + self.lamports_per_byte * data_bytes as u64;
             let owner = Pubkey::new_from_array([rng.random_range(100..116); 32]);
@@ -171,6 +178,19 @@ impl Plan {
             rng.fill(&mut account.data_as_mut_slice()[..random_bytes]);
             (key, account)
         })
+    }
+
+    /// A wallet's or a mint's address is its number and 24 bytes of 1 or 2. Its accounts lie all over the state.
+    fn token(self, number: u64) -> AccountSharedData {
+        let address = |accounts_each: u64, filler: u8| {
+            [&(number % self.shape.accounts.div_ceil(accounts_each)).to_le_bytes()[..], &[filler; 24]].concat()
+        };
+        let mut account =
+            AccountSharedData::new(self.lamports_min + self.lamports_per_byte * 165, 0, &TOKEN_PROGRAMS[0]);
+        let (amount, is_initialized) = (number.to_le_bytes(), [1]);
+        let fields = [&address(1_000, 2)[..], &address(10, 1), &amount, &[0; 36], &is_initialized, &[0; 56]];
+        account.set_data_from_slice(&fields.concat());
+        account
     }
 }
 

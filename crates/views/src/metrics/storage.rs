@@ -45,6 +45,8 @@ pub fn writes(page: &mut Page, bank: &Bank, durable_slot: u64) {
     let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     page.gauge("durable_slot", "Newest root that survives a power cut", signed(durable_slot));
     page.gauge("accounts_write_cache_bytes", "Memory of the roots that are not on disk", signed(stats.unflushed_bytes));
+    let help = "1 while the indexes of --account-index are being built, and requests read all accounts";
+    page.gauge("account_index_building", help, stats.is_building_indexes.into());
     let causes = [("roots", stats.root_bytes), ("compaction", stats.compaction_bytes), ("index", stats.index_bytes)];
     page.counters_by("accounts_written_bytes", "Bytes that the accounts store has written", "cause", &causes);
 }

@@ -30,6 +30,8 @@ use {
 pub(in crate::disk) struct Checkpoint {
     pub(in crate::disk) index: Index,
     pub(in crate::disk) owners: Owners,
+    /// This section describes the secondary indexes, and has a checksum of its own.
+    pub(in crate::disk) secondary: Vec<u8>,
     pub(in crate::disk) segments: Vec<SegmentState>,
     /// The log is replayed from this position.
     pub(in crate::disk) position: LogEnd,
@@ -116,8 +118,10 @@ impl Checkpoint {
         if input.u32()? != computed {
             return Err(io::ErrorKind::InvalidInput.into());
         }
+        let mut secondary = Vec::new();
+        input.file.read_to_end(&mut secondary)?;
         let (segments, bytes) = (segments.into_values().collect(), input.bytes);
-        Ok((Self { index, owners, segments, position, required_end, bytes, is_first_format }, shards))
+        Ok((Self { index, owners, secondary, segments, position, required_end, bytes, is_first_format }, shards))
     }
 }
 

@@ -50,7 +50,7 @@ impl<'a> StartAccounts<'a> {
         let open = || {
             self.startup.begin("opening the accounts");
             let report = |progress| self.report(progress);
-            Kept::open((accounts, other_accounts), Some(account_index.programs()), *read_cache_bytes, &report)
+            Kept::open((accounts, other_accounts), Some(account_index.clone()), *read_cache_bytes, &report)
         };
         self.open.take().map_or_else(open, Ok)
     }

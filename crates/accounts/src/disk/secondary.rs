@@ -1,0 +1,192 @@
+//! Keeps the secondary indexes on disk, in sorted runs that never change and a small table of changes in memory.
+//!
+//! An entry says that an account has joined (+1) or left (-1) a program, a wallet or a mint. The account is listed if
+//! its entries add up to more than zero. Runs can therefore be merged in any order, and two addresses with the same
+//! hash cannot hide each other. A reader loads and checks each candidate, so a collision does no harm.
+//!
+//! An index is only a faster way to the accounts. While it is missing or damaged, scans read all accounts, and a
+//! background thread builds it again.
+
+mod run;
+mod saved;
+mod upkeep;
+
+pub(super) use {
+    run::{Run, RunBuilder},
+    saved::Saved,
+};
+
+use {
+    super::{DiskStore, NO_PANIC, StoreError, index::Hashed, index::Seed},
+    crate::{AccountIndex, IndexKey, Keys, Selection},
+    run::Entry,
+    siphasher::sip::SipHasher13,
+    solana_account::ReadableAccount,
+    std::{
+        collections::{BTreeMap, btree_map},
+        hash::Hasher,
+        sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    },
+    tandem_types::Pubkey,
+};
+
+pub(super) struct Secondary {
+    pub(super) wanted: AccountIndex,
+    seed: Seed,
+    state: RwLock<State>,
+    /// Only one build or merge runs at a time.
+    upkeep: Mutex<()>,
+}
+
+#[derive(Default)]
+struct State {
+    runs: Vec<Arc<Run>>,
+    changes: BTreeMap<(u64, u64), i32>,
+    /// Is false while the indexes need to be built.
+    is_complete: bool,
+    /// The checkpoint on disk names these runs.
+    saved: Vec<Arc<Run>>,
+    /// A build or a large merge has ended since the last checkpoint.
+    needs_checkpoint: bool,
+}
+
+/// Holds the hashes of the keys under which an account is listed.
+pub(super) type Tags = [Option<u64>; 3];
+
+impl Secondary {
+    /// Creates empty indexes, which are complete only for a store without accounts.
+    pub(super) fn new(wanted: AccountIndex, seed: Seed, is_store_empty: bool) -> Self {
+        let state = State { is_complete: is_store_empty || wanted.by.is_empty(), ..State::default() };
+        Self { wanted, seed, state: RwLock::new(state), upkeep: Mutex::default() }
+    }
+
+    pub(super) fn tags(&self, account: &impl ReadableAccount) -> Tags {
+        let mut tags = Tags::default();
+        self.wanted.keys_of(account).for_each(|key| tags[key.0 as usize] = Some(self.tag(&key)));
+        tags
+    }
+
+    /// Notes that an account was created or closed, or has another program, wallet or mint.
+    pub(super) fn moved(&self, address: Hashed, from: Tags, to: Tags) {
+        if from != to {
+            let mut state = self.write();
+            entries(address, from, -1).chain(entries(address, to, 1)).for_each(|entry| state.add(entry));
+        }
+    }
+
+    pub(super) fn add_runs(&self, runs: Vec<Arc<Run>>) {
+        self.write().runs.extend(runs);
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.read().is_complete
+    }
+
+    pub(super) fn needs_checkpoint(&self) -> bool {
+        self.read().needs_checkpoint
+    }
+
+    /// Returns the hashes of the addresses that may match, or `None` if no index has at most `count_max` entries for
+    /// the selection.
+    fn find(&self, selection: &Selection, count_max: usize) -> Option<impl Iterator<Item = Hashed> + use<>> {
+        let tags = selection.keys().filter(|key| self.wanted.covers(key)).map(|key| self.tag(&key));
+        let mut fewest: Option<(usize, run::Merged)> = None;
+        for tag in tags {
+            let count_max = fewest.as_ref().map_or(count_max, |(count, _)| *count);
+            let (runs, changes) = {
+                let state = Some(self.read()).filter(|state| state.is_complete)?;
+                let changes = state.changes.range((tag, 0)..=(tag, u64::MAX)).take(count_max.saturating_add(1));
+                (state.runs.clone(), Vec::from_iter(changes.map(Entry::of)))
+            };
+            match run::find(&runs, changes, tag, count_max) {
+                Ok(found) => fewest = found.or(fewest),
+                Err(error) => {
+                    self.set_damaged(&runs, &error);
+                    return None;
+                }
+            }
+            if fewest.as_ref().is_some_and(|(count, _)| *count <= FEW_ENTRIES) {
+                break;
+            }
+        }
+        Some(fewest?.1.filter(|entry| entry.count > 0).map(|entry| Hashed::from_bits(entry.address)))
+    }
+
+    /// Asks for a new build, unless `runs` have been replaced by one already.
+    fn set_damaged(&self, runs: &[Arc<Run>], error: &StoreError) {
+        let mut state = self.write();
+        if state.runs.iter().any(|run| runs.iter().any(|other| Arc::ptr_eq(run, other)))
+            && std::mem::take(&mut state.is_complete)
+        {
+            tracing::error!("{error}, and the index is built again");
+        }
+    }
+
+    fn tag(&self, (by, key): &IndexKey) -> u64 {
+        let mut hasher = SipHasher13::new_with_keys(self.seed[0], self.seed[1]);
+        hasher.write(key.as_ref());
+        hasher.write_u8(*by as u8);
+        hasher.finish()
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().expect(NO_PANIC)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().expect(NO_PANIC)
+    }
+}
+
+impl State {
+    fn add(&mut self, Entry { tag, address, count }: Entry) {
+        match self.changes.entry((tag, address)) {
+            btree_map::Entry::Occupied(known) if *known.get() == -count => drop(known.remove()),
+            other => *other.or_default() += count,
+        }
+    }
+}
+
+fn entries(address: Hashed, tags: Tags, count: i32) -> impl Iterator<Item = Entry> {
+    tags.into_iter().flatten().map(move |tag| Entry { tag, address: address.to_bits(), count })
+}
+
+impl DiskStore {
+    pub(super) fn find_candidates(&self, selection: &Selection, count_max: usize) -> Option<Keys<'_>> {
+        // The bank lists these programs' accounts, and must not depend on an index that can be rebuilt.
+        if selection.program.is_some_and(|program| self.owners.known().contains(&program)) {
+            return None;
+        }
+        let worthwhile = if count_max <= FEW_ENTRIES { count_max } else { self.index.len() / ACCOUNTS_PER_CANDIDATE };
+        let hashes = self.secondary.find(selection, count_max.min(worthwhile.max(FEW_ENTRIES)))?;
+        let addresses = |hash| self.addresses_of(hash).map_err(|error| self.set_broken(error)).unwrap_or_default();
+        Some(Box::new(hashes.flat_map(addresses)))
+    }
+
+    /// Returns the addresses of the accounts with this hash, of which there is nearly always one.
+    fn addresses_of(&self, hash: Hashed) -> Result<Vec<Pubkey>, StoreError> {
+        'lookup: loop {
+            let mut addresses = Vec::new();
+            for place in self.index.candidates(hash)?.iter() {
+                match self.segment(place) {
+                    Some(segment) => {
+                        let head = segment.head(place)?;
+                        if self.index.hashed(&head.key) != hash {
+                            return Err(segment.damaged(place.at_bytes(), super::Damage::Checksum));
+                        }
+                        addresses.extend(head.is_account().then_some(head.key));
+                    }
+                    None if self.index.holds(hash, place)? => return Err(self.folders.missing_segment(place.segment)),
+                    // Compaction has moved the record since the lookup.
+                    None => continue 'lookup,
+                }
+            }
+            return Ok(addresses);
+        }
+    }
+}
+
+/// Loading this many accounts is always fast enough.
+const FEW_ENTRIES: usize = 1_000;
+/// Reading all accounts in order is faster than loading more than one in so many.
+const ACCOUNTS_PER_CANDIDATE: usize = 20;

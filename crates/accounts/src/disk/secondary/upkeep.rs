@@ -1,0 +1,141 @@
+//! Builds, merges and verifies the secondary indexes, while commits and queries go on.
+
+use {
+    super::{
+        State, entries,
+        run::{Entry, Merged, Run, RunBuilder},
+    },
+    crate::{
+        AccountRef, FrozenAccounts,
+        disk::{DiskStore, NO_PANIC, StoreError},
+    },
+    std::{cmp::Reverse, ops::ControlFlow, sync::Arc, time::Instant},
+    tandem_types::Pubkey,
+};
+
+type IsCancelled<'a> = &'a (dyn Fn() -> bool + Sync);
+
+impl DiskStore {
+    /// Moves the changes from memory into a run if there are many. The caller holds `maintenance`, or loads the store.
+    pub(in crate::disk) fn flush_secondary(&self) -> Result<(), StoreError> {
+        let changes = {
+            let state = self.secondary.read();
+            if state.changes.len() <= CHANGES_PER_SHARD_CHANGE * self.merge_changes_min {
+                return Ok(());
+            }
+            Vec::from_iter(state.changes.iter().map(Entry::of))
+        };
+        let run = Run::write(self.folders.main(), changes.iter().copied())?;
+        self.stats().index_bytes += run.bytes();
+        let mut state = self.secondary.write();
+        changes.into_iter().for_each(|entry| state.add(Entry { count: -entry.count, ..entry }));
+        state.runs.push(run);
+        Ok(())
+    }
+
+    pub(in crate::disk) fn build_or_merge_secondary(&self, is_cancelled: IsCancelled<'_>) -> Result<(), StoreError> {
+        self.ensure_writable()?;
+        let _alone = self.secondary.upkeep.lock().expect(NO_PANIC);
+        if !self.secondary.is_complete() {
+            self.build_secondary(is_cancelled)?;
+        }
+        let due = due_for_merge(self.secondary.read().runs.clone());
+        if due.is_empty() || is_cancelled() {
+            return Ok(());
+        }
+        let sources = match due.iter().map(|run| run.read(0..run.len)).collect() {
+            Ok(sources) => sources,
+            Err(error) => {
+                self.secondary.set_damaged(&due, &error);
+                return Ok(());
+            }
+        };
+        let merged = Run::write(self.folders.main(), Merged::new(sources).take_while(|_| !is_cancelled()))?;
+        if is_cancelled() {
+            return Ok(());
+        }
+        self.stats().index_bytes += merged.bytes();
+        let mut state = self.secondary.write();
+        state.runs.retain(|run| !due.iter().any(|old| Arc::ptr_eq(run, old)));
+        // The old runs keep their disk space until a checkpoint no longer names them.
+        state.needs_checkpoint |= merged.bytes() > self.segment_bytes_min;
+        state.runs.push(merged);
+        Ok(())
+    }
+
+    /// Indexes the accounts as they are at one moment. The changes since that moment are recorded as always.
+    fn build_secondary(&self, is_cancelled: IsCancelled<'_>) -> Result<(), StoreError> {
+        let (frozen, old_runs) = {
+            let _no_flush_meanwhile = self.maintenance.lock().expect(NO_PANIC);
+            let (mut writer, mut state) = (self.writer(), self.secondary.write());
+            state.changes.clear();
+            state.needs_checkpoint = false;
+            (self.freeze_with(&mut writer), std::mem::take(&mut state.runs))
+        };
+        drop(old_runs);
+        let (began, accounts, folder) = (Instant::now(), frozen.len(), self.folders.main());
+        tracing::info!(accounts, "building the account indexes; until then, requests read all accounts");
+        let (mut builder, mut written, mut done) = (RunBuilder::default(), Ok(()), 0_usize);
+        let mut visit = |key: &Pubkey, account: &AccountRef<'_>| {
+            builder.add(self.index.hashed(key), self.secondary.tags(account));
+            written = builder.spill(folder);
+            done += 1;
+            if done.is_multiple_of(ACCOUNTS_PER_LOG_LINE) {
+                tracing::info!(done, accounts, "building the account indexes");
+            }
+            if written.is_err() || is_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        frozen.par_for_each_after(None, &mut [&mut visit])?;
+        let runs = written.and_then(|()| builder.finish(folder))?;
+        if !is_cancelled() {
+            self.stats().index_bytes += runs.iter().map(|run| run.bytes()).sum::<u64>();
+            let mut state = self.secondary.write();
+            state.runs.extend(runs);
+            (state.is_complete, state.needs_checkpoint) = (true, true);
+            drop(state);
+            tracing::info!(seconds = began.elapsed().as_secs_f64(), "the account indexes are built");
+        }
+        Ok(())
+    }
+
+    /// Compares the secondary indexes with all accounts, while nothing is committed. Returns the number of their
+    /// entries, or `None` if the store has no complete index.
+    pub fn verify_secondary_indexes(&self, progress: &mut dyn FnMut()) -> Result<Option<u64>, StoreError> {
+        let State { runs, changes, is_complete, .. } = &*self.secondary.read();
+        if !is_complete || self.secondary.wanted.by.is_empty() {
+            return Ok(None);
+        }
+        let (mut difference, mut count) = (0_u64, 0);
+        let mut add = |Entry { tag, address, count }: Entry| {
+            difference = difference.wrapping_add((tag | 1).wrapping_mul(2 * address + 1).wrapping_mul(count as u64));
+        };
+        changes.iter().map(Entry::of).for_each(&mut add);
+        runs.iter().try_for_each(|run| run.read(0..run.len).map(|entries| entries.for_each(&mut add)))?;
+        self.freeze().for_each_after(None, &mut |key, account, _| {
+            entries(self.index.hashed(key), self.secondary.tags(account), -1)
+                .inspect(|_| count += 1)
+                .for_each(&mut add);
+            progress();
+            ControlFlow::Continue(())
+        })?;
+        let path = self.folders.main().to_owned();
+        if difference == 0 { Ok(Some(count)) } else { Err(StoreError::SecondaryDamaged { path }) }
+    }
+}
+
+/// Returns the largest run that the smaller ones have grown to a share of, together with those.
+fn due_for_merge(mut runs: Vec<Arc<Run>>) -> Vec<Arc<Run>> {
+    runs.sort_by_key(|run| Reverse(run.len));
+    let mut smaller: usize = runs.iter().map(|run| run.len).sum();
+    let is_due = |run: &Arc<Run>| {
+        smaller -= run.len;
+        smaller > 0 && run.len <= ENTRIES_PER_NEW_ENTRY * smaller
+    };
+    runs.iter().position(is_due).map_or_else(Vec::new, |first| runs.split_off(first))
+}
+
+/// With the default options, the changes take about 1 MiB before they are written.
+const CHANGES_PER_SHARD_CHANGE: usize = 64;
+/// This keeps the files within a quarter of the largest run's size above it.
+const ENTRIES_PER_NEW_ENTRY: usize = 4;
+const ACCOUNTS_PER_LOG_LINE: usize = 20_000_000;
