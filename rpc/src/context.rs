@@ -99,6 +99,8 @@ pub struct Context {
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,
     /// Returns the word for `GET /verdict`, and whether the health verdict is red.
     pub verdict: Arc<dyn Fn() -> (&'static str, bool) + Send + Sync>,
+    /// Returns whether clients should use this machine of a pair.
+    pub is_serving: Arc<dyn Fn() -> bool + Send + Sync>,
     /// The text of `GET /metrics`.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
     /// Sees to it that a leader gets the transaction.

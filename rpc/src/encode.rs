@@ -85,7 +85,7 @@ pub fn token_balances(balances: &[TokenBalance]) -> Vec<TransactionTokenBalance>
 }
 
 /// The percentage is rounded down (solana-rpc-4.4.0 transaction_status_service.rs).
-fn reward((pubkey, info): &(Pubkey, RewardInfo)) -> Reward {
+pub fn reward((pubkey, info): &(Pubkey, RewardInfo)) -> Reward {
     Reward {
         pubkey: pubkey.to_string(),
         lamports: info.lamports,

@@ -28,9 +28,11 @@ mod write_timeout;
 
 pub use {
     context::{ClusterNode, Context, Health, PubsubConfig, Submission, SubmitError},
+    encode::{reward, transaction as transaction_with_meta},
     files::Files,
     limits::Limits,
-    pages::OPENMETRICS,
+    methods::{tokens::is_token_account_data, transactions::latest_blockhash},
+    pages::{OPENMETRICS, serving_page},
     scans::{SCANS_RUNNING_MAX, Scans},
     server::{RpcServer, ServeError},
     tandem_accounts::{AccountIndex, IndexedBy},

@@ -7,8 +7,8 @@ mod epochs;
 mod history;
 mod ranks;
 pub mod supply;
-mod tokens;
-mod transactions;
+pub mod tokens;
+pub mod transactions;
 
 use crate::table::Table;
 

@@ -65,6 +65,9 @@ impl Site {
             let (word, is_red) = (self.context.verdict)();
             return plain(if is_red { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK }, word.to_owned());
         }
+        if let Some((status, word)) = serving_page(request.uri(), &*self.context.is_serving) {
+            return plain(status, word);
+        }
         if let Some(text) = self.page(path).await {
             return plain(StatusCode::OK, text);
         }
@@ -144,6 +147,13 @@ impl Site {
         }
         part
     }
+}
+
+/// Answers `/health?role=serving`, by which a load balancer finds the machine of a pair that should get the clients.
+pub fn serving_page(uri: &hyper::Uri, is_serving: &dyn Fn() -> bool) -> Option<(StatusCode, &'static str)> {
+    let is_asked = uri.path() == "/health" && uri.query()?.split('&').any(|pair| pair == "role=serving");
+    is_asked
+        .then(|| if is_serving() { (StatusCode::OK, "ok") } else { (StatusCode::SERVICE_UNAVAILABLE, "not serving") })
 }
 
 /// Whether a content type is one of these. Only then browsers ask the page's owner first.

@@ -2,6 +2,7 @@
 //!
 //! A failure here is one line: the file or address, the reason, the remedy.
 
+mod grpc;
 mod index;
 mod leading;
 mod log;
@@ -81,6 +82,7 @@ fn read_with_keys(
     let (network, of_network) = network::read(args)?;
     let (read_cache_bytes, ignored_limit) = read_cache::read(args);
     let (write_cache_bytes, of_write_cache) = read_cache::write_cache(args);
+    let (grpc, of_grpc) = grpc::read(args)?;
     let (threads, of_threads) = threads::read(&args.threads);
     let (tpu, of_tpu) = tpu::read(&args.tpu_limits, &args.send);
     let (leading, of_leading) = leading::read(&args.leading, !args.no_voting && vote_account.is_some())?;
@@ -107,6 +109,7 @@ fn read_with_keys(
         check_vote_account: !args.no_check_vote_account,
         voting: !args.no_voting && vote_account.is_some(),
         network,
+        grpc,
         expected_genesis_hash: args.expected_genesis_hash.as_deref().map(genesis_hash).transpose()?,
         expected_shred_version: args.expected_shred_version,
         restarted_at: restarted_at(args)?,
@@ -128,6 +131,7 @@ fn read_with_keys(
         warnings: warnings(args, vote_account)
             .into_iter()
             .chain(of_network)
+            .chain(of_grpc)
             .chain(ignored_limit)
             .chain(of_write_cache)
             .chain(of_threads)

@@ -99,6 +99,9 @@ pub struct NodeStatus {
     /// Describes the link to the other machine. Only a pair with TLS certificates has one, and only under Alpenglow.
     #[serde(default)]
     pub pair_link: Option<PairLink>,
+    /// Is true if clients should use this machine: it has caught up, and is not an owner with a standby that has too.
+    #[serde(default)]
+    pub is_serving: bool,
 }
 
 impl NodeStatus {
@@ -141,6 +144,7 @@ impl NodeStatus {
             owner: None,
             etcd: None,
             pair_link: None,
+            is_serving: false,
         }
     }
 

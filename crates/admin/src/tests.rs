@@ -112,6 +112,7 @@ fn role_stage(asked: Arc<Mutex<Vec<(Pubkey, bool)>>>) -> impl Fn(RoleRequest) ->
 
 fn status() -> NodeStatus {
     NodeStatus {
+        is_serving: false,
         objection: None,
         standing: None,
         awaited_stake: None,

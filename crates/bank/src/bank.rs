@@ -37,6 +37,7 @@ pub struct Bank {
     /// Until this bank is rooted: then nobody needs the way down any more.
     pub(crate) parent: RwLock<Option<Arc<Bank>>>,
 
+    pub(crate) id: u64,
     pub(crate) slot: Slot,
     pub(crate) parent_slot: Slot,
     pub(crate) parent_hash: Hash,
@@ -130,6 +131,13 @@ impl EpochEntry {
             let ranks = Ranks::new(self.stakes.vote_accounts());
             self.ranks.get_or_init(|| ranks)
         })
+    }
+}
+
+impl Bank {
+    /// Returns a number that tells this bank from all others of the process. A later bank has a higher one.
+    pub fn id(&self) -> u64 {
+        self.id
     }
 }
 

@@ -86,6 +86,7 @@ impl Bank {
             rewards: Mutex::new(Vec::new()),
             running_sum: Default::default(),
             work: Default::default(),
+            id: parent.forks.last_bank_id.fetch_add(1, Relaxed) + 1,
             leader_batches: Default::default(),
             next_epoch: Default::default(),
             gate: RwLock::new(()),

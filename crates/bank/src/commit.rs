@@ -1,7 +1,7 @@
 //! Taking results over into the bank (protocol.md 11.4; bank.rs:commit_transactions, account_saver.rs).
 
 use {
-    crate::{Bank, ExecutedBatch, PreparedTx, statuses::Processed},
+    crate::{Bank, CapturedWrites, ExecutedBatch, PreparedTx, statuses::Processed},
     solana_account::{AccountSharedData, ReadableAccount},
     solana_fee_structure::FeeDetails,
     solana_message::inner_instruction::InnerInstructionsList,
@@ -14,6 +14,7 @@ use {
     solana_transaction_context::transaction::TransactionReturnData,
     solana_transaction_error::TransactionError,
     std::sync::atomic::Ordering::Relaxed,
+    tandem_accounts::without_spare_room,
     tandem_types::{Pubkey, Signature},
 };
 
@@ -35,6 +36,8 @@ pub struct CommitInfo {
     pub inner_instructions: Option<InnerInstructionsList>,
     pub return_data: Option<TransactionReturnData>,
     pub balances: Option<TransactionBalances>,
+    /// Is set only on a node with a stream, until the stream takes it.
+    pub writes: Option<CapturedWrites>,
 }
 
 /// Before and after a transaction, by the index of the account in it.
@@ -69,7 +72,7 @@ impl Bank {
             }
         }
         self.count(batch.txs, &results);
-        self.store_results(batch.txs, &results);
+        let mut writes = self.store_results(batch.txs, &results).into_iter();
         self.keep_statuses(batch.txs, &results);
         self.evict_closed_programs(&results);
         batch
@@ -81,7 +84,8 @@ impl Bank {
             .map(|(((tx, result), balances), used)| {
                 let cost_units = used.filter(|_| balances.is_some());
                 let unit_price = balances.as_ref().and_then(|_| self.unit_price(tx));
-                Ok(CommitInfo { cost_units, unit_price, ..CommitInfo::new(tx, result?, balances) })
+                let writes = writes.next();
+                Ok(CommitInfo { cost_units, unit_price, writes, ..CommitInfo::new(tx, result?, balances) })
             })
             .collect()
     }
@@ -101,32 +105,21 @@ impl Bank {
         self.collected_fees.lock().expect("invariant: no panic while the fees are held").accumulate(&fees);
     }
 
-    fn store_results(&self, txs: &[PreparedTx], results: &[TransactionProcessingResult]) {
-        let mut accounts: Vec<(Pubkey, AccountSharedData)> = Vec::new();
+    /// Returns the writes of each transaction, or nothing if they are not captured.
+    fn store_results(&self, txs: &[PreparedTx], results: &[TransactionProcessingResult]) -> Vec<CapturedWrites> {
+        let (mut accounts, mut ends) = (Vec::new(), Vec::new());
         for (tx, result) in txs.iter().zip(results) {
-            let rollback = match result {
-                // A payer that could not pay writes nothing (SIMD-0290).
-                Err(_) | Ok(ProcessedTransaction::NoOp(_)) => continue,
-                Ok(ProcessedTransaction::Executed(executed)) if executed.was_successful() => {
-                    let loaded = &executed.loaded_transaction;
-                    let written = loaded.accounts.iter().zip(&*loaded.touched_flags).take(tx.account_keys().len());
-                    for (index, ((pubkey, account), touched)) in written.enumerate() {
-                        // A program that is only called cannot have been changed.
-                        let only_invoked = tx.is_invoked(index) && !tx.is_instruction_account(index);
-                        if *touched && tx.is_writable(index) && !only_invoked {
-                            accounts.push((*pubkey, account.clone()));
-                        }
-                    }
-                    continue;
-                }
-                Ok(ProcessedTransaction::Executed(executed)) => &executed.loaded_transaction.rollback_accounts,
-                Ok(ProcessedTransaction::FeesOnly(fees_only)) => &fees_only.rollback_accounts,
-            };
-            accounts.extend(rollback.into_iter().cloned());
+            add_writes(tx, result, &mut accounts);
+            ends.extend(self.forks.captures_writes().then_some(accounts.len()));
         }
         self.work.copied_bytes.fetch_add(accounts.iter().map(|(_, it)| it.data().len() as u64).sum(), Relaxed);
+        if self.forks.captures_writes() {
+            // The stream then shares each value with the accounts store.
+            accounts.iter_mut().for_each(|(_, account)| *account = without_spare_room(account));
+        }
         self.write(&accounts);
         self.update_stakes(txs, results);
+        self.forks.capture.take(accounts, &ends)
     }
 
     /// The stakes cache looks at every account of every successful transaction, and at no other (protocol.md 6.13).
@@ -181,6 +174,7 @@ impl CommitInfo {
             inner_instructions: None,
             return_data: None,
             balances,
+            writes: None,
         };
         if let ProcessedTransaction::Executed(executed) = processed {
             info.logs = executed.execution_details.log_messages;
@@ -217,6 +211,28 @@ impl From<SvmTokenInfo> for TokenBalance {
             decimals: info.decimals,
         }
     }
+}
+
+fn add_writes(tx: &PreparedTx, result: &TransactionProcessingResult, accounts: &mut Vec<(Pubkey, AccountSharedData)>) {
+    let rollback = match result {
+        // A payer that could not pay writes nothing (SIMD-0290).
+        Err(_) | Ok(ProcessedTransaction::NoOp(_)) => return,
+        Ok(ProcessedTransaction::Executed(executed)) if executed.was_successful() => {
+            let loaded = &executed.loaded_transaction;
+            let written = loaded.accounts.iter().zip(&*loaded.touched_flags).take(tx.account_keys().len());
+            for (index, ((pubkey, account), touched)) in written.enumerate() {
+                // A program that is only called cannot have been changed.
+                let only_invoked = tx.is_invoked(index) && !tx.is_instruction_account(index);
+                if *touched && tx.is_writable(index) && !only_invoked {
+                    accounts.push((*pubkey, account.clone()));
+                }
+            }
+            return;
+        }
+        Ok(ProcessedTransaction::Executed(executed)) => &executed.loaded_transaction.rollback_accounts,
+        Ok(ProcessedTransaction::FeesOnly(fees_only)) => &fees_only.rollback_accounts,
+    };
+    accounts.extend(rollback.into_iter().cloned());
 }
 
 fn is_stake_or_vote(account: &AccountSharedData) -> bool {

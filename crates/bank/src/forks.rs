@@ -1,13 +1,13 @@
 //! What all banks of a process share, and what moving the root does to it.
 
 use {
-    crate::{Bank, Statuses, deletions::Deletions, save::Saved},
+    crate::{Bank, Statuses, capture::WriteCapture, deletions::Deletions, save::Saved},
     solana_program_runtime::loaded_programs::{BlockRelation, ForkGraph, ProgramCache},
     std::{
         collections::HashMap,
         sync::{
             Arc, Mutex, OnceLock, RwLock,
-            atomic::{AtomicBool, Ordering},
+            atomic::{AtomicBool, AtomicU64, Ordering},
         },
     },
     tandem_accounts::{Accounts, StoreError},
@@ -24,6 +24,9 @@ pub struct Forks {
     /// The program cache of the banks' processors; set with the first bank.
     pub(crate) programs: OnceLock<Arc<RwLock<ProgramCache<SlotTree>>>>,
     records_transactions: AtomicBool,
+    pub(crate) capture: WriteCapture,
+    /// The id of the newest bank.
+    pub(crate) last_bank_id: AtomicU64,
     pub(crate) deletions: Mutex<Option<Deletions>>,
     /// Held while a root is written.
     pub(crate) saved: Mutex<Saved>,
@@ -65,6 +68,17 @@ impl Forks {
     /// Whether anybody can ask for them.
     pub fn records_transactions(&self) -> bool {
         self.records_transactions.load(Ordering::Relaxed)
+    }
+
+    /// Makes commits carry each transaction's writes, and counts the ids of later banks from `first_bank_id`.
+    pub fn capture_writes(&self, first_bank_id: u64) {
+        self.capture.turn_on();
+        self.last_bank_id.store(first_bank_id, Ordering::Relaxed);
+    }
+
+    /// Returns whether the node has a stream that wants each transaction's writes.
+    pub fn captures_writes(&self) -> bool {
+        self.capture.is_on()
     }
 
     /// Makes `bank` the root: its line becomes final, every other fork is dropped. Banks of dropped forks must not be

@@ -10,6 +10,7 @@ mod alpenglow;
 mod bank;
 mod beyond;
 mod blockhashes;
+mod capture;
 mod checks;
 mod child;
 mod commit;
@@ -47,6 +48,7 @@ pub use alpenglow::{Certificate, FooterError, FooterVotes, SlotVoters, Standing}
 pub use bank::{Bank, EpochEntry};
 pub use beyond::{BeyondUs, GateAccount, allow_all_unknown_features, allow_unknown_features};
 pub use blockhashes::BlockhashQueue;
+pub use capture::CapturedWrites;
 pub use checks::Arrival;
 pub use commit::{CommitInfo, TokenBalance, TransactionBalances};
 pub use costs::{BlockCost, PackingFigures, RequestedCost};

@@ -66,6 +66,11 @@ impl BlockExecution {
         Ok(finished)
     }
 
+    /// Returns the next transactions that have finished, without feeding more.
+    pub fn finished(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {
+        self.workers.finished()
+    }
+
     /// Waits for everything that was fed, and returns the transactions that `feed` has not. No worker touches the bank
     /// afterwards, until the next `feed`.
     pub fn wait(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {

@@ -332,6 +332,7 @@ impl RestoredState {
             rewards: Mutex::new(Vec::new()),
             running_sum: Default::default(),
             work: Default::default(),
+            id: 0,
             leader_batches: Default::default(),
             next_epoch: Default::default(),
             gate: RwLock::new(()),

@@ -102,6 +102,7 @@ fn transaction(bytes: &mut Bytes, keys: u8, instructions: usize, lines: usize) -
     let logs = (0..lines).map(|line| format!("Program {} invoke [{line}]", accounts[line % accounts.len()])).collect();
     let lamports = || (0..=keys).map(|key| u64::from(key) * 7_654_321).collect();
     let info = CommitInfo {
+        writes: None,
         signature,
         status: Ok(()),
         fee: 5000,

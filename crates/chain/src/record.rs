@@ -8,7 +8,8 @@ use {
     solana_transaction::sanitized::SanitizedTransaction,
     tandem_bank::{Bank, CommitInfo, PreparedTx},
     tandem_epoch::RewardInfo,
-    tandem_types::{Hash, Pubkey, Slot, UnixTimestamp, VersionedTransaction},
+    tandem_stream::{Committed, Write},
+    tandem_types::{Hash, Pubkey, Signature, Slot, UnixTimestamp, VersionedTransaction},
 };
 
 #[derive(Clone, Debug)]
@@ -68,8 +69,8 @@ impl TransactionRecord {
         self.accounts().any(|named| named == account)
     }
 
-    /// Roughly what it occupies in memory.
-    fn bytes(&self) -> usize {
+    /// Returns roughly how much memory the record takes.
+    pub fn bytes(&self) -> usize {
         let (signatures, instructions) = match &self.sent {
             Sent::Executed(tx) => (tx.signatures(), tx.message().instructions()),
             Sent::Stored { transaction, .. } => (&transaction.signatures[..], transaction.message.instructions()),
@@ -78,6 +79,12 @@ impl TransactionRecord {
         let inner: usize = self.info.inner_instructions.iter().flatten().flatten().map(|_| 128).sum();
         let data: usize = instructions.iter().map(|each| each.data.len() + 72).sum();
         1024 + self.accounts().count() * 96 + logs + inner + data + signatures.len() * 64
+    }
+}
+
+impl Committed for TransactionRecord {
+    fn take_writes(&mut self) -> (Signature, Vec<Write>) {
+        (self.info.signature, self.info.writes.take().map(|writes| writes.accounts).unwrap_or_default())
     }
 }
 

@@ -26,6 +26,7 @@ pub fn block(slot: Slot, bytes: &[u8]) -> BlockRecord {
         };
         let signature = Signature::from([*byte; 64]);
         let info = CommitInfo {
+            writes: None,
             signature,
             status: Ok(()),
             fee: 5000,

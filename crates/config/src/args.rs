@@ -10,6 +10,7 @@ mod failover;
 mod features;
 mod fetch;
 mod genesis;
+mod grpc;
 mod index;
 mod leading;
 mod ledger;
@@ -54,6 +55,7 @@ pub use {
     features::FeaturesArgs,
     fetch::FetchArgs,
     genesis::GenesisArgs,
+    grpc::GrpcArgs,
     index::{IndexArgs, Indexed},
     leading::{BlockEngineArgs, BlockProductionArgs, BlocksArgs, LeadingArgs},
     ledger::{

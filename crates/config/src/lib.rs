@@ -9,5 +9,6 @@
 #[macro_use]
 extern crate tandem_env;
 
+pub mod account_file;
 pub mod args;
 pub mod flags_file;

@@ -1,5 +1,6 @@
 //! One module for each fuzz target.
 
+pub mod account_file;
 pub mod admin;
 pub mod block_engine;
 pub mod config;
@@ -7,6 +8,7 @@ pub mod ed25519;
 pub mod entries;
 pub mod genesis;
 pub mod gossip;
+pub mod grpc;
 pub mod json_rpc;
 pub mod lattice_hash;
 pub mod quic_streams;
@@ -20,6 +22,7 @@ pub mod vote_files;
 pub mod votes;
 
 pub static ALL: &[&crate::Target] = &[
+    &account_file::TARGET,
     &admin::TARGET,
     &block_engine::TARGET,
     &config::TARGET,
@@ -27,6 +30,7 @@ pub static ALL: &[&crate::Target] = &[
     &entries::TARGET,
     &genesis::TARGET,
     &gossip::TARGET,
+    &grpc::TARGET,
     &json_rpc::TARGET,
     &lattice_hash::TARGET,
     &quic_streams::TARGET,

@@ -39,6 +39,7 @@ macro_rules! properties {
 
 // Each target gets as many cases as it checks in a fraction of a second.
 properties! {
+    account_file: 5_000,
     admin: 2_000,
     block_engine: 10_000,
     config: 120,
@@ -46,6 +47,7 @@ properties! {
     entries: 10_000,
     genesis: 500,
     gossip: 10_000,
+    grpc: 5_000,
     json_rpc: 2_000,
     lattice_hash: 500,
     quic_streams: 500,

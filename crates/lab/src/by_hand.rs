@@ -23,6 +23,7 @@ pub fn print_hints(cluster: &Cluster) {
     println!("watch it: {program} --ledger {secondary} monitor");
     for machine in [PRIMARY, SECONDARY].map(|index| &cluster.nodes[index]) {
         println!("in a browser: http://{}:{}/ ({})", machine.place.ip, machine.ports.dashboard, machine.name);
+        println!("Yellowstone gRPC: http://127.0.0.1:{} ({})", machine.ports.grpc, machine.name);
     }
     println!("logs and keys are in {}; press Ctrl-C to end\n", cluster.dir.display());
 }

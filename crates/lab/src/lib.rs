@@ -157,6 +157,8 @@ impl Playground {
         for index in [PRIMARY, SECONDARY] {
             let node = &mut cluster.nodes[index];
             node.changes.insert("--dashboard-port", Some(node.ports.dashboard.to_string()));
+            node.changes.insert("--grpc-port", Some(node.ports.grpc.to_string()));
+            node.changes.insert("--grpc-memory", Some("128MiB".to_owned()));
         }
         cluster.start_all()?;
         println!("{:<10} {}", "etcd", cluster.etcd().endpoints.join(" "));

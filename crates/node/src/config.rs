@@ -89,6 +89,8 @@ pub struct Config {
     /// False: follow the cluster, never vote.
     pub voting: bool,
     pub network: Network,
+    /// Is `None` on a node without the Yellowstone gRPC stream.
+    pub grpc: Option<Grpc>,
     pub leading: Leading,
     pub tpu: Tpu,
     pub expected_genesis_hash: Option<Hash>,
@@ -117,6 +119,15 @@ pub struct Config {
     pub notify: Vec<Receiver>,
     /// What to tell the operator once there is a log.
     pub warnings: Vec<String>,
+}
+
+/// Holds the settings of the Yellowstone gRPC server.
+#[derive(Clone, Debug)]
+pub struct Grpc {
+    pub address: SocketAddr,
+    /// The files of the certificate chain and of its key.
+    pub tls: Option<[PathBuf; 2]>,
+    pub settings: tandem_grpc::Settings,
 }
 
 /// Holds the settings of block production.

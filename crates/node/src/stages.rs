@@ -21,6 +21,7 @@ pub mod shreds;
 pub mod signer;
 pub mod snapshots;
 pub mod store;
+pub mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tower;

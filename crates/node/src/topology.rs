@@ -15,7 +15,10 @@ pub use inputs::{
 };
 
 use {
-    crate::release::ReleaseRecorder,
+    crate::{
+        release::ReleaseRecorder,
+        stages::stream::{StreamEvent, StreamTap},
+    },
     std::sync::Arc,
     tandem_bank::Bank,
     tandem_env::{Doorbell, Drops, Owes, Rx, Tx, Waits, link},
@@ -54,6 +57,7 @@ pub struct Bells {
     pub block_engine: Doorbell,
     /// This stage polls for the blocks of this machine.
     pub earnings: Doorbell,
+    pub stream: Doorbell,
 }
 
 impl Bells {
@@ -160,6 +164,8 @@ links! {
     earnings: EarningsMessage, 1_024 => earnings;
     /// One more than is being written.
     snapshots: SnapshotOrder, 1 => snapshots;
+    /// Events for gRPC subscribers. Nobody may wait for this link.
+    stream: StreamEvent, 2_048 => stream;
 }
 
 // stage writes { field: what it does when the link is full <item> => link }
@@ -272,6 +278,10 @@ outs! {
         transactions: Drops<VerifiedTransaction> => transactions,
         bundles: Drops<Supplied> => bundles,
     }
+    tap writes StreamOut {
+        /// All stages share this end. A dropped event ends the streams with an error.
+        stream: Drops<StreamEvent> => stream,
+    }
     courier writes CourierOut {
         transactions: Drops<VerifiedTransaction> => transactions,
     }
@@ -285,6 +295,7 @@ pub struct Shared {
     pub clock: tandem_env::MonotonicClock,
     pub probe: crate::shadow::Probe,
     pub relay: crate::stages::relay::Relay,
+    pub stream: StreamTap,
     pub leading: Arc<crate::leading::LeadingState>,
     pub threads: crate::config::Threads,
 }

@@ -9,6 +9,7 @@ mod disks;
 mod etcd_survey;
 mod failover;
 mod files;
+mod grpc;
 mod last_store;
 mod memory;
 mod metrics_port;
@@ -38,8 +39,8 @@ use {
         shadow::Probe,
         signals,
         stage::ExitLatch,
-        stages::relay::drain,
-        topology::{self, Bells, RoleInput, Shared},
+        stages::{relay::drain, stream::StreamTap},
+        topology::{self, Bells, RoleInput, Shared, StreamOut},
     },
     arc_swap::{ArcSwap, ArcSwapOption},
     roles::{role_of, vault_of},
@@ -73,6 +74,7 @@ use {
 const HISTORY_BYTES_MAX: usize = 128 << 20;
 /// Events a slow subscriber may be behind before it loses some.
 const EVENTS_BEHIND_MAX: usize = 1_024;
+const GRPC_CONNECTIONS_MAX: u32 = 1_024;
 
 /// Runs until the node is asked to end, or must. `Ok` when it was asked.
 pub fn run(config: Config) -> Result<(), Failure> {
@@ -196,6 +198,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         probe,
         leading: leading.clone(),
         relay: Default::default(),
+        stream: config.grpc.as_ref().map(|_| StreamTap::new(StreamOut::of(&writers))).unwrap_or_default(),
         threads: config.threads,
     };
     let whose: Whose = Arc::new(ArcSwapOption::from(role.identity.map(Arc::new)));
@@ -207,7 +210,12 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     disks::watch(&config, &kv, &views)?;
     etcd_survey::start(&kv, &views.figures.health_inputs)?;
     // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.
-    let rpc = rpc::start(&config, files.rpc, &clients, &views, &writers, &kv)?;
+    // gRPC takes its files from those of JSON-RPC and WebSocket, half from each.
+    let grpc_files = config.grpc.as_ref().map_or(0, |_| files.rpc.min(GRPC_CONNECTIONS_MAX));
+    let rpc = rpc::start(&config, files.rpc - grpc_files / 2, &clients, &views, &writers, &kv)?;
+    let stream_log = config.grpc.as_ref().map(|grpc| Arc::new(grpc.settings.new_log(root.slot())));
+    let start_grpc = |(config, log)| grpc::start(config, log, grpc_files as usize, &views);
+    let subscribers = config.grpc.as_ref().zip(stream_log.clone()).map(start_grpc).transpose()?;
     pair::serve(&config, &kv, &shared, (&writers, instance), &runtime)?;
     let strip = views.clone();
     let strip = Box::new(move || strip.figures.strip.newest());
@@ -245,6 +253,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         whose,
         tls: tls.clone(),
         history,
+        stream_log,
         pair: pair_view.clone(),
     };
     let (stages, durable) = parts.start(&quic_runtimes, ledger, &reader, (root, archives), &ports)?;
@@ -291,6 +300,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     tracing::info!("stopping: {reason}");
     drop(admin);
     drop(rpc);
+    subscribers.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
     drain(&shared, &exit, &reason);
     drop(quic);
     drop(ballots);

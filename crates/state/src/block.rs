@@ -1,7 +1,7 @@
 //! One block being replayed: its entries are checked, executed and frozen. The running node does it as shreds come, the others with whole blocks.
 
 use {
-    crate::{marked::Marked, strict_shreds::check_fec_sets},
+    crate::{BlockCapture, marked::Marked, strict_shreds::check_fec_sets},
     std::{
         sync::Arc,
         time::{Duration, Instant},
@@ -11,6 +11,7 @@ use {
     tandem_entry::{DecodeError, Entry, Footer, MarkedError, MarkedPart, TickError, TickVerifier, verify_chain},
     tandem_ledger::{LedgerReader, UpdateParentError},
     tandem_shred::{Component, shred_version},
+    tandem_stream::Run,
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Signature, Slot, VersionedTransaction},
 };
 
@@ -56,6 +57,7 @@ pub struct Building {
     /// The block with this id is an ancestor of a finalized one, so the certificates in its footer are valid.
     finalized_id: Option<BlockId>,
     records: Vec<TransactionRecord>,
+    capture: BlockCapture,
     vote_account: Option<Pubkey>,
     own_tower_votes: Vec<VersionedTransaction>,
     /// A failure that an UpdateParent marker may still discard. It counts if the block ends without a marker.
@@ -120,6 +122,7 @@ impl Building {
         Self {
             execution: BlockExecution::new(&bank),
             footer_time: Duration::ZERO,
+            capture: BlockCapture::new(&bank),
             bank,
             rules,
             parent_id,
@@ -206,6 +209,7 @@ impl Building {
         let began = Instant::now();
         bank.apply_votes(footer.time_ns, votes?)?;
         self.footer_time = began.elapsed();
+        self.capture.set_footer(footer);
         Ok(())
     }
 
@@ -215,6 +219,8 @@ impl Building {
             return Err(Dead::Chain);
         }
         self.last_hash = last.hash;
+        entries.iter().for_each(|entry| self.capture.add_entry(entry.num_hashes, entry.hash, entry.transactions.len()));
+        self.capture.release(entries.len());
         let replayed = self.execution.feed(entries, self.verify())?;
         self.record(replayed);
         Ok(())
@@ -228,6 +234,25 @@ impl Building {
             }
             self.records.push(record);
         }
+    }
+
+    /// Returns whether the stream waits for transactions that are still running. The end of a complete block is left
+    /// for `finish`, so that the vote comes first.
+    pub fn has_unstreamed(&self) -> bool {
+        self.capture.is_waiting() && self.deferred_failure.is_none() && !self.bank.is_complete()
+    }
+
+    /// Returns the next entries that have been executed and verified, for the stream.
+    pub fn take_run(&mut self) -> Option<Run<TransactionRecord>> {
+        if !self.has_unstreamed() {
+            return None;
+        }
+        match self.execution.finished() {
+            Ok(replayed) => self.record(replayed),
+            // The next call of `execute` or `finish` gets the same error.
+            Err(_) => self.capture = BlockCapture::default(),
+        }
+        self.capture.take(&mut self.records)
     }
 
     /// Returns the bank that the block is being executed in.
@@ -265,7 +290,8 @@ impl Building {
         }
         bank.set_block_id(id);
         let (records, own_tower_votes) = (std::mem::take(&mut self.records), std::mem::take(&mut self.own_tower_votes));
-        Ok(Finished { bank, records, own_tower_votes, hash_before: self.checked_before, timings })
+        let capture = std::mem::take(&mut self.capture);
+        Ok(Finished { bank, records, capture, own_tower_votes, hash_before: self.checked_before, timings })
     }
 }
 
@@ -278,6 +304,8 @@ pub fn signatures_of(entries: &[Entry]) -> Vec<Signature> {
 pub struct Finished {
     pub bank: Arc<Bank>,
     pub records: Vec<TransactionRecord>,
+    /// Holds the entries that the stream has not had yet.
+    pub capture: BlockCapture,
     /// What names our vote account, refused transactions too.
     pub own_tower_votes: Vec<VersionedTransaction>,
     /// What freezing it gave the last time.

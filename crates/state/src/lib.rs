@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block;
+mod capture;
 mod check_accounts;
 mod create_snapshot;
 mod first;
@@ -21,6 +22,7 @@ mod testing;
 
 pub use {
     block::{Building, Dead, Finished, replay_block, signatures_of},
+    capture::BlockCapture,
     check_accounts::{Checked, check_accounts},
     create_snapshot::{Made, Order, Step, create_snapshot},
     first::{First, first_bank, genesis_bank, increment_bank, refused, snapshot_bank, streamed_bank},

@@ -5,6 +5,7 @@
 //! tick_alpenglow; core/src/block_creation_loop.rs).
 
 use {
+    crate::BlockCapture,
     solana_transaction_error::TransactionError,
     std::sync::Arc,
     tandem_bank::{Bank, CommitInfo, Fate, FooterError, Mode, PreparedTx},
@@ -15,6 +16,7 @@ use {
         pacer::{PacedTick, Pacer},
     },
     tandem_shred::{Cursor, DATA_SHREDS_PER_SET, MakeError, Shredded, Shredder, marked_block_id, shred_version},
+    tandem_stream::Run,
     tandem_types::{BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Signature, Slot, Tick},
 };
 
@@ -41,6 +43,7 @@ pub struct BlockInProgress {
     /// What the coalescer has let go, and is not in a shred yet.
     batches: Vec<Batch>,
     records: Vec<TransactionRecord>,
+    capture: BlockCapture,
 }
 
 /// What of a batch is in the bank, and has yet to become an entry.
@@ -129,6 +132,7 @@ impl BlockInProgress {
         Some(Self {
             header: bank.is_alpenglow().then_some(header),
             update: None,
+            capture: BlockCapture::new(&bank),
             bank,
             shredder,
             shred_version,
@@ -157,6 +161,7 @@ impl BlockInProgress {
         };
         let mixed = mixed.expect("invariant: room is kept for what is committed");
         self.add_ticks(now, &ticks);
+        self.capture.add_entry(mixed.num_hashes, mixed.hash, records.len());
         self.records.extend(records);
         self.push(now, (mixed, height), entry);
     }
@@ -165,6 +170,7 @@ impl BlockInProgress {
     pub fn add_ticks(&mut self, now: Tick, ticks: &[PacedTick]) {
         for tick in ticks {
             self.bank.register_tick(&tick.entry.hash);
+            self.capture.add_entry(tick.entry.num_hashes, tick.entry.hash, 0);
             self.push(now, (tick.entry, tick.height), Unplaced::of(std::iter::empty()));
         }
     }
@@ -197,6 +203,9 @@ impl BlockInProgress {
         let mut shreds = self.shred_batches(sign)?;
         let ticks = u8::try_from(self.bank.ticks_per_slot()).unwrap_or(u8::MAX);
         shreds.push(self.shred(&footer.to_component(), ticks.saturating_sub(1), false, sign)?);
+        self.capture.set_footer(&footer);
+        self.capture.add_entry(tick.num_hashes, tick.hash, 0);
+        self.capture.release(1);
         let tick = encode_entries(&[tick]).map_err(MakeError::Encode)?;
         shreds.push(self.shred(&tick, ticks, true, sign)?);
         Ok(shreds)
@@ -227,10 +236,16 @@ impl BlockInProgress {
 
         parent.forks().purge(slot);
         self.bank = Bank::child(parent, slot);
+        self.capture = BlockCapture::new(&self.bank);
         self.last_hash = parent.last_blockhash();
         self.coalescer.begin(slot, self.bank.max_tick_height(), self.bank.ticks_per_slot(), &mut Vec::new());
         discarded.extend(self.records.drain(..));
         Ok(shreds)
+    }
+
+    /// Returns the entries that were cut into shreds since the last call, for the stream.
+    pub fn take_run(&mut self) -> Option<Run<TransactionRecord>> {
+        self.capture.take(&mut self.records)
     }
 
     /// Returns how many data shreds the block has so far, and how many the slot may have.
@@ -289,6 +304,7 @@ impl BlockInProgress {
         }
         for batch in std::mem::take(&mut self.batches) {
             shreds.push(self.shred(&component_of(&batch.entries), batch.reference_tick, batch.last_in_slot, sign)?);
+            self.capture.release(batch.entries.len());
         }
         Ok(shreds)
     }

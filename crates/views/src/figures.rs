@@ -53,6 +53,10 @@ pub struct Figures {
     pub disks: ArcSwap<Vec<DiskUsage>>,
     /// The newest root that survives a power cut.
     pub durable_slot: AtomicU64,
+    /// The stream stage writes these three.
+    pub stream_subscribers: AtomicU64,
+    pub stream_log_bytes: AtomicU64,
+    pub stream_first_slot: AtomicU64,
     pub health_inputs: Arc<HealthInputs>,
     pub scheduler: SchedulerFigures,
     pub earnings: Earnings,
@@ -65,6 +69,9 @@ impl Default for Figures {
             replay: Histogram::of_times(),
             replay_parts: std::array::from_fn(|_| Histogram::of_times()),
             durable_slot: AtomicU64::new(0),
+            stream_subscribers: AtomicU64::new(0),
+            stream_log_bytes: AtomicU64::new(0),
+            stream_first_slot: AtomicU64::new(0),
             decide: Histogram::of_times(),
             record: Histogram::of_times(),
             send: Histogram::of_times(),

@@ -5,6 +5,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod counters;
 pub mod earnings;
 mod fates;
 mod figures;
@@ -20,6 +21,7 @@ mod views;
 mod vote_news;
 
 pub use {
+    counters::Counters,
     figures::{Figures, Production, Slots},
     leader_slots::LeaderSlots,
     own_tower_votes::OwnTowerVotes,
@@ -27,6 +29,6 @@ pub use {
     problems::Problems,
     rooted::note_rooted,
     strip::Strip,
-    views::{Counters, Views},
+    views::Views,
     vote_news::VoteNews,
 };

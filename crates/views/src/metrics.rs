@@ -57,14 +57,10 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     let ends_at = root.ends_at().and_then(|slot| i64::try_from(slot).ok()).unwrap_or_default();
     let help = "Slot at which this node ends, because rules begin there that this version lacks; 0: none is known";
     page.gauge("ends_at_slot", help, ends_at);
-    // An alert on an increase needs the 0 before the first error.
-    let awaited =
-        ["ledger_sync_errors", "history_sync_errors"].into_iter().filter(|name| !status.counters.contains_key(*name));
-    for (name, value) in
-        status.counters.iter().map(|(name, value)| (name.as_str(), value)).chain(awaited.map(|name| (name, &0)))
-    {
-        page.counter(name, "Counted since this process started", *value);
+    for (name, value) in views.counters.with_zeros() {
+        page.counter(name, "Counted since this process started", value);
     }
+    stream(&mut page, &views.figures, &status);
     problems(&mut page, &status.problems);
     status.etcd.iter().for_each(|etcd| etcd_members(&mut page, etcd));
     storage::disks(&mut page, &views.figures.disks.load());
@@ -107,6 +103,22 @@ fn etcd_members(page: &mut Page, etcd: &EtcdReport) {
     let known = all.iter().filter_map(|it| Some((it.location.as_str(), u64::try_from(it.expires_unix?).ok()?)));
     let help = "Unix time at which the certificate in this file, or of this etcd member, expires";
     page.gauges_by("certificate_expiry_timestamp_seconds", help, "location", &known.collect::<Vec<_>>());
+}
+
+/// Adds the state of the gRPC stream, which is all zeros on a node without one.
+fn stream(page: &mut Page, figures: &Figures, status: &NodeStatus) {
+    page.gauge("serving", "1 while this machine of a pair should get the clients", status.is_serving.into());
+    for (name, help, value) in [
+        ("grpc_subscribers", "Open gRPC subscriptions", &figures.stream_subscribers),
+        ("grpc_log_bytes", "Memory of the updates that gRPC subscribers can still read", &figures.stream_log_bytes),
+        (
+            "grpc_first_available_slot",
+            "Oldest slot from which a gRPC subscription can begin",
+            &figures.stream_first_slot,
+        ),
+    ] {
+        page.gauge(name, help, value.load(Relaxed) as i64);
+    }
 }
 
 /// Adds one series for each kind of problem, so that an alert can tell an absent problem from an absent node.

@@ -1,14 +1,13 @@
 //! What the stages publish for everybody: immutable values, replaced whole by their one writer.
 
 use {
-    crate::{figures::Figures, own_tower_votes::OwnTowerVotes, own_votes::OwnVotes, vote_news::VoteNews},
+    crate::{
+        counters::Counters, figures::Figures, own_tower_votes::OwnTowerVotes, own_votes::OwnVotes, vote_news::VoteNews,
+    },
     arc_swap::{ArcSwap, ArcSwapOption},
-    std::{
-        collections::{BTreeMap, HashMap},
-        sync::{
-            Arc, Mutex, PoisonError,
-            atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-        },
+    std::sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     tandem_admin::status::{AwaitedStake, NodeStatus, StandingReport},
     tandem_bank::Bank,
@@ -18,9 +17,8 @@ use {
     tandem_epoch::PubkeyMap,
     tandem_identity::Speaker,
     tandem_ledger::LedgerReader,
-    tandem_net::{DatagramCounters, DatagramSenderCounters, QuicServerCounters, UdpCounters},
     tandem_role::reach::Reach,
-    tandem_telemetry::{VotePath, logging},
+    tandem_telemetry::VotePath,
     tandem_types::{BlockKey, Hash, Pubkey, Slot, Tick},
     tandem_wire::contact_info::ContactInfo,
     tokio::sync::broadcast,
@@ -117,70 +115,5 @@ impl Views {
     /// What `node` last told of itself; `None` when it was not heard of lately.
     pub fn peer(&self, node: &Pubkey) -> Option<ContactInfo> {
         self.peers.load().get(node).cloned()
-    }
-}
-
-/// Counts by name: what was received, dropped, refused.
-#[derive(Default)]
-pub struct Counters {
-    named: Mutex<HashMap<&'static str, u64>>,
-    /// Of all receiving threads, of both QUIC servers, and of that for votes of Alpenglow: they count for themselves.
-    pub udp: Arc<UdpCounters>,
-    pub quic: Arc<QuicServerCounters>,
-    pub alpenglow: Arc<DatagramCounters>,
-    pub alpenglow_sent: Arc<DatagramSenderCounters>,
-}
-
-impl Counters {
-    /// Counts `count` more under `name`, which begins to exist with its first one.
-    pub fn add(&self, name: &'static str, count: u64) {
-        if count > 0 {
-            *self.named.lock().unwrap_or_else(PoisonError::into_inner).entry(name).or_default() += count;
-        }
-    }
-
-    /// Returns what was added under `name`.
-    pub fn get(&self, name: &str) -> u64 {
-        self.named.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied().unwrap_or(0)
-    }
-
-    /// Every count that is not 0, those of the network and the log among them.
-    pub fn all(&self) -> BTreeMap<String, u64> {
-        let (udp, quic, alpenglow) = (&self.udp, &self.quic, &self.alpenglow);
-        let sent = &self.alpenglow_sent;
-        let of_net = [
-            ("udp_packets", &udp.packets),
-            ("udp_dropped_full", &udp.dropped_full),
-            ("udp_oversize", &udp.dropped_oversize),
-            ("udp_errors", &udp.errors),
-            ("quic_accepted", &quic.accepted),
-            ("quic_handshakes_failed", &quic.handshakes_failed),
-            ("quic_refused_rate_all", &quic.refused_rate_all),
-            ("quic_refused_rate_ip", &quic.refused_rate_ip),
-            ("quic_refused_room", &quic.refused_room),
-            ("quic_streams_invalid", &quic.streams_invalid),
-            ("quic_held_back", &quic.held_back),
-            ("quic_dropped_full", &quic.dropped_full),
-            ("alpenglow_datagrams", &alpenglow.received),
-            ("alpenglow_dropped_full", &alpenglow.dropped_full),
-            ("alpenglow_dropped_rate", &alpenglow.dropped_rate),
-            ("alpenglow_floods", &alpenglow.floods),
-            ("alpenglow_handshakes_failed", &alpenglow.handshakes_failed),
-            ("alpenglow_handshakes_refused", &alpenglow.handshakes_refused),
-            ("alpenglow_sent", &sent.sent),
-            ("alpenglow_sent_dropped_full", &sent.dropped_full),
-            ("alpenglow_voters_lost", &sent.connections_lost),
-            ("alpenglow_voters_unreachable", &sent.connections_failed),
-            ("alpenglow_connections_unknown", &alpenglow.refused_no_key),
-            ("alpenglow_connections_unstaked", &alpenglow.refused_not_admitted),
-            ("alpenglow_connections_banned", &alpenglow.refused_banned),
-            ("alpenglow_connections_too_many", &alpenglow.refused_too_many),
-        ];
-        let of_net =
-            of_net.into_iter().map(|(name, count)| (name, count.load(Relaxed))).filter(|(_, count)| *count > 0);
-        let named = self.named.lock().unwrap_or_else(PoisonError::into_inner);
-        let named = named.iter().map(|(name, count)| (*name, *count));
-        let log = [("log_lines_dropped", logging::dropped())].into_iter().filter(|(_, count)| *count > 0);
-        named.chain(of_net).chain(log).map(|(name, count)| (name.to_owned(), count)).collect()
     }
 }

@@ -14,7 +14,14 @@ const TOPOLOGY: &str = "crates/node/src/topology.rs";
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let text = fs::read_to_string(root.join(TOPOLOGY)).with_context(|| format!("reading {TOPOLOGY}"))?;
     let circle = circle(&waits(&text)?);
-    Ok(circle.into_iter().map(|stages| format!("{TOPOLOGY}: {} wait for each other", stages.join(" -> "))).collect())
+    let circles = circle.into_iter().map(|stages| format!("{TOPOLOGY}: {} wait for each other", stages.join(" -> ")));
+    Ok(circles.chain(depends_on_stream(&text)).collect())
+}
+
+/// A vote never waits for a gRPC subscriber, so every end of the link `stream` must drop what does not fit.
+fn depends_on_stream(text: &str) -> Option<String> {
+    let end = text.lines().find(|line| line.ends_with("> => stream,") && !line.contains(": Drops<"))?;
+    Some(format!("{TOPOLOGY}: `{}` lets a stage depend on the stream", end.trim()))
 }
 
 /// Who waits for whom, by the tables `links!` and `outs!`.
@@ -105,6 +112,12 @@ outs! {
     }
 }
 ";
+
+    #[test]
+    fn only_a_dropping_end_may_lead_to_the_stream() {
+        assert_eq!(depends_on_stream("stream: Drops<Event> => stream,"), None);
+        assert!(depends_on_stream("stream: Owes<Event> => stream,").is_some());
+    }
 
     #[test]
     fn a_circle_of_stages_that_wait_is_found_and_others_are_not() {

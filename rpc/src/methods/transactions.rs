@@ -92,7 +92,8 @@ fn fee(bank: &Bank, message: VersionedMessage) -> Reply<Option<u64>> {
     Ok(bank.fee_for_message(&prepared))
 }
 
-fn latest_blockhash(bank: &Bank) -> RpcBlockhash {
+/// Returns the bank's blockhash, and the last block height at which a transaction may use it.
+pub fn latest_blockhash(bank: &Bank) -> RpcBlockhash {
     let blockhash = bank.last_blockhash();
     RpcBlockhash {
         blockhash: blockhash.to_string(),

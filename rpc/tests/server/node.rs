@@ -120,6 +120,7 @@ impl Node {
             transaction_history: true,
             highest_shred: Box::new(|| 9),
             metrics: Arc::new(|| "tandem_tip_slot 7\n# EOF\n".to_owned()),
+            is_serving: Arc::new(|| true),
             verdict: Arc::new(|| ("ok", false)),
             health: Arc::new({
                 let health = health.clone();

@@ -84,6 +84,7 @@ fn node_flags(ledger: &Path, args: &TestValidatorArgs) -> Vec<OsString> {
          --enable-rpc-transaction-history --no-snapshots --no-port-check",
         args.bind_address, args.rpc_port, args.limit_ledger_size
     );
+    flags.extend(args.grpc_port.map(|port| format!(" --grpc-port {port} --grpc-bind-address {}", args.bind_address)));
     flags.extend(args.gossip_port.map(|port| format!(" --gossip-port {port}")));
     flags.extend(args.rpc_pubsub_enable_block_subscription.then_some(" --rpc-pubsub-enable-block-subscription"));
     flags.extend(args.rpc_pubsub_enable_vote_subscription.then_some(" --rpc-pubsub-enable-vote-subscription"));

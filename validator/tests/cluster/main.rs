@@ -20,6 +20,7 @@ mod power_cuts;
 mod reads;
 mod slow_transactions;
 mod stranded;
+mod stream;
 mod tips;
 mod transactions;
 mod unattended;

@@ -3,7 +3,7 @@
 use {
     super::{
         AbsentMachine, Check, Delivery, Health, OtherDeliveries, OwnerReport, ShortNames,
-        evidence::{Chain, Evidence, LeaderSlot, Owner, Since, Standby},
+        evidence::{Chain, Evidence, LeaderSlot, Obstacle, Owner, Since, Standby},
         judge,
         machines::{Machines, NAMESAKE, is_stepping_down},
         own::{self, MachineReport, VoterKeys},
@@ -65,6 +65,7 @@ pub struct HealthWatch {
     report: MachineReport,
     owner: Option<OwnerReport>,
     other_deliveries: Option<OtherDeliveries>,
+    has_caught_up_standby: bool,
 }
 
 /// The verdict needs no more than this many of the identity's latest leader slots.
@@ -91,7 +92,10 @@ impl HealthWatch {
 
     /// Takes in the present state, and returns the verdict.
     pub fn observe(&mut self, observation: Observation<'_>) -> Health {
-        let mut health = judge(&self.gather(observation));
+        let evidence = self.gather(observation);
+        self.has_caught_up_standby = matches!(&evidence.standby, Standby::Running(standby)
+            if matches!(standby.obstacle, None | Some(Obstacle::Refusal(_))));
+        let mut health = judge(&evidence);
         let names = ShortNames::new(self.machines.names());
         for check in &mut health.checks {
             names.apply(&mut check.text);
@@ -99,6 +103,13 @@ impl HealthWatch {
         }
         self.owner.iter_mut().for_each(|owner| names.apply(&mut owner.host));
         health
+    }
+
+    /// Returns whether clients should use this machine. An owner leaves them to a standby that has caught up. The
+    /// pair's link shows the standby's end at once, long before its record in etcd does.
+    pub fn is_serving(&self, node: &NodeStatus) -> bool {
+        let is_linked = node.pair_link.as_ref().is_none_or(|link| link.is_connected);
+        node.caught_up && !(node.term.is_some() && self.has_caught_up_standby && is_linked)
     }
 
     /// Returns the machine that was active at the last observation.

@@ -11,7 +11,7 @@ use {
     solana_svm_transaction::svm_message::SVMMessage,
     std::{
         any::Any,
-        collections::VecDeque,
+        collections::{BTreeSet, VecDeque},
         panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
         sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
         time::{Duration, Instant},
@@ -47,6 +47,8 @@ struct Board {
     returned: usize,
     /// Each batch has the number of its first transaction.
     unverified: VecDeque<(usize, Vec<Signed>)>,
+    /// Has the first transaction of each batch that waits for verification or is being verified.
+    unproven: BTreeSet<usize>,
     bad_signature: Option<(usize, DeadBlock)>,
     /// These read-only accounts of waiting transactions may be programs.
     uncompiled: VecDeque<Pubkey>,
@@ -100,6 +102,7 @@ impl Workers {
             board.is_awaited = false;
             for _ in 0..BATCHES_ADDED_AT_ONCE {
                 let (first, batch) = (board.places.len(), Vec::from_iter(signed.by_ref().take(TOGETHER)));
+                board.unproven.extend((!batch.is_empty()).then_some(first));
                 board.unverified.extend((!batch.is_empty()).then_some((first, batch)));
                 txs.by_ref().take(TOGETHER).for_each(|tx| board.add(tx));
             }
@@ -108,7 +111,7 @@ impl Workers {
         }
     }
 
-    /// Returns the next transactions that have finished. After a fault it works like `wait`.
+    /// Returns the next transactions that have finished and whose signatures are valid. After a fault it works like `wait`.
     pub fn finished(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut board = self.0.board();
         if !board.graph.has_failed() {
@@ -263,6 +266,7 @@ impl Board {
             }
             Outcome::Verified(first, result) => {
                 self.timings.signatures += took;
+                self.unproven.remove(&first);
                 if let Err(dead) = result
                     && self.bad_signature.as_ref().is_none_or(|(known, _)| first < *known)
                 {
@@ -280,7 +284,8 @@ impl Board {
 
     fn take_finished(&mut self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut finished = Vec::new();
-        while let Some(place @ (Place::Finished(_) | Place::Empty)) = self.places.get_mut(self.returned) {
+        let proven = self.unproven.first().copied().unwrap_or(self.places.len());
+        while let Some(place @ (Place::Finished(_) | Place::Empty)) = self.places[..proven].get_mut(self.returned) {
             if let Place::Finished(result) = &*place
                 && let Err(dead) = &**result
             {

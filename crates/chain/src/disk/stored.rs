@@ -176,6 +176,7 @@ impl Transaction {
         let lists =
             |lists: Vec<Vec<Inner>>| lists.into_iter().map(|list| list.into_iter().map(inner).collect()).collect();
         let info = CommitInfo {
+            writes: None,
             signature: *transaction.signatures.first()?,
             status: self.status,
             fee: self.fee,

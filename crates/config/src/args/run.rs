@@ -296,6 +296,9 @@ pub struct RunArgs {
     pub index: IndexArgs,
 
     #[command(flatten)]
+    pub grpc: super::GrpcArgs,
+
+    #[command(flatten)]
     pub threads: ThreadArgs,
 
     #[command(flatten)]

@@ -47,6 +47,10 @@ pub struct TestValidatorArgs {
     #[arg(long, alias = "limit-blockstore-size", value_name = "SHREDS", default_value_t = 800_000)]
     pub limit_ledger_size: u64,
 
+    /// Serve Yellowstone's gRPC protocol on this port
+    #[arg(long, value_name = "PORT")]
+    pub grpc_port: Option<u16>,
+
     /// Build an index of accounts
     #[arg(long, value_enum, value_name = "INDEX", num_args = 1..)]
     pub account_index: Vec<Indexed>,

@@ -9,7 +9,7 @@ use {
         start::{Access, Launch, Open, Start, open_regular_file, start_in},
         word::{Place, Word, with_unix_lines},
     },
-    crate::args::{AgaveArgs, Cli, Fate},
+    crate::args::{AgaveArgs, Cli, Fate, GrpcArgs},
     clap::{ArgAction, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource},
     std::{fmt::Write, iter, path::Path},
     tandem_env::exit::Failure,
@@ -132,7 +132,8 @@ impl Conversion {
                 )
             },
         );
-        match refused.collect::<Vec<_>>() {
+        let plugin = GrpcArgs::from_arg_matches(&matches).ok().and_then(|grpc| grpc.yellowstone_config().err());
+        match refused.chain(plugin.map(|failure| self.locate(failure).to_string())).collect::<Vec<_>>() {
             refused if refused.is_empty() => Ok(matches),
             refused => Err(Failure::usage(refused.join("\n"))),
         }

@@ -112,6 +112,7 @@ fn start() -> (SocketAddr, RpcServer) {
         transaction_history: true,
         highest_shred: Box::new(|| 33),
         health: Arc::new(|| Health::Ok),
+        is_serving: Arc::new(|| true),
         verdict: Arc::new(|| ("ok", false)),
         metrics: Arc::new(String::new),
         submit: Box::new(|_| Ok(())),

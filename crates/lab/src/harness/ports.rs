@@ -53,12 +53,14 @@ pub struct NodePorts {
     /// WebSocket is on the next one.
     pub rpc: u16,
     pub dashboard: u16,
+    pub grpc: u16,
 }
 
 impl NodePorts {
     pub fn of(base_port: u16, index: u16) -> Self {
         let gossip = base_port + 100 * (index + 1);
-        Self { gossip, first_dynamic: gossip + 1, last_dynamic: gossip + 40, rpc: gossip + 50, dashboard: gossip + 60 }
+        let (rpc, dashboard, grpc) = (gossip + 50, gossip + 60, gossip + 61);
+        Self { gossip, first_dynamic: gossip + 1, last_dynamic: gossip + 40, rpc, dashboard, grpc }
     }
 }
 

@@ -32,7 +32,7 @@ impl FollowStage {
     /// `root` is frozen, and final.
     pub fn new(shared: Shared, out: VoteOut, inbox: Rx<ChainInput>, root: Arc<Bank>) -> Self {
         let (follower, keys) = (Follower::new(block_of(&root)), BTreeMap::from([(block_of(&root), key_of(&root))]));
-        Self { inbox, out, follower, publisher: Publisher::new(shared.views, root), keys }
+        Self { inbox, out, follower, publisher: Publisher::new(&shared, root), keys }
     }
 
     fn take(&mut self, input: ChainInput) -> Option<Event> {

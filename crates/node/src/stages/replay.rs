@@ -10,6 +10,7 @@ mod root;
 mod rules;
 pub(crate) mod snapshots;
 mod standing;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 mod timings;
@@ -32,18 +33,18 @@ use {
         collections::{BTreeMap, BTreeSet, VecDeque},
         sync::Arc,
     },
+    subscribers::tell_arrived,
     tandem_bank::{Bank, Forks},
-    tandem_chain::{Arrived, BlockRecord, ChainEvent, TransactionRecord},
+    tandem_chain::{BlockRecord, ChainEvent, TransactionRecord},
     tandem_env::{
         Rx,
         exit::{Failure, Status},
     },
     tandem_replay::{Config, Effect, Event, Replay},
     tandem_shred::Shred,
-    tandem_state::{Building, Dead, Finished, signatures_of},
-    tandem_types::{BlockId, BlockKey, Signature, Slot, Tick, VersionedTransaction},
+    tandem_state::{BlockCapture, Building, Dead, Finished, signatures_of},
+    tandem_types::{BlockId, BlockKey, Slot, Tick, VersionedTransaction},
     tandem_votor::Block,
-    tokio::sync::broadcast,
 };
 
 pub struct ReplayStage {
@@ -228,6 +229,7 @@ impl ReplayStage {
             self.shared.views.counters.add("footers_already_finalized", 1);
             building.trust_footer(id);
         }
+        self.stream_created(building.bank());
         self.building.insert(slot, building);
     }
 
@@ -249,12 +251,9 @@ impl ReplayStage {
         }
         components.truncate(wanted);
         let arrivals = &self.shared.views.arrivals;
-        building.execute(&components, |entries| tell_arrived(arrivals, slot, || signatures_of(entries)))
-    }
-
-    fn tell_created(&self, slot: Slot, parent: Slot) {
-        let event = ChainEvent::Created { slot, parent, root: self.machine.root() };
-        let _nobody_listens = self.shared.views.events.send(event);
+        building.execute(&components, |entries| tell_arrived(arrivals, slot, || signatures_of(entries)))?;
+        self.shared.stream.executed(building.take_run());
+        Ok(())
     }
 
     fn finish(&mut self, slot: Slot) -> Result<Finished, Dead> {
@@ -265,7 +264,7 @@ impl ReplayStage {
     }
 
     fn take_finished(&mut self, finished: Finished) -> Result<(), Failure> {
-        let Finished { bank, records, own_tower_votes, hash_before, timings } = finished;
+        let Finished { bank, records, capture, own_tower_votes, hash_before, timings } = finished;
         if let Some(before) = hash_before.filter(|before| *before != bank.hash()) {
             let what = format!(
                 "replaying slot {} of this node's own ledger gives bank hash {}, but it was rooted with {before}",
@@ -281,7 +280,7 @@ impl ReplayStage {
         self.shared.probe.frozen(&bank);
         // Published before the machine speaks of it: a dump has to come after.
         let (slot, transactions) = (bank.slot(), records.len());
-        self.publish(bank, records)?;
+        self.publish(bank, records, capture)?;
         self.report_timings(slot, transactions, &timings);
         self.handle(event);
         Ok(())
@@ -295,6 +294,7 @@ impl ReplayStage {
         if self.machine.is_unfinished(slot) {
             tracing::warn!(slot, reason, "block is dead");
             self.shared.views.counters.add("blocks_dead", 1);
+            self.shared.stream.dead(slot, self.building.get(&slot).map(Building::bank), &reason);
             let _nobody_listens = self.shared.views.events.send(ChainEvent::Dead { slot, reason: reason.clone() });
         }
         self.rules.last_dead = Some(LastDead { slot, reason: reason.clone() });
@@ -310,7 +310,12 @@ impl ReplayStage {
     }
 
     /// A block is frozen: the ledger keeps its hash, readers see it, the voter decides about it.
-    fn publish(&mut self, bank: Arc<Bank>, records: Vec<TransactionRecord>) -> Result<(), Failure> {
+    fn publish(
+        &mut self,
+        bank: Arc<Bank>,
+        mut records: Vec<TransactionRecord>,
+        mut capture: BlockCapture,
+    ) -> Result<(), Failure> {
         // Of accounts that could not be read nothing right can be computed: nobody may vote for it.
         self.forks.accounts().check().map_err(|error| Failure::caused(Status::Failed, error))?;
         let views = self.shared.views.clone();
@@ -323,6 +328,7 @@ impl ReplayStage {
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
             self.out.ballots.send(VotorInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
         }
+        let last_run = capture.take(&mut records);
         // Whoever hears of the block from the voter looks for it here.
         let (kept, _nobody_asks) =
             if self.forks.records_transactions() { (records, Vec::new()) } else { (Vec::new(), records) };
@@ -330,6 +336,8 @@ impl ReplayStage {
         self.tell_voter(ChainInput::Frozen { bank: bank.clone(), at })?;
         self.tell_shreds(ShredInput::Frozen { key: BlockKey::new(slot, bank.hash()), at })?;
         self.tell_frozen_votes(&bank)?;
+        self.shared.stream.executed(last_run);
+        self.shared.stream.frozen(&bank);
         let _nobody_listens = views.events.send(ChainEvent::Frozen(bank));
         views.history.make_room();
         Ok(())
@@ -375,19 +383,7 @@ impl Stage for ReplayStage {
             let _timer = self.shared.probe.time(&effect);
             self.perform(effect)?;
         }
-        Ok(if is_busy { Progress::Busy } else { Progress::Idle(None) })
-    }
-}
-
-/// Before they are executed.
-fn tell_arrived(
-    subscribers: &broadcast::Sender<Arc<Arrived>>,
-    slot: Slot,
-    signatures: impl FnOnce() -> Vec<Signature>,
-) {
-    if subscribers.receiver_count() > 0 {
-        // Whoever listens wants one of them.
-        let _nobody_listens = subscribers.send(Arc::new(Arrived { slot, signatures: signatures() }));
+        Ok(if is_busy { Progress::Busy } else { Progress::Idle(self.stream_finished(now)) })
     }
 }
 

@@ -133,6 +133,7 @@ impl ShredStage {
             if let Entry::Vacant(slot) = self.begun.entry(shred.slot()) {
                 slot.insert(self.shared.clock.now());
                 self.tell(ChainEvent::FirstShred(shred.slot()));
+                self.shared.stream.send(|| tandem_stream::Input::FirstShred(shred.slot()));
             }
         }
     }
@@ -169,6 +170,7 @@ impl ShredStage {
                     self.shared.views.figures.shreds.took(now.since(*begun));
                 }
                 self.tell(ChainEvent::Complete(progress.slot));
+                self.shared.stream.send(|| tandem_stream::Input::Completed(progress.slot));
             }
         }
         self.progress.extend(report.slots.into_iter().map(|progress| (progress.slot, progress)));

@@ -51,7 +51,7 @@ impl TowerStage {
     pub fn new(shared: Shared, out: VoteOut, links: TowerLinks, config: tandem_vote::Config, root: Arc<Bank>) -> Self {
         let mut observer = Observer::new(shared.views.vote_account);
         let shell = TowerShell::new(config, observer.block(&root), shared.views.vote_account);
-        let publisher = Publisher::new(shared.views.clone(), root);
+        let publisher = Publisher::new(&shared, root);
         let TowerLinks { chain: inbox, voter } = links;
         Self { inbox, voter, observer, shell, wires: Wires { shared, out, publisher, resets: Vec::new(), held: None } }
     }

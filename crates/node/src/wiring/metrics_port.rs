@@ -2,11 +2,11 @@
 
 use {
     super::connection_limit::ConnectionLimit,
-    hyper::{Request, Response, StatusCode, header, server::conn::http1, service::service_fn},
+    hyper::{Request, Response, StatusCode, Uri, header, server::conn::http1, service::service_fn},
     hyper_util::rt::{TokioIo, TokioTimer},
     std::{convert::Infallible, future::ready, net::SocketAddr, sync::Arc, time::Duration},
     tandem_env::exit::Failure,
-    tandem_rpc::{Health, OPENMETRICS},
+    tandem_rpc::{Health, OPENMETRICS, serving_page},
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},
 };
 
@@ -15,6 +15,7 @@ use {
 pub struct Pages {
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,
     pub verdict: Arc<dyn Fn() -> (&'static str, bool) + Send + Sync>,
+    pub is_serving: Arc<dyn Fn() -> bool + Send + Sync>,
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
@@ -37,8 +38,7 @@ async fn accept(listener: TcpListener, pages: Pages) {
             continue;
         };
         let pages = pages.clone();
-        let service =
-            service_fn(move |request: Request<_>| ready(Ok::<_, Infallible>(pages.answer(request.uri().path()))));
+        let service = service_fn(move |request: Request<_>| ready(Ok::<_, Infallible>(pages.answer(request.uri()))));
         let serve = async move {
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10)).max_buf_size(16 << 10);
@@ -50,10 +50,14 @@ async fn accept(listener: TcpListener, pages: Pages) {
 
 impl Pages {
     /// Answers the pages exactly as the JSON-RPC port does.
-    fn answer(&self, path: &str) -> Response<String> {
-        let (status, content_type, body) = match path {
+    fn answer(&self, uri: &Uri) -> Response<String> {
+        let (status, content_type, body) = match uri.path() {
             "/metrics" => (StatusCode::OK, OPENMETRICS, (self.metrics)()),
-            "/health" => (StatusCode::OK, PLAIN_TEXT, (self.health)().word().to_owned()),
+            "/health" => {
+                let serving = serving_page(uri, &*self.is_serving);
+                let (status, word) = serving.unwrap_or_else(|| (StatusCode::OK, (self.health)().word()));
+                (status, PLAIN_TEXT, word.to_owned())
+            }
             "/verdict" => match (self.verdict)() {
                 (word, true) => (StatusCode::SERVICE_UNAVAILABLE, PLAIN_TEXT, word.to_owned()),
                 (word, false) => (StatusCode::OK, PLAIN_TEXT, word.to_owned()),

@@ -56,12 +56,17 @@ pub fn start(
         let status = views.status.clone();
         Arc::new(move || status.load().health.summary())
     };
+    let is_serving = {
+        let status = views.status.clone();
+        Arc::new(move || status.load().is_serving)
+    };
     let metrics = {
         let (views, writers, store) = (views.clone(), writers.clone(), store.clone());
         Arc::new(move || store.with_endpoints(|endpoints| metrics::page(&views, &writers.links(), endpoints)))
     };
     if let Some(address) = config.network.metrics {
-        let pages = metrics_port::Pages { health: health.clone(), verdict: verdict.clone(), metrics: metrics.clone() };
+        let (health, verdict, is_serving) = (health.clone(), verdict.clone(), is_serving.clone());
+        let pages = metrics_port::Pages { health, verdict, is_serving, metrics: metrics.clone() };
         metrics_port::serve(address, pages, runtime)?;
     }
     // A file of an earlier run is out of date. If it cannot be removed, writing the new one reports that.
@@ -91,6 +96,7 @@ pub fn start(
         },
         health,
         verdict,
+        is_serving,
         metrics,
         submit,
         events: views.events.clone(),

@@ -62,6 +62,13 @@ pub fn start_for_clients(threads: usize) -> Result<Runtime, Failure> {
     }))
 }
 
+/// Starts the threads that filter and encode for gRPC subscribers. They have the low priority of JSON-RPC.
+pub fn start_for_subscribers() -> Result<Runtime, Failure> {
+    let builder = &mut Builder::new_multi_thread();
+    builder.thread_name("tandem-grpc").worker_threads(cores().div_ceil(4).min(8));
+    build(builder.on_thread_start(|| step_back(NICENESS, "gRPC")))
+}
+
 fn build(builder: &mut Builder) -> Result<Runtime, Failure> {
     builder.enable_all().build().map_err(|error| Failure::failed(format!("starting the async runtime: {error}")))
 }

@@ -30,6 +30,7 @@ use {
             shreds::ShredStage,
             snapshots::{SnapshotStage, Vouched},
             store::{FileSetup, Judge, StoreStage, VotedBlocks},
+            stream::StreamStage,
             tower::{TowerLinks, TowerStage},
             tpu::TpuStage,
             votor::{VotorLinks, VotorPorts, VotorStage},
@@ -75,6 +76,7 @@ pub(super) struct Parts<'a> {
     pub(super) whose: Whose,
     pub(super) tls: TpuIdentity,
     pub(super) history: Option<DiskWriter>,
+    pub(super) stream_log: Option<Arc<tandem_grpc::Log>>,
     pub(super) pair: Arc<tandem_admin::pair::PairView>,
 }
 
@@ -108,6 +110,7 @@ impl Parts<'_> {
             whose,
             tls,
             history,
+            stream_log,
         } = self;
         let mut threads = Vec::new();
         let mut spawn = |name: &'static str, stage: Box<dyn Stage>, bell: &Doorbell| -> Result<(), Failure> {
@@ -232,6 +235,10 @@ impl Parts<'_> {
             stage.has_ready_standby = Box::new(move || pair.has_ready_standby());
             stage.durable = Some(durable.clone());
             spawn("snapshots", Box::new(stage), &bells.snapshots)?;
+        }
+        if let Some(log) = stream_log {
+            let stream = StreamStage::new(readers.stream, shared.views.clone(), log, root.slot());
+            spawn("stream", Box::new(stream), &bells.stream)?;
         }
         let due = config.write_snapshots.map(|how| how.intervals);
         let replay = ReplayStage::new(shared.clone(), ReplayOut::of(writers), readers.replay, root, due);

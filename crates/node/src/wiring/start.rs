@@ -172,9 +172,14 @@ pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut
     for gate in root.gate_accounts().iter().filter(|gate| gate.is_tolerated) {
         tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is active, and is taken to have no rules");
     }
-    // Logs and balances are for JSON-RPC alone, now or after a later start.
+    // Logs and balances are only for JSON-RPC, now or after a later start, and for the gRPC stream.
     let has_full_rpc = config.network.rpc.is_some() && !config.network.minimal_rpc_api;
-    root.forks().record_transactions(has_full_rpc || config.transaction_history);
+    root.forks().record_transactions(has_full_rpc || config.transaction_history || config.grpc.is_some());
+    if config.grpc.is_some() {
+        // Clients remember bank ids across connections, and JavaScript's numbers have 53 bits.
+        let random = u64::from_le_bytes(*tandem_env::random_seed().first_chunk().expect("invariant: it has 32 bytes"));
+        root.forks().capture_writes(random >> 12);
+    }
     let shred_version = shred_version(&genesis.hash, &root.hard_forks());
     if let Some(expected) = config.expected_shred_version.filter(|expected| *expected != shred_version) {
         return Err(Failure::refused(format!(

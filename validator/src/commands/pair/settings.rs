@@ -183,7 +183,15 @@ impl Settings {
 
     /// Returns the first port from `first` on that is not next to one of the old flags' TCP ports.
     fn free_port(&self, first: i64) -> i64 {
-        let names = ["gossip-port", "rpc-port", "dashboard-port", "metrics-port", "pair-address", "dynamic-port-range"];
+        let names = [
+            "gossip-port",
+            "rpc-port",
+            "dashboard-port",
+            "metrics-port",
+            "grpc-port",
+            "pair-address",
+            "dynamic-port-range",
+        ];
         let values = names.iter().filter_map(|name| self.kept.get(*name)).flat_map(texts).collect::<Vec<_>>();
         let used: Vec<i64> =
             values.iter().flat_map(|text| text.split([':', '-'])).filter_map(|port| port.parse().ok()).collect();

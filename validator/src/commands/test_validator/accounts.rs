@@ -6,7 +6,6 @@ use {
         args::{PublicCluster, TestValidatorArgs},
         commands::read_keypair,
     },
-    base64::{Engine, prelude::BASE64_STANDARD},
     serde::Deserialize,
     serde_json::{Value, json},
     solana_account::Account,
@@ -18,6 +17,7 @@ use {
         path::{Path, PathBuf},
     },
     tandem_admin::rpc_client::RpcClient,
+    tandem_config::account_file::{ACCOUNT_BYTES_MAX, account_of, parse_account_file},
     tandem_env::exit::Failure,
     tandem_genesis::DevelopmentGenesis,
     tandem_limits::{read_file, read_text},
@@ -95,30 +95,7 @@ fn mint(args: &TestValidatorArgs) -> Result<Pubkey, Failure> {
 
 fn account_file(file: &Path, address: Option<Pubkey>) -> Result<Keyed, String> {
     let bytes = read_file(file, 2 * ACCOUNT_BYTES_MAX).map_err(|error| error.to_string())?;
-    let text = String::from_utf8(bytes).map_err(|_| "the file is not UTF-8 text")?;
-    let json: Value = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
-    let own_address = || json["pubkey"].as_str()?.parse().ok();
-    Ok((address.or_else(own_address).ok_or("`pubkey` is missing or no address")?, account_of(&json["account"])?))
-}
-
-/// Reads an account as JSON-RPC shows it.
-fn account_of(json: &Value) -> Result<Account, String> {
-    let lamports = json["lamports"].as_u64().ok_or("`account.lamports` is missing or no whole number")?;
-    let owner = json["owner"].as_str().and_then(|text| text.parse().ok()).ok_or("`account.owner` is no address")?;
-    let data = match (json["data"][0].as_str(), json["data"][1].as_str()) {
-        (Some(text), Some("base64")) => BASE64_STANDARD.decode(text).map_err(|error| error.to_string()),
-        (Some(text), Some("base58")) if text.len() <= BASE58_CHARACTERS_MAX => {
-            bs58::decode(text).into_vec().map_err(|error| error.to_string())
-        }
-        _ => Err("it must be [\"...\", \"base64\"]".to_owned()),
-    };
-    let data = data.map_err(|cause| format!("`account.data`: {cause}"))?;
-    if data.len() as u64 > ACCOUNT_BYTES_MAX {
-        return Err("the account has more than 10 MiB".to_owned());
-    }
-    // JavaScript rounds the usual rent epoch up to a number that does not fit into 64 bits.
-    let rent_epoch = json["rentEpoch"].as_u64().unwrap_or(u64::MAX);
-    Ok(Account { lamports, data, owner, executable: json["executable"] == true, rent_epoch })
+    parse_account_file(&bytes, address)
 }
 
 fn clone(url: &str, args: &TestValidatorArgs) -> Result<Vec<Keyed>, Failure> {
@@ -149,7 +126,4 @@ fn clone(url: &str, args: &TestValidatorArgs) -> Result<Vec<Keyed>, Failure> {
     required.chain(args.maybe_clone.iter().filter_map(|key| fetch(*key).transpose())).collect()
 }
 
-const ACCOUNT_BYTES_MAX: u64 = 10 << 20;
-/// Decoding takes quadratic time, and JSON-RPC gives at most 128 bytes in base58.
-const BASE58_CHARACTERS_MAX: usize = 10_000;
 const UPGRADEABLE_LOADER: Pubkey = Pubkey::from_str_const("BPFLoaderUpgradeab1e11111111111111111111111");

@@ -14,6 +14,7 @@ mod blocks;
 mod driver;
 mod recovery;
 mod report;
+mod stream;
 mod transfers;
 
 use {

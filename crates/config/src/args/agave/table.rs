@@ -105,11 +105,6 @@ pub const GROUPS: &[Group] = &[
         flags: "repair-whitelist=+ votor-peer-overrides=+",
     },
     Group {
-        fate: Fate::Refused { remedy: "use JSON-RPC and WebSocket, or run agave-validator" },
-        why: "Geyser plugins are not supported",
-        flags: "geyser-plugin-config=+ accountsdb-plugin-config=+",
-    },
-    Group {
         fate: Fate::Refused { remedy: "remove the flag, or run agave-validator" },
         why: "BigTable is not supported",
         flags: "enable-bigtable-ledger-upload enable-rpc-bigtable-ledger-storage",

@@ -2,7 +2,10 @@
 //! stages read it from here.
 
 use {
-    crate::topology::ReplayInput,
+    crate::{
+        stages::stream::{Input, StreamTap},
+        topology::{ReplayInput, Shared},
+    },
     std::{
         collections::{BTreeMap, HashMap},
         sync::{Arc, atomic::Ordering::Relaxed},
@@ -18,6 +21,7 @@ use {
 /// Of a block that it does not have it says nothing.
 pub struct Publisher {
     views: Arc<Views>,
+    stream: StreamTap,
     /// From the root on.
     banks: HashMap<BlockKey, Arc<Bank>>,
     /// The rooted chain down to what is finalized.
@@ -32,11 +36,12 @@ pub struct Publisher {
 
 impl Publisher {
     /// `root` is frozen.
-    pub fn new(views: Arc<Views>, root: Arc<Bank>) -> Self {
+    pub fn new(shared: &Shared, root: Arc<Bank>) -> Self {
+        let (views, stream) = (shared.views.clone(), shared.stream.clone());
         let chain = BTreeMap::from([(root.slot(), root.clone())]);
         let watch = root.forks().records_transactions().then(|| root.forks().accounts().watch_writes());
         let banks = HashMap::from([(key_of(&root), root)]);
-        let mut publisher = Self { views, banks, chain, news: Vec::new(), watch, pins: Vec::new() };
+        let mut publisher = Self { views, stream, banks, chain, news: Vec::new(), watch, pins: Vec::new() };
         publisher.pin_published();
         publisher
     }
@@ -67,6 +72,7 @@ impl Publisher {
     pub fn confirm(&mut self, key: BlockKey) {
         let Some(bank) = self.bank(&key) else { return };
         self.publish(|view| view.confirmed = bank.clone());
+        self.stream.send(|| Input::Confirmed(key));
         self.news.push(ChainEvent::Confirmed(bank));
     }
 
@@ -106,6 +112,7 @@ impl Publisher {
         };
         if slot > self.views.chain.load().finalized.slot() {
             self.publish(|view| view.finalized = bank.clone());
+            self.stream.send(|| Input::Finalized(key_of(&bank)));
         }
         self.chain = self.chain.split_off(&slot);
     }

@@ -221,6 +221,7 @@ impl BlockBuilder {
             return self.lose(now, slot, "other_fork");
         };
         let (bank, mut ticks) = (making.bank().clone(), Vec::new());
+        self.shared.stream.created(&bank, None);
         self.pool.begin_block(&bank, 0);
         match &mut self.pacer {
             Some(pacer) => pacer.begin_block(now, params_of(&bank), bank.max_tick_height(), &mut ticks),
@@ -272,6 +273,7 @@ impl BlockBuilder {
         // Its bank has to be gone when replay hears of it.
         let Some(Open { making, target, signer, tips, .. }) = self.open.take() else { return Ok(()) };
         self.end_bundles_after(making.bank(), signer.slot());
+        self.shared.stream.dead(signer.slot(), Some(making.bank()), "its leader has given it up");
         let (slot, records) = (signer.slot(), making.discard());
         drop(target);
         self.discarded.extend(records.into_iter().filter(|record| !tips.bundled.contains(&record.info.signature)));
@@ -314,12 +316,14 @@ impl BlockBuilder {
 
     /// Sends shreds. If a signature was refused, nobody can get the whole block, so it is given up here too.
     fn send_or_lose(&mut self, now: Tick, made: Result<Vec<Shredded>, impl Display>) -> Result<(), Failure> {
-        let Some(open) = &self.open else { return Ok(()) };
+        let Some(open) = &mut self.open else { return Ok(()) };
         let (slot, at) = (open.signer.slot(), open.signer.at());
         match made {
-            Ok(shreds) => shreds.into_iter().try_for_each(|Shredded { data, code, .. }| {
-                self.out.shreds.send(ShredInput::Own { slot, at, data, code })
-            }),
+            Ok(shreds) => {
+                let send = |Shredded { data, code, .. }| self.out.shreds.send(ShredInput::Own { slot, at, data, code });
+                // No subscriber may see a transaction before the cluster can.
+                shreds.into_iter().try_for_each(send).map(|()| self.shared.stream.executed(open.making.take_run()))
+            }
             Err(error) => {
                 tracing::warn!(slot, "own block ends here: {error}");
                 self.lose(now, slot, "not_signed")

@@ -17,12 +17,14 @@ impl ReplayStage {
         self.handle(Event::Frozen { slot, hash: bank.hash() });
         if !has_place {
             tracing::warn!(slot, "our block came too late, or another version of it or of its parent took its place");
+            self.shared.stream.dead(slot, Some(&bank), "another block has taken its place");
             self.make_room(slot);
             return Ok(());
         }
         let signatures = || records.iter().map(|record| record.info.signature).collect();
         tell_arrived(&self.shared.views.arrivals, slot, signatures);
-        self.publish(bank, records)
+        // The producer has streamed the entries.
+        self.publish(bank, records, Default::default())
     }
 
     pub(super) fn drop_own(&mut self, slot: Slot) {

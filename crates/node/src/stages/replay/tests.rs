@@ -281,7 +281,10 @@ fn subscribers_hear_of_a_transaction_before_it_is_executed() {
     let block = case.world.shred(1, 0, case.world.root_id(), &entries, true);
     case.insert(&block);
     case.run();
-    assert_eq!(*arrivals.try_recv().expect("it arrived"), Arrived { slot: 1, signatures: vec![signature] });
+    assert_eq!(
+        *arrivals.try_recv().expect("it arrived"),
+        tandem_chain::Arrived { slot: 1, signatures: vec![signature] }
+    );
     assert!(matches!(events.try_recv(), Ok(ChainEvent::Created { slot: 1, parent: 0, root: 0 })));
     assert!(matches!(events.try_recv(), Ok(ChainEvent::Frozen(bank)) if bank.slot() == 1));
 }

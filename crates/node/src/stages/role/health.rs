@@ -38,6 +38,7 @@ impl RoleStage {
         let deliveries = inputs.deliveries.load().to_vec();
         node.health = watch.observe(Observation { now, node, here, store, has_stake, votes, voter_keys, deliveries });
         (node.absent_machines, node.owner) = (watch.absent_machines(), watch.owner());
+        node.is_serving = watch.is_serving(node);
         inputs.other_deliveries.store(watch.other_deliveries().map(Arc::new));
     }
 

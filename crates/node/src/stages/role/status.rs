@@ -64,6 +64,7 @@ impl RoleStage {
             owner: None,
             etcd: views.figures.health_inputs.etcd.load().as_deref().cloned(),
             pair_link: views.figures.health_inputs.link.load().as_deref().cloned(),
+            is_serving: false,
         };
         // `validator reload` can change the endpoints.
         if let Some(etcd) = node.etcd.as_ref().filter(|etcd| !etcd.members.is_empty()) {

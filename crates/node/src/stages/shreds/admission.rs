@@ -70,7 +70,6 @@ impl Admission {
             came.into_iter().map(judge).collect()
         };
         // It is on the metrics page before the first forgery.
-        views.counters.add(BAD_SIGNATURE, 0);
         judged.into_iter().filter_map(|judged| judged.inspect_err(|why| views.counters.add(why, 1)).ok()).collect()
     }
 

@@ -123,6 +123,7 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
         clock: MonotonicClock::start(),
         probe: Default::default(),
         relay: Default::default(),
+        stream: Default::default(),
         threads: Default::default(),
     }
 }

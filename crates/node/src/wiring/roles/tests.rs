@@ -49,6 +49,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
             public: Default::default(),
             pair: None,
         },
+        grpc: None,
         expected_genesis_hash: None,
         expected_shred_version: None,
         restarted_at: None,

@@ -13,7 +13,10 @@ use {
     },
     tandem_bls::{Certified, Vote},
     tandem_env::exit::Failure,
-    tandem_lab::peer::{Peer, chain::Replayed, network::FirstVote},
+    tandem_lab::{
+        harness::Signal,
+        peer::{Peer, chain::Replayed, network::FirstVote},
+    },
     tandem_types::{Block, Hash, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
@@ -39,6 +42,8 @@ pub struct Driver {
     pub attempts: Vec<Attempt>,
     /// The cases that are still to be sent.
     pub cases: VecDeque<Case>,
+    /// The lab validator ends its windows with two versions of a block, of which agave's wins.
+    pub sends_duplicates: bool,
     blockhash: Arc<Mutex<Hash>>,
 }
 
@@ -47,7 +52,7 @@ impl Driver {
         let genesis = peer.chain.blocks[&0].clone();
         let blockhash = Arc::new(Mutex::new(genesis.bank.last_blockhash()));
         send_transfers(&peer, &blockhash);
-        Self { peer, notarized: vec![genesis], attempts: Vec::new(), cases, blockhash }
+        Self { peer, notarized: vec![genesis], attempts: Vec::new(), cases, sends_duplicates: false, blockhash }
     }
 
     /// Runs until all cases are sent and each client has made `wanted` finalized blocks with a marker.
@@ -106,6 +111,7 @@ impl Driver {
         for slot in first.max(1)..first + WINDOW {
             let mut block = match (is_skipping, leader == lab) {
                 (true, _) => None,
+                (false, true) if self.sends_duplicates && slot + 1 == first + WINDOW => self.lead_twice(slot)?,
                 (false, true) => self.lead(slot)?,
                 (false, false) => self.follow(slot)?,
             };
@@ -170,6 +176,26 @@ impl Driver {
         }
         self.peer.chain.blocks.insert(slot, replayed.clone());
         Ok(Some(replayed))
+    }
+
+    /// Sends each client its own version of a block. Returns agave's version if agave votes for it.
+    fn lead_twice(&mut self, slot: Slot) -> Result<Option<Arc<Replayed>>, Failure> {
+        let (ready, builder) = (self.notarized.last().unwrap().clone(), self.peer.builder(slot));
+        let loser = builder.plain(&ready)?;
+        ready.bank.forks().purge(slot);
+        let versions = [builder.plain(&ready)?, loser];
+        // Tandem is paused, so that agave has its own version before Tandem retransmits the other.
+        self.peer.clients()[1].signal(Signal::STOP);
+        for client in [1, 0] {
+            self.peer.network.send_shreds_to(client, &split(&versions[client], 0, Delivery::InOrder).concat())?;
+        }
+        let waited = self.wait(VOTE_TIMEOUT, |peer| peer.network.votes(slot)[0].is_some());
+        self.peer.clients()[1].signal(Signal::CONT);
+        waited?;
+        let ([winner, _], votes) =
+            (versions.map(|built| Arc::new(built.replayed)), self.wait_for_votes(slot, VOTE_TIMEOUT)?);
+        self.peer.chain.blocks.insert(slot, winner.clone());
+        Ok(Some(winner).filter(|winner| votes[0] == Some(FirstVote::Notarize(winner.block.id))))
     }
 
     /// Returns the next case if it belongs in `slot` and the chain has the parents that it needs.

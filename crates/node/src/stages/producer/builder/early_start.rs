@@ -39,6 +39,7 @@ impl BlockBuilder {
             tracing::warn!(slot, "own block cannot switch its parent: {error}");
             return self.abort_and_lose(now, slot, reason);
         }
+        self.shared.stream.created(making.bank(), Some(parent.id));
         *target = Target::new(making.bank().clone());
         self.pool.flow.abandon_block();
         self.pool.begin_block(making.bank(), making.data_shreds().0);

@@ -1,0 +1,91 @@
+//! Matches account writes. All conditions of a filter must hold.
+
+use {
+    super::addresses::{Addresses, Budget},
+    crate::limits::{Count, KindLimits},
+    base64::{Engine, prelude::BASE64_STANDARD},
+    solana_account::ReadableAccount,
+    tandem_rpc::is_token_account_data,
+    tandem_stream::AccountWrite,
+    tonic::Status,
+    yellowstone_grpc_proto::geyser::{
+        SubscribeRequestFilterAccounts, subscribe_request_filter_accounts_filter::Filter,
+        subscribe_request_filter_accounts_filter_lamports::Cmp, subscribe_request_filter_accounts_filter_memcmp::Data,
+    },
+};
+
+pub(crate) struct AccountFilter {
+    addresses: Addresses,
+    owners: Addresses,
+    has_signature: Option<bool>,
+    conditions: Vec<Condition>,
+}
+
+enum Condition {
+    Bytes { offset: usize, bytes: Vec<u8> },
+    Size(u64),
+    TokenAccount,
+    Lamports(Cmp),
+}
+
+impl AccountFilter {
+    pub(super) fn new(
+        filter: SubscribeRequestFilterAccounts,
+        limits: &KindLimits,
+        budget: &mut Budget,
+    ) -> Result<Self, Status> {
+        let addresses = Addresses::new(filter.account, filter.cuckoo_accounts_filter, budget)?;
+        let owners = Addresses::new(filter.owner, None, budget)?;
+        addresses.check(limits.account_max, &limits.account_reject)?;
+        owners.check(limits.owner_max, &limits.owner_reject)?;
+        limits.any.check(addresses.is_empty() && owners.is_empty(), "a filter without addresses")?;
+        Count(Some(CONDITIONS_MAX)).check(filter.filters.len(), "conditions")?;
+        let conditions = filter.filters.into_iter().map(|it| Condition::new(it.filter)).collect::<Result<_, _>>()?;
+        Ok(Self { addresses, owners, has_signature: filter.nonempty_txn_signature, conditions })
+    }
+
+    pub(crate) fn matches(&self, AccountWrite { key, account, signature, .. }: &AccountWrite) -> bool {
+        let holds = |condition: &Condition| match condition {
+            Condition::Bytes { offset, bytes } => account.data().get(*offset..).is_some_and(|it| it.starts_with(bytes)),
+            Condition::Size(size) => account.data().len() as u64 == *size,
+            Condition::TokenAccount => is_token_account_data(account.data()),
+            Condition::Lamports(Cmp::Eq(lamports)) => account.lamports() == *lamports,
+            Condition::Lamports(Cmp::Ne(lamports)) => account.lamports() != *lamports,
+            Condition::Lamports(Cmp::Lt(lamports)) => account.lamports() < *lamports,
+            Condition::Lamports(Cmp::Gt(lamports)) => account.lamports() > *lamports,
+        };
+        self.addresses.allows([key])
+            && self.owners.allows([account.owner()])
+            && self.has_signature.is_none_or(|wanted| wanted == signature.is_some())
+            && self.conditions.iter().all(holds)
+    }
+}
+
+impl Condition {
+    fn new(filter: Option<Filter>) -> Result<Self, Status> {
+        let invalid = Status::invalid_argument;
+        match filter.ok_or_else(|| invalid("a condition is empty"))? {
+            Filter::Memcmp(compare) => {
+                let bytes = match compare.data {
+                    Some(Data::Bytes(bytes)) => Some(bytes),
+                    // Decoding takes quadratic time, so the length is checked first.
+                    Some(Data::Base58(text)) if text.len() <= 2 * MEMCMP_BYTES_MAX => {
+                        bs58::decode(text).into_vec().ok()
+                    }
+                    Some(Data::Base64(text)) => BASE64_STANDARD.decode(text).ok(),
+                    Some(Data::Base58(_)) | None => None,
+                };
+                let bytes = bytes.filter(|bytes| bytes.len() <= MEMCMP_BYTES_MAX);
+                let bytes = bytes.ok_or_else(|| invalid("memcmp needs well-formed data of at most 128 bytes"))?;
+                Ok(Self::Bytes { offset: compare.offset as usize, bytes })
+            }
+            Filter::Datasize(size) => Ok(Self::Size(size)),
+            Filter::TokenAccountState(true) => Ok(Self::TokenAccount),
+            Filter::TokenAccountState(false) => Err(invalid("token_account_state can only be true")),
+            Filter::Lamports(lamports) => lamports.cmp.map(Self::Lamports).ok_or_else(|| invalid("lamports is empty")),
+        }
+    }
+}
+
+const CONDITIONS_MAX: usize = 8;
+const MEMCMP_BYTES_MAX: usize = 128;

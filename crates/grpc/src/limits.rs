@@ -1,0 +1,88 @@
+//! Holds the operator's limits on filters, with the names that they have in Yellowstone's configuration file.
+
+use {
+    serde::{Deserialize, Deserializer, de::Error},
+    serde_json::Value,
+    tandem_types::Pubkey,
+    tonic::Status,
+};
+
+/// The default limits nothing. An unknown key is an error, because it may be a rule that would not be enforced.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct FilterLimits {
+    pub(crate) accounts: KindLimits,
+    pub(crate) slots: KindLimits,
+    pub(crate) transactions: KindLimits,
+    pub(crate) transactions_status: KindLimits,
+    pub(crate) blocks: KindLimits,
+    pub(crate) blocks_meta: KindLimits,
+    #[serde(alias = "entry")]
+    pub(crate) entries: KindLimits,
+    pub(crate) block_footer: KindLimits,
+    /// `SubscribeDeshred` is not served, so these limits always hold.
+    #[serde(rename = "deshred_transactions")]
+    _deshred_transactions: Value,
+}
+
+/// Holds the limits on one kind of filter.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct KindLimits {
+    /// Limits the number of filters of this kind.
+    pub(crate) max: Count,
+    /// A filter may name no address at all.
+    #[serde(alias = "account_include_any")]
+    pub(crate) any: Permission,
+    #[serde(alias = "account_include_max")]
+    pub(crate) account_max: Count,
+    #[serde(alias = "account_include_reject", deserialize_with = "addresses")]
+    pub(crate) account_reject: Vec<Pubkey>,
+    pub(crate) owner_max: Count,
+    #[serde(deserialize_with = "addresses")]
+    pub(crate) owner_reject: Vec<Pubkey>,
+    pub(crate) account_exclude_max: Count,
+    pub(crate) account_required_max: Count,
+    pub(crate) data_slice_max: Count,
+    pub(crate) include_transactions: Permission,
+    pub(crate) include_accounts: Permission,
+    pub(crate) include_entries: Permission,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Count(pub(crate) Option<usize>);
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+pub(crate) struct Permission(Option<bool>);
+
+impl Count {
+    pub(crate) fn check(self, count: usize, what: &str) -> Result<(), Status> {
+        match self.0.filter(|max| count > *max) {
+            Some(max) => {
+                Err(Status::invalid_argument(format!("too many {what}: {count}, and at most {max} are allowed")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl Permission {
+    pub(crate) fn check(self, is_used: bool, what: &str) -> Result<(), Status> {
+        let is_refused = is_used && self.0 == Some(false);
+        if is_refused { Err(Status::invalid_argument(format!("this node does not allow {what}"))) } else { Ok(()) }
+    }
+}
+
+/// A count is a number, or a text such as "100_000".
+impl<'de> Deserialize<'de> for Count {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        let text = value.as_str().map_or_else(|| value.to_string(), |text| text.replace('_', ""));
+        text.parse().map(|count| Self(Some(count))).map_err(|_| Error::custom(format!("{value} is no count")))
+    }
+}
+
+fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Pubkey>, D::Error> {
+    let address = |text: String| text.parse().map_err(|_| Error::custom(format!("{text:?} is no address")));
+    Vec::deserialize(deserializer)?.into_iter().map(address).collect()
+}

@@ -1,0 +1,80 @@
+//! Holds what the operator can set of the gRPC server.
+
+use {
+    crate::{FilterLimits, Log},
+    serde::Deserialize,
+    std::time::Duration,
+    tandem_types::Slot,
+};
+
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Every call but the health check must have this `x-token`.
+    pub token: Option<Token>,
+    /// The log gets three quarters of this, and large messages on their way to subscribers get the rest.
+    pub memory_bytes: usize,
+    /// All subscribers together get this many bytes a second.
+    pub bandwidth: Option<u64>,
+    /// A stream uses the first of these that its client accepts.
+    pub compression: Vec<Compression>,
+    pub filter_limits: FilterLimits,
+    pub is_unary_disabled: bool,
+    /// A subscriber that reads nothing for this long is disconnected.
+    pub stall_time: Duration,
+    /// An owner ends its streams this long after its standby has begun to serve.
+    pub handover_time: Duration,
+}
+
+/// Holds the hash of a token, which can be compared in constant time and gives nothing away in a log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Token(blake3::Hash);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Compression {
+    Gzip,
+    Zstd,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            token: None,
+            memory_bytes: 1 << 30,
+            bandwidth: None,
+            // Some client libraries always accept gzip, which costs far more processor time than it is worth.
+            compression: vec![Compression::Zstd],
+            filter_limits: FilterLimits::default(),
+            is_unary_disabled: false,
+            stall_time: Duration::from_secs(30),
+            handover_time: Duration::from_secs(10),
+        }
+    }
+}
+
+impl Settings {
+    /// Creates the log of a node that starts from the block of `root`.
+    pub fn new_log(&self, root: Slot) -> Log {
+        Log::new(self.memory_bytes - self.large_message_bytes(), root)
+    }
+
+    pub(crate) fn large_message_bytes(&self) -> usize {
+        (self.memory_bytes / 4).min(1 << 30)
+    }
+}
+
+impl Token {
+    /// Hashes a token.
+    pub fn new(text: &[u8]) -> Self {
+        Self(blake3::hash(text))
+    }
+}
+
+impl Compression {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Gzip => "gzip",
+            Self::Zstd => "zstd",
+        }
+    }
+}

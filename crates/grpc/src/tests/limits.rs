@@ -1,0 +1,130 @@
+//! Bad requests and bad readers get their statuses, and cost the other subscribers nothing.
+
+use {
+    super::*, crate::server::SUBSCRIBERS_MAX, std::time::Instant, tonic::codec::CompressionEncoding,
+    yellowstone_grpc_client::GeyserGrpcClientError,
+};
+
+fn code<T>(result: Result<T, GeyserGrpcClientError>) -> Code {
+    match result {
+        Ok(_) => Code::Ok,
+        Err(GeyserGrpcClientError::TonicStatus(status)) => status.code(),
+        Err(other) => panic!("{other}"),
+    }
+}
+
+const PLUGIN_CONFIG: &str = r#"{
+    "libpath": "libyellowstone_grpc_geyser.so", "log": { "level": "info" },
+    "grpc": {
+        "address": "0.0.0.0:10000", "tls_config": null, "x_token": "secret", "channel_capacity": "100_000",
+        "filter_limits": { "accounts": { "max": "1", "any": false, "owner_reject": ["11111111111111111111111111111111"] } }
+    }
+}"#;
+
+#[tokio::test]
+async fn the_token_and_the_limits_of_a_plugins_file_are_enforced() {
+    let config = PluginConfig::parse(&format!("\u{feff}{PLUGIN_CONFIG}")).unwrap();
+    assert_eq!((config.address.port(), config.ignored.join(" ")), (10_000, "log grpc.channel_capacity".to_owned()));
+    for (old, new) in [("x_token", "allowed_ips"), ("any", "only_on_sundays"), ("\"1\"", "-1"), ("0.0.0.0", "here")] {
+        assert!(PluginConfig::parse(&PLUGIN_CONFIG.replace(old, new)).is_err(), "{new}");
+    }
+    let node = Node::start(config.settings).await;
+    for token in [None, Some("wrong")] {
+        let mut client = node.builder().x_token(token).unwrap().connect().await.unwrap();
+        assert_eq!([code(client.subscribe().await), code(client.ping(1).await)], [Code::Unauthenticated; 2]);
+        assert_eq!(code(client.health_check().await), Code::Ok);
+    }
+    let builder = || node.builder().x_token(Some("secret")).unwrap();
+    let mut client = builder().connect().await.unwrap();
+    assert_eq!(
+        [code(client.subscribe_deshred().await), code(client.subscribe_gossip().await)],
+        [Code::Unimplemented; 2]
+    );
+    let mut wants_snapshot = builder().set_x_request_snapshot(true).connect().await.unwrap();
+    assert_eq!(code(wants_snapshot.subscribe().await), Code::Unimplemented);
+    for (owner, cause) in [(vec![], "without addresses"), (vec![key(0).to_string()], "does not allow filters for 1111")]
+    {
+        let accounts = one(SubscribeRequestFilterAccounts { owner, ..Default::default() });
+        let request = SubscribeRequest { accounts, ..Default::default() };
+        let (sink, stream) = client.subscribe_with_request(Some(request)).await.unwrap();
+        assert!(Subscription(sink, stream).end().await.message().contains(cause), "{cause}");
+    }
+}
+
+#[tokio::test]
+async fn a_bad_request_is_refused_with_its_cause() {
+    let node = Node::start(Settings::default()).await;
+    let accounts = |filter| SubscribeRequest { accounts: one(filter), ..Default::default() };
+    let listed = |account| accounts(SubscribeRequestFilterAccounts { account, ..Default::default() });
+    let cuckoo_accounts_filter = Some(CuckooFilter { data: vec![0; 24], bucket_count: 3, ..Default::default() });
+    let slice = SubscribeRequestAccountsDataSlice { offset: 0, length: 2 };
+    let slots = (0..5_000).map(|number| (number.to_string(), Default::default())).collect();
+    for (request, cause) in [
+        (listed(vec!["nobody".into()]), "nobody is no address"),
+        (listed(vec![key(0).to_string(); 100_001]), "too many addresses"),
+        (listed(vec!["1".repeat(9 << 20)]), "too large"),
+        (accounts(SubscribeRequestFilterAccounts { cuckoo_accounts_filter, ..Default::default() }), "cuckoo"),
+        (accounts(SubscribeRequestFilterAccounts { filters: vec![Default::default()], ..Default::default() }), "empty"),
+        (SubscribeRequest { accounts_data_slice: vec![slice; 2], ..Default::default() }, "overlap"),
+        (SubscribeRequest { commitment: Some(7), ..Default::default() }, "commitment"),
+        (SubscribeRequest { slots, ..Default::default() }, "too many filters"),
+    ] {
+        let status = node.subscribe(request).await.end().await;
+        assert!(status.code() == Code::InvalidArgument && status.message().contains(cause), "{cause}: {status}");
+    }
+    assert!(node.subscribe(listed(vec![key(0).to_string(); 100_000])).await.drain().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_subscriber_beyond_the_limit_is_refused_until_one_leaves() {
+    let node = Node::start(Settings::default()).await;
+    let (mut client, mut open) = (node.builder().connect().await.unwrap(), Vec::new());
+    for _ in 0..SUBSCRIBERS_MAX {
+        open.push(client.subscribe().await.unwrap());
+    }
+    assert_eq!(code(client.subscribe().await), Code::ResourceExhausted);
+    open.pop();
+    let admitted = async { while code(client.subscribe().await) != Code::Ok {} };
+    timeout(Duration::from_secs(20), admitted).await.unwrap();
+}
+
+#[tokio::test]
+async fn slow_and_stalled_readers_get_a_status_and_the_others_get_everything() {
+    let stall_time = Duration::from_secs(4);
+    let mut node = Node::start(Settings { memory_bytes: 16 << 20, stall_time, ..Settings::default() }).await;
+    let request = || everything(CommitmentLevel::Processed, Some(1));
+    let (mut slow, mut stalled) = (node.subscribe(request()).await, node.subscribe(request()).await);
+    let mut readers = Vec::new();
+    for encoding in [CompressionEncoding::Gzip, CompressionEncoding::Zstd] {
+        let mut client = node.builder().send_compressed(encoding).accept_compressed(encoding).connect().await.unwrap();
+        let (sink, stream) = client.subscribe_with_request(Some(request())).await.unwrap();
+        readers.push(Subscription(sink, stream));
+    }
+    for slot in 1..=30 {
+        node.add_block(slot, 1 << 20);
+        for reader in &mut readers {
+            let mut story = String::new();
+            while !story.ends_with("fin") {
+                story = format!("{story} {}", reader.story().await).trim().to_owned();
+            }
+            assert_eq!(story, format!("{slot}:cre {slot}:={slot} {slot}:pro {slot}:con {slot}:fin"));
+        }
+        assert!(node.log.stats().bytes <= 12 << 20);
+    }
+    assert!([Code::OutOfRange, Code::ResourceExhausted].contains(&slow.end().await.code()));
+    tokio::time::sleep(stall_time).await;
+    assert_eq!(stalled.end().await.code(), Code::ResourceExhausted);
+}
+
+#[tokio::test]
+async fn all_subscribers_share_the_bandwidth() {
+    let mut node = Node::start(Settings { bandwidth: Some(4 << 20), ..Settings::default() }).await;
+    node.add_block(1, 1 << 20);
+    let began = Instant::now();
+    let read = || async {
+        let request = SubscribeRequest { accounts: one(Default::default()), from_slot: Some(1), ..Default::default() };
+        node.subscribe(request).await.next().await.unwrap()
+    };
+    tokio::join!(read(), read());
+    assert!(began.elapsed() > Duration::from_millis(450));
+}

@@ -1,0 +1,156 @@
+//! Carries the events of replay, the producer and the follower into the log that gRPC subscribers read.
+//!
+//! Those stages only offer events to a link, and never wait for it. This stage has their priority, because it shares
+//! the link's lock with them. It only moves pointers: subscribers filter and encode on their own threads.
+
+use {
+    crate::{
+        stage::{Progress, Stage},
+        topology::StreamOut,
+    },
+    std::sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    tandem_bank::Bank,
+    tandem_chain::{BlockRecord, TransactionRecord},
+    tandem_env::{Rx, exit::Failure, unix_nanos},
+    tandem_grpc::Log,
+    tandem_stream::{BankRef, Run, Sequencer},
+    tandem_types::{BlockId, Slot, Tick},
+    tandem_views::Views,
+};
+
+pub type Input = tandem_stream::Input<TransactionRecord, BlockRecord>;
+
+/// Holds an event on its way through the link.
+pub struct StreamEvent {
+    input: Input,
+    unix_nanos: u64,
+    /// Counts the events of all stages that were dropped before this one.
+    dropped: u64,
+}
+
+/// Lets any stage report to the stream. It does nothing on a node without one.
+#[derive(Clone, Default)]
+pub struct StreamTap(Option<Arc<(StreamOut, AtomicU64)>>);
+
+impl StreamTap {
+    /// Creates the tap of a node with a stream.
+    pub fn new(out: StreamOut) -> Self {
+        Self(Some(Arc::new((out, AtomicU64::new(0)))))
+    }
+
+    /// Offers an event, which is made only if the node has a stream.
+    pub fn send(&self, input: impl FnOnce() -> Input) {
+        let Some((out, dropped)) = self.0.as_deref() else { return };
+        let event = StreamEvent { input: input(), unix_nanos: unix_nanos(), dropped: dropped.load(Relaxed) };
+        if !out.stream.offer(event) {
+            dropped.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Reports a bank that has executed nothing yet. `update_parent` is the parent that its UpdateParent marker names.
+    pub fn created(&self, bank: &Bank, update_parent: Option<BlockId>) {
+        let writes = || bank.forks().accounts().block_writes(bank.slot()).unwrap_or_default();
+        self.send(|| Input::Created {
+            bank: ref_of(bank),
+            parent: bank.parent_slot(),
+            update_parent,
+            writes: writes(),
+        });
+    }
+
+    /// Reports a block's next entries, if there are any.
+    pub fn executed(&self, run: Option<Run<TransactionRecord>>) {
+        run.into_iter().for_each(|run| self.send(|| Input::Executed(run)));
+    }
+
+    /// Reports a frozen bank that is not rooted yet.
+    pub fn frozen(&self, bank: &Bank) {
+        let writes = || bank.forks().accounts().block_writes(bank.slot()).unwrap_or_default();
+        let meta = || BlockRecord::new(bank, Vec::new());
+        self.send(|| Input::Frozen { bank: ref_of(bank), hash: bank.hash(), writes: writes(), meta: meta() });
+    }
+
+    /// Reports a block that is invalid, or that our producer has given up.
+    pub fn dead(&self, slot: Slot, bank: Option<&Arc<Bank>>, reason: &str) {
+        self.send(|| Input::Dead { slot, bank: bank.map(|bank| bank.id()), reason: reason.to_owned() });
+    }
+}
+
+fn ref_of(bank: &Bank) -> BankRef {
+    BankRef { slot: bank.slot(), id: bank.id() }
+}
+
+pub struct StreamStage {
+    inbox: Rx<StreamEvent>,
+    views: Arc<Views>,
+    sequencer: Sequencer,
+    log: Arc<Log>,
+    dropped: u64,
+}
+
+impl StreamStage {
+    /// Creates the stage of a node that starts from the block of `root`.
+    pub fn new(inbox: Rx<StreamEvent>, views: Arc<Views>, log: Arc<Log>, root: Slot) -> Self {
+        Self { inbox, views, sequencer: Sequencer::new(root), log, dropped: 0 }
+    }
+
+    fn handle(&mut self, input: Input, unix_nanos: u64) {
+        if let Input::Executed(run) = &input {
+            let uncaptured = run.transactions.iter().filter(|record| record.info.writes.is_none());
+            self.views.counters.add("stream_writes_not_captured", uncaptured.count() as u64);
+        }
+        let output = self.sequencer.handle(input);
+        if let Some(first_available) = output.gap {
+            tracing::warn!(first_available, "the gRPC stream has lost updates, so its subscribers are disconnected");
+            self.views.counters.add("stream_gaps", 1);
+        }
+        self.log.append(output, unix_nanos);
+    }
+}
+
+impl Stage for StreamStage {
+    fn step(&mut self, _now: Tick) -> Result<Progress, Failure> {
+        let Some(StreamEvent { input, unix_nanos, dropped }) = self.inbox.pop() else {
+            // Subscribers are woken once for all events that came together.
+            self.log.wake_subscribers();
+            let (figures, stats) = (&self.views.figures, self.log.stats());
+            figures.stream_subscribers.store(stats.subscribers, Relaxed);
+            figures.stream_log_bytes.store(stats.bytes, Relaxed);
+            figures.stream_first_slot.store(stats.first_available, Relaxed);
+            return Ok(Progress::Idle(None));
+        };
+        if dropped > self.dropped {
+            self.dropped = dropped;
+            self.handle(Input::Lost, unix_nanos);
+        }
+        self.handle(input, unix_nanos);
+        Ok(Progress::Busy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {
+        super::*,
+        crate::stages::testing::{settle, world},
+    };
+
+    #[test]
+    fn a_stopped_stage_holds_nobody_up_and_reports_the_gap_when_it_goes_on() {
+        let (world, readers, _ledger) = world();
+        let (tap, log) = (StreamTap::new(StreamOut::of(&world.writers)), Arc::new(Log::new(1 << 20, 0)));
+        let mut stage = StreamStage::new(readers.stream, world.shared.views.clone(), log.clone(), 0);
+        let bank = Bank::child(&world.root, 1);
+        tap.created(&bank, None);
+        (0..10_000).for_each(|slot| tap.send(|| Input::FirstShred(slot)));
+        settle(&mut stage);
+        assert_eq!((world.count("stream_gaps"), log.stats().first_available), (0, 1));
+        bank.freeze();
+        tap.frozen(&bank);
+        settle(&mut stage);
+        assert_eq!((world.count("stream_gaps"), log.stats().first_available), (1, 2));
+    }
+}

@@ -1,0 +1,102 @@
+//! Starts the Yellowstone gRPC server, on threads of its own with a low priority.
+
+use {
+    super::{connection_limit::ConnectionLimit, runtime},
+    crate::config::Grpc,
+    std::{
+        sync::{
+            Arc,
+            atomic::{AtomicBool, Ordering::Relaxed},
+        },
+        time::Duration,
+    },
+    tandem_admin::status::NodeStatus,
+    tandem_env::exit::Failure,
+    tandem_grpc::{Availability, Context, Log, Server},
+    tandem_views::Views,
+    tokio::{net::TcpListener, runtime::Runtime, time::timeout},
+    tokio_rustls::{
+        TlsAcceptor,
+        rustls::{
+            ServerConfig,
+            crypto::ring,
+            pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+        },
+    },
+};
+
+/// Serves `log` until the returned runtime stops.
+pub fn start(config: &Grpc, log: Arc<Log>, connections_max: usize, views: &Arc<Views>) -> Result<Runtime, Failure> {
+    let (address, tls, runtime) = (config.address, config.tls_acceptor()?, runtime::start_for_subscribers()?);
+    let listener = runtime.block_on(TcpListener::bind(address)).map_err(|error| {
+        Failure::failed(format!("cannot listen on {address} for gRPC: {error}"))
+            .remedy("choose another --grpc-port or --grpc-bind-address")
+    })?;
+    let (status, counted, has_caught_up) = (views.status.clone(), views.clone(), AtomicBool::new(false));
+    let context = Context {
+        log,
+        chain: views.chain.clone(),
+        availability: Box::new(move || availability(&status.load(), &has_caught_up)),
+        count: Box::new(move |name| counted.counters.add(name, 1)),
+    };
+    let server = runtime.block_on(async { Server::start(config.settings.clone(), context) });
+    runtime.spawn(accept(listener, server, (config.clone(), tls), connections_max));
+    tracing::info!("Yellowstone gRPC is at {address}");
+    Ok(runtime)
+}
+
+fn availability(status: &NodeStatus, has_caught_up: &AtomicBool) -> Availability {
+    match status.slots_behind {
+        _ if !(has_caught_up.fetch_or(status.caught_up, Relaxed) || status.caught_up) => {
+            Availability::Unavailable("the node is starting")
+        }
+        Some(..=SLOTS_BEHIND_MAX) if status.is_serving => Availability::Serving,
+        Some(..=SLOTS_BEHIND_MAX) if status.caught_up => Availability::StandbyServes,
+        Some(..=SLOTS_BEHIND_MAX) => Availability::Lagging,
+        Some(_) | None => Availability::Unavailable("the node has fallen behind the cluster"),
+    }
+}
+
+async fn accept(listener: TcpListener, server: Server, (config, mut tls): (Grpc, Option<TlsAcceptor>), max: usize) {
+    let mut connections = ConnectionLimit::new(max);
+    loop {
+        let Ok((stream, from)) = listener.accept().await else {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            continue;
+        };
+        let _only_faster = stream.set_nodelay(true);
+        // A renewed certificate is used at once. While its files are half written, the last good one stays.
+        tls = config.tls_acceptor().unwrap_or(tls);
+        let (server, tls) = (server.clone(), tls.clone());
+        let serve = async move {
+            let Some(tls) = tls else { return server.serve(stream).await };
+            if let Ok(Ok(stream)) = timeout(HANDSHAKE_TIME_MAX, tls.accept(stream)).await {
+                server.serve(stream).await;
+            }
+        };
+        connections.spawn(from.ip(), serve).await;
+    }
+}
+
+impl Grpc {
+    /// Reads the TLS files, if there are any.
+    pub fn tls_acceptor(&self) -> Result<Option<TlsAcceptor>, Failure> {
+        let Some([certificate, key]) = &self.tls else { return Ok(None) };
+        let read = || -> Result<ServerConfig, Box<dyn std::error::Error>> {
+            let [chain, key] = [certificate, key].map(tandem_limits::read_text);
+            let chain = CertificateDer::pem_slice_iter(chain?.as_bytes()).collect::<Result<_, _>>()?;
+            let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+            let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
+            Ok(builder.with_single_cert(chain, PrivateKeyDer::from_pem_slice(key?.as_bytes())?)?)
+        };
+        let mut config = read().map_err(|error| {
+            Failure::usage(format!("gRPC cannot use {} with {}: {error}", certificate.display(), key.display()))
+                .remedy("give a certificate chain and its private key, both in PEM")
+        })?;
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(Some(Arc::new(config).into()))
+    }
+}
+
+const SLOTS_BEHIND_MAX: u64 = 128;
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);

@@ -1,0 +1,68 @@
+//! Collects a block's entries for the gRPC stream, until their transactions may be shown.
+
+use {
+    std::collections::VecDeque,
+    tandem_bank::Bank,
+    tandem_chain::TransactionRecord,
+    tandem_entry::Footer,
+    tandem_stream::{BankRef, EntryHead, Run},
+    tandem_types::Hash,
+};
+
+/// Does nothing on a node without a stream.
+#[derive(Default)]
+pub struct BlockCapture {
+    bank: Option<BankRef>,
+    entries: VecDeque<EntryHead>,
+    /// This many of `entries` may be shown as soon as their transactions are committed.
+    released: usize,
+    /// Counts the block's transactions that were taken.
+    taken: usize,
+    footer: Option<Box<Footer>>,
+}
+
+impl BlockCapture {
+    pub(crate) fn new(bank: &Bank) -> Self {
+        let bank = bank.forks().captures_writes().then(|| BankRef { slot: bank.slot(), id: bank.id() });
+        Self { bank, ..Self::default() }
+    }
+
+    pub(crate) fn add_entry(&mut self, num_hashes: u64, hash: Hash, transactions: usize) {
+        self.entries.extend(self.bank.map(|_| EntryHead { num_hashes, hash, transactions }));
+    }
+
+    /// Allows the next entries to be shown. A leader does so only when they are in shreds.
+    pub(crate) fn release(&mut self, entries: usize) {
+        self.released = self.entries.len().min(self.released + entries);
+    }
+
+    pub(crate) fn set_footer(&mut self, footer: &Footer) {
+        self.footer = self.bank.map(|_| Box::new(footer.clone()));
+    }
+
+    /// Returns whether a released entry has not been taken.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.released > 0
+    }
+
+    /// Returns the released entries whose transactions are all among the block's `records`. The transactions' writes
+    /// move into the run, so that the history does not keep them.
+    pub fn take(&mut self, records: &mut [TransactionRecord]) -> Option<Run<TransactionRecord>> {
+        let (first, mut entries) = (self.taken, Vec::new());
+        while self.released > 0
+            && let Some(entry) = self.entries.pop_front_if(|entry| self.taken + entry.transactions <= records.len())
+        {
+            (self.taken, self.released) = (self.taken + entry.transactions, self.released - 1);
+            entries.push(entry);
+        }
+        let bank = self.bank.filter(|_| !entries.is_empty())?;
+        let copy = |record: &mut TransactionRecord| {
+            let writes = record.info.writes.take();
+            let mut copy = record.clone();
+            copy.info.writes = writes;
+            copy
+        };
+        let transactions = records[first..self.taken].iter_mut().map(copy).collect();
+        Some(Run { bank, entries, transactions, footer: self.footer.take() })
+    }
+}

@@ -1,0 +1,114 @@
+//! Defines what subscribers are told. For each bank the order is:
+//!
+//! ```text
+//! Created, the opening writes, (each transaction's writes, the transaction)* and their entry …, the closing writes,
+//! Block, Footer, BlockMeta, and then the statuses Processed, Confirmed and Finalized
+//! ```
+
+use {
+    crate::{BankRef, EntryHead},
+    solana_account::AccountSharedData,
+    std::sync::Arc,
+    tandem_entry::Footer,
+    tandem_types::{BlockId, Pubkey, Signature, Slot},
+};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Commitment {
+    Processed,
+    Confirmed,
+    Finalized,
+}
+
+/// An update's position is the number of updates before it.
+#[derive(Debug)]
+pub enum Update<T, M> {
+    FirstShred(Slot),
+    Completed(Slot),
+    Dead {
+        slot: Slot,
+        bank: Option<u64>,
+        reason: String,
+    },
+    Created {
+        bank: BankRef,
+        parent: Slot,
+    },
+    Account(BankRef, AccountWrite),
+    Transaction {
+        bank: BankRef,
+        index: u64,
+        transaction: Box<T>,
+    },
+    Entry(BankRef, EntryUpdate),
+    /// The bank is discarded, and nothing more of it follows.
+    UpdateParent {
+        cleared: BankRef,
+        parent: Slot,
+        parent_id: BlockId,
+    },
+    Block(BankRef, Arc<Summary<M>>),
+    Footer(BankRef, Box<Footer>),
+    BlockMeta(BankRef, Arc<Summary<M>>),
+    /// `created_at` is the position of the bank's first update.
+    Status {
+        bank: BankRef,
+        parent: Slot,
+        commitment: Commitment,
+        created_at: u64,
+    },
+}
+
+#[derive(Debug)]
+pub struct AccountWrite {
+    pub key: Pubkey,
+    pub account: AccountSharedData,
+    /// Rises with each write of the account, and is the same on every node.
+    pub write_version: u64,
+    /// Is `None` for a write that the runtime makes.
+    pub signature: Option<Signature>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct EntryUpdate {
+    pub head: EntryHead,
+    pub index: u64,
+    pub first_transaction: u64,
+}
+
+/// Describes a frozen block.
+#[derive(Debug)]
+pub struct Summary<M> {
+    pub meta: M,
+    pub transactions: u64,
+    pub entries: u64,
+    pub accounts: u64,
+    /// The position of the bank's first update.
+    pub created_at: u64,
+}
+
+impl<T, M> Update<T, M> {
+    /// Returns the bank whose content or status this is. The other updates are about a slot.
+    pub fn bank(&self) -> Option<BankRef> {
+        match self {
+            Self::FirstShred(_) | Self::Completed(_) | Self::Dead { .. } => None,
+            Self::Created { bank, .. }
+            | Self::Account(bank, _)
+            | Self::Transaction { bank, .. }
+            | Self::Entry(bank, _)
+            | Self::UpdateParent { cleared: bank, .. }
+            | Self::Block(bank, _)
+            | Self::Footer(bank, _)
+            | Self::BlockMeta(bank, _)
+            | Self::Status { bank, .. } => Some(*bank),
+        }
+    }
+
+    /// Returns the slot that the update is about.
+    pub fn slot(&self) -> Slot {
+        match self {
+            Self::FirstShred(slot) | Self::Completed(slot) | Self::Dead { slot, .. } => *slot,
+            _ => self.bank().map_or(0, |bank| bank.slot),
+        }
+    }
+}

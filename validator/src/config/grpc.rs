@@ -1,0 +1,111 @@
+//! The settings of the Yellowstone gRPC server. A flag wins over the same setting in the plugin's file.
+
+use {
+    crate::args::{RunArgs, TowerStorageKind},
+    bytesize::ByteSize,
+    std::net::{Ipv4Addr, SocketAddr},
+    tandem_env::exit::Failure,
+    tandem_grpc::{PluginConfig, Settings, Token},
+    tandem_node::config::Grpc,
+};
+
+/// Returns the settings, or `None` for a node without gRPC, and warnings for the log.
+pub fn read(run: &RunArgs) -> Result<(Option<Grpc>, Vec<String>), Failure> {
+    let (args, mut warnings) = (&run.grpc, Vec::new());
+    let mut grpc = match (args.yellowstone_config()?, args.grpc_port) {
+        (Some(text), _) => {
+            let flag = format!("--geyser-plugin-config {}", args.geyser_plugin_config[0].display());
+            let parsed = PluginConfig::parse(&text).map_err(|cause| Failure::usage(format!("{flag}: {cause}")));
+            let PluginConfig { address, tls, settings, ignored } = parsed?;
+            if !ignored.is_empty() {
+                warnings.push(format!("{flag}: Tandem serves gRPC itself, and ignores {}", ignored.join(", ")));
+            }
+            Grpc { address, tls, settings }
+        }
+        (None, Some(port)) => {
+            Grpc { address: (Ipv4Addr::LOCALHOST, port).into(), tls: None, settings: Settings::default() }
+        }
+        (None, None) => {
+            let has_file = args.grpc_token_file.is_some() || args.grpc_tls_cert.is_some();
+            let has_size = args.grpc_memory.is_some() || args.grpc_max_bandwidth.is_some();
+            let is_meant = has_file || has_size || args.grpc_bind_address.is_some();
+            return Ok((None, Vec::from_iter(is_meant.then(|| "gRPC is off, because --grpc-port is missing".into()))));
+        }
+    };
+    let (ip, port) =
+        (args.grpc_bind_address.unwrap_or(grpc.address.ip()), args.grpc_port.unwrap_or(grpc.address.port()));
+    grpc.address = SocketAddr::new(ip, port);
+    grpc.tls = args.grpc_tls_cert.clone().zip(args.grpc_tls_key.clone()).map(Into::into).or(grpc.tls);
+    grpc.tls_acceptor()?;
+    let settings = &mut grpc.settings;
+    if let Some(path) = &args.grpc_token_file {
+        let wrong = |cause: String| Failure::usage(format!("--grpc-token-file {}: {cause}", path.display()));
+        let text = tandem_limits::read_text(path).map_err(|error| wrong(error.to_string()))?;
+        let token = text.trim_start_matches('\u{feff}').trim();
+        if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
+            return Err(wrong("the file must have one line of printable ASCII characters".into()));
+        }
+        settings.token = Some(Token::new(token.as_bytes()));
+    }
+    if let Some(text) = &args.grpc_memory {
+        settings.memory_bytes = size("--grpc-memory", text, |bytes| bytes >= MEMORY_BYTES_MIN, "16MiB")? as usize;
+    }
+    let bandwidth = match &args.grpc_max_bandwidth {
+        Some(text) => size("--grpc-max-bandwidth", text, |bytes| bytes == 0 || bytes >= 1_000_000, "1MB, or 0")?,
+        None if run.store.tower_storage == TowerStorageKind::Etcd => PAIR_BANDWIDTH,
+        None => 0,
+    };
+    settings.bandwidth = (bandwidth > 0).then_some(bandwidth);
+    if settings.token.is_none() && !ip.is_loopback() {
+        warnings.push(format!("anyone who reaches {} can subscribe to gRPC: add --grpc-token-file", grpc.address));
+    }
+    Ok((Some(grpc), warnings))
+}
+
+fn size(flag: &str, text: &str, is_allowed: impl Fn(u64) -> bool, lowest: &str) -> Result<u64, Failure> {
+    let bytes = text.trim_end_matches("/s").parse().ok().map(|ByteSize(bytes)| bytes);
+    bytes
+        .filter(|bytes| is_allowed(*bytes))
+        .ok_or_else(|| Failure::usage(format!("{flag} {text}: give a size of at least {lowest}")))
+}
+
+const MEMORY_BYTES_MIN: u64 = 16 << 20;
+/// A standby runs an etcd member that the owner's votes may wait for, so subscribers must not fill its network card.
+const PAIR_BANDWIDTH: u64 = 100_000_000;
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::args::Cli, clap::Parser, std::fs};
+
+    #[test]
+    fn flags_win_over_the_plugins_file_and_bad_values_are_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let plugin = r#"{"libpath": "/lib/libyellowstone_grpc_geyser.so", "grpc": {"address": "0.0.0.0:10000"}}"#;
+        let other = plugin.replace("yellowstone_grpc", "kafka");
+        for (name, text) in [("plugin", plugin), ("other", &other), ("token", "\u{feff}secret\r\n"), ("empty", "\n")] {
+            fs::write(folder.path().join(name), text).unwrap();
+        }
+        let read = |flags: &str| {
+            let line = format!("validator --rpc-port 1 {flags}").replace('@', &format!("{}/", folder.path().display()));
+            read(&Cli::parse_from(line.split_whitespace()).run_args().unwrap().unwrap())
+        };
+        assert!(read("").unwrap().0.is_none());
+        let (grpc, warnings) = read("--geyser-plugin-config @plugin").unwrap();
+        assert_eq!((grpc.unwrap().address.to_string(), warnings.len()), ("0.0.0.0:10000".to_owned(), 1));
+        let flags = "--geyser-plugin-config @plugin --grpc-port 7 --grpc-token-file @token --grpc-max-bandwidth 5MB/s";
+        let Grpc { address, settings, .. } = read(flags).unwrap().0.unwrap();
+        assert_eq!(
+            (address.port(), settings.token, settings.bandwidth),
+            (7, Some(Token::new(b"secret")), Some(5_000_000))
+        );
+        for (flags, cause) in [
+            ("--geyser-plugin-config @other", "libpath"),
+            ("--geyser-plugin-config @plugin @plugin", "only one"),
+            ("--grpc-port 7 --grpc-token-file @empty", "one line"),
+            ("--grpc-port 7 --grpc-memory 1024", "at least 16MiB"),
+            ("--grpc-port 7 --grpc-tls-cert @token --grpc-tls-key @token", "cannot use"),
+        ] {
+            assert!(read(flags).unwrap_err().what.contains(cause), "{flags}");
+        }
+    }
+}
