@@ -13,6 +13,7 @@ FIGURES = {
         "to_vote_ms_p99", "accounts_written_mb", "rss_mb",
     ),
     "defi leader": ("sent", "landed", "leader_slots", "slots_lost", "lamports_per_second", "rss_mb"),
+    "stream": ("replay_cpu_ms_per_1000", "to_vote_ms_median", "to_vote_ms_p99", "delay_ms_p99", "rss_mb"),
     "defi kill": ("blocks_replayed", "seconds"),
     "leader": ("tps", "block_median", "block_max", "block_units_percent", "slot_ms_median", "slot_ms_max", "skipped", "cores", "cpu_ms_per_1000", "rss_mb", *SIDE_BY_SIDE),
     "income": ("lamports_per_leader_slot", "percent_of_bound", "block_units_percent", "cores", "rss_mb"),

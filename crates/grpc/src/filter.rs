@@ -24,6 +24,7 @@ pub(crate) type Named<T> = Vec<(String, T)>;
 #[derive(Default)]
 pub struct Filters {
     commitment: Option<Commitment>,
+    count: usize,
     pub(crate) accounts: Named<AccountFilter>,
     slots: Named<SlotFilter>,
     pub(crate) transactions: Named<TransactionFilter>,
@@ -54,6 +55,8 @@ impl Filters {
     /// Returns `INVALID_ARGUMENT` with the cause if the request is malformed or beyond a limit.
     pub fn new(request: SubscribeRequest, limits: &FilterLimits) -> Result<Self, Status> {
         let budget = &mut Budget::default();
+        // Each block filter reads the whole block and gets a message of its own.
+        Count(Some(BLOCK_FILTERS_MAX)).check(request.blocks.len(), "block filters")?;
         let mut slices: Vec<Range<usize>> = Vec::new();
         Count(Some(SLICES_MAX)).check(request.accounts_data_slice.len(), "data slices")?;
         limits.accounts.data_slice_max.check(request.accounts_data_slice.len(), "data slices")?;
@@ -79,6 +82,7 @@ impl Filters {
                 Ok(it.include_certificates())
             })?,
             slices,
+            count: budget.filters,
         })
     }
 
@@ -87,6 +91,11 @@ impl Filters {
         let transactions = self.transactions.len() + self.statuses.len();
         let blocks = self.blocks.len() + self.blocks_meta.len() + self.entries.len() + self.footers.len();
         self.commitment.filter(|_| self.accounts.len() + transactions + blocks > 0)
+    }
+
+    /// Returns how many filters an update may have to be compared with.
+    pub(crate) fn count(&self) -> usize {
+        self.count
     }
 
     /// Returns the names of the slot filters that want this update about a slot.
@@ -145,4 +154,5 @@ fn named<F, T>(
 }
 
 const NAME_BYTES_MAX: usize = 128;
+const BLOCK_FILTERS_MAX: usize = 32;
 const SLICES_MAX: usize = 64;

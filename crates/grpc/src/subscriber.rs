@@ -125,10 +125,12 @@ impl Subscriber {
     async fn send_updates(&self, filters: &Filters, cursor: &mut Cursor, is_leaving: bool) -> Result<Stop, Status> {
         let (log, pool, mut room) = (&*self.shared.context.log, &self.shared.large_messages, None);
         loop {
-            let (mut moved, mut messages) = (*cursor, Messages::new(self.compression));
+            let (mut moved, mut messages, mut compared) = (*cursor, Messages::new(self.compression), 0);
             let stop = moved.read(log, is_leaving, |chunk, item| {
                 messages.add_matching(log, filters, chunk, item)?;
-                Ok(if messages.bytes.len() < PIECE_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+                compared += filters.count();
+                let goes_on = messages.bytes.len() < PIECE_BYTES && compared < COMPARISONS_AT_ONCE;
+                Ok(if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
             })?;
             let mut bytes = messages.bytes;
             if bytes.len() > 2 * PIECE_BYTES && room.is_none() {
@@ -183,6 +185,8 @@ fn as_bad_request(status: Status) -> Status {
 
 /// Small messages are collected until they have this size.
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
+/// A subscriber with many filters lets the others run after this much work.
+const COMPARISONS_AT_ONCE: usize = 16_384;
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// A subscriber notices within this time that the node has fallen behind, even if no update comes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

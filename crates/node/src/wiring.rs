@@ -74,7 +74,6 @@ use {
 const HISTORY_BYTES_MAX: usize = 128 << 20;
 /// Events a slow subscriber may be behind before it loses some.
 const EVENTS_BEHIND_MAX: usize = 1_024;
-const GRPC_CONNECTIONS_MAX: u32 = 1_024;
 
 /// Runs until the node is asked to end, or must. `Ok` when it was asked.
 pub fn run(config: Config) -> Result<(), Failure> {
@@ -210,9 +209,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     disks::watch(&config, &kv, &views)?;
     etcd_survey::start(&kv, &views.figures.health_inputs)?;
     // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.
-    // gRPC takes its files from those of JSON-RPC and WebSocket, half from each.
-    let grpc_files = config.grpc.as_ref().map_or(0, |_| files.rpc.min(GRPC_CONNECTIONS_MAX));
-    let rpc = rpc::start(&config, files.rpc - grpc_files / 2, &clients, &views, &writers, &kv)?;
+    let (rpc_files, grpc_files) = if config.grpc.is_some() { files.with_grpc() } else { (files.rpc, 0) };
+    let rpc = rpc::start(&config, rpc_files, &clients, &views, &writers, &kv)?;
     let stream_log = config.grpc.as_ref().map(|grpc| Arc::new(grpc.settings.new_log(root.slot())));
     let start_grpc = |(config, log)| grpc::start(config, log, grpc_files as usize, &views);
     let subscribers = config.grpc.as_ref().zip(stream_log.clone()).map(start_grpc).transpose()?;

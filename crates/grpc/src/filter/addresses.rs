@@ -18,7 +18,7 @@ pub(crate) struct Addresses {
 /// Counts the filters and the listed addresses of one request.
 #[derive(Default)]
 pub(super) struct Budget {
-    filters: usize,
+    pub(super) filters: usize,
     addresses: usize,
 }
 

@@ -16,6 +16,15 @@ pub struct Shares {
     pub allowed: u64,
 }
 
+impl Shares {
+    /// Returns the connections of JSON-RPC and of gRPC. If files are scarce, gRPC gets a third of those for clients.
+    pub fn with_grpc(&self) -> (u32, u32) {
+        let taken = RESERVE + (self.ledger + self.admin + self.echo) as u64 + 2 * u64::from(self.rpc);
+        let each = if self.allowed > taken + u64::from(RPC_MAX) { self.rpc } else { (2 * self.rpc / 3).max(1) };
+        (each, each)
+    }
+}
+
 /// Raises the limit as far as this user may, and shares it out.
 pub fn make_room() -> Result<Shares, Failure> {
     let allowed = raise();

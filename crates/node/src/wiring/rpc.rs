@@ -194,6 +194,7 @@ mod tests {
             .split(|letter| !is_part(letter))
             .filter(|word| word.starts_with("tandem_") || word.starts_with("solana_"))
             .collect();
+        assert!(["twin_alarms", "udp_errors"].iter().all(|name| page.contains(&format!("tandem_{name}_total 0\n"))));
         assert!(wanted.len() > 15, "{wanted:?}");
         let missing: Vec<&&str> = wanted.difference(&there).collect();
         assert!(missing.is_empty(), "{missing:?} are not on the page:\n{page}");
