@@ -1,5 +1,5 @@
-//! An indexer on Yellowstone's Rust client. It applies the stream to the accounts of slot 0, and computes each block's
-//! lattice hash and bank hash from nothing else.
+//! An indexer on Yellowstone's Rust client. It applies the stream to the accounts of the genesis or of a snapshot, and
+//! computes each block's lattice hash and bank hash from nothing else.
 
 use {
     futures_util::StreamExt,
@@ -11,7 +11,7 @@ use {
         thread::{self, JoinHandle},
         time::{Duration, Instant},
     },
-    tandem_accounts::{LtHash, account_element},
+    tandem_accounts::{Accounts, LtHash, account_element},
     tandem_bank::Bank,
     tandem_env::exit::Failure,
     tandem_lab::harness::Cluster,
@@ -62,12 +62,14 @@ pub fn one<T>(filter: T) -> HashMap<String, T> {
 impl Mirror {
     /// Subscribes from slot 1 on, with the client's own reconnection in its default settings.
     pub fn start(cluster: &Cluster, port: u16, commitment: CommitmentLevel) -> Result<Self, Failure> {
-        let genesis = cluster.genesis()?;
-        let bank = Bank::from_genesis(&genesis.config, genesis.hash).unwrap();
-        genesis.slot_zero().entries.iter().for_each(|entry| bank.register_tick(&entry.hash));
-        bank.freeze();
+        let bank = tandem_state::genesis_bank(&cluster.genesis()?, Accounts::new())?;
+        Self::start_after(&bank, port, commitment)
+    }
+
+    /// Works like `start`, from the accounts of `bank` and the slot after it.
+    pub fn start_after(bank: &Bank, port: u16, commitment: CommitmentLevel) -> Result<Self, Failure> {
         let (accounts, lattice, banks) = (HashMap::new(), LtHash::identity(), HashMap::new());
-        let mut state = State { accounts, lattice, last: (0, bank.hash()), banks };
+        let mut state = State { accounts, lattice, last: (bank.slot(), bank.hash()), banks };
         bank.scan_accounts(|_, _| true).into_iter().for_each(|(key, account)| state.store(key, account));
         let request = SubscribeRequest {
             accounts: one(Default::default()),
@@ -77,7 +79,7 @@ impl Mirror {
             blocks_meta: one(Default::default()),
             block_footer: one(SubscribeRequestFilterBlockFooter { include_certificates: Some(true) }),
             commitment: Some(commitment as i32),
-            from_slot: Some(1),
+            from_slot: Some(bank.slot() + 1),
             ..Default::default()
         };
         let (seen, (stop, stopped)) = (Arc::<Mutex<Seen>>::default(), oneshot::channel());

@@ -1,5 +1,6 @@
 //! Follows Tandem's gRPC stream through epochs, UpdateParent markers and duplicate blocks, and compares it with agave.
 
+#[allow(dead_code, reason = "the tests of the pair use the rest")]
 #[path = "../../../cluster/stream/mirror.rs"]
 mod mirror;
 
@@ -11,6 +12,7 @@ use {
     crate::{AGAVE, TANDEM, spec},
     mirror::{Mirror, MirroredBlock},
     serde_json::{Value, json},
+    std::collections::BTreeSet,
     tandem_env::exit::Failure,
     tandem_lab::{
         harness::{Ports, Stake},
@@ -25,13 +27,21 @@ fn the_stream_gives_agaves_bank_hashes_and_transactions() -> Result<(), Failure>
     let slots = std::env::var("TANDEM_TEST_SLOTS").map_or(2_000, |text| text.parse().unwrap());
     let (ports, spec) = (Ports::take(1)?, spec().epoch_slots(256).absent("lab", Stake::percent(42)));
     let spec = spec.agave(AGAVE, Stake::percent(29)).voter(TANDEM, Stake::percent(29));
+    let spec = spec.genesis_flags("--vote-commission-percentage 10");
     let spec = spec.with(AGAVE, |node| node.flags("--enable-extended-tx-metadata-storage"));
-    let peer = Peer::start(spec.with(TANDEM, |node| node.flags(&format!("--grpc-port {}", ports.first()))))?;
+    let flags = format!("--grpc-port {} --no-incremental-snapshots --snapshot-interval-slots 50", ports.first());
+    let peer = Peer::start(spec.with(TANDEM, |node| node.flags(&flags)))?;
     let cases =
         Delivery::ALL.into_iter().flat_map(|delivery| Kind::WITH_ACTIVE_GATE.map(|kind| Case { kind, delivery }));
     let (mut driver, mut windows) = (Driver::new(peer, cases.collect()), (0..).map(|window| window * WINDOW));
     while !driver.join_window(windows.next().unwrap())? {}
-    let mirror = Mirror::start(&driver.peer.cluster, ports.first(), CommitmentLevel::Processed)?;
+    let archives = driver.peer.cluster.node(TANDEM).ledger.clone();
+    while tandem_snapshot::find_highest(&archives).map_err(Failure::failed)?.is_none() {
+        driver.run_window(windows.next().unwrap(), false)?;
+    }
+    let snapshot = tandem_state::first_bank(Some(&archives), &driver.peer.cluster.genesis()?, u64::MAX, None)?.bank;
+    println!("the client starts from the snapshot of slot {}", snapshot.slot());
+    let mirror = Mirror::start_after(&snapshot, ports.first(), CommitmentLevel::Processed)?;
     for first in windows {
         if mirror.seen().blocks.len() >= slots {
             break;
@@ -69,6 +79,11 @@ fn compare(block: &MirroredBlock, agave: &Value) {
         json!([meta.blockhash, meta.parent_blockhash, meta.block_time.unwrap().timestamp, block.transactions.len()]);
     let transactions = agave["transactions"].as_array().unwrap();
     assert_eq!(ours, json!([agave["blockhash"], agave["previousBlockhash"], agave["blockTime"], transactions.len()]));
+    let ours =
+        meta.rewards.iter().flat_map(|it| &it.rewards).map(|it| json!([it.pubkey, it.lamports, it.post_balance]));
+    let theirs = agave["rewards"].as_array().unwrap().iter();
+    let theirs = theirs.map(|it| json!([it["pubkey"], it["lamports"], it["postBalance"]]).to_string());
+    assert_eq!(BTreeSet::from_iter(ours.map(|it| it.to_string())), theirs.collect(), "rewards of slot {}", meta.slot);
     for (ours, theirs) in block.transactions.iter().zip(transactions) {
         let (sent, meta) = (ours.transaction.as_ref().unwrap(), ours.meta.as_ref().unwrap());
         let message = sent.message.as_ref().unwrap();
