@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
 """Measures the secondary account indexes of Tandem and agave on the same token accounts, one node at a time.
 
-Run it as `ci/bench/snapshot indexes`. Each wallet has ten accounts, and each mint a thousand.
+Run it as `ci/bench/snapshot indexes`. Each wallet has ten accounts, and each mint a thousand. The same queries
+run twice: with the accounts on disk (cold), and then with those accounts in the page cache (warm).
 """
 
 import argparse
 import base64
 import http.client
 import json
+import os
 import random
 import re
 import signal
@@ -49,15 +51,24 @@ def time_queries(name: str, method: str, queries: list[list[object]], accounts_e
     return {f"{name}_ms_median": times[len(times) // 2], f"{name}_ms_p99": times[len(times) * 99 // 100]}
 
 
-def query(accounts: int) -> Figures:
+def evict(node: Node) -> None:
+    """Takes the node's account files out of the page cache, because the two clients leave different parts there."""
+    os.sync()
+    for path in node.ledger.glob("accounts/**/*"):
+        if path.is_file():
+            with path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def query(accounts: int, cache: str) -> Figures:
     config, rng = {"encoding": "base64", "commitment": "processed"}, random.Random(0)
     wallets = (base58(address(rng.randrange(accounts // 10), 1)) for _ in range(3_000))
     by_wallet: list[list[object]] = [[wallet, {"programId": TOKEN_PROGRAM}, config] for wallet in wallets]
     mints = (base64.b64encode(address(rng.randrange(accounts // 1_000), 2)).decode() for _ in range(200))
     filters = ([{"dataSize": 165}, {"memcmp": {"offset": 0, "bytes": mint, "encoding": "base64"}}] for mint in mints)
     by_mint: list[list[object]] = [[TOKEN_PROGRAM, config | {"filters": each}] for each in filters]
-    figures = time_queries("wallet", "getTokenAccountsByOwner", by_wallet, 10)
-    return figures | time_queries("mint", "getProgramAccounts", by_mint, 1_000)
+    figures = time_queries(f"{cache}_wallet", "getTokenAccountsByOwner", by_wallet, 10)
+    return figures | time_queries(f"{cache}_mint", "getProgramAccounts", by_mint, 1_000)
 
 
 def heap_mb(node: Node) -> float:
@@ -71,7 +82,8 @@ def measure(node: Node, accounts: int, indexes: list[str]) -> Figures:
     more = ["--no-snapshots", *(word for index in indexes for word in ("--account-index", index))]
     figures = {"load_seconds": node.start(flags + more)["seconds"], "heap_mb": heap_mb(node)}
     if indexes:
-        figures |= query(accounts)
+        evict(node)
+        figures |= query(accounts, "cold") | query(accounts, "warm")
     if node.client == "tandem":
         node.stop(signal.SIGTERM)
         figures["index_disk_mb"] = sum(run.stat().st_size for run in node.ledger.glob("accounts/*.run")) / 1e6

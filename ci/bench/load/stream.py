@@ -13,16 +13,23 @@ import json
 import os
 import subprocess
 import sys
+import time
 
-from bench import FIRST_SLOT, WARM_UP_S, Line, save
-from defi import REPLAY_THREADS, last_shred_times, quantiles, send, start_follower, start_leader, vote_times
-from node import Node
+from bench import ACCOUNTS, FIRST_SLOT, SENDER, WARM_UP_S, Line, save
+from defi import REPLAY_THREADS, last_shred_times, quantiles, start_follower, start_leader, vote_times
+from node import WORK, Node
 from store import pair_flags
 
 GRPC_PORT = 30_503
 MEMORY_MB = 256
 SUBSCRIBERS = {"one": ["1", "0", "0"], "crowd": ["4", "100", "100"]}
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
+
+
+def send(leader: Node, rate: float, seconds: float) -> None:
+    identity = leader.keys / "identity-0.json"
+    command = [SENDER, "send", "mainnet", leader.rpc_port, seconds, rate, identity, ACCOUNTS, WORK / "nonces"]
+    subprocess.run([str(word) for word in command], check=True, stdout=subprocess.DEVNULL)
 
 
 def trace_stream_stage(node: Node, *requests: int) -> None:
@@ -41,15 +48,16 @@ def measure(leader: Node, follower: Node, mode: str, rate: float, seconds: float
         clients = subprocess.Popen(command, stdout=subprocess.PIPE)
     if mode == "stopped":
         trace_stream_stage(follower, PTRACE_SEIZE, PTRACE_INTERRUPT)
-    before, lost = follower.threads(), follower.slots_lost()
-    sent = send(leader, "mainnet", rate, seconds)
+    before, lost, begin = follower.threads(), follower.slots_lost(), time.time()
+    send(leader, rate, seconds)
+    end = time.time()
     follower.wait_for_slot(leader.slot() + 2, 120)
     if mode == "stopped":
         trace_stream_stage(follower, PTRACE_DETACH)
     used = [(name, cpu_s - before.get(thread, (name, 0.0))[1]) for thread, (name, cpu_s) in follower.threads().items()]
     made, votes, ended = leader.frozen(), vote_times(follower), last_shred_times(leader)
-    slots = {slot for slot, bank in made.items() if sent.begin + WARM_UP_S <= bank.at <= sent.end}
-    landed = sum(bank.signatures for bank in made.values() if bank.at >= sent.begin)
+    slots = {slot for slot, bank in made.items() if begin + WARM_UP_S <= bank.at <= end}
+    landed = sum(bank.signatures for bank in made.values() if bank.at >= begin)
     parts = {
         "replay": sum(cpu_s for name, cpu_s in used if REPLAY_THREADS.match(name)),
         "stream": sum(cpu_s for name, cpu_s in used if name == "stream"),
@@ -73,7 +81,7 @@ def main(mode: str, rate: str = "1000", seconds: str = "60") -> None:
             follower = start_follower("ours", leader, [*grpc, *flags])
             leader.wait_for_slot(FIRST_SLOT // 2, 120)
             follower.wait_for_slot(leader.slot(), 90)
-            send(leader, "mainnet", 100, 2)
+            send(leader, 100, 2)
             line = measure(leader, follower, mode, float(rate), float(seconds))
             save({"what": "stream", "who": "ours", "load": f"mainnet, stream {mode}"} | line)
         finally:

@@ -70,7 +70,8 @@ fn the_stream_gives_agaves_bank_hashes_and_transactions() -> Result<(), Failure>
         seen.pauses.is_empty()
             && [rewards, seen.cleared_banks, seen.replaced_banks, transactions].iter().all(|it| *it > 0)
     );
-    cluster.finish()
+    // The nodes keep different versions of a skipped duplicate block. The mirror has compared all finalized blocks.
+    cluster.finish_below(snapshot.slot())
 }
 
 fn compare(block: &MirroredBlock, agave: &Value) {
