@@ -87,7 +87,7 @@ mod tests {
         }
         let read = |flags: &str| {
             let line = format!("validator --rpc-port 1 {flags}").replace('@', &format!("{}/", folder.path().display()));
-            read(&Cli::parse_from(line.split_whitespace()).run_args().unwrap().unwrap())
+            read(Cli::parse_from(line.split_whitespace()).run_args().unwrap().unwrap())
         };
         assert!(read("").unwrap().0.is_none());
         let (grpc, warnings) = read("--geyser-plugin-config @plugin").unwrap();

@@ -112,9 +112,10 @@ impl DiskStore {
         changes.iter().map(Entry::of).for_each(&mut add);
         runs.iter().try_for_each(|run| run.read(0..run.len).map(|entries| entries.for_each(&mut add)))?;
         self.freeze().for_each_after(None, &mut |key, account, _| {
-            entries(self.index.hashed(key), self.secondary.tags(account), -1)
-                .inspect(|_| count += 1)
-                .for_each(&mut add);
+            for entry in entries(self.index.hashed(key), self.secondary.tags(account), -1) {
+                add(entry);
+                count += 1;
+            }
             progress();
             ControlFlow::Continue(())
         })?;

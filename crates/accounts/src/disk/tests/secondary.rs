@@ -243,7 +243,11 @@ fn commit_for_ever() {
     let (store, mut rng) = (open_indexed(folder.as_ref()), StdRng::seed_from_u64(std::process::id().into()));
     println!("\nopened");
     thread::scope(|scope| {
-        scope.spawn(|| (0..).for_each(|_: u64| store.tend_secondary_indexes(&|| false).unwrap()));
+        scope.spawn(|| {
+            loop {
+                store.tend_secondary_indexes(&|| false).unwrap();
+            }
+        });
         for slot in 1.. {
             commit(&store, &mut rng, slot);
             match rng.random_range(0..8) {
