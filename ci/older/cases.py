@@ -133,7 +133,9 @@ def flags(session: Session, command: str) -> None:
         # The completions also have the hidden flags, which are agave's.
         names = re.findall(r"--[\w-]+", re.findall(r'opts="(.*)"', session.run("completions bash").stdout)[1])
         session.note(case, names)
-        session.note("keys of --config", known_keys(session, [name[2:] for name in names]))
+        # An older key may have become an alias, which the completions leave out.
+        keys = {*(name[2:] for name in names), *session.expected_of("keys of --config")}
+        session.note("keys of --config", known_keys(session, sorted(keys)))
     # A flag that `--help` no longer shows may still be accepted.
     for name in [fact for fact in session.expected_of(case) if re.fullmatch(r"-[\w-]+", fact)]:
         if "unexpected argument" not in session.run(f"{command} {name} --help --help").stderr:
