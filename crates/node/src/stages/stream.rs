@@ -1,7 +1,8 @@
 //! Carries the events of replay, the producer and the follower into the log that gRPC subscribers read.
 //!
-//! Those stages only offer events to a link, and never wait for it. This stage has their priority, because it shares
-//! the link's lock with them. It only moves pointers: subscribers filter and encode on their own threads.
+//! Replay, the producer and the follower put events into a bounded channel, which drops them when it is full. The
+//! stream stage shares that channel's lock with replay, so it runs at replay's priority. Subscribers filter and encode
+//! the updates on their own threads.
 
 use {
     crate::{

@@ -34,7 +34,7 @@ pub struct Seen {
     pub cleared_banks: usize,
     /// Counts the frozen banks whose slot has got another one.
     pub replaced_banks: usize,
-    /// For each reconnect, this holds the time from the last update before it to the first new block after it.
+    /// Holds the gRPC client's pauses, each from its last update before a disconnect to the next finalized block.
     pub pauses: Vec<Duration>,
 }
 
