@@ -4,8 +4,8 @@
 //! should_insert_data_shred, check_*_chained_merkle_root_consistency, v4.4.0). Signatures were verified before.
 //!
 //! Sets that are not chained to each other are kept, as agave keeps them: what that makes of the block hangs on features, which
-//! are not known here (`InsertReport::chain_broken`). Refused, they would be asked for again for ever, of a block that a cluster
-//! without those features votes for.
+//! are not known here (`ShredForm::unchained_set`). Refused, they would be asked for again for ever, of a block that a
+//! cluster without those features votes for.
 
 use {
     crate::{
@@ -28,6 +28,8 @@ pub(crate) struct SlotInsert<'a> {
     pub root: Slot,
     /// Each set is checked by the rules of SIMD-0504 when it completes.
     pub is_strict: bool,
+    /// The slot is fetched again, so its shreds are kept even if they name different parents.
+    pub is_refetched: bool,
     pub told: &'a mut BTreeSet<(Slot, ConflictKind)>,
     /// Data shreds of this slot that memory does not have any more.
     pub read: &'a dyn Fn(u32) -> Option<Shred>,
@@ -104,6 +106,9 @@ impl SlotInsert<'_> {
             return Err(Refusal::Conflict(ConflictKind::LastIndex, self.find(state.received() - 1).map(Box::new)));
         }
         let Some(parent) = shred.parent_slot() else { return Err(Refusal::Reject(Rejection::Parent)) };
+        if self.is_refetched && state.present.contains(0) {
+            return Ok(());
+        }
         let genesis = shred.slot() == 0 && parent == 0 && self.root == 0;
         if !genesis && (parent < self.root || parent >= shred.slot()) {
             return Err(Refusal::Reject(Rejection::Rooted));

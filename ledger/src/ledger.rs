@@ -49,6 +49,9 @@ pub struct Ledger {
     pub(crate) kept: Option<Kept>,
     pool: Option<Arc<ThreadPool>>,
     strict_from: Option<Slot>,
+    /// The slots that were purged for the cluster's version. That version is stored whatever its form, because replay
+    /// must be able to execute it.
+    refetched: BTreeSet<Slot>,
     _lock: File,
 }
 
@@ -83,6 +86,7 @@ impl Ledger {
             own_open: BTreeSet::new(),
             pool: None,
             strict_from: None,
+            refetched: BTreeSet::new(),
             _lock: lock,
         };
         Ok((ledger, reader))
@@ -177,6 +181,7 @@ impl Ledger {
         }
         self.told = self.told.split_off(&(slot, ConflictKind::Root));
         self.own_open = self.own_open.split_off(&slot);
+        self.refetched = self.refetched.split_off(&slot);
         for passed in self.code.keys().copied().take_while(|held| *held <= slot).collect::<Vec<_>>() {
             self.drop_code(passed);
         }
@@ -218,6 +223,7 @@ impl Ledger {
             state,
             root,
             is_strict: self.is_strict(slot, source),
+            is_refetched: self.refetched.contains(&slot),
             told: &mut self.told,
             read: &read,
             report: &mut *report,

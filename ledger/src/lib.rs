@@ -43,7 +43,7 @@ pub use {
     reader::LedgerReader,
     report::{ConflictKind, DuplicateEvidence, InsertReport, Progress, Rejection},
     source::Source,
-    state::SlotMeta,
+    state::{ShredForm, SlotMeta},
     strict::{FecCheckError, InvalidFecSet},
     syncer::LedgerSyncer,
     update_parent::{ParentUpdate, UpdateParentError},

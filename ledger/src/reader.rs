@@ -5,7 +5,7 @@ use {
         report::Progress,
         shared::Shared,
         slot_file,
-        state::{SlotMeta, SlotState, first_of_set},
+        state::{ShredForm, SlotMeta, SlotState, first_of_set},
         update_parent::{ParentUpdate, UpdateParentError},
     },
     std::{path::PathBuf, sync::Arc},
@@ -52,10 +52,19 @@ impl LedgerReader {
         self.shared.with(slot, SlotState::progress)?
     }
 
-    /// Returns the block's change of parent, or why its UpdateParent marker makes it dead. While the slot is not
-    /// complete, a later shred may still bring a marker, or make one invalid.
-    pub fn parent_update(&self, slot: Slot) -> Result<Option<ParentUpdate>, UpdateParentError> {
-        self.shared.with(slot, SlotState::parent_update).unwrap_or(Ok(None))
+    /// Returns the block's last change of parent, valid or not. A later shred may still bring a marker.
+    pub fn parent_update(&self, slot: Slot) -> Option<ParentUpdate> {
+        self.shared.with(slot, SlotState::parent_update)?
+    }
+
+    /// Returns the first rule that the block's UpdateParent markers break. A later shred may still break one.
+    pub fn check_parent_update(&self, slot: Slot) -> Result<(), UpdateParentError> {
+        self.shared.with(slot, SlotState::check_parent_update).unwrap_or(Ok(()))
+    }
+
+    /// Returns the form of a complete block's shreds.
+    pub fn shred_form(&self, slot: Slot) -> Option<ShredForm> {
+        self.shared.with(slot, SlotState::shred_form)?
     }
 
     /// Returns the components from number `from` on, as far as they are there without gaps. In a block with an
@@ -109,8 +118,7 @@ impl LedgerReader {
 
     /// Of a complete block: the roots of its sets, in their order.
     pub fn set_roots(&self, slot: Slot) -> Option<Vec<Hash>> {
-        self.shared
-            .with(slot, |state| state.is_complete().then(|| state.sets.values().map(|set| set.root).collect()))?
+        self.shared.with(slot, |state| Some(state.block_sets()?.map(|(_, set)| set.root).collect()))?
     }
 
     /// What the block is chained to, once a shred of its first set is here.

@@ -19,8 +19,7 @@ pub struct InsertReport {
     /// Slots that got data shreds, ascending.
     pub slots: Vec<Progress>,
     pub conflicts: Vec<DuplicateEvidence>,
-    /// Slots with a set that is not chained to its neighbour. It is kept; where features say so, the block is dead (agave
-    /// core/src/window_service.rs: run_check_duplicate, v4.4.0). Agave has no gossip proof for this either.
+    /// Slots with a set that is not chained to its neighbour. The set is kept, and replay judges the block.
     pub chain_broken: BTreeSet<Slot>,
     /// Slots that this insert marked dead, each with a FEC set that breaks SIMD-0504.
     pub invalid_sets: BTreeMap<Slot, InvalidFecSet>,

@@ -35,12 +35,26 @@ impl SlotMeta {
     }
 }
 
+/// The properties of a complete block's shreds that replay judges by the feature gates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShredForm {
+    pub data_shreds: u32,
+    /// The first FEC set whose chained Merkle root is not the root of the set before it.
+    pub unchained_set: Option<u32>,
+    /// A Merkle proof is not that of a set with 64 leaves.
+    pub has_odd_proof: bool,
+    pub has_several_parents: bool,
+    pub has_header_in_first_shred: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct SlotState {
     pub slot: Slot,
     /// The parent that the shreds name. `replay_parent` returns the one that the block is executed on.
     pub parent: Option<Slot>,
     markers: ParentMarkers,
+    has_odd_proof: bool,
+    has_several_parents: bool,
     pub first_shred_at: UnixMillis,
     pub present: Bits,
     /// Shreds that end a component.
@@ -71,6 +85,8 @@ impl SlotState {
             slot,
             parent: None,
             markers: ParentMarkers::default(),
+            has_odd_proof: false,
+            has_several_parents: false,
             first_shred_at,
             present: Bits::default(),
             ends: Bits::default(),
@@ -105,6 +121,8 @@ impl SlotState {
             self.last_index = Some(index);
         }
         self.parent = self.parent.or(shred.parent_slot());
+        self.has_several_parents |= self.parent != shred.parent_slot();
+        self.has_odd_proof |= !shred.header().has_full_proof();
         self.markers.add(shred);
         if self.consumed == index {
             self.consumed = self.present.first_zero(index);
@@ -143,14 +161,38 @@ impl SlotState {
         self.present.count(range_of_set(first))
     }
 
-    /// Returns the block's change of parent, or why its UpdateParent marker makes it dead.
-    pub fn parent_update(&self) -> Result<Option<ParentUpdate>, UpdateParentError> {
-        self.parent.map_or(Ok(None), |parent| self.markers.update(self.slot, parent, &self.ends))
+    /// Returns the block's last change of parent, valid or not.
+    pub fn parent_update(&self) -> Option<ParentUpdate> {
+        self.markers.update(self.slot, self.parent?, &self.ends)
+    }
+
+    /// Returns the first rule that the block's UpdateParent markers break.
+    pub fn check_parent_update(&self) -> Result<(), UpdateParentError> {
+        self.parent.map_or(Ok(()), |parent| self.markers.check(self.slot, parent, &self.ends))
+    }
+
+    /// Returns the form of a complete block's shreds.
+    pub fn shred_form(&self) -> Option<ShredForm> {
+        let sets = self.block_sets()?;
+        let unchained = sets.clone().zip(sets.skip(1)).find(|((_, before), (_, set))| set.chained != before.root);
+        Some(ShredForm {
+            data_shreds: self.last_index? + 1,
+            unchained_set: unchained.map(|(_, (index, _))| *index),
+            has_odd_proof: self.has_odd_proof,
+            has_several_parents: self.has_several_parents,
+            has_header_in_first_shred: self.markers.has_header(),
+        })
+    }
+
+    /// Returns the FEC sets of a complete block. A leader may sign coding shreds beyond its end, which are no part of
+    /// it.
+    pub fn block_sets(&self) -> Option<impl Iterator<Item = (&u32, &SetState)> + Clone> {
+        Some(self.sets.range(..=self.last_index.filter(|_| self.is_complete())?))
     }
 
     /// Returns the parent that the block is executed on.
     pub fn replay_parent(&self) -> Option<Slot> {
-        self.parent_update().ok().flatten().map(|update| update.marker.parent).or(self.parent)
+        self.parent_update().map(|update| update.marker.parent).or(self.parent)
     }
 
     /// Returns how much of the block can be replayed, or `None` before its first data shred.
@@ -166,7 +208,7 @@ impl SlotState {
     /// Returns the shred ranges of the components to replay. Those before an UpdateParent marker are left out, but
     /// their shreds must be there: another marker may be among them.
     pub fn components(&self) -> impl Iterator<Item = Range<u32>> + '_ {
-        let mut start = self.parent_update().ok().flatten().map_or(0, |update| update.shred_index);
+        let mut start = self.parent_update().map_or(0, |update| update.shred_index);
         self.ends.ones(start.min(self.consumed)..self.consumed).map(move |last| {
             let range = start..last + 1;
             start = last + 1;

@@ -60,16 +60,27 @@ impl ParentMarkers {
         self.candidates.remove(&index);
     }
 
-    /// Returns the slot's change of parent, as far as the shreds so far show it. `component_ends` has the shreds with
-    /// the data-complete flag.
-    pub fn update(
-        &self,
-        slot: Slot,
-        old_parent: Slot,
-        component_ends: &Bits,
-    ) -> Result<Option<ParentUpdate>, UpdateParentError> {
-        let mut markers = self.candidates.iter().filter(|(index, _)| component_ends.contains(**index - 1));
-        let Some((&shred_index, &marker)) = markers.next() else { return Ok(None) };
+    /// Returns true if shred 0 holds a whole header.
+    pub fn has_header(&self) -> bool {
+        self.header.is_some()
+    }
+
+    /// Returns the slot's last change of parent, valid or not, as far as the shreds so far show it. `component_ends`
+    /// has the shreds with the data-complete flag.
+    pub fn update(&self, slot: Slot, old_parent: Slot, component_ends: &Bits) -> Option<ParentUpdate> {
+        let (shred_index, marker) = self.markers(component_ends).last().filter(|(_, marker)| marker.parent < slot)?;
+        Some(ParentUpdate { marker, shred_index, old_parent })
+    }
+
+    fn markers(&self, component_ends: &Bits) -> impl Iterator<Item = (u32, UpdateParent)> {
+        let candidates = self.candidates.iter().map(|(index, marker)| (*index, *marker));
+        candidates.filter(|(index, _)| component_ends.contains(index - 1))
+    }
+
+    /// Returns the first rule that the slot's UpdateParent markers break.
+    pub fn check(&self, slot: Slot, old_parent: Slot, component_ends: &Bits) -> Result<(), UpdateParentError> {
+        let mut markers = self.markers(component_ends);
+        let Some((_, marker)) = markers.next() else { return Ok(()) };
         if !slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) {
             return Err(UpdateParentError::NotFirstInWindow);
         }
@@ -84,7 +95,7 @@ impl ParentMarkers {
                 Err(UpdateParentError::HeaderMismatch { header: header.parent, shreds: old_parent })
             }
             Some(header) if header == marker.as_header() => Err(UpdateParentError::SameParent),
-            Some(_) | None => Ok(Some(ParentUpdate { marker, shred_index, old_parent })),
+            Some(_) | None => Ok(()),
         }
     }
 }

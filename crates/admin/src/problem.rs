@@ -89,11 +89,13 @@ pub enum ProblemKind {
     FeatureUnsupported,
     /// The identity has voted for blocks that neither this node nor its peers have, as after a power cut of all.
     VotedBlocksMissing,
+    /// The cluster has finalized a block that breaks one of this version's rules of form.
+    BlockRuleWaived,
 }
 
 impl ProblemKind {
     /// Lists every kind, for the metric that has one series for each.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -112,6 +114,7 @@ impl ProblemKind {
         Self::NewerRelease,
         Self::FeatureUnsupported,
         Self::VotedBlocksMissing,
+        Self::BlockRuleWaived,
     ];
 
     /// Returns the name used in JSON and as a metric label.
@@ -135,6 +138,7 @@ impl ProblemKind {
             Self::NewerRelease => "newer_release",
             Self::FeatureUnsupported => "feature_unsupported",
             Self::VotedBlocksMissing => "voted_blocks_missing",
+            Self::BlockRuleWaived => "block_rule_waived",
         }
     }
 
@@ -144,7 +148,7 @@ impl ProblemKind {
             Self::PortUnreachable | Self::WrongAddress | Self::StoreSlow => true,
             Self::VotesNotLanding | Self::LeaderSlotsLost => true,
             Self::CannotCatchUp | Self::WrongShredVersion => true,
-            Self::NewerRelease | Self::FeatureUnsupported => false,
+            Self::NewerRelease | Self::FeatureUnsupported | Self::BlockRuleWaived => false,
             Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
             Self::BlockEngineDisconnected | Self::BamDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => {
                 false

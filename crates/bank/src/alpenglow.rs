@@ -75,13 +75,20 @@ impl Bank {
     /// Takes in what the block's leader says at its end: after all transactions, before the tick. Whether the bank hash is as it says, the caller sees
     /// once the bank is frozen.
     pub fn apply_footer(&self, footer: &Footer, shred_version: u16) -> Result<(), FooterError> {
-        self.apply_votes(footer.time_ns, self.votes_of(footer, shred_version, Verify::Signatures)?)
+        self.check_footer(footer, shred_version, Verify::Signatures)?;
+        self.apply_votes(footer.time_ns, self.votes_of(footer)?)
     }
 
-    /// The same, if the footer's votes were looked at before (`votes_of`).
+    /// Checks a footer's time and certificates. No transaction of the block changes the result.
+    pub fn check_footer(&self, footer: &Footer, shred_version: u16, verify: Verify) -> Result<(), FooterError> {
+        self.checked_time(footer.time_ns).ok_or(FooterError::Time)?;
+        self.check_certificates(footer, shred_version, verify)
+    }
+
+    /// Applies a footer's time and votes without the checks of `check_footer`.
     pub fn apply_votes(&self, time_ns: u64, votes: FooterVotes) -> Result<(), FooterError> {
         let _open = self.hold_open().expect("invariant: a footer comes before the bank is frozen");
-        let time_ns = self.checked_time(time_ns).ok_or(FooterError::Time)?;
+        let time_ns = i64::try_from(time_ns).map_err(|_| FooterError::Time)?;
         // A leader may try another footer if this one fails, so the time comes after all that can.
         self.record_votes(&votes, time_ns)?;
         // Nobody takes in two.

@@ -19,10 +19,10 @@ impl Bank {
         Self::child_in(parent.chain.clone(), parent, slot)
     }
 
-    /// The same block, and a hard fork with it: the cluster is to be restarted on this one. All that descends from it knows of the fork.
-    pub fn child_at_fork(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
+    /// Works like `child`, and adds hard forks at `slot` or later for a restart of the cluster.
+    pub fn child_with_forks(parent: &Arc<Bank>, slot: Slot, hard_forks: &[Slot]) -> Arc<Bank> {
         let mut chain = Chain::clone(&parent.chain);
-        chain.hard_forks.register(slot);
+        hard_forks.iter().for_each(|fork| chain.hard_forks.register(*fork));
         Self::child_in(Arc::new(chain), parent, slot)
     }
 

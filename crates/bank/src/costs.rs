@@ -1,14 +1,14 @@
 //! What a block may cost (protocol.md 8.3).
 
 use {
-    crate::{Bank, PreparedTx},
+    crate::{Bank, DeadBlock, PreparedTx},
     agave_feature_set::{FeatureSet, raise_block_limits_to_100m},
     solana_account::ReadableAccount,
     solana_cost_model::{cost_model::CostModel, transaction_cost::TransactionCost},
     solana_runtime_transaction::{transaction_meta::TransactionMeta, transaction_with_meta::writable_accounts},
     solana_svm_transaction::svm_message::{SVMMessage, SVMStaticMessage},
     solana_transaction_error::TransactionError,
-    std::sync::Arc,
+    std::sync::{Arc, OnceLock},
     tandem_epoch::CostLimits,
 };
 
@@ -36,6 +36,9 @@ pub struct RequestedCost {
     cost: TransactionCost,
     features: Arc<FeatureSet>,
 }
+
+/// Lets a replayed block exceed the cost limits, and keeps the first excess.
+pub(crate) type CostWaiver = OnceLock<DeadBlock>;
 
 impl Bank {
     /// `None` if its compute budget cannot be read: it could never be processed.

@@ -4,6 +4,7 @@ use {
     crate::{
         Bank, CommitInfo, DeadBlock, PreparedTx, RequestedCost, TransactionBalances, Verify,
         checks::{AGE_MAX, CheckRules},
+        costs::CostWaiver,
         engine_shim::batch_gates::BatchGates,
         program_data::Floored,
     },
@@ -189,26 +190,37 @@ impl Bank {
         for (tx, result) in txs.iter().zip(batch.processed()) {
             result.map_err(|error| DeadBlock::Transaction { signature: *tx.signature(), error: error.clone() })?;
         }
-        self.commit_and_charge(batch).into_iter().collect()
+        self.commit_and_charge(batch, None).into_iter().collect()
     }
 
     /// Transactions of any entries, as if each ran by itself. One result for each.
-    pub(crate) fn execute_in_turn(&self, txs: &[PreparedTx]) -> Vec<Result<CommitInfo, DeadBlock>> {
+    pub(crate) fn execute_in_turn(
+        &self,
+        txs: &[PreparedTx],
+        waiver: Option<&CostWaiver>,
+    ) -> Vec<Result<CommitInfo, DeadBlock>> {
         let batch = self.execute(txs, Mode::Replay);
         if txs.len() == 1 || batch.processed().all(|result| result.is_ok()) {
-            return self.commit_and_charge(batch);
+            return self.commit_and_charge(batch, waiver);
         }
         // It may be the batch that was in its way, and the leader did not make that.
         drop(batch);
-        txs.chunks(1).flat_map(|alone| self.execute_in_turn(alone)).collect()
+        txs.chunks(1).flat_map(|alone| self.execute_in_turn(alone, waiver)).collect()
     }
 
-    fn commit_and_charge(&self, batch: ExecutedBatch<'_>) -> Vec<Result<CommitInfo, DeadBlock>> {
+    fn commit_and_charge(
+        &self,
+        batch: ExecutedBatch<'_>,
+        waiver: Option<&CostWaiver>,
+    ) -> Vec<Result<CommitInfo, DeadBlock>> {
         let charged = batch.txs.iter().zip(self.commit(batch)).map(|(tx, committed)| {
             let signature = *tx.signature();
             let info = committed.map_err(|error| DeadBlock::Transaction { signature, error })?;
-            self.charge(tx, info.compute_units, info.loaded_accounts_bytes)
-                .map_err(|error| DeadBlock::Cost { signature, error })?;
+            if let Err(error) = self.charge(tx, info.compute_units, info.loaded_accounts_bytes) {
+                let excess = DeadBlock::Cost { signature, error };
+                let Some(waiver) = waiver else { return Err(excess) };
+                waiver.get_or_init(|| excess);
+            }
             Ok(info)
         });
         charged.collect()

@@ -20,10 +20,17 @@ use {
         gate_ids::{INTEGER_INFLATION, WITHDRAWN},
         inflation_years, with_double_disinflation,
     },
-    tandem_types::Pubkey,
+    tandem_types::{Pubkey, Slot},
 };
 
 impl Bank {
+    /// Returns true if a gate's rules for shreds hold in `slot`, which they do from the epoch after its activation
+    /// (ledger/src/shred/filter.rs: check_feature_activation, v4.4.0).
+    pub fn is_in_force_for_shreds(&self, gate: &Pubkey, slot: Slot) -> bool {
+        let schedule = self.epoch_schedule();
+        self.features.activated_slot(gate).is_some_and(|since| schedule.get_epoch(since) < schedule.get_epoch(slot))
+    }
+
     /// The features whose accounts say so, and those that wait for the next epoch. With `with_pending` the waiting ones
     /// count as active from this slot on.
     pub(crate) fn active_features(&self, with_pending: bool) -> (FeatureSet, BTreeSet<Pubkey>) {

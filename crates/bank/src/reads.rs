@@ -216,16 +216,6 @@ impl Bank {
         self.chain.hard_forks.iter().map(|(slot, count)| (*slot, *count as u64)).collect()
     }
 
-    /// Those before this block. Who made it did not know of one at its own slot, nor did those whose votes are in it.
-    pub fn hard_forks_before(&self) -> Vec<(Slot, u64)> {
-        self.hard_forks().into_iter().filter(|(slot, _)| *slot < self.slot).collect()
-    }
-
-    /// The cluster was restarted on this block, or is to be: its hash is another one than its leader had.
-    pub fn is_at_fork(&self) -> bool {
-        self.hard_forks().last().is_some_and(|(slot, _)| *slot == self.slot)
-    }
-
     /// The bank hash of a slot on the way to this bank, as the chain itself remembers it: of the last 512 blocks.
     pub fn slot_hash(&self, slot: Slot) -> Option<Hash> {
         if slot == self.slot {

@@ -46,6 +46,16 @@ impl BlockExecution {
         Self { bank: bank.clone(), workers: Workers::new(bank, verify_batch), preparing: Duration::ZERO }
     }
 
+    /// Lets the block exceed the cost limits.
+    pub fn waive_cost_limits(&mut self) {
+        self.workers.cost_waiver().get_or_init(Default::default);
+    }
+
+    /// Returns the first excess that `waive_cost_limits` has let through.
+    pub fn cost_excess(&self) -> Option<DeadBlock> {
+        self.workers.cost_waiver().get()?.get().cloned()
+    }
+
     /// Starts to execute the next entries, and counts their ticks. Returns the next transactions that have finished, in
     /// their order. It waits for the others only at the block's last tick, or to find the first fault.
     ///

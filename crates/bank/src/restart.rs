@@ -45,7 +45,7 @@ impl Bank {
     /// Returns the frozen child of `parent` that has the changes, only ticks, and a hard fork. Its hash depends on
     /// nothing but the arguments. Its features are still the parent's, so it is only good for writing a snapshot.
     pub fn restart_child(parent: &Arc<Bank>, changes: &RestartChanges) -> Result<Arc<Bank>, RestartError> {
-        let bank = Self::child_at_fork(parent, parent.slot + 1);
+        let bank = Self::child_with_forks(parent, parent.slot + 1, &[parent.slot + 1]);
         let account = |key: &Pubkey| bank.account(key).ok_or(RestartError::NoAccount(*key));
         for id in &changes.deactivated_features {
             feature::state::from_account(&account(id)?).ok_or(RestartError::NotAFeature(*id))?;

@@ -101,7 +101,7 @@ pub enum MarkedError {
     Marker,
     #[error("the block does not begin with its parent")]
     NoHeader,
-    #[error("something else than what comes next in a block")]
+    #[error("its components are not in the order header, entries, footer, tick")]
     Order,
     #[error("a tick among the entries, or an entry that is not one hash after the last")]
     Hashes,
@@ -116,12 +116,12 @@ impl MarkedReader {
         Ok((Self { behind: Behind::HeaderOrEntries }, marker))
     }
 
-    /// The next part. After an error the block is dead.
+    /// The next part. An error leaves the reader as it was.
     pub fn read(&mut self, component: &[u8]) -> Result<MarkedPart, MarkedError> {
         let part = match (self.behind, Part::read(component)?) {
             (Behind::Nothing, Part::Header(header)) => MarkedPart::Header(header),
-            (_, Part::UpdateParent(_)) => return Err(MarkedError::MisplacedUpdateParent),
             (Behind::Nothing, _) => return Err(MarkedError::NoHeader),
+            (_, Part::UpdateParent(_)) => return Err(MarkedError::MisplacedUpdateParent),
             (Behind::HeaderOrEntries, Part::Footer(footer)) => MarkedPart::Footer(footer),
             (Behind::HeaderOrEntries, Part::Entries(entries)) => {
                 if entries.iter().any(|entry| entry.is_tick() || entry.num_hashes != 1) {
@@ -142,10 +142,13 @@ impl MarkedReader {
         };
         Ok(part)
     }
+}
 
-    /// Whether everything was there.
-    pub fn is_at_end(&self) -> bool {
-        self.behind == Behind::Tick
+impl MarkedPart {
+    /// Returns the entries of a component that `MarkedReader` has refused for its place or its hash counts. They may
+    /// include ticks. Returns `None` for a marker.
+    pub fn out_of_order(component: &[u8]) -> Option<Self> {
+        decode_entries(component).ok().map(Self::Entries)
     }
 }
 

@@ -52,7 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         if let Ok((size, from)) = socket.recv_from(&mut buffer) {
             let packet = Packet { from, bytes: buffer[..size].to_vec() };
             if fetcher.is_answer(&packet) {
-                fetcher.take_answer(packet, &mut out);
+                fetcher.take_answer(packet, |_leader_is_unknown| true, &mut out);
             } else {
                 fetcher.pinged(from);
                 client.handle(now(), wall_clock(), ClientEvent::Packet(packet), &key, &mut out);

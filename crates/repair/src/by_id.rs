@@ -12,12 +12,14 @@ use {
         net::SocketAddr,
         time::Duration,
     },
-    tandem_shred::{DATA_SHREDS_PER_SET, SetRoot, Shred, proves_parent, proves_set_root},
-    tandem_types::{BlockId, Pubkey, Slot, Tick, UnixMillis},
+    tandem_shred::{DATA_SHREDS_PER_SET, Reject, SetRoot, Shred, proves_parent, proves_set_root},
+    tandem_types::{Block, BlockId, Hash, Pubkey, Slot, Tick, UnixMillis},
     tandem_wire::repair::{BlockIdResponse, Nonce, RepairRequest, RequestHeader, RequestKind, split_nonce},
 };
 
 pub struct BlockFetcher {
+    /// The cluster requires Merkle proofs of 6 nodes (`enforce_correct_proof_size`), so a root fixes each data shred.
+    pub enforces_proof_length: bool,
     rng: ChaChaRng,
     peers: Peers,
     wanted: BTreeMap<(Slot, BlockId), Parts>,
@@ -40,9 +42,22 @@ struct Parts {
     /// Of each of its sets, as far as it is known. Empty: not even their number is.
     roots: Vec<Option<SetRoot>>,
     shreds: BTreeMap<u32, Shred>,
+    /// The reason why a shred that the block's id proves cannot be parsed.
+    unreadable: Option<Reject>,
 }
 
 impl Parts {
+    /// Lets proofs of 6 nodes displace all others in their set, and returns whether `shred` may be kept. A leader can
+    /// hide a second data shred for one index among the coding shreds, under a proof of another length.
+    fn prefer_full_proofs(&mut self, shred: &Shred) -> bool {
+        let set = shred.fec_set_index()..shred.fec_set_index() + DATA_SHREDS_PER_SET as u32;
+        if shred.header().has_full_proof() {
+            self.shreds.extract_if(set, |_, known| !known.header().has_full_proof()).for_each(drop);
+            return true;
+        }
+        !self.shreds.range(set).any(|(_, known)| known.header().has_full_proof())
+    }
+
     fn is_whole(&self) -> bool {
         !self.roots.is_empty() && self.shreds.len() == self.roots.len() * DATA_SHREDS_PER_SET
     }
@@ -71,6 +86,7 @@ impl BlockFetcher {
     /// `seed`: for whom is asked what, and under which nonces.
     pub fn new(seed: [u8; 32]) -> Self {
         Self {
+            enforces_proof_length: false,
             rng: ChaChaRng::from_seed(seed),
             peers: Peers::default(),
             wanted: BTreeMap::new(),
@@ -91,6 +107,11 @@ impl BlockFetcher {
             self.wanted.entry((slot, id)).or_default();
             self.next_pass.get_or_insert(now);
         }
+    }
+
+    /// Returns the wanted blocks that have a shred which this version cannot parse.
+    pub fn unreadable(&self) -> impl Iterator<Item = (Block, Reject)> {
+        self.wanted.iter().filter_map(|(&(slot, id), parts)| Some((Block { slot, id }, parts.unreadable?)))
     }
 
     /// Of these slots nothing is wanted any more.
@@ -150,8 +171,8 @@ impl BlockFetcher {
         self.next_pass = (!self.wanted.is_empty()).then(|| now + PASS_EVERY);
     }
 
-    /// Of a packet that `is_answer`.
-    pub fn take_answer(&mut self, packet: Packet, out: &mut Vec<Effect>) {
+    /// Handles a packet that `is_answer`. `is_signed` verifies the leader's signature, which no block id covers.
+    pub fn take_answer(&mut self, packet: Packet, is_signed: impl Fn(&Shred) -> bool, out: &mut Vec<Effect>) {
         let Some((answer, question)) =
             split_nonce(&packet.bytes).and_then(|(answer, nonce)| Some((answer, self.asked.remove(&nonce)?)))
         else {
@@ -160,7 +181,7 @@ impl BlockFetcher {
         };
         let Question { kind, peer, .. } = question;
         self.waiting.remove(&kind);
-        if self.learn(kind, answer).is_none() {
+        if self.learn(kind, answer, is_signed).is_none() {
             self.peers.missed(&peer);
             out.push(Effect::Counted(Reason::WrongAnswer));
             return;
@@ -172,7 +193,7 @@ impl BlockFetcher {
     }
 
     /// `None`: it is not what was asked for, or nobody wants it any more.
-    fn learn(&mut self, kind: RequestKind, answer: &[u8]) -> Option<()> {
+    fn learn(&mut self, kind: RequestKind, answer: &[u8], is_signed: impl Fn(&Shred) -> bool) -> Option<()> {
         match kind {
             RequestKind::ParentAndFecSetCount { slot, block } => {
                 let BlockIdResponse::ParentFecSetCount { fec_set_count, parent, parent_id, proof } =
@@ -198,12 +219,27 @@ impl BlockFetcher {
                 *parts.roots.get_mut(set as usize)? = Some(root);
             }
             RequestKind::WindowIndexForBlockId { slot, shred_index, block } => {
-                let shred = Shred::parse_slice(answer).ok()?;
                 let parts = self.wanted.get_mut(&(slot, block))?;
                 let root = (*parts.roots.get(shred_index as usize / DATA_SHREDS_PER_SET)?)?;
+                let is_root = |hash: Hash| hash.as_ref().starts_with(&root);
+                let parsed = Shred::parse_slice(answer).inspect_err(|reject| {
+                    if self.enforces_proof_length && Shred::root_of_unparsed(answer, shred_index).is_some_and(is_root) {
+                        parts.unreadable = Some(*reject);
+                    }
+                });
+                let shred = parsed.ok()?;
                 // The root covers all of the shred but its leader's signature.
                 let is_it = shred.is_data() && shred.slot() == slot && shred.index() == shred_index;
-                if !is_it || shred.merkle_root().to_bytes()[..root.len()] != root {
+                if !is_it || !is_root(shred.merkle_root()) {
+                    return None;
+                }
+                // A leader can make several valid signatures for one FEC set, so each different one is verified.
+                let signed = |shred: &Shred| (shred.signature(), shred.merkle_root());
+                let known = parts.shreds.range(shred.fec_set_index()..).next();
+                if known.is_none_or(|(_, known)| signed(known) != signed(&shred)) && !is_signed(&shred) {
+                    return None;
+                }
+                if self.enforces_proof_length && !parts.prefer_full_proofs(&shred) {
                     return None;
                 }
                 parts.shreds.insert(shred_index, shred);
@@ -227,122 +263,4 @@ const AT_ONCE: usize = 2;
 const WANTED_MAX: usize = 8;
 
 #[cfg(test)]
-mod tests {
-    use {
-        super::*,
-        crate::{RepairServer, ServerEvent, ShredSource, testing::Key},
-        std::convert::Infallible,
-        tandem_shred::{BlockTree, Cursor, Shredder},
-        tandem_types::Hash,
-        tandem_wire::{
-            ping::Pong,
-            repair::{PING_RESPONSE_BYTES, RepairResponse},
-        },
-    };
-
-    /// Who has one block, of slot 9.
-    struct Shelf(BlockTree, Vec<Shred>);
-
-    impl Shelf {
-        fn new(fill: u8) -> Self {
-            let leader = Key::new(9);
-            let sign = |root: &Hash| Ok::<_, Infallible>(tandem_types::Signer::sign_message(&leader.0, root.as_ref()));
-            let parent = BlockId(Hash::new_from_array([2; 32]));
-            let shredder = Shredder::new(9, 8, 1, 0).unwrap();
-            let data = shredder.make(sign, Cursor::start(parent), &vec![fill; 70_000], true).unwrap().data;
-            let roots: Vec<Hash> = data.chunks(DATA_SHREDS_PER_SET).map(|set| set[0].merkle_root()).collect();
-            assert!(roots.len() > 2);
-            Self(BlockTree::new(&roots, 8, parent), data)
-        }
-    }
-
-    impl ShredSource for Shelf {
-        fn shred(&mut self, _: Slot, index: u64) -> Option<Vec<u8>> {
-            Some(self.1.get(index as usize)?.payload().to_vec())
-        }
-
-        fn highest(&mut self, _: Slot) -> Option<Vec<u8>> {
-            None
-        }
-
-        fn parent(&mut self, _: Slot) -> Option<Slot> {
-            None
-        }
-
-        fn tree(&mut self, _: Slot) -> Option<BlockTree> {
-            Some(self.0.clone())
-        }
-    }
-
-    fn addr(n: usize) -> SocketAddr {
-        ([10, 0, 0, n as u8], 8_000).into()
-    }
-
-    /// One peer has the other version, and of all that the right one says each seventh answer is damaged.
-    #[test]
-    fn the_right_one_of_two_blocks_comes_whole() {
-        let (me, wall) = (Key::new(3), UnixMillis(77));
-        let mut peers = [1, 2].map(|n| (Key::new(n), Shelf::new(n), RepairServer::new([n; 32])));
-        let mut fetcher = BlockFetcher::new([6; 32]);
-        let known = |(n, (key, ..)): (usize, &(Key, Shelf, RepairServer))| RepairPeer {
-            pubkey: key.pubkey(),
-            addr: addr(n),
-            stake: 1,
-            lowest_slot: 0,
-        };
-        fetcher.set_peers(peers.iter().enumerate().map(known).collect());
-        let (mut now, wanted) = (Tick::from_millis(1_000), peers[1].1.0.id());
-        fetcher.want(now, 9, wanted);
-        let (mut answers, mut wrong) = (0, 0);
-        for _ in 0..3_000 {
-            now = now + PASS_EVERY;
-            let mut todo = Vec::new();
-            fetcher.ask(now, wall, &me, &mut todo);
-            while let Some(effect) = todo.pop() {
-                let (to, bytes) = match effect {
-                    Effect::Send { to, bytes } => (to, bytes),
-                    Effect::Request(_) => panic!("the fetcher signs its own requests"),
-                    Effect::Counted(reason) => {
-                        assert_eq!(reason, Reason::WrongAnswer);
-                        wrong += 1;
-                        continue;
-                    }
-                    Effect::Block { slot, id, shreds } => {
-                        assert_eq!((slot, id), (9, wanted));
-                        // Who sent a shred on signs it too, which proves nothing.
-                        let is_same = |(one, other): (&Shred, &Shred)| {
-                            (one.merkle_root(), one.data()) == (other.merkle_root(), other.data())
-                        };
-                        assert!(shreds.len() == peers[1].1.1.len() && shreds.iter().zip(&peers[1].1.1).all(is_same));
-                        assert!(wrong > 0);
-                        assert_eq!(fetcher.wanted.len(), 0);
-                        return;
-                    }
-                    Effect::Shred { .. } => panic!("nobody asked for it"),
-                };
-                let (key, shelf, server) = &mut peers[usize::from(to == addr(1))];
-                let (request, mut said) = (Packet { from: addr(9), bytes }, vec![]);
-                server.handle(now, wall, ServerEvent::Requests(vec![request]), shelf, key, &mut said);
-                for effect in said {
-                    let Effect::Send { mut bytes, .. } = effect else { continue };
-                    if bytes.len() == PING_RESPONSE_BYTES {
-                        fetcher.pinged(to);
-                        let RepairResponse::Ping(ping) = RepairResponse::decode(&bytes).unwrap();
-                        let pong = Pong::answering(&ping, me.pubkey(), |bytes| me.sign(bytes));
-                        todo.push(Effect::Send { to, bytes: RepairRequest::Pong(pong).encode() });
-                        continue;
-                    }
-                    answers += 1;
-                    if answers % 7 == 0 {
-                        let place = bytes.len() - 10;
-                        bytes[place] ^= 1;
-                    }
-                    let packet = Packet { from: to, bytes };
-                    assert!(fetcher.is_answer(&packet));
-                    fetcher.take_answer(packet, &mut todo);
-                }
-            }
-        }
-        panic!("it never came: {answers} answers");
-    }
-}
+mod tests;

@@ -46,6 +46,8 @@ pub enum Event {
     BuiltOn { slot: Slot, id: Hash },
     /// Another version of the slot is at hand, and is the one that the cluster agreed on.
     Superseded { slot: Slot },
+    /// This dead block gets another try. The slot is forgotten, and must be reported again.
+    Revived { slot: Slot },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

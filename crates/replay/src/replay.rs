@@ -66,6 +66,7 @@ impl Replay {
             Event::DuplicateConfirmed { slot, hash } => self.handle_agreed(slot, hash, out),
             Event::BuiltOn { slot, id } => self.handle_built_on(slot, id, out),
             Event::Superseded { slot } => self.handle_superseded(slot, out),
+            Event::Revived { slot } => self.handle_revived(slot, out),
         }
         self.schedule(out);
     }
@@ -82,6 +83,16 @@ impl Replay {
     /// Returns true if the slot waits to be replayed or is being replayed.
     pub fn is_unfinished(&self, slot: Slot) -> bool {
         self.tree.get(slot).is_some_and(|node| matches!(node.state, State::Incomplete | State::Executing { .. }))
+    }
+
+    /// Returns true if the slot's block has failed or was condemned.
+    pub fn is_dead(&self, slot: Slot) -> bool {
+        self.tree.get(slot).is_some_and(|node| matches!(node.state, State::Dead(_)))
+    }
+
+    /// Returns how often the slot was dumped, to fetch the version that the cluster has confirmed.
+    pub fn times_dumped(&self, slot: Slot) -> u32 {
+        self.dumps.get(&slot).copied().unwrap_or(0)
     }
 
     /// Returns true if the answer to the slot's last `Execute` or `Finish` is still wanted.

@@ -1,18 +1,23 @@
 //! One block being replayed: its entries are checked, executed and frozen. The running node does it as shreds come, the others with whole blocks.
 
 use {
-    crate::{BlockCapture, marked::Marked, strict_shreds::check_fec_sets},
+    crate::{
+        BlockCapture,
+        fault::{Dead, FormCheck, FormFault, StateFault, Waiver},
+        marked::Marked,
+        shred_rules::check_shreds,
+    },
     std::{
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_bank::{Bank, BlockExecution, DeadBlock, FooterError, ReplayTimings, ReplayedTx, Verify},
+    tandem_bank::{Bank, BlockExecution, ReplayTimings, ReplayedTx, Verify},
     tandem_chain::TransactionRecord,
-    tandem_entry::{DecodeError, Entry, Footer, MarkedError, MarkedPart, TickError, TickVerifier, verify_chain},
-    tandem_ledger::{LedgerReader, UpdateParentError},
+    tandem_entry::{Entry, Footer, MarkedPart, TickError, TickVerifier, verify_chain},
+    tandem_ledger::LedgerReader,
     tandem_shred::{Component, shred_version},
     tandem_stream::Run,
-    tandem_types::{BlockId, BlockKey, Hash, Pubkey, Signature, Slot, VersionedTransaction},
+    tandem_types::{BlockId, Hash, Pubkey, Signature, Slot, VersionedTransaction},
 };
 
 /// A complete block of the ledger on its parent, from its first entry to its hash.
@@ -27,21 +32,20 @@ pub(crate) fn replay_read(
     components: &[Component],
     ledger: &LedgerReader,
 ) -> Result<Finished, Dead> {
-    ledger.parent_update(slot)?;
     let checked_before = ledger.bank_hash(slot).filter(|_| slot <= ledger.root());
-    let mut building = Building::begin(parent, slot, checked_before, None);
-    building.check_parent(ledger.parent_block_id(slot))?;
-    building.execute(components, |_| {})?;
-    building.finish(ledger)
+    Building::begin(parent, slot, checked_before, None).replay_whole(components, ledger)
 }
 
-/// The same for the block that the cluster is to be restarted on, with a hard fork.
-pub fn replay_block_at_fork(parent: &Arc<Bank>, slot: Slot, ledger: &LedgerReader) -> Result<Finished, Dead> {
-    ledger.parent_update(slot)?;
-    let mut building = Building::of(Bank::child_at_fork(parent, slot), parent, None, None);
-    building.check_parent(ledger.parent_block_id(slot))?;
-    building.execute(&ledger.components(slot, 0), |_| {})?;
-    building.finish(ledger)
+/// Replays the block on which the cluster restarts, with new hard forks at its slot or later.
+pub fn replay_block_with_forks(
+    parent: &Arc<Bank>,
+    slot: Slot,
+    hard_forks: &[Slot],
+    ledger: &LedgerReader,
+) -> Result<Finished, Dead> {
+    let mut building = Building::of(Bank::child_with_forks(parent, slot, hard_forks), parent, None, None);
+    building.has_new_hash = hard_forks.contains(&slot);
+    building.replay_whole(&ledger.components(slot, 0), ledger)
 }
 
 /// Holds a block that is being replayed. Its transactions run in the background until it ends or is dropped.
@@ -54,8 +58,13 @@ pub struct Building {
     last_hash: Hash,
     /// This node froze the block before and kept its hash: its signatures, certificates and hash chain held then.
     checked_before: Option<Hash>,
-    /// The block with this id is an ancestor of a finalized one, so the certificates in its footer are valid.
-    finalized_id: Option<BlockId>,
+    /// The block is an ancestor of a finalized one, so the certificates in its footer are not verified.
+    trusts_footer: bool,
+    /// A hard fork was added after the leader wrote the footer, so the bank hash differs from the footer's by design.
+    has_new_hash: bool,
+    /// The shred version that the footer's votes were signed for.
+    shred_version: u16,
+    form: FormCheck,
     records: Vec<TransactionRecord>,
     capture: BlockCapture,
     vote_account: Option<Pubkey>,
@@ -70,43 +79,14 @@ enum Rules {
     Alpenglow(Marked),
 }
 
-/// Why a block is not valid.
-#[derive(Debug, thiserror::Error)]
-pub enum Dead {
-    #[error("it is chained to block id {chained}, but its parent's is {parent}")]
-    OtherParent { chained: BlockId, parent: BlockId },
-    #[error("its entries cannot be read: {0}")]
-    Entries(#[from] DecodeError),
-    #[error("{0}")]
-    Ticks(#[from] TickError),
-    #[error("its entries do not follow from each other")]
-    Chain,
-    #[error("{0}")]
-    Marked(#[from] MarkedError),
-    #[error("its footer is not true: {0}")]
-    Footer(#[from] FooterError),
-    #[error("its header or UpdateParent marker names block {said} of slot {slot}, but it stands on {parent}")]
-    Header { said: BlockId, slot: Slot, parent: BlockKey },
-    #[error("{0}")]
-    UpdateParent(#[from] UpdateParentError),
-    #[error("it has an UpdateParent marker, and the feature alpenglow_fast_leader_handover is not active")]
-    UpdateParentInactive,
-    #[error("its UpdateParent marker names slot {parent}, which is below the root, slot {root}")]
-    UpdateParentBelowRoot { parent: Slot, root: Slot },
-    #[error("its bank hash is {ours} here, and {said} to its leader")]
-    BankHash { ours: Hash, said: Hash },
-    #[error("{0}")]
-    Transactions(#[from] DeadBlock),
-    #[error("{0}")]
-    FecSet(tandem_ledger::InvalidFecSet),
-    #[error("its shreds are not in the ledger any more")]
-    Gone,
-}
-
 impl Building {
     /// `vote_account`: ours, whose votes are looked at one by one.
     pub fn begin(parent: &Arc<Bank>, slot: Slot, checked_before: Option<Hash>, vote_account: Option<Pubkey>) -> Self {
-        Self::of(Bank::child(parent, slot), parent, checked_before, vote_account)
+        let mut building = Self::of(Bank::child(parent, slot), parent, checked_before, vote_account);
+        if checked_before.is_some() {
+            building.waive_form(Waiver::Replayed);
+        }
+        building
     }
 
     /// `bank`: a new one on `parent`.
@@ -128,7 +108,10 @@ impl Building {
             parent_id,
             last_hash,
             checked_before,
-            finalized_id: None,
+            trusts_footer: false,
+            has_new_hash: false,
+            shred_version: shred_version(&parent.genesis_hash(), &parent.hard_forks()),
+            form: FormCheck::default(),
             records,
             vote_account,
             own_tower_votes,
@@ -136,19 +119,51 @@ impl Building {
         }
     }
 
-    /// Skips the signatures of the footer's certificates, because the cluster has finalized the block with this id.
-    /// `finish` fails if another block was executed.
-    pub fn trust_footer(&mut self, finalized_id: BlockId) {
-        self.finalized_id = Some(finalized_id);
+    fn replay_whole(mut self, components: &[Component], ledger: &LedgerReader) -> Result<Finished, Dead> {
+        if ledger.bank_hash(self.bank.slot()).is_some() {
+            self.waive_form(Waiver::Replayed);
+        }
+        self.check_parent(ledger)?;
+        self.execute(components, |_| {})?;
+        self.finish(ledger)
     }
 
-    /// blockstore_processor.rs:check_chained_block_id (v4.4.0). A root without block id passes. Under Alpenglow the header says it.
-    pub fn check_parent(&self, chained: Option<BlockId>) -> Result<(), Dead> {
-        match (&self.rules, self.parent_id, chained) {
-            (Rules::Tower(_), Some(parent), Some(chained)) if parent != chained => {
-                Err(Dead::OtherParent { chained, parent })
+    /// Executes the block in spite of faults of form, of which `Finished::waived` has the first. It must be called
+    /// before anything is executed.
+    pub fn waive_form(&mut self, waiver: Waiver) {
+        self.form.waiver = Some(waiver);
+        self.execution.waive_cost_limits();
+    }
+
+    /// Works like `waive_form` for a finalized block, and also skips the signatures of the footer's certificates.
+    pub fn trust_footer(&mut self, finalized_id: BlockId) {
+        self.waive_form(Waiver::BlockId(finalized_id));
+        self.trusts_footer = true;
+    }
+
+    /// Checks what the shreds say of the parent: an UpdateParent marker, and under Tower BFT the chained block id
+    /// (blockstore_processor.rs: check_chained_block_id, v4.4.0). A root without a block id passes.
+    pub fn check_parent(&mut self, ledger: &LedgerReader) -> Result<(), Dead> {
+        let slot = self.bank.slot();
+        ledger.check_parent_update(slot).or_else(|error| self.form.report(FormFault::UpdateParent(error)))?;
+        match (&self.rules, self.parent_id, ledger.parent_block_id(slot)) {
+            (Rules::Tower(_), Some(parent), Some(said)) if parent != said => {
+                self.form.report(FormFault::ParentBlockId { said, parent })
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Compares the parent's block id with the one in the header. agave does not do so for a child of slot 0.
+    fn check_parent_id(&mut self, said: BlockId) -> Result<(), Dead> {
+        let slot = self.bank.parent_slot();
+        match self.parent_id.filter(|parent| slot > 0 && *parent != said) {
+            None => Ok(()),
+            // A root has no other version. But its id may come from the tool that made a restart's snapshot.
+            Some(parent) if slot <= self.bank.forks().root() => {
+                self.form.report(FormFault::ParentBlockId { said, parent })
+            }
+            Some(parent) => Err(Dead::OtherParent { said, parent }),
         }
     }
 
@@ -178,19 +193,25 @@ impl Building {
         for component in components {
             let entries = match &mut self.rules {
                 Rules::Tower(ticks) => {
-                    let entries = component.entries()?;
+                    let entries = component.entries().map_err(StateFault::Entries)?;
                     // The ticks first: they bound how much hashing a leader can make us do.
-                    ticks.check(&entries, component.last_in_slot)?;
+                    ticks
+                        .check(&entries, component.last_in_slot)
+                        .or_else(|error| self.form.report(FormFault::Ticks(error)))?;
                     entries
                 }
-                Rules::Alpenglow(marked) => match marked.read(component, &self.bank, self.parent_id)? {
-                    MarkedPart::Header(_) => continue,
-                    MarkedPart::Entries(entries) => entries,
-                    MarkedPart::Footer(footer) => {
+                Rules::Alpenglow(marked) => match marked.read(component, &self.bank, &mut self.form)? {
+                    None => continue,
+                    Some(MarkedPart::Header(header)) => {
+                        self.check_parent_id(header.parent_id)?;
+                        continue;
+                    }
+                    Some(MarkedPart::Entries(entries)) => entries,
+                    Some(MarkedPart::Footer(footer)) => {
                         self.run_to_footer(std::mem::take(&mut waiting), &footer)?;
                         continue;
                     }
-                    MarkedPart::Tick(tick) => vec![tick],
+                    Some(MarkedPart::Tick(tick)) => vec![tick],
                 },
             };
             hears(&entries);
@@ -201,26 +222,34 @@ impl Building {
 
     /// The footer's certificates are checked while the last transactions run.
     fn run_to_footer(&mut self, entries: Vec<Entry>, footer: &Footer) -> Result<(), Dead> {
-        let (bank, verify) = (self.bank.clone(), self.finalized_id.map_or(self.verify(), |_| Verify::Done));
+        let (bank, verify) = (self.bank.clone(), if self.trusts_footer { Verify::Done } else { self.verify() });
         self.run(entries)?;
-        let votes = bank.votes_of(footer, shred_version(&bank.genesis_hash(), &bank.hard_forks_before()), verify);
+        bank.check_footer(footer, self.shred_version, verify)
+            .or_else(|error| self.form.report(FormFault::Footer(error)))?;
+        let votes = bank.votes_of(footer).map_err(StateFault::Footer)?;
         let replayed = self.execution.wait()?;
         self.record(replayed);
         let began = Instant::now();
-        bank.apply_votes(footer.time_ns, votes?)?;
+        bank.apply_votes(footer.time_ns, votes).map_err(StateFault::Footer)?;
         self.footer_time = began.elapsed();
         self.capture.set_footer(footer);
         Ok(())
     }
 
-    fn run(&mut self, entries: Vec<Entry>) -> Result<(), Dead> {
+    fn run(&mut self, mut entries: Vec<Entry>) -> Result<(), Dead> {
         let Some(last) = entries.last() else { return Ok(()) };
-        if self.verify() == Verify::Signatures && !verify_chain(&self.last_hash, &entries) {
-            return Err(Dead::Chain);
+        // After a waived fault, nothing bounds the number of hashes any more.
+        if self.verify() == Verify::Signatures && self.form.waived.is_none() && !verify_chain(&self.last_hash, &entries)
+        {
+            self.form.report(FormFault::EntryChain)?;
         }
         self.last_hash = last.hash;
         entries.iter().for_each(|entry| self.capture.add_entry(entry.num_hashes, entry.hash, entry.transactions.len()));
         self.capture.release(entries.len());
+        if self.form.waived.is_some() {
+            // The block may have any number of ticks, anywhere. `complete_bank` supplies those that the bank needs.
+            entries.retain(|entry| !entry.is_tick());
+        }
         let replayed = self.execution.feed(entries, self.verify())?;
         self.record(replayed);
         Ok(())
@@ -270,28 +299,46 @@ impl Building {
             return Err(dead);
         }
         let bank = self.bank.clone();
-        if !bank.is_complete() {
-            self.execution.wait()?;
-            return Err(Dead::Ticks(TickError::TooFewTicks));
-        }
-        let id = match &self.rules {
-            Rules::Tower(_) => ledger.block_id(bank.slot()),
-            Rules::Alpenglow(marked) => marked.block_id(ledger, bank.slot()),
+        let replayed = self.execution.wait()?;
+        self.record(replayed);
+        let (id, footer_hash) = match &self.rules {
+            Rules::Tower(_) => (ledger.block_id(bank.slot()), None),
+            Rules::Alpenglow(marked) => (marked.block_id(ledger, bank.slot()), Some(marked.bank_hash()?)),
         };
-        let id = id.filter(|id| self.finalized_id.is_none_or(|finalized| finalized == *id)).ok_or(Dead::Gone)?;
+        self.complete_bank()?;
+        let id = id.ok_or(Dead::Gone)?;
+        let confirmed_hash = match self.form.waiver {
+            Some(Waiver::BlockId(finalized)) if finalized != id => return Err(Dead::Gone),
+            Some(Waiver::BankHash(hash)) => Some(hash),
+            Some(Waiver::BlockId(_) | Waiver::Replayed) | None => None,
+        };
+        if let Some(excess) = self.execution.cost_excess() {
+            self.form.report(FormFault::Cost(excess))?;
+        }
         if self.checked_before.is_none() {
-            check_fec_sets(&bank, ledger)?;
+            self.form.judge(check_shreds(&bank, ledger))?;
         }
         let began = Instant::now();
         bank.freeze();
         let timings = ReplayTimings { footer: self.footer_time, freeze: began.elapsed(), ..self.execution.timings() };
-        if let Rules::Alpenglow(marked) = &self.rules {
-            marked.check_hash(bank.hash())?;
+        let mut expected = footer_hash.filter(|_| !self.has_new_hash).into_iter().chain(confirmed_hash);
+        if let Some(said) = expected.find(|said| *said != bank.hash()) {
+            return Err(StateFault::BankHash { ours: bank.hash(), said }.into());
         }
         bank.set_block_id(id);
         let (records, own_tower_votes) = (std::mem::take(&mut self.records), std::mem::take(&mut self.own_tower_votes));
         let capture = std::mem::take(&mut self.capture);
-        Ok(Finished { bank, records, capture, own_tower_votes, hash_before: self.checked_before, timings })
+        let (hash_before, waived) = (self.checked_before, self.form.waived.take());
+        Ok(Finished { bank, records, capture, own_tower_votes, hash_before, waived, timings })
+    }
+
+    /// Ends a block that lacks ticks. The hash of its last entry becomes its blockhash.
+    fn complete_bank(&mut self) -> Result<(), Dead> {
+        while !self.bank.is_complete() {
+            self.form.report(FormFault::Ticks(TickError::TooFewTicks))?;
+            self.bank.register_tick(&self.last_hash);
+        }
+        Ok(())
     }
 }
 
@@ -310,6 +357,8 @@ pub struct Finished {
     pub own_tower_votes: Vec<VersionedTransaction>,
     /// What freezing it gave the last time.
     pub hash_before: Option<Hash>,
+    /// The block's first fault of form, if it has one and was executed under a waiver.
+    pub waived: Option<FormFault>,
     pub timings: ReplayTimings,
 }
 

@@ -3,7 +3,7 @@
 
 use {
     crate::{
-        block::{replay_block, replay_block_at_fork},
+        block::{replay_block, replay_block_with_forks},
         first::{First, first_bank},
         kept::Kept,
     },
@@ -207,8 +207,7 @@ fn line_to(ledger: &LedgerReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, F
 }
 
 fn replay(parent: &Arc<Bank>, slot: Slot, at_fork: bool, ledger: &LedgerReader) -> Result<Arc<Bank>, Failure> {
-    let replay = if at_fork { replay_block_at_fork } else { replay_block };
-    let finished = replay(parent, slot, ledger)
+    let finished = if at_fork { replay_block_with_forks(parent, slot, &[slot], ledger) } else { replay_block(parent, slot, ledger) }
         .map_err(|dead| Failure::refused(format!("the block of slot {slot} is not valid: {dead}")))?;
     let bank = finished.bank;
     if let Some(before) = finished.hash_before.filter(|before| *before != bank.hash()) {

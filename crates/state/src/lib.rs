@@ -9,6 +9,7 @@ mod block;
 mod capture;
 mod check_accounts;
 mod create_snapshot;
+mod fault;
 mod first;
 mod kept;
 mod making;
@@ -16,15 +17,16 @@ mod marked;
 mod replay_blocks;
 mod replay_ledger;
 mod scratch;
-mod strict_shreds;
+mod shred_rules;
 #[cfg(test)]
 mod testing;
 
 pub use {
-    block::{Building, Dead, Finished, replay_block, signatures_of},
+    block::{Building, Finished, replay_block, signatures_of},
     capture::BlockCapture,
     check_accounts::{Checked, check_accounts},
     create_snapshot::{Made, Order, Step, create_snapshot},
+    fault::{BlockRule, Dead, FormFault, StateFault, Waiver},
     first::{First, first_bank, genesis_bank, increment_bank, refused, snapshot_bank, streamed_bank},
     kept::Kept,
     making::{BlockInProgress, EndError, Executed, SignSet, UpdateError},

@@ -1,23 +1,28 @@
 //! What a block of Alpenglow says of itself, held against what it is.
 
 use {
-    crate::block::Dead,
+    crate::fault::{Dead, FormCheck, FormFault, StateFault},
     tandem_bank::Bank,
-    tandem_entry::{Header, MarkedPart, MarkedReader},
+    tandem_entry::{Header, MarkedPart, MarkedReader, TickError},
     tandem_ledger::LedgerReader,
-    tandem_shred::{BlockTree, Component, marked_block_id},
-    tandem_types::{BlockId, BlockKey, Hash, Slot},
+    tandem_shred::{BlockTree, Component, DATA_SHREDS_PER_SET, marked_block_id},
+    tandem_types::{BlockId, Hash, Slot},
 };
 
 /// Returns the Merkle tree of a complete Alpenglow block in the ledger, executed or not. The tree covers all FEC sets,
 /// also those that an UpdateParent marker discards, and its last leaf names the marker's parent.
 pub fn block_tree(ledger: &LedgerReader, slot: Slot) -> Option<BlockTree> {
     let set_roots = ledger.set_roots(slot)?;
-    let header = match ledger.parent_update(slot).ok()? {
+    let header = match ledger.parent_update(slot) {
         Some(update) => update.marker.as_header(),
-        None => Header::find(ledger.shred(slot, 0)?.data())?,
+        None => Header::find(ledger.shred(slot, 0)?.data()).or_else(|| header_in_first_set(ledger, slot))?,
     };
     Some(BlockTree::new(&set_roots, header.parent, header.parent_id))
+}
+
+fn header_in_first_set(ledger: &LedgerReader, slot: Slot) -> Option<Header> {
+    let shreds = (0..DATA_SHREDS_PER_SET as u32).map_while(|index| ledger.shred(slot, index));
+    Header::find(&Vec::from_iter(shreds.flat_map(|shred| shred.data().to_vec())))
 }
 
 #[derive(Default)]
@@ -31,34 +36,45 @@ pub(crate) struct Marked {
 }
 
 impl Marked {
-    /// The next component of `bank`'s block. `parent_id`: none of a genesis, or a root from before ids were known.
-    pub fn read(&mut self, component: &Component, bank: &Bank, parent_id: Option<BlockId>) -> Result<MarkedPart, Dead> {
+    /// Reads the next component of `bank`'s block. Returns `None` for a marker that is out of place and has no effect.
+    pub fn read(
+        &mut self,
+        component: &Component,
+        bank: &Bank,
+        form: &mut FormCheck,
+    ) -> Result<Option<MarkedPart>, Dead> {
         // The ledger leaves out what a marker discards, so only a marker can be a first component after shred 0.
         let part = if self.header.is_none() && component.shreds.start > 0 {
-            self.read_update_parent(&component.bytes, bank)?
+            Some(self.read_update_parent(&component.bytes, bank, form)?)
         } else {
-            self.reader.read(&component.bytes)?
+            match self.reader.read(&component.bytes) {
+                Ok(part) => Some(part),
+                Err(error) => {
+                    form.judge(Err(error.into()))?;
+                    MarkedPart::out_of_order(&component.bytes)
+                }
+            }
         };
         match &part {
-            MarkedPart::Header(header) => {
-                let said = header.parent_id;
-                let is_other = bank.parent_slot() > 0 && parent_id.is_some_and(|parent| parent != said);
-                if header.parent != bank.parent_slot() || is_other {
-                    let parent = BlockKey::new(bank.parent_slot(), bank.parent_hash());
-                    return Err(Dead::Header { said, slot: header.parent, parent });
+            Some(MarkedPart::Header(header)) => {
+                if header.parent != bank.parent_slot() {
+                    return Err(StateFault::ParentSlot { header: header.parent, shreds: bank.parent_slot() }.into());
                 }
                 self.header = Some(*header);
             }
-            MarkedPart::Footer(footer) => self.bank_hash = Some(footer.bank_hash).filter(|_| !bank.is_at_fork()),
-            MarkedPart::Entries(_) | MarkedPart::Tick(_) => {}
+            Some(MarkedPart::Footer(footer)) => self.bank_hash = Some(footer.bank_hash),
+            Some(MarkedPart::Tick(_)) if !component.last_in_slot => {
+                form.report(FormFault::Ticks(TickError::InvalidLastTick))?;
+            }
+            Some(MarkedPart::Entries(_) | MarkedPart::Tick(_)) | None => {}
         }
         Ok(part)
     }
 
-    fn read_update_parent(&mut self, component: &[u8], bank: &Bank) -> Result<MarkedPart, Dead> {
+    fn read_update_parent(&mut self, component: &[u8], bank: &Bank, form: &mut FormCheck) -> Result<MarkedPart, Dead> {
         self.is_after_update_parent = true;
         if !bank.allows_update_parent(bank.slot()) {
-            return Err(Dead::UpdateParentInactive);
+            form.report(FormFault::UpdateParentInactive)?;
         }
         let (reader, marker) = MarkedReader::at_update_parent(component)?;
         self.reader = reader;
@@ -72,15 +88,12 @@ impl Marked {
 
     /// `None`: not all of it is there.
     pub fn block_id(&self, ledger: &LedgerReader, slot: Slot) -> Option<BlockId> {
-        let header = self.header.filter(|_| self.reader.is_at_end())?;
+        let header = self.header?;
         Some(marked_block_id(&ledger.set_roots(slot)?, header.parent, header.parent_id))
     }
 
-    /// `ours`: of the frozen bank.
-    pub fn check_hash(&self, ours: Hash) -> Result<(), Dead> {
-        match self.bank_hash {
-            Some(said) if said != ours => Err(Dead::BankHash { ours, said }),
-            Some(_) | None => Ok(()),
-        }
+    /// Returns the bank hash in the footer.
+    pub fn bank_hash(&self) -> Result<Hash, StateFault> {
+        self.bank_hash.ok_or(StateFault::NoFooter)
     }
 }

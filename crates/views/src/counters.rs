@@ -89,7 +89,7 @@ const NAMES: &str = "
     account_index_errors automatic_promotions ballots_checked_apart ballots_checked_together bam_batches
     bam_batches_committed bam_logins bam_sessions_failed block_engine_logins block_engine_packets
     block_engine_packets_refused block_engine_sessions_failed blocks_dead blocks_dumped blocks_frozen blocks_given_up
-    blocks_produced blocks_synced_before_vote blocks_with_update_parent certificates_refused
+    blocks_produced blocks_synced_before_vote blocks_with_update_parent blocks_with_waived_rule certificates_refused
     conflicting_votes_received courier_expired courier_full courier_given_up courier_known courier_landed
     courier_leader_unknown courier_refused courier_sent duplicate_proofs_refused duplicate_proofs_seen duplicate_slots
     footers_already_finalized footers_refused forwarded_to_leaders forwarded_to_owner forwards_dropped_full

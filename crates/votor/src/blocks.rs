@@ -13,18 +13,34 @@ pub(crate) struct Blocks(BTreeMap<Slot, BTreeMap<BlockId, Here>>);
 struct Here {
     parent: Block,
     is_frozen: bool,
+    is_malformed: bool,
 }
 
 impl Blocks {
     /// The first word on its parent counts.
     pub fn receive(&mut self, block: Block, parent: Block) {
-        self.0.entry(block.slot).or_default().entry(block.id).or_insert(Here { parent, is_frozen: false });
+        self.0.entry(block.slot).or_default().entry(block.id).or_insert(Here {
+            parent,
+            is_frozen: false,
+            is_malformed: false,
+        });
     }
 
     /// `false`: it was never received.
     pub fn freeze(&mut self, block: Block) -> bool {
         let here = self.0.get_mut(&block.slot).and_then(|versions| versions.get_mut(&block.id));
         here.map(|here| here.is_frozen = true).is_some()
+    }
+
+    /// Notes that a block breaks a rule of form. Returns false if it was never received.
+    pub fn mark_malformed(&mut self, block: Block) -> bool {
+        let here = self.0.get_mut(&block.slot).and_then(|versions| versions.get_mut(&block.id));
+        here.map(|here| here.is_malformed = true).is_some()
+    }
+
+    /// Returns true if the finalized block of this slot breaks a rule of form.
+    pub fn has_malformed(&self, slot: Slot) -> bool {
+        self.0.get(&slot).is_some_and(|versions| versions.values().any(|here| here.is_malformed))
     }
 
     /// `None`: the block is not here.

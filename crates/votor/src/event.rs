@@ -40,6 +40,9 @@ pub enum Event<S> {
     Received { block: Block, parent: Block },
     /// A block that was received is executed and frozen. Parents come before children.
     Frozen(Block),
+    /// A block that was received breaks a rule of form, and is executed only because it is finalized. This comes before
+    /// its `Frozen`. The block may become the root, but gets Skip in place of Notarize.
+    Malformed(Block),
     /// What was asked for in `Effect::Record` is durable under our term, and goes out.
     Recorded(RecordId),
     /// It is not, and never will be: the term is over. Nothing is decided until the next `Adopt`.

@@ -66,6 +66,7 @@ impl Run {
                 out.extend(self.handle(Event::Frozen(block(id))));
                 out
             }
+            ["malformed", id] => self.handle(Event::Malformed(block(id))),
             ["frozen", id] => self.handle(Event::Frozen(block(id))),
             ["recorded"] => {
                 let (id, votes) = self.asked.remove(0);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | Notarize | no first vote in the slot; the block is executed; it begins a window on a ready parent, or is final, or continues the block that we notarized |
 //! | Skip | no first vote in the slot, and no final block; a block of the window is late, or a fallback was needed in it. All slots of the window that are left go with it |
+//! | Skip | no first vote in the slot; its finalized block, or an earlier one of the window, breaks a rule of form |
 //! | Finalize | the block that we notarized is notarized by the cluster, and we have helped nothing else |
 //! | NotarizeFallback | a first vote for something else; enough for this block; it begins a window, or is here and continues a certified one; no Finalize |
 //! | SkipFallback | a Notarize; no block can be final in one round; no Finalize |
@@ -71,6 +72,10 @@ impl Mandate {
         // Whoever is behind has not executed what others made final: to skip that helps nobody, and the block can still be notarized, which is paid.
         let is_undecided = |slot: &Slot| *slot > sight.pool.finalized();
         let undecided: Vec<Slot> = open.iter().copied().filter(is_undecided).collect();
+        // Without a Notarize for a malformed block, we can notarize no later block of its window either.
+        if let Some(first) = open.iter().position(|slot| sight.blocks.has_malformed(*slot)) {
+            self.skip_the_rest(&open[first..]);
+        }
         loop {
             let before = self.decided.len();
             for slot in &open {

@@ -79,6 +79,9 @@ impl<S: Signatures> Voter<S> {
             Event::Certificate(certificate) => self.pool.add_certificate(certificate, &mut news, out),
             Event::Received { block, parent } => self.handle_received(block, parent, &mut touched),
             Event::Frozen(block) => self.handle_frozen(block, &mut touched),
+            Event::Malformed(block) => {
+                self.blocks.mark_malformed(block).then_some(()).ok_or(Ignored::UnknownBlock(block))
+            }
             Event::Recorded(id) => self.handle_recorded(id),
             Event::Refused(id) => self.handle_refused(id),
             Event::Adopt(record) => {
@@ -262,7 +265,9 @@ impl<S: Signatures> Voter<S> {
         }
         let mut block = root;
         while let Some(parent) = self.blocks.parent(block).filter(|_| block.slot + PAID_AFTER > root.slot) {
-            self.rooted.insert(block, parent);
+            if !self.blocks.has_malformed(block.slot) {
+                self.rooted.insert(block, parent);
+            }
             block = parent;
         }
         self.rooted.retain(|block, _| block.slot + PAID_AFTER > root.slot);

@@ -12,6 +12,7 @@ impl Ledger {
         slot_file::remove(&self.shared.dir, slot)?;
         self.forget(slot);
         self.told.retain(|(told, _)| *told != slot);
+        self.refetched.insert(slot);
         self.add(Fact::Forgotten(slot))
     }
 
@@ -19,6 +20,7 @@ impl Ledger {
     pub fn abandon_slot(&mut self, slot: Slot) -> Result<(), LedgerError> {
         self.purge_slot(slot)?;
         self.own_open.remove(&slot);
+        self.refetched.remove(&slot);
         self.add(Fact::Abandoned(slot))
     }
 

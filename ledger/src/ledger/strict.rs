@@ -15,7 +15,7 @@ impl Ledger {
 
     /// Returns whether an insert checks the FEC sets that it completes. Our own shredder makes only valid ones.
     pub(super) fn is_strict(&self, slot: Slot, source: Source) -> bool {
-        source != Source::Own && self.strict_from.is_some_and(|from| slot >= from)
+        source != Source::Own && !self.refetched.contains(&slot) && self.strict_from.is_some_and(|from| slot >= from)
     }
 
     /// Marks the slot dead if the insert found an invalid set. A slot that is dead already is not reported again.

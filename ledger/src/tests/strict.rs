@@ -148,7 +148,7 @@ fn a_valid_version_can_replace_an_invalid_one_and_the_reverse() {
     for (shreds, is_valid) in [(&invalid, false), (&valid.data, true), (&invalid, false)] {
         run.ledger().purge_slot(70).unwrap();
         run.insert(shreds.clone());
-        assert_eq!(run.reader().is_dead(70), !is_valid);
+        assert!(run.reader().is_complete(70), "a block that is fetched again is stored whole, and replay judges it");
         assert_eq!(run.reader().check_fec_sets(70).is_ok(), is_valid);
     }
 }

@@ -55,7 +55,8 @@ proptest! {
         for _ in 0..2 {
             let reader = run.reader();
             let marker = UpdateParent { parent: 5, parent_id: id(2) };
-            prop_assert_eq!(reader.parent_update(8), Ok(Some(ParentUpdate { marker, shred_index: 64, old_parent: 7 })));
+            prop_assert_eq!(reader.parent_update(8), Some(ParentUpdate { marker, shred_index: 64, old_parent: 7 }));
+            prop_assert_eq!(reader.check_parent_update(8), Ok(()));
             prop_assert_eq!((reader.slot_meta(8).unwrap().parent, reader.progress(8)), (Some(5), last));
             prop_assert_eq!((reader.next_slots(5), reader.next_slots(7)), (vec![8], vec![]));
             prop_assert_eq!(reader.block(8), Some(Ok(testing::entries(8, 1, 0))));
@@ -78,8 +79,10 @@ proptest! {
         ] {
             let mut run = Run::new();
             run.insert(shuffled(&block(slot, &components), &order));
-            prop_assert_eq!(run.reader().parent_update(slot), Err(error));
-            prop_assert_eq!(run.reader().slot_meta(slot).unwrap().parent, Some(7));
+            prop_assert_eq!(run.reader().check_parent_update(slot), Err(error));
+            // If the cluster finalizes the block all the same, it is executed on the last marker's parent.
+            let named = components.iter().rev().find_map(|bytes| UpdateParent::find(bytes)).unwrap().parent;
+            prop_assert_eq!(run.reader().slot_meta(slot).unwrap().parent, Some(if named < slot { named } else { 7 }));
         }
     }
 }
@@ -102,5 +105,5 @@ fn the_bytes_of_a_marker_inside_a_component_are_no_marker() {
     assert!(UpdateParent::find(shreds[64].data()).is_some() && !shreds[63].data_complete());
     let mut run = Run::new();
     run.insert(shreds.into_iter().rev());
-    assert_eq!((run.reader().parent_update(8), run.reader().progress(8).unwrap().parent), (Ok(None), 7));
+    assert_eq!((run.reader().parent_update(8), run.reader().progress(8).unwrap().parent), (None, 7));
 }

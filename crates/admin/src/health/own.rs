@@ -2,7 +2,7 @@
 
 use {
     super::{
-        CERTIFICATES, Check, DISKS, FEATURES, LINK, NOTIFY, VOTER_KEY, bad, certificates, deliveries::Delivery, fine,
+        BLOCK_RULES, CERTIFICATES, Check, DISKS, FEATURES, LINK, NOTIFY, VOTER_KEY, bad, certificates, deliveries::Delivery, fine,
         machines::Machine, unknown, warn, watch::Observation,
     },
     crate::{
@@ -56,6 +56,7 @@ pub(super) fn checks(seen: &Observation<'_>, link_missing_for: Duration) -> Vec<
         (DISKS, Some(check_disks(host, &node.disks))),
         (NOTIFY, check_deliveries(host, &seen.deliveries)),
         (FEATURES, check_features(host, &node.problems)),
+        (BLOCK_RULES, check_block_rules(host, &node.problems)),
     ];
     all.into_iter().filter_map(|(name, check)| Some(Check { name: name.to_owned(), ..check? })).collect()
 }
@@ -141,6 +142,11 @@ fn check_features(host: &str, problems: &[Problem]) -> Option<Check> {
     let find = |kind| Problem::find(problems, &[kind]).map(|it| (format!("{host}: {}", it.what), &it.remedy));
     let unsupported = find(ProblemKind::FeatureUnsupported).map(|(text, remedy)| bad(text, remedy));
     unsupported.or_else(|| find(ProblemKind::NewerRelease).map(|(text, remedy)| warn(text, remedy)))
+}
+
+fn check_block_rules(host: &str, problems: &[Problem]) -> Option<Check> {
+    let problem = Problem::find(problems, &[ProblemKind::BlockRuleWaived])?;
+    Some(bad(format!("{host}: {}", problem.what), &problem.remedy))
 }
 
 fn check_deliveries(host: &str, deliveries: &[Delivery]) -> Option<Check> {

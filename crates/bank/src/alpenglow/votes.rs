@@ -38,25 +38,29 @@ impl Bank {
         self.footer_votes.get()?.finalized.as_ref()
     }
 
-    /// Who has voted by this block's footer, if that is true. No transaction of the block changes it, so it may be asked while they run.
-    pub fn votes_of(&self, footer: &Footer, shred_version: u16, verify: Verify) -> Result<FooterVotes, FooterError> {
-        let skipped = footer.skipped.iter().map(|votes| (Vote::Skip { slot: votes.slot }, votes));
-        let notarized = footer.notarized.iter().map(|(block, votes)| {
-            let vote = Vote::Notarize { slot: votes.slot, block: *block };
-            (vote, votes)
-        });
-        let paid: Vec<Sum<'_>> =
-            skipped.chain(notarized).map(|(vote, votes)| (Shows::Cast(vote), &votes.votes)).collect();
+    /// Checks the slot of the reward certificates, and with `Verify::Signatures` the signatures of all certificates.
+    pub(super) fn check_certificates(
+        &self,
+        footer: &Footer,
+        shred_version: u16,
+        verify: Verify,
+    ) -> Result<(), FooterError> {
+        let [paid, finalized] = certificates(footer);
         for slot in paid.iter().map(|(shows, _)| shows.slot()) {
             let is_paid_here = slot.checked_add(PAID_AFTER) == Some(self.slot) && Some(slot) > self.tower_until;
             if !is_paid_here {
                 return Err(FooterError::NotPaidHere(slot));
             }
         }
-        let finalized = footer.finalized.as_ref().map(proofs).unwrap_or_default();
         if verify == Verify::Signatures {
             self.check_sums(&[&paid[..], &finalized].concat(), shred_version)?;
         }
+        Ok(())
+    }
+
+    /// Returns the voters that a footer names. No transaction of the block changes the result.
+    pub fn votes_of(&self, footer: &Footer) -> Result<FooterVotes, FooterError> {
+        let [paid, finalized] = certificates(footer);
         let of_slot = |sums: &[Sum<'_>]| {
             sums.first()
                 .map(|(shows, _)| Ok(SlotVoters { slot: shows.slot(), voters: self.named_in(sums)? }))
@@ -188,6 +192,15 @@ impl Prize {
 
 /// Votes of many under one signature.
 type Sum<'a> = (Shows, &'a Aggregate);
+
+/// Returns a footer's reward certificates and its finalization certificates.
+fn certificates(footer: &Footer) -> [Vec<Sum<'_>>; 2] {
+    let skipped = footer.skipped.iter().map(|votes| (Vote::Skip { slot: votes.slot }, votes));
+    let notarized =
+        footer.notarized.iter().map(|(block, votes)| (Vote::Notarize { slot: votes.slot, block: *block }, votes));
+    let paid = skipped.chain(notarized).map(|(vote, votes)| (Shows::Cast(vote), &votes.votes)).collect();
+    [paid, footer.finalized.as_ref().map(proofs).unwrap_or_default()]
+}
 
 fn proofs(said: &Finalized) -> Vec<Sum<'_>> {
     let Finalized { slot, block, ref votes, ref notarized } = *said;

@@ -6,14 +6,14 @@
 
 use {
     super::{ReplayTimings, signatures},
-    crate::{Bank, CommitInfo, DeadBlock, PreparedTx},
+    crate::{Bank, CommitInfo, DeadBlock, PreparedTx, costs::CostWaiver},
     ahash::AHashSet,
     solana_svm_transaction::svm_message::SVMMessage,
     std::{
         any::Any,
         collections::{BTreeSet, VecDeque},
         panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-        sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+        sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
         time::{Duration, Instant},
     },
     tandem_entry::{DependencyGraph, Signed, TOGETHER},
@@ -34,6 +34,7 @@ struct Shared {
     has_left: Condvar,
     threads: usize,
     verify_batch: VerifyBatch,
+    cost_waiver: OnceLock<CostWaiver>,
 }
 
 #[derive(Default)]
@@ -90,7 +91,13 @@ enum Outcome {
 impl Workers {
     pub fn new(bank: &Arc<Bank>, verify_batch: VerifyBatch) -> Self {
         let board = Mutex::new(Board { bank: Some(bank.clone()), ..Board::default() });
-        Self(Arc::new(Shared { board, has_left: Condvar::new(), threads: rayon::current_num_threads(), verify_batch }))
+        let (threads, cost_waiver) = (rayon::current_num_threads(), OnceLock::new());
+        Self(Arc::new(Shared { board, has_left: Condvar::new(), threads, verify_batch, cost_waiver }))
+    }
+
+    /// Returns the cell that holds the waiver of the cost limits, if the block has one.
+    pub fn cost_waiver(&self) -> &OnceLock<CostWaiver> {
+        &self.0.cost_waiver
     }
 
     /// Adds transactions, and their signatures if those are to be verified.
@@ -167,7 +174,7 @@ impl Shared {
             board.time_unattended();
             self.call_workers(board);
             let began = Instant::now();
-            let outcome = catch_unwind(AssertUnwindSafe(|| task.run(&bank, self.verify_batch)));
+            let outcome = catch_unwind(AssertUnwindSafe(|| task.run(&bank, self)));
             let took = began.elapsed();
             drop(bank);
             board = self.board();
@@ -316,15 +323,15 @@ impl Board {
 }
 
 impl Task {
-    fn run(self, bank: &Bank, verify_batch: VerifyBatch) -> Outcome {
+    fn run(self, bank: &Bank, shared: &Shared) -> Outcome {
         match self {
             Self::Execute(numbers, txs) => {
-                let results = bank.execute_in_turn(&txs);
+                let results = bank.execute_in_turn(&txs, shared.cost_waiver.get());
                 let replayed = txs.into_iter().zip(results).map(|(tx, result)| result.map(|info| (tx, info)));
                 Outcome::Executed(numbers, replayed.collect())
             }
             Self::Verify(first, signed) => {
-                Outcome::Verified(first, signatures::verify(bank.slot, &signed, verify_batch))
+                Outcome::Verified(first, signatures::verify(bank.slot, &signed, shared.verify_batch))
             }
             Self::Compile(number, key) => {
                 bank.compile_ahead(&key);

@@ -52,7 +52,7 @@ fn tick() -> Vec<u8> {
 fn read(components: &[Vec<u8>]) -> Result<(Vec<MarkedPart>, bool), MarkedError> {
     let mut reader = MarkedReader::default();
     let parts = components.iter().map(|component| reader.read(component)).collect::<Result<_, _>>()?;
-    Ok((parts, reader.is_at_end()))
+    Ok((parts, reader.behind == Behind::Tick))
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn any_other_order_is_dead() {
         (vec![header(), footer(), batch(&[1])], Order),
         (vec![header(), footer(), tick(), tick()], Order),
         (vec![header(), marker(2, &[1; 41])], MisplacedUpdateParent),
-        (vec![marker(2, &[1; 41])], MisplacedUpdateParent),
+        (vec![marker(2, &[1; 41])], NoHeader),
         (vec![header(), marker(2, &[1; 40])], Marker),
         (vec![header(), marker(2, &[2; 41])], Marker),
         (vec![header(), marker(3, &[1; 41])], Order),
@@ -122,7 +122,7 @@ fn an_update_parent_marker_takes_the_place_of_the_header() {
     assert_eq!(found, expected);
     let mut reader = start;
     [batch(&[1]), footer(), tick()].iter().for_each(|component| drop(reader.read(component).unwrap()));
-    assert!(reader.is_at_end());
+    assert!(reader.behind == Behind::Tick);
     assert_eq!({ start }.read(&header()), Err(MarkedError::Order));
     assert_eq!({ start }.read(&bytes), Err(MarkedError::MisplacedUpdateParent));
     assert_eq!(MarkedReader::at_update_parent(&header()), Err(MarkedError::Marker));

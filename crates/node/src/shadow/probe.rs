@@ -17,7 +17,7 @@ use {
     tandem_env::Drops,
     tandem_ledger::LedgerReader,
     tandem_replay::Effect,
-    tandem_state::{Building, Dead, block_tree},
+    tandem_state::{Building, Dead, FormFault, block_tree},
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
     tandem_views::Views,
 };
@@ -91,10 +91,9 @@ impl Probe {
         });
     }
 
-    /// Reports a block that replay has frozen.
-    pub(crate) fn frozen(&self, bank: &Bank) {
-        // A hard fork changes the bank hash after the leader has written its footer, so the two differ by design.
-        self.send(|| replayed(bank, bank.block_id().filter(|_| !bank.is_at_fork()), None, Vec::new()));
+    /// Reports a block that replay has frozen. A waived fault is a difference too, because a voter would skip the block.
+    pub(crate) fn frozen(&self, bank: &Bank, waived: Option<FormFault>) {
+        self.send(|| replayed(bank, bank.block_id(), waived.map(|fault| Dead::Form(fault).to_string()), Vec::new()));
     }
 
     /// Reports a block that replay has marked dead.
@@ -102,7 +101,7 @@ impl Probe {
         let Some(bank) = building.map(Building::bank) else { return };
         self.send(|| {
             // These errors say that we hold another version of the block or its parent, not that the block is invalid.
-            let is_verdict = !matches!(dead, Dead::Gone | Dead::OtherParent { .. } | Dead::Header { .. });
+            let is_verdict = !matches!(dead, Dead::Gone | Dead::OtherParent { .. } | Dead::Form(FormFault::ParentBlockId { .. }));
             let block_id = stored_block_id(ledger, bank.slot(), bank.is_alpenglow()).filter(|_| is_verdict);
             replayed(bank, block_id, Some(dead.to_string()), stored_components(ledger, bank.slot()).0)
         });

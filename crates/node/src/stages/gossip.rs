@@ -10,7 +10,6 @@ mod trouble;
 use {
     super::{
         observe::{far_ahead, note_own_vote, seen_vote},
-        shreds::is_in_force,
         signer::NodeSigner,
     },
     crate::{
@@ -239,8 +238,8 @@ impl GossipStage {
         let views = &self.shared.views;
         let bank = views.chain.load().processed.clone();
         let leader = bank.leader_at(slot).map(|leader| leader.identity);
-        let want_full_proofs = is_in_force(&bank, &enforce_correct_proof_size::id(), slot);
-        let is_usable = !is_in_force(&bank, &STRICTER_SHREDS, slot) || is_usable_under_strict_rules(proof);
+        let want_full_proofs = bank.is_in_force_for_shreds(&enforce_correct_proof_size::id(), slot);
+        let is_usable = !bank.is_in_force_for_shreds(&STRICTER_SHREDS, slot) || is_usable_under_strict_rules(proof);
         if is_usable && leader.is_some_and(|leader| proves(proof, slot, views.shred_version, &leader, want_full_proofs))
         {
             views.counters.add("duplicate_proofs_seen", 1);

@@ -30,7 +30,7 @@ use {
     tandem_env::{Doorbell, Rx, exit::Failure, wall_clock},
     tandem_net::{Packet, UdpPort},
     tandem_repair::{BlockFetcher, ClientEvent, Effect, Reason, RepairClient, RepairPeer, RepairServer, ServerEvent},
-    tandem_shred::{DATA_SHREDS_PER_SET, Shred},
+    tandem_shred::Shred,
     tandem_types::{Epoch, Pubkey, Slot, Tick, UnixMillis},
     tandem_votor::Block,
     tandem_wire::{contact_info::SocketTag, repair::PING_RESPONSE_BYTES},
@@ -218,6 +218,9 @@ impl RepairStage {
         tracing::trace!(root, tip = outlook.tip, wanted = self.wanted.len(), ?gaps, "repair plan");
         self.wanted.retain(|slot| !known.get(slot).is_some_and(|known| known.complete));
         views.counters.add("repair_plans_with_gaps", u64::from(!gaps.is_empty()));
+        let is_enforced = bank.is_in_force_for_shreds(&agave_feature_set::enforce_correct_proof_size::ID, root + 1);
+        self.fetcher.enforces_proof_length = is_enforced;
+        self.candidates.fetcher.enforces_proof_length = is_enforced;
         self.fetcher.forget(root);
         for block in self.versions.look(now, root, bank.slot(), &views.ledger) {
             match self.candidates.take_shreds(block) {
@@ -228,6 +231,12 @@ impl RepairStage {
         let report = |block, parent| self.out.votor.offer(VotorInput::Received { block, parent });
         self.candidates.forget(root.max(self.versions.finalized()));
         self.candidates.look(now, bank.slot(), &views.ledger, &self.versions, report);
+        if let Some(block) = self.versions.finalized_dead(root, &views.ledger) {
+            self.out.versions.offer(ReplayInput::FinalizedDead(block));
+        }
+        if let Some((block, reject)) = self.fetcher.unreadable().find(|(block, _)| self.versions.is_final(*block)) {
+            self.out.versions.offer(ReplayInput::Unreadable(block, reject));
+        }
         if let Some(block) = self.versions.disagreed(now, root, &views.ledger) {
             self.out.versions.offer(ReplayInput::Disagreed(block));
         }
@@ -250,10 +259,8 @@ impl RepairStage {
                 },
                 Effect::Block { slot, id, shreds } => {
                     tracing::info!(slot, block = %id, shreds = shreds.len(), "a block was fetched by its id");
-                    let (block, bank) = (Block { slot, id }, views.chain.load().processed.clone());
-                    let is_signed = |leader: &Pubkey| is_signed(&shreds, leader);
-                    if self.versions.came(now, block) && bank.leader_at(slot).is_some_and(|it| is_signed(&it.identity))
-                    {
+                    let block = Block { slot, id };
+                    if self.versions.came(now, block) {
                         self.out.versions.offer(ReplayInput::Version { block, shreds });
                     }
                 }
@@ -306,14 +313,17 @@ impl Stage for RepairStage {
                 self.wanted.insert(slot);
             }
         }
+        let bank = self.shared.views.chain.load().processed.clone();
+        let is_signed =
+            |shred: &Shred| bank.leader_at(shred.slot()).is_some_and(|leader| shred.verify(&leader.identity));
         // All that are here: what has been answered must not be asked again below.
         for _ in 0..self.answers.len() {
             let Some(Packet { from, bytes }) = self.answers.pop() else { break };
             let packet = tandem_repair::Packet { from, bytes };
             if self.fetcher.is_answer(&packet) {
-                self.fetcher.take_answer(packet, &mut self.asked);
+                self.fetcher.take_answer(packet, is_signed, &mut self.asked);
             } else if self.candidates.fetcher.is_answer(&packet) {
-                self.candidates.take_answer(packet, &mut self.asked);
+                self.candidates.take_answer(packet, is_signed, &mut self.asked);
             } else {
                 if packet.bytes.len() == PING_RESPONSE_BYTES {
                     self.fetcher.pinged(from);
@@ -354,15 +364,6 @@ fn is_third<'a>(bank: &Bank, nodes: impl Iterator<Item = &'a Pubkey>) -> bool {
     let Some(stakes) = bank.epoch_stakes(bank.epoch()) else { return false };
     let stake: u128 = nodes.filter_map(|node| stakes.staked_nodes().get(node)).map(|stake| u128::from(*stake)).sum();
     stake > 0 && stake * 3 >= u128::from(stakes.total_stake())
-}
-
-/// A block's id says everything about its shreds but how they are signed.
-fn is_signed(shreds: &[Shred], leader: &Pubkey) -> bool {
-    // A leader can make several valid signatures for one FEC set (SIMD-0504), so each different one is verified.
-    let is_repeated = |shred: &Shred, first: &Shred| shred.signature() == first.signature();
-    shreds
-        .chunks(DATA_SHREDS_PER_SET)
-        .all(|set| set[0].verify(leader) && set.iter().all(|shred| is_repeated(shred, &set[0]) || shred.verify(leader)))
 }
 
 const PACKETS_A_STEP: usize = 256;

@@ -3,6 +3,7 @@
 
 mod certificates;
 mod confirmed;
+mod dead_blocks;
 mod gates;
 mod own;
 mod pace;
@@ -27,10 +28,10 @@ use {
     },
     pace::Pace,
     root::Roots,
-    rules::{LastDead, Rules},
+    rules::Rules, dead_blocks::DeadBlocks,
     snapshots::Intervals,
     std::{
-        collections::{BTreeMap, BTreeSet, VecDeque},
+        collections::{BTreeMap, VecDeque},
         sync::Arc,
     },
     subscribers::tell_arrived,
@@ -43,7 +44,7 @@ use {
     tandem_replay::{Config, Effect, Event, Replay},
     tandem_shred::Shred,
     tandem_state::{BlockCapture, Building, Dead, Finished, signatures_of},
-    tandem_types::{BlockId, BlockKey, Slot, Tick, VersionedTransaction},
+    tandem_types::{BlockId, BlockKey, Hash, Slot, Tick, VersionedTransaction},
     tandem_votor::Block,
 };
 
@@ -61,8 +62,9 @@ pub struct ReplayStage {
     versions: BTreeMap<Slot, Vec<Shred>>,
     /// Under Alpenglow, the finalized blocks that replay has not begun yet.
     finalized: BTreeMap<Slot, BlockId>,
-    /// Under Tower BFT, the slots above the root that the cluster has confirmed.
-    confirmed: BTreeSet<Slot>,
+    /// Under Tower BFT, the slots above the root that the cluster has confirmed, with their bank hashes.
+    confirmed: BTreeMap<Slot, Hash>,
+    dead: DeadBlocks,
     /// `None`: no snapshots are written.
     snapshots: Option<Intervals>,
     /// Up to here an earlier life of this node had rooted its ledger.
@@ -91,7 +93,8 @@ impl ReplayStage {
             building: BTreeMap::new(),
             versions: BTreeMap::new(),
             finalized: BTreeMap::new(),
-            confirmed: BTreeSet::new(),
+            confirmed: BTreeMap::new(),
+            dead: DeadBlocks::default(),
             snapshots,
             rooted_before: shared.views.ledger.root(),
             roots: Roots::default(),
@@ -136,17 +139,19 @@ impl ReplayStage {
             ReplayInput::Root(key) => return self.take_root(key),
             ReplayInput::RootWritten(written) => return self.take_written(written),
             ReplayInput::DuplicateConfirmed(BlockKey { slot, hash }) => {
-                self.confirmed.insert(slot);
+                self.confirmed.entry(slot).or_insert(hash);
                 self.handle(Event::DuplicateConfirmed { slot, hash });
             }
             ReplayInput::Version { block: Block { slot, id }, shreds } => {
                 self.versions = self.versions.split_off(&self.machine.root());
-                if self.frozen.get(&slot).is_none_or(|ours| ours.block_id() != Some(id)) {
+                let is_revived = self.has_waiver(slot) && self.machine.awaits_answer(slot);
+                if !is_revived && self.frozen.get(&slot).is_none_or(|ours| ours.block_id() != Some(id)) {
                     self.versions.insert(slot, shreds);
                     self.handle(Event::Superseded { slot });
                 }
             }
             ReplayInput::Disagreed(disagreed) => self.take_disagreed(disagreed),
+            ReplayInput::FinalizedDead(block) => self.revive(block),
         }
         Ok(())
     }
@@ -158,7 +163,7 @@ impl ReplayStage {
         let tandem_ledger::Progress { slot, parent, components, complete } = current.flatten().unwrap_or(progress);
         self.handle(Event::Seen { slot, parent });
         // Found dead in an earlier life, or by what its shreds alone show.
-        if self.shared.views.ledger.is_dead(slot) {
+        if self.shared.views.ledger.is_dead(slot) && !self.has_waiver(slot) {
             self.handle(Event::Condemned { slot, reason: "it is marked dead in the ledger".into() });
         }
         let upto = u32::try_from(components).unwrap_or(u32::MAX);
@@ -171,14 +176,14 @@ impl ReplayStage {
             Effect::Execute { slot, from, upto, last: _ } => {
                 let event = match self.execute(slot, from, upto) {
                     Ok(()) => Event::Executed { slot, through: upto },
-                    Err(dead) => Event::Failed { slot, reason: self.report_dead(slot, &dead) },
+                    Err(dead) => Event::Failed { slot, reason: self.report_dead(slot, dead) },
                 };
                 self.handle(event);
             }
             Effect::Finish { slot } => match self.finish(slot) {
                 Ok(finished) => return self.take_finished(finished),
                 Err(dead) => {
-                    let reason = self.report_dead(slot, &dead);
+                    let reason = self.report_dead(slot, dead);
                     self.handle(Event::Failed { slot, reason });
                 }
             },
@@ -189,12 +194,13 @@ impl ReplayStage {
                 tracing::warn!(slot, %wanted, "the cluster confirmed another version of this block: fetching that one");
                 self.shared.views.counters.add("blocks_dumped", 1);
                 self.tell_voter(ChainInput::Purged(slot))?;
+                self.waive_refetched(slot, wanted);
                 self.tell_shreds(ShredInput::Dump(slot))?;
                 self.out.repair.offer(RepairInput::Wanted(slot));
             }
             Effect::Replace { slot } => {
                 let Some(shreds) = self.versions.remove(&slot) else { return Ok(()) };
-                self.rules.last_dead = None;
+                self.dead.reasons.retain(|dead, _| *dead < slot);
                 tracing::warn!(slot, "the cluster agreed on another version of this block: taking that one");
                 self.shared.views.counters.add("blocks_dumped", 1);
                 self.tell_voter(ChainInput::Purged(slot))?;
@@ -225,7 +231,9 @@ impl ReplayStage {
         self.tell_created(slot, parent.slot());
         let hash = self.shared.views.ledger.bank_hash(slot).filter(|_| slot <= self.rooted_before);
         let mut building = Building::begin(&parent, slot, hash, self.shared.views.vote_account);
-        if let Some(id) = hash.is_none().then(|| self.finalized_id(&parent, slot)).flatten() {
+        if let Some(waiver) = self.dead.waivers.get(&slot) {
+            building.waive_form(*waiver);
+        } else if let Some(id) = hash.is_none().then(|| self.finalized_id(&parent, slot)).flatten() {
             self.shared.views.counters.add("footers_already_finalized", 1);
             building.trust_footer(id);
         }
@@ -243,7 +251,7 @@ impl ReplayStage {
         let ledger = &self.shared.views.ledger;
         let building = self.building.get_mut(&slot).ok_or(Dead::Gone)?;
         if from == 0 {
-            building.check_parent(ledger.parent_block_id(slot))?;
+            building.check_parent(ledger)?;
         }
         let wanted = upto.saturating_sub(from) as usize;
         if components.len() < wanted {
@@ -264,7 +272,7 @@ impl ReplayStage {
     }
 
     fn take_finished(&mut self, finished: Finished) -> Result<(), Failure> {
-        let Finished { bank, records, capture, own_tower_votes, hash_before, timings } = finished;
+        let Finished { bank, records, capture, own_tower_votes, hash_before, waived, timings } = finished;
         if let Some(before) = hash_before.filter(|before| *before != bank.hash()) {
             let what = format!(
                 "replaying slot {} of this node's own ledger gives bank hash {}, but it was rooted with {before}",
@@ -277,28 +285,14 @@ impl ReplayStage {
         }
         let event = Event::Frozen { slot: bank.slot(), hash: bank.hash() };
         self.note_own_votes(&bank, &own_tower_votes);
-        self.shared.probe.frozen(&bank);
+        waived.iter().try_for_each(|fault| self.report_waived(&bank, fault))?;
+        self.shared.probe.frozen(&bank, waived);
         // Published before the machine speaks of it: a dump has to come after.
         let (slot, transactions) = (bank.slot(), records.len());
         self.publish(bank, records, capture)?;
         self.report_timings(slot, transactions, &timings);
         self.handle(event);
         Ok(())
-    }
-
-    /// Logs, counts and publishes that a block is dead, and returns the reason.
-    fn report_dead(&mut self, slot: Slot, dead: &Dead) -> String {
-        let reason = dead.to_string();
-        self.shared.probe.dead(self.building.get(&slot), dead, &self.shared.views.ledger);
-        // A block that was dropped in the meantime is nobody's concern.
-        if self.machine.is_unfinished(slot) {
-            tracing::warn!(slot, reason, "block is dead");
-            self.shared.views.counters.add("blocks_dead", 1);
-            self.shared.stream.dead(slot, self.building.get(&slot).map(Building::bank), &reason);
-            let _nobody_listens = self.shared.views.events.send(ChainEvent::Dead { slot, reason: reason.clone() });
-        }
-        self.rules.last_dead = Some(LastDead { slot, reason: reason.clone() });
-        reason
     }
 
     fn give_up(&mut self, slot: Slot) {

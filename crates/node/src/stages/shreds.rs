@@ -7,7 +7,6 @@ mod ahead;
 mod tests;
 mod turbine;
 
-pub(super) use admission::is_in_force;
 use {
     crate::{
         stage::{Progress, Stage},
@@ -159,6 +158,7 @@ impl ShredStage {
         counters.add("shreds_repeated", report.duplicates as u64);
         counters.add("shreds_refused", report.rejected_count() as u64);
         counters.add("shred_sets_invalid", report.invalid_sets.len() as u64);
+        counters.add("shred_chains_broken", report.chain_broken.len() as u64);
         for evidence in report.conflicts {
             self.tell_duplicate(evidence)?;
         }
@@ -179,28 +179,11 @@ impl ShredStage {
             tracing::warn!(slot, reason, "block is dead");
             self.notify_replay_of_dead_slot(slot);
         }
-        for slot in report.chain_broken {
-            self.judge_chain(slot)?;
-        }
         Ok(report.recovered)
     }
 
     fn tell(&self, event: ChainEvent) {
         let _nobody_listens = self.shared.views.events.send(event);
-    }
-
-    /// A set of the block is not chained to the one before it (agave core/src/window_service.rs: run_check_duplicate, v4.2:
-    /// ChainedMerkleRootConflict, FixedFECChainedMerkleRootConflict).
-    fn judge_chain(&mut self, slot: Slot) -> Result<(), Failure> {
-        let views = self.shared.views.clone();
-        views.counters.add("shred_chains_broken", 1);
-        if views.ledger.is_dead(slot) {
-            return Ok(());
-        }
-        tracing::warn!(slot, "the leader's shreds do not follow from each other: the block is dead");
-        self.ledger.mark_dead(slot).map_err(broken)?;
-        self.notify_replay_of_dead_slot(slot);
-        Ok(())
     }
 
     /// Makes replay look at the slot. It sees the dead mark with the next progress message, and no shred may follow.
@@ -334,7 +317,8 @@ impl ShredStage {
                     relayed.retain(|shred| shred.slot() != slot);
                     self.take_repaired(bank, std::mem::take(&mut repaired))?;
                     self.forget(slot)?;
-                    self.take_repaired(bank, shreds)?;
+                    // Repair has verified these shreds, and replay applies the limits that admission would.
+                    self.insert(shreds, Source::Repair)?;
                 }
             }
         }

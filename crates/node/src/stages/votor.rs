@@ -119,6 +119,10 @@ impl VotorStage {
         let (shell, wires) = (&mut self.shell, &mut self.wires);
         match input {
             VotorInput::Frozen { block, parent, at } => shell.frozen(now, (block, parent), at, wires),
+            VotorInput::Malformed { block, parent } => {
+                shell.event(now, Event::Received { block, parent }, wires)?;
+                shell.event(now, Event::Malformed(block), wires)
+            }
             VotorInput::Received { block, parent } => shell.event(now, Event::Received { block, parent }, wires),
             VotorInput::Certificates(certificates) => {
                 certificates.into_iter().try_for_each(|it| shell.event(now, Event::Certificate(it), wires))

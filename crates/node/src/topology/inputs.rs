@@ -105,13 +105,17 @@ pub enum ReplayInput {
         shreds: Vec<Shred>,
     },
     Disagreed(Disagreed),
+    /// Under Alpenglow: this block is finalized and dead. The blockstore has all of it, and its parent is frozen.
+    FinalizedDead(Block),
+    /// Under Alpenglow: this block is finalized, and its id proves a shred that cannot be parsed.
+    Unreadable(Block, tandem_shred::Reject),
 }
 
 /// Under Alpenglow: the cluster agreed on this block, and it is dead here, though it was fetched.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Disagreed {
     pub block: Block,
-    /// It is not fetched any more. Otherwise only replay knows whether the version that came has failed by now.
+    /// The block is finalized and is not fetched any more. Otherwise only replay knows whether to give up.
     pub is_last: bool,
 }
 
@@ -138,6 +142,8 @@ pub enum ChainInput {
 pub enum VotorInput {
     /// Replay names the parent, because a bank forgets it once it is rooted.
     Frozen { block: Block, parent: Block, at: Tick },
+    /// The next `Frozen` is of this finalized block, which breaks a rule of form and must not get our Notarize.
+    Malformed { block: Block, parent: Block },
     /// Repair has all shreds of this block, which replay may never execute.
     Received { block: Block, parent: Block },
     /// From a block's footer; checked.

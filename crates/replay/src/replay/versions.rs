@@ -60,6 +60,12 @@ impl Replay {
         out.push(Effect::Replace { slot });
     }
 
+    pub(super) fn handle_revived(&mut self, slot: Slot, out: &mut Vec<Effect>) {
+        if let Some(Node { state: State::Dead(_), .. }) = self.tree.get(slot) {
+            self.forget(slot, out);
+        }
+    }
+
     /// What descends from it waits for what comes in its place.
     fn forget(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         // Children before parents: a bank is given up only when nothing is built on it.

@@ -8,6 +8,7 @@ use {
         io::Write,
         path::PathBuf,
     },
+    tandem_bank::FooterError,
     tandem_entry::{MarkedPart, MarkedReader, encode_entries},
     tandem_ledger::{Ledger, Options},
 };
@@ -18,8 +19,8 @@ fn replay(parent: &Arc<Bank>, block: &Recorded) -> Result<Arc<Bank>, Dead> {
     building.execute(&block.components, |_| {})?;
     building.bank.freeze();
     let Rules::Alpenglow(marked) = &building.rules else { panic!("a block of Alpenglow") };
-    marked.check_hash(building.bank.hash())?;
-    Ok(building.bank)
+    let (ours, said) = (building.bank.hash(), marked.bank_hash()?);
+    if ours == said { Ok(building.bank) } else { Err(StateFault::BankHash { ours, said }.into()) }
 }
 
 /// Over two boundaries of epochs: the first pays the epoch in which Tower BFT had a slot, the second one that was Alpenglow's alone.
@@ -53,7 +54,7 @@ fn what_is_read_of_a_block_is_written_as_agave_wrote_it() {
             };
             assert_eq!(written, component.bytes, "slot {}", block.slot);
         }
-        assert!(reader.is_at_end());
+        assert!(block.components.iter().all(|component| reader.read(&component.bytes).is_err()), "the block has ended");
     }
     assert!(with_votes > 50, "only {with_votes} footers had certificates");
 }
@@ -80,15 +81,15 @@ fn what_a_block_says_of_itself_has_to_be_true() {
         bank.forks().purge(good.slot);
         dead
     };
-    assert!(matches!(damaged(0, 14), Dead::Header { .. }));
-    assert!(matches!(damaged(footer, 14), Dead::BankHash { .. }));
-    assert!(matches!(damaged(footer, time_at + 7), Dead::Footer(FooterError::Time)));
-    assert!(matches!(damaged(footer, certificate_at + 8), Dead::Footer(FooterError::Votes { .. })));
+    assert!(matches!(damaged(0, 14), Dead::State(StateFault::ParentSlot { .. })));
+    assert!(matches!(damaged(footer, 14), Dead::State(StateFault::BankHash { .. })));
+    assert!(matches!(damaged(footer, time_at + 7), Dead::Form(FormFault::Footer(FooterError::Time))));
+    assert!(matches!(damaged(footer, certificate_at + 8), Dead::Form(FormFault::Footer(FooterError::Votes { .. }))));
     // The true certificate is known by now, and stands for no other signature; nor is a false one known the second time. With many threads too.
     for threads in [1, 8] {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build().unwrap();
         let dead = pool.install(|| damaged(footer, certificate_at + 8 + 32 + 50));
-        assert!(matches!(dead, Dead::Footer(FooterError::Votes { .. })), "{dead}");
+        assert!(matches!(dead, Dead::Form(FormFault::Footer(FooterError::Votes { .. }))), "{dead}");
     }
     assert!(replay(&bank, &good).is_ok());
 }

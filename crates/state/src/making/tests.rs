@@ -5,12 +5,13 @@ mod update_parent;
 use {
     super::*,
     crate::{
-        block::{Dead, replay_block},
+        Dead,
+        block::replay_block,
         testing::{Recorded, recorded, start},
     },
     std::{convert::Infallible, thread},
     tandem_bank::Verify,
-    tandem_entry::{DecodeError, MarkedError, MarkedPart, MarkedReader},
+    tandem_entry::{DecodeError, MarkedPart, MarkedReader},
     tandem_env::wall_clock,
     tandem_ledger::{Ledger, LedgerReader, Options, Source},
     tandem_types::{Keypair, Pubkey, Signer, VersionedTransaction},
@@ -173,5 +174,5 @@ fn a_false_certificate_is_left_out_or_the_block_given_up() {
     let mut shreds = making.cut(Tick::from_millis(1_000), &mut sign).unwrap();
     shreds.extend(making.abort(&mut sign).unwrap());
     let dead = Follower::new().hear(1, &shreds).err().unwrap();
-    assert!(matches!(dead, Dead::Marked(MarkedError::Component(DecodeError::Aborted))), "{dead}");
+    assert!(matches!(dead, Dead::State(crate::StateFault::Entries(DecodeError::Aborted))), "{dead}");
 }

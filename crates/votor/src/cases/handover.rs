@@ -37,3 +37,15 @@ fn votes_near_the_vote_history_count_although_the_root_is_far_behind() {
         ",
     );
 }
+
+#[test]
+fn a_finalized_block_with_a_fault_of_form_is_rooted_and_never_notarized() {
+    let finalized = "
+        received 4a on 3r
+        proof notarized 4a     => proof notarized 4a
+        proof final 4          => proof final 4; final 4a
+        malformed 4a";
+    check(&format!("adopt{finalized}\nfrozen 4a => record skip 4, skip 5, skip 6, skip 7; root 4a"));
+    // A new owner votes for the blocks that were rooted during the handover, but not for this one.
+    check(&format!("{finalized}\nfrozen 4a => root 4a\nadopt"));
+}

@@ -80,9 +80,9 @@ impl Candidates {
     }
 
     /// Handles an answer to a request of `fetcher`.
-    pub(super) fn take_answer(&mut self, packet: Packet, out: &mut Vec<Effect>) {
+    pub(super) fn take_answer(&mut self, packet: Packet, is_signed: impl Fn(&Shred) -> bool, out: &mut Vec<Effect>) {
         let mut effects = Vec::new();
-        self.fetcher.take_answer(packet, &mut effects);
+        self.fetcher.take_answer(packet, is_signed, &mut effects);
         for effect in effects {
             let Effect::Block { slot, id, shreds } = effect else {
                 out.push(effect);

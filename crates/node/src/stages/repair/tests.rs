@@ -281,17 +281,47 @@ fn a_block_that_is_safe_to_notarize_is_fetched_and_replaces_ours_only_when_certi
 
 #[test]
 fn a_fec_set_may_have_several_signatures_if_each_is_the_leaders() {
-    let (block, key) = (world().0.block(1), leader());
+    let (block, key) = (version(&Node::new(leader()), 1), leader());
     let with_signature = |signature: [u8; 64]| {
-        let mut shreds = block.data.clone();
+        let (mut has, mut lacks) = (Node::new(leader()), Node::new(Keypair::new_from_array([51; 32])));
+        has.knows(&lacks);
+        lacks.knows(&has);
+        let mut shreds = block.clone();
         shreds[5] = Shred::parse([&signature[..], &shreds[5].payload()[64..]].concat()).expect("a shred");
-        is_signed(&shreds, &key.pubkey())
+        has.ledger.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
+        lacks.ledger.insert(version(&has, 2), From::Turbine, wall_clock()).expect("a disk");
+        let block = Block { slot: 1, id: block_tree(&has.world.shared.views.ledger, 1).expect("a whole block").id() };
+        assert!(lacks.world.writers.repair.drops().offer(RepairInput::Certified { block, is_final: true }));
+        (1_000..3_000).step_by(10).map(Tick::from_millis).any(|now| {
+            lacks.step(now);
+            has.step(now);
+            lacks.replay.pop().is_some()
+        })
     };
     // Another nonce gives another valid signature of the same Merkle root.
     let mut secret = ed25519_dalek::hazmat::ExpandedSecretKey::from(key.secret_bytes());
     secret.hash_prefix[0] ^= 1;
-    let (root, public) = (block.data[5].merkle_root(), ed25519_dalek::VerifyingKey::from(&secret));
+    let (root, public) = (block[5].merkle_root(), ed25519_dalek::VerifyingKey::from(&secret));
     let other = ed25519_dalek::hazmat::raw_sign::<sha2::Sha512>(&secret, root.as_ref(), &public).to_bytes();
-    assert!(other[..] != block.data[5].payload()[..64] && with_signature(other));
+    assert!(other[..] != block[5].payload()[..64] && with_signature(other));
     assert!(!with_signature(*Keypair::new_from_array([9; 32]).sign_message(root.as_ref()).as_array()));
+}
+
+#[test]
+fn a_dead_block_is_reported_as_finalized_only_when_a_descendant_is() {
+    let mut node = Node::new(leader());
+    let ledger = node.world.shared.views.ledger.clone();
+    let mut chain = vec![Block { slot: 0, id: node.world.root_id() }];
+    for slot in 1..=3 {
+        let shreds = block_on(&node, (slot - 1, chain[chain.len() - 1].id), 1);
+        node.ledger.insert(shreds, From::Turbine, wall_clock()).expect("a disk");
+        chain.push(Block { slot, id: block_tree(&ledger, slot).expect("a whole block").id() });
+    }
+    node.ledger.mark_dead(1).expect("a disk");
+    let mut versions = Versions::default();
+    for (why, expected) in [(Why::Certified, None), (Why::Final, Some(chain[1]))] {
+        versions.agree(Tick::ZERO, chain[3], why);
+        versions.look(Tick::ZERO, 0, 0, &ledger);
+        assert_eq!(versions.finalized_dead(0, &ledger), expected);
+    }
 }

@@ -32,6 +32,7 @@ pub(super) enum Why {
     Certified,
     /// What is built on it is agreed on. Of old blocks nobody says more than that: a node that catches up hears of the newest only.
     BuiltOn,
+    /// The block or a descendant has a finalization certificate.
     Final,
 }
 
@@ -51,6 +52,10 @@ impl Versions {
         let new = || Agreed { id: block.id, why, since: now, parent: None, fetched: 0 };
         let known = self.0.entry(block.slot).or_insert_with(new);
         if known.id == block.id {
+            if why == Why::Final && known.why != Why::Final {
+                // The next look passes this on to the parent. Replay gets time to execute the block under a waiver.
+                (known.parent, known.fetched) = (None, known.fetched.min(FETCHES_ENOUGH));
+            }
             known.why = known.why.max(why);
         } else if why > known.why {
             *known = new();
@@ -60,6 +65,11 @@ impl Versions {
     /// Returns true if this is the version of its slot that the blockstore has or will get.
     pub fn is_agreed(&self, block: Block) -> bool {
         self.0.get(&block.slot).is_some_and(|agreed| agreed.id == block.id)
+    }
+
+    /// Returns true if the block or a descendant has a finalization certificate.
+    pub fn is_final(&self, block: Block) -> bool {
+        self.0.get(&block.slot).is_some_and(|agreed| agreed.id == block.id && agreed.why == Why::Final)
     }
 
     /// Returns the newest finalized slot above the root, or 0.
@@ -81,9 +91,14 @@ impl Versions {
                 Standing::Here { parent } => {
                     agreed.parent = Some(parent);
                     if parent.slot > root {
-                        self.agree(now, parent, Why::BuiltOn);
+                        let why = agreed.why.max(Why::BuiltOn);
+                        self.agree(now, parent, why);
                         open.extend(self.0.get_key_value(&parent.slot).filter(is_open).map(|(slot, _)| *slot));
                     }
+                }
+                // Admission may drop every shred of a block for its form, and ordinary repair then never brings one.
+                Standing::Underway if is_late && agreed.why == Why::Final && slot <= replayed + UNSEEN_AHEAD_MAX => {
+                    lacking.extend(ledger.slot_meta(slot).and_then(|meta| meta.parent).is_none().then_some(slot));
                 }
                 Standing::Underway => {}
                 Standing::Other => lacking.push(slot),
@@ -103,9 +118,22 @@ impl Versions {
     pub fn disagreed(&self, now: Tick, root: Slot, ledger: &LedgerReader) -> Option<Disagreed> {
         let is_settled = |agreed: &Agreed| agreed.why > Why::Certified && agreed.fetched >= FETCHES_ENOUGH;
         let mut settled = self.0.iter().filter(|(_, agreed)| is_settled(agreed));
-        let (slot, agreed) = settled.find(|(slot, _)| self.is_wrongly_dead(**slot, root, ledger))?;
-        let is_last = agreed.fetched >= FETCHES_MAX && now.since(agreed.since) >= TURBINE_AND_REPAIR;
-        Some(Disagreed { block: Block { slot: *slot, id: agreed.id }, is_last })
+        let is_last = |agreed: &Agreed| {
+            agreed.why == Why::Final && agreed.fetched >= FETCHES_MAX && now.since(agreed.since) >= TURBINE_AND_REPAIR
+        };
+        let (slot, agreed) = settled.find(|(slot, agreed)| match agreed.parent {
+            Some(_) => self.is_wrongly_dead(**slot, root, ledger),
+            // This version cannot read from the block the parent that its id covers.
+            None => is_last(agreed) && ledger.is_dead(**slot),
+        })?;
+        Some(Disagreed { block: Block { slot: *slot, id: agreed.id }, is_last: is_last(agreed) })
+    }
+
+    /// Returns the oldest finalized block that is complete in the blockstore, and dead on the right parent.
+    pub fn finalized_dead(&self, root: Slot, ledger: &LedgerReader) -> Option<Block> {
+        let finalized = self.0.iter().filter(|(_, agreed)| agreed.why == Why::Final);
+        let mut blocks = finalized.map(|(slot, agreed)| Block { slot: *slot, id: agreed.id });
+        blocks.find(|block| self.is_wrongly_dead(block.slot, root, ledger))
     }
 
     /// The cluster found it valid. Here it may have been executed on another version of its parent, in this life of the node or in an earlier one.
@@ -147,6 +175,8 @@ pub(super) fn standing(ledger: &LedgerReader, block: Block, replayed: Slot, is_l
 
 /// Shreds that are missing are here a second later. Where they are not, those that are here may be of another version than those that others have.
 pub(super) const TURBINE_AND_REPAIR: Duration = Duration::from_secs(2);
+/// A finalized block of which no shred has come is fetched by its id once replay is this near to it.
+const UNSEEN_AHEAD_MAX: u64 = 64;
 /// Its id fixes every byte of a block, and its parent. So what replay has found dead twice stays dead.
 const FETCHES_ENOUGH: u32 = 2;
 /// As often as replay fetches a block under Tower BFT that does not give what the cluster confirmed.

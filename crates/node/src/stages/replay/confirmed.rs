@@ -5,10 +5,10 @@
 
 use {
     super::ReplayStage,
-    std::collections::BTreeSet,
+    std::collections::BTreeMap,
     tandem_ledger::LedgerReader,
     tandem_replay::Event,
-    tandem_types::{BlockId, Slot},
+    tandem_types::{BlockId, Hash, Slot},
 };
 
 impl ReplayStage {
@@ -27,11 +27,11 @@ impl ReplayStage {
 
 /// Follows the chain down from the newest confirmed block. Returns the first slot whose block here is not the one that
 /// its child is chained to, or else the lowest dead one, with the id that the cluster's block has.
-fn wrong_block(ledger: &LedgerReader, root: Slot, confirmed: &BTreeSet<Slot>) -> Option<(Slot, BlockId)> {
-    let mut slot = confirmed.iter().rev().copied().find(|slot| ledger.is_complete(*slot))?;
+fn wrong_block(ledger: &LedgerReader, root: Slot, confirmed: &BTreeMap<Slot, Hash>) -> Option<(Slot, BlockId)> {
+    let mut slot = confirmed.keys().rev().copied().find(|slot| ledger.is_complete(*slot))?;
     let (mut confirmed_above, mut lowest_dead) = (0, None);
     loop {
-        confirmed_above += usize::from(confirmed.contains(&slot));
+        confirmed_above += usize::from(confirmed.contains_key(&slot));
         let (parent, id) = (ledger.slot_meta(slot)?.parent?, ledger.parent_block_id(slot)?);
         if parent <= root {
             return lowest_dead;

@@ -23,6 +23,7 @@ impl ReplayStage {
         }
         self.pace.next_look = now + LOOK_EVERY;
         self.order_root()?;
+        self.prune_dead_blocks(now);
         let slots = std::mem::take(&mut self.pace.slots);
         let views = self.shared.views.clone();
         self.handle(Event::Prefer(views.chain.load().processed.slot()));

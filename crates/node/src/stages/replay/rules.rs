@@ -17,15 +17,8 @@ use {
 pub(super) struct Rules {
     /// Why nothing is executed any more.
     pub(super) parted: Option<String>,
-    pub(super) last_dead: Option<LastDead>,
     told: BTreeSet<Pubkey>,
     next_look: Tick,
-}
-
-/// The block that failed last.
-pub(super) struct LastDead {
-    pub slot: Slot,
-    pub reason: String,
 }
 
 impl ReplayStage {
@@ -42,8 +35,7 @@ impl ReplayStage {
 
     /// What failed before the newest version of any block came may have failed for another reason: its parent was not the right one.
     pub(super) fn take_disagreed(&mut self, Disagreed { block, is_last }: Disagreed) {
-        let has_failed = self.rules.last_dead.as_ref().is_some_and(|died| died.slot == block.slot);
-        if has_failed || is_last {
+        if self.dead.is_beyond_waiver(block.slot) || is_last {
             self.disagree(block.slot, block.id);
         }
     }
@@ -52,10 +44,9 @@ impl ReplayStage {
     pub(super) fn disagree(&mut self, slot: Slot, wanted: impl Display) {
         self.shared.probe.gave_up(slot, &wanted);
         let views = self.shared.views.clone();
-        let died = self.rules.last_dead.take().filter(|died| died.slot == slot);
         let mut said =
             format!("this node's result for slot {slot} differs from the cluster's ({wanted}), whatever it fetches");
-        if let Some(LastDead { reason, .. }) = &died {
+        if let Some(reason) = self.dead.reasons.get(&slot) {
             said += &format!("; it is dead here, because {reason}");
         }
         let names = Outlook::of(&views, &views.chain.load().finalized).missing_names();

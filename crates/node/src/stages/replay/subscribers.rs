@@ -17,7 +17,7 @@ impl ReplayStage {
 
     pub(super) fn stream_created(&self, bank: &Bank) {
         if self.forks.captures_writes() {
-            let marker = self.shared.views.ledger.parent_update(bank.slot()).ok().flatten().map(|update| update.marker);
+            let marker = self.shared.views.ledger.parent_update(bank.slot()).map(|update| update.marker);
             let marker = marker.filter(|marker| marker.parent == bank.parent_slot());
             self.shared.stream.created(bank, marker.map(|marker| marker.parent_id));
         }

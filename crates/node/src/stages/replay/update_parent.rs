@@ -1,6 +1,11 @@
 //! Restarts the replay of a block on its new parent when the ledger finds an UpdateParent marker (SIMD-0337).
 
-use {super::ReplayStage, tandem_replay::Event, tandem_state::Dead, tandem_types::Slot};
+use {
+    super::ReplayStage,
+    tandem_replay::Event,
+    tandem_state::{Dead, FormFault, StateFault},
+    tandem_types::Slot,
+};
 
 impl ReplayStage {
     /// Tells the replay machine of the slot's UpdateParent marker, or that the marker makes the block dead. Returns
@@ -8,22 +13,25 @@ impl ReplayStage {
     pub(super) fn follow_update_parent(&mut self, slot: Slot) -> bool {
         let ledger = &self.shared.views.ledger;
         let root = self.machine.root();
-        let (old_parent, dead) = match ledger.parent_update(slot) {
-            Ok(None) => return false,
-            Ok(Some(update)) if update.marker.parent < root => {
-                (Some(update.old_parent), Dead::UpdateParentBelowRoot { parent: update.marker.parent, root })
+        let update = ledger.parent_update(slot);
+        let fault = ledger.check_parent_update(slot).err().filter(|_| !self.has_waiver(slot));
+        let dead: Dead = match (update, fault) {
+            (_, Some(error)) => FormFault::UpdateParent(error).into(),
+            (None, None) => return false,
+            (Some(update), None) if update.marker.parent < root => {
+                StateFault::UpdateParentBelowRoot { parent: update.marker.parent, root }.into()
             }
-            Ok(Some(update)) => {
+            (Some(update), None) => {
                 self.handle(Event::ParentUpdated { slot, parent: update.marker.parent });
                 return true;
             }
-            Err(error) => (ledger.progress(slot).map(|progress| progress.parent), Dead::UpdateParent(error)),
         };
+        let old_parent = update.map(|update| update.old_parent).or_else(|| Some(ledger.progress(slot)?.parent));
         if let Some(parent) = old_parent {
             self.handle(Event::Seen { slot, parent });
         }
         if self.machine.is_unfinished(slot) {
-            let reason = self.report_dead(slot, &dead);
+            let reason = self.report_dead(slot, dead);
             self.handle(Event::Condemned { slot, reason });
         }
         false

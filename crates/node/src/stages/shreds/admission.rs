@@ -7,7 +7,7 @@ use {
     tandem_bank::Bank,
     tandem_epoch::gate_ids::STRICTER_SHREDS,
     tandem_shred::{Policy, Shred, ShredHeader, SlotRules, VerifiedRoots, max_slot, peek},
-    tandem_types::{Pubkey, Slot},
+    tandem_types::Slot,
     tandem_views::Views,
 };
 
@@ -101,22 +101,13 @@ fn policy(root: Slot, shred_version: u16, bank: &Bank) -> Policy {
             let rules = SlotRules {
                 data_shreds_max: params.data_shreds_max,
                 code_shreds_max: params.code_shreds_max,
-                enforce_proof_length: is_in_force(bank, &enforce_correct_proof_size::id(), first),
-                strict: is_in_force(bank, &STRICTER_SHREDS, first),
+                enforce_proof_length: bank.is_in_force_for_shreds(&enforce_correct_proof_size::id(), first),
+                strict: bank.is_in_force_for_shreds(&STRICTER_SHREDS, first),
             };
             (first, rules)
         })
         .collect();
     Policy { root, max_slot, shred_version, rules }
-}
-
-/// Features of the packet path hold from the epoch after their activation (ledger/src/shred/filter.rs:
-/// check_feature_activation, v4.4.0).
-pub(in crate::stages) fn is_in_force(bank: &Bank, feature: &Pubkey, slot: Slot) -> bool {
-    let schedule = bank.epoch_schedule();
-    bank.feature_set()
-        .activated_slot(feature)
-        .is_some_and(|activated| schedule.get_epoch(activated) < schedule.get_epoch(slot))
 }
 
 const BAD_SIGNATURE: Refusal = "shreds_bad_signature";

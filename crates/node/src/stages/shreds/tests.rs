@@ -129,6 +129,21 @@ fn what_the_leader_signed_is_kept_recovered_and_sent_on_once() {
 }
 
 #[test]
+fn a_retransmitted_shred_has_zeros_as_the_retransmitter_signature() {
+    let mut case = Case::new();
+    case.follow();
+    let mut shreds = case.world.block(1).data;
+    shreds.iter_mut().for_each(|shred| assert!(shred.resign(&[7; 64].into())));
+    case.turbine(&shreds);
+    assert!(case.world.count("shreds_retransmitted") > 0);
+    let (socket, mut buffer) = (case.peer.socket().expect("a handle"), [0; 2048]);
+    for _ in 0..case.world.count("shreds_retransmitted") {
+        let size = socket.recv(&mut buffer).expect("a shred");
+        assert_eq!(buffer[size - 64..size], [0; 64]);
+    }
+}
+
+#[test]
 fn forged_foreign_and_genesis_shreds_are_not_kept() {
     let mut case = Case::new();
     case.follow();
@@ -173,7 +188,7 @@ fn block_of_two_versions(world: &World, slot: Slot) -> Vec<Shred> {
 }
 
 #[test]
-fn a_block_whose_sets_are_not_chained_is_dead() {
+fn a_block_whose_sets_are_not_chained_is_counted_and_left_to_replay() {
     let mut case = Case::new();
     case.follow();
     for slot in [20, 40] {
@@ -181,18 +196,11 @@ fn a_block_whose_sets_are_not_chained_is_dead() {
         case.turbine(&block);
         let ledger = &case.world.shared.views.ledger;
         assert!(ledger.is_complete(slot), "nothing of slot {slot} is asked for again");
-        assert!(ledger.is_dead(slot), "slot {slot}");
+        assert!(!ledger.is_dead(slot), "slot {slot}");
+        assert_eq!(ledger.shred_form(slot).and_then(|form| form.unchained_set), Some(32));
     }
     assert_eq!(case.world.count("shred_chains_broken"), 2);
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "it is no proof of two versions");
-    // Told as soon as both sets have a shred.
-    let mut case = Case::new();
-    case.follow();
-    let block = block_of_two_versions(&case.world, 40);
-    case.turbine(&block[31..33]);
-    let Some(ReplayInput::Progress(progress)) = case.replay.pop() else { panic!("replay must look at it") };
-    assert_eq!(progress.slot, 40);
-    assert!(case.world.shared.views.ledger.is_dead(40));
 }
 
 #[test]

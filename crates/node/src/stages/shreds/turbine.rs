@@ -4,7 +4,7 @@
 //! the workers' job, while the stage stores; what they have no room for it does itself. When nothing comes they draw ahead.
 
 use {
-    super::{admission::is_in_force, ahead::Ahead},
+    super::ahead::Ahead,
     crate::{
         leading::LeadingState,
         multicast,
@@ -252,7 +252,7 @@ impl Turbine {
         if !self.clusters.contains_key(&epoch) {
             let stakes = bank.epoch_stakes(epoch)?;
             let stakes = stakes.staked_nodes().iter().map(|(node, stake)| (*node, *stake)).collect();
-            let is_new = is_in_force(bank, &switch_to_chacha8_turbine::id(), slot);
+            let is_new = bank.is_in_force_for_shreds(&switch_to_chacha8_turbine::id(), slot);
             let cipher = if is_new { Cipher::ChaCha8 } else { Cipher::ChaCha20 };
             let contacts = self.peers.values().filter_map(|peer| Some((peer.pubkey, peer.socket(SocketTag::Tvu)?)));
             let cluster = ClusterNodes::new(self.me, self.own_tvu, &stakes, contacts, cipher, self.rule);

@@ -158,6 +158,8 @@ impl Case {
                 | ReplayInput::RootWritten(_)
                 | ReplayInput::DuplicateConfirmed(_)
                 | ReplayInput::Version { .. }
+                | ReplayInput::FinalizedDead(_)
+                | ReplayInput::Unreadable(..)
                 | ReplayInput::Disagreed(_) => "not ours".into(),
             });
         }

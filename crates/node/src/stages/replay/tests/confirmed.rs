@@ -35,3 +35,27 @@ fn another_version_is_replaced_before_its_child_that_it_made_dead() {
     });
     assert_eq!(facts, ["dump 1"]);
 }
+
+#[test]
+fn a_fault_of_form_is_waived_only_for_the_confirmed_bank_hash() {
+    for is_confirmed_hash in [true, false] {
+        let mut case = Case::new();
+        let mut entries = case.world.entries(&case.world.root, 1);
+        entries[1].hash = Hash::new_from_array([9; 32]);
+        let bank = Bank::child(&case.world.root, 1);
+        entries.iter().for_each(|entry| bank.register_tick(&entry.hash));
+        bank.freeze();
+        let hash = if is_confirmed_hash { bank.hash() } else { Hash::new_unique() };
+        bank.forks().purge(1);
+        case.insert(&case.world.shred(1, 0, case.world.root_id(), &entries, true));
+        let mut stage = case.run();
+        case.tell(&mut stage, ReplayInput::DuplicateConfirmed(BlockKey::new(1, hash)));
+        for _ in 0..2 {
+            assert_eq!(case.facts(), ["dead 1", "dump 1"]);
+            let fetched = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
+            case.tell(&mut stage, ReplayInput::Progress(fetched));
+        }
+        assert_eq!(case.facts()[0], if is_confirmed_hash { "frozen 1" } else { "dead 1" });
+        assert_eq!(case.world.count("blocks_with_waived_rule"), u64::from(is_confirmed_hash));
+    }
+}

@@ -93,7 +93,9 @@ fn a_node_that_cannot_agree_with_its_cluster_ends_and_says_what_it_may_lack() {
 fn a_block_that_was_fetched_counts_once_it_has_failed() {
     let mut case = Case::new();
     let mut entries = case.world.entries(&case.world.root, 1);
-    entries[2].hash = Hash::new_from_array([9; 32]);
+    let transaction = solana_system_transaction::transfer(&leader(), &Pubkey::new_unique(), 1, Hash::default());
+    let first = tandem_entry::Entry::after(&case.world.root.last_blockhash(), 1, vec![transaction.into()]);
+    entries = [vec![first.clone()], tandem_entry::create_ticks(entries.len() as u64, 0, first.hash)].concat();
     let bad = case.world.shred(1, 0, case.world.root_id(), &entries, true);
     case.insert(&bad);
     let mut stage = case.run();
@@ -109,5 +111,5 @@ fn a_block_that_was_fetched_counts_once_it_has_failed() {
     assert_eq!(case.facts(), ["dead 1"]);
     case.tell(&mut stage, disagreed());
     let reason = case.cannot_follow();
-    assert!(reason.contains("slot 1 differs") && reason.contains("do not follow"), "{reason}");
+    assert!(reason.contains("slot 1 differs") && reason.contains("(rule transaction)"), "{reason}");
 }

@@ -241,8 +241,8 @@ fn each_broken_marker_makes_the_block_dead_with_its_reason() {
         (3, true, valid, "not the first block of a leader window"),
         (4, true, |chain| vec![header(&chain.two), marker(&chain.leader.root), marker(&chain.one)], "more than one"),
         (4, true, |chain| vec![header(&chain.two), marker(&chain.two)], "the same parent"),
-        (4, true, |chain| vec![marker(&chain.one)], "does not begin a FEC set after the first"),
-        (4, true, |chain| vec![header(&chain.two), marker(&chain.one), header(&chain.one)], "what comes next"),
+        (4, true, |chain| vec![marker(&chain.one)], "does not begin with its parent"),
+        (4, true, |chain| vec![header(&chain.two), marker(&chain.one), header(&chain.one)], "not in the order"),
         (4, true, |chain| vec![header(&chain.two), marker(&chain.one), vec![0xff; 100]], "entries in 92 bytes"),
         (
             4,
@@ -254,7 +254,7 @@ fn each_broken_marker_makes_the_block_dead_with_its_reason() {
             4,
             true,
             |chain| vec![header(&chain.two), UpdateParent { parent: 1, parent_id: BlockId::default() }.to_component()],
-            "but it stands on",
+            "but its parent's id here",
         ),
     ];
     for (slot, has_gate, start, reason) in kinds {

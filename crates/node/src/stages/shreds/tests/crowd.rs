@@ -29,7 +29,7 @@ impl Crowd {
     /// How many datagrams each socket is due, by the tree alone.
     fn due(&self, case: &Case, shreds: &[Shred]) -> [usize; 3] {
         let (me, leader) = (case.world.shared.views.speaker.key().pubkey(), leader().pubkey());
-        let is_new = is_in_force(&case.world.root, &agave_feature_set::switch_to_chacha8_turbine::id(), 1);
+        let is_new = case.world.root.is_in_force_for_shreds(&agave_feature_set::switch_to_chacha8_turbine::id(), 1);
         let cipher = if is_new { Cipher::ChaCha8 } else { Cipher::ChaCha20 };
         let stakes = [(leader, 1)].into();
         let cluster = ClusterNodes::new(me, None, &stakes, self.nodes.clone(), cipher, AddressRule::Any);

@@ -51,11 +51,10 @@ fn a_block_with_an_invalid_set_is_dead_from_the_epoch_after_the_activation() {
 
 #[test]
 fn sets_are_checked_on_every_path_into_the_ledger() {
-    let paths: [fn(&mut Case, Slot, Vec<Shred>); 4] = [
+    let paths: [fn(&mut Case, Slot, Vec<Shred>); 3] = [
         |case, _, set| case.turbine(&set[..32]),
         |case, _, set| case.turbine(&set[16..]),
         |case, _, set| set[..32].iter().rev().for_each(|shred| case.tell(ShredInput::Repaired(shred.clone()))),
-        |case, slot, set| case.tell(ShredInput::Replace { slot, shreds: set[..32].to_vec() }),
     ];
     let faults = [
         Fault::Parity(50),
@@ -81,6 +80,20 @@ fn sets_are_checked_on_every_path_into_the_ledger() {
         let valid = case.world.block(slot);
         deliver(&mut case, slot, [valid.data, valid.code].concat());
         assert!(ledger.is_complete(slot) && !ledger.is_dead(slot), "a valid block on path {path}");
+    }
+}
+
+#[test]
+fn the_version_of_the_cluster_is_stored_whole_and_left_to_replay() {
+    let mut case = after_activation();
+    let ledger = case.world.shared.views.ledger.clone();
+    for (fault, slot) in [Fault::Parity(50), Fault::ParentOffset(30), Fault::Version(30)].into_iter().zip(STRICT_FROM..)
+    {
+        let shreds = faulty_block(&case, slot, fault)[..32].to_vec();
+        case.turbine(&shreds);
+        case.tell(ShredInput::Replace { slot, shreds });
+        assert!(ledger.is_complete(slot) && !ledger.is_dead(slot), "{fault:?}");
+        assert!(matches!(ledger.check_fec_sets(slot), Err(tandem_ledger::FecCheckError::Invalid(_))), "{fault:?}");
     }
 }
 

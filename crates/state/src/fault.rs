@@ -1,0 +1,223 @@
+//! The reasons for which a block is dead.
+//!
+//! A fault of form breaks a rule about how a block is written, but the block can still be executed. The cluster may
+//! have dropped that rule, so the fault is waived once the cluster has finalized the block. A fault of state means that
+//! this node cannot compute the block's state, or computes another one. It is never waived.
+
+use {
+    tandem_bank::{DeadBlock, FooterError},
+    tandem_entry::{DecodeError, MarkedError, TickError},
+    tandem_ledger::{InvalidFecSet, UpdateParentError},
+    tandem_types::{BlockId, Hash, Slot},
+};
+
+/// The reason why replay did not freeze a block.
+#[derive(Debug, thiserror::Error)]
+pub enum Dead {
+    #[error("{0} (rule {rule})", rule = .0.rule().name())]
+    Form(#[from] FormFault),
+    #[error("{0} (rule {rule})", rule = .0.rule().name())]
+    State(#[from] StateFault),
+    /// This is no verdict on the block: the parent here may be the wrong version of a duplicate block.
+    #[error("its header or UpdateParent marker names block {said}, but its parent's id here is {parent}")]
+    OtherParent { said: BlockId, parent: BlockId },
+    /// This is no verdict on the block either.
+    #[error("its shreds are not in the ledger any more")]
+    Gone,
+}
+
+/// A broken rule that does not prevent the block's execution.
+#[derive(Debug, thiserror::Error)]
+pub enum FormFault {
+    #[error("{0}")]
+    FecSet(InvalidFecSet),
+    #[error("the FEC set at shred {0} is not chained to the Merkle root of the set before it")]
+    ChainedMerkleRoot(u32),
+    #[error("it has {count} data shreds, and the limit is {limit}")]
+    ShredCount { count: u32, limit: u32 },
+    #[error("one of its Merkle proofs does not have 6 nodes")]
+    ProofLength,
+    #[error("its shreds name different parent slots")]
+    ShredParent,
+    #[error("it is chained to block id {said}, but its parent's is {parent}")]
+    ParentBlockId { said: BlockId, parent: BlockId },
+    #[error("its first shred does not hold its whole header")]
+    HeaderPosition,
+    #[error("{0}")]
+    Components(MarkedError),
+    #[error("{0}")]
+    Ticks(TickError),
+    #[error("its entries do not follow from each other")]
+    EntryChain,
+    #[error("{0}")]
+    UpdateParent(UpdateParentError),
+    #[error("it has an UpdateParent marker, and the feature alpenglow_fast_leader_handover is not active")]
+    UpdateParentInactive,
+    #[error("its footer is invalid: {0}")]
+    Footer(FooterError),
+    #[error("{0}")]
+    Cost(DeadBlock),
+}
+
+/// A fault that leaves this node without the block's state.
+#[derive(Debug, thiserror::Error)]
+pub enum StateFault {
+    #[error("one of its shreds cannot be read: {0}")]
+    Shred(tandem_shred::Reject),
+    #[error("its entries cannot be read: {0}")]
+    Entries(DecodeError),
+    #[error("a block marker is malformed")]
+    Marker,
+    #[error("the block does not begin with its parent")]
+    NoHeader,
+    #[error("it has no footer")]
+    NoFooter,
+    #[error("its header names slot {header} as the parent, and its shreds name slot {shreds}")]
+    ParentSlot { header: Slot, shreds: Slot },
+    #[error("its UpdateParent marker names slot {parent}, which is below the root, slot {root}")]
+    UpdateParentBelowRoot { parent: Slot, root: Slot },
+    #[error("its footer cannot be applied: {0}")]
+    Footer(FooterError),
+    #[error("{0}")]
+    Transaction(DeadBlock),
+    #[error("its bank hash is {ours} here, and {said} to its leader or its voters")]
+    BankHash { ours: Hash, said: Hash },
+}
+
+macro_rules! block_rules {
+    ($($rule:ident $name:literal,)*) => {
+        /// A rule that a block can break. The table of unusual blocks beside agave must have rows for each.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum BlockRule { $($rule,)* }
+
+        impl BlockRule {
+            /// Every rule.
+            pub const ALL: &[Self] = &[$(Self::$rule,)*];
+
+            /// Returns the name that logs and notifications use.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$rule => $name,)* }
+            }
+        }
+    };
+}
+
+block_rules! {
+    FecSet "fec_set",
+    ChainedMerkleRoot "chained_merkle_root",
+    ShredCount "shred_count",
+    ProofLength "proof_length",
+    ShredParent "shred_parent",
+    ParentBlockId "parent_block_id",
+    HeaderPosition "header_position",
+    ComponentOrder "component_order",
+    Ticks "ticks",
+    EntryChain "entry_hash_chain",
+    UpdateParent "update_parent",
+    FooterTime "footer_time",
+    FooterCertificates "footer_certificates",
+    CostLimits "cost_limits",
+    Encoding "encoding",
+    HeaderAndFooter "header_and_footer",
+    ParentSlot "parent_slot",
+    Transaction "transaction",
+    BankHash "bank_hash",
+}
+
+impl FormFault {
+    /// Returns the rule that the block breaks.
+    pub fn rule(&self) -> BlockRule {
+        match self {
+            Self::FecSet(_) => BlockRule::FecSet,
+            Self::ChainedMerkleRoot(_) => BlockRule::ChainedMerkleRoot,
+            Self::ShredCount { .. } => BlockRule::ShredCount,
+            Self::ProofLength => BlockRule::ProofLength,
+            Self::ShredParent => BlockRule::ShredParent,
+            Self::ParentBlockId { .. } => BlockRule::ParentBlockId,
+            Self::HeaderPosition => BlockRule::HeaderPosition,
+            Self::Ticks(_) | Self::Components(MarkedError::Hashes) => BlockRule::Ticks,
+            Self::Components(_) => BlockRule::ComponentOrder,
+            Self::EntryChain => BlockRule::EntryChain,
+            Self::UpdateParent(_) | Self::UpdateParentInactive => BlockRule::UpdateParent,
+            Self::Footer(error) => footer_rule(error),
+            Self::Cost(_) => BlockRule::CostLimits,
+        }
+    }
+}
+
+impl StateFault {
+    fn rule(&self) -> BlockRule {
+        match self {
+            Self::Shred(_) | Self::Entries(_) | Self::Marker => BlockRule::Encoding,
+            Self::NoHeader | Self::NoFooter => BlockRule::HeaderAndFooter,
+            Self::ParentSlot { .. } | Self::UpdateParentBelowRoot { .. } => BlockRule::ParentSlot,
+            Self::Footer(error) => footer_rule(error),
+            Self::Transaction(_) => BlockRule::Transaction,
+            Self::BankHash { .. } => BlockRule::BankHash,
+        }
+    }
+}
+
+fn footer_rule(error: &FooterError) -> BlockRule {
+    if *error == FooterError::Time { BlockRule::FooterTime } else { BlockRule::FooterCertificates }
+}
+
+impl From<DeadBlock> for Dead {
+    fn from(error: DeadBlock) -> Self {
+        match error {
+            DeadBlock::Transaction { .. } => StateFault::Transaction(error).into(),
+            DeadBlock::Cost { .. } => FormFault::Cost(error).into(),
+        }
+    }
+}
+
+impl From<MarkedError> for Dead {
+    fn from(error: MarkedError) -> Self {
+        match error {
+            MarkedError::Component(error) => StateFault::Entries(error).into(),
+            MarkedError::Marker => StateFault::Marker.into(),
+            MarkedError::NoHeader => StateFault::NoHeader.into(),
+            MarkedError::Order | MarkedError::Hashes | MarkedError::MisplacedUpdateParent => {
+                FormFault::Components(error).into()
+            }
+        }
+    }
+}
+
+/// The evidence on which a block's faults of form are waived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Waiver {
+    /// The cluster has finalized the block with this id, or a descendant of it. Another block is not frozen.
+    BlockId(BlockId),
+    /// The cluster has confirmed this bank hash under Tower BFT. A block with another one is dead.
+    BankHash(Hash),
+    /// This node has accepted the stored block before.
+    Replayed,
+}
+
+/// Decides what a fault of form means for one block.
+#[derive(Default)]
+pub(crate) struct FormCheck {
+    pub waiver: Option<Waiver>,
+    /// The first fault that was waived.
+    pub waived: Option<FormFault>,
+}
+
+impl FormCheck {
+    /// Makes the block dead, unless it has a waiver.
+    pub fn report(&mut self, fault: FormFault) -> Result<(), Dead> {
+        if self.waiver.is_none() {
+            return Err(fault.into());
+        }
+        self.waived.get_or_insert(fault);
+        Ok(())
+    }
+
+    /// Passes a failure on, unless it is a fault of form and the block has a waiver.
+    pub fn judge(&mut self, result: Result<(), Dead>) -> Result<(), Dead> {
+        match result {
+            Err(Dead::Form(fault)) => self.report(fault),
+            other => other,
+        }
+    }
+}
