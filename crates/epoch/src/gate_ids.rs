@@ -32,6 +32,10 @@ pub const BIG_MOD_EXP: Pubkey = Pubkey::from_str_const("expHkkpN92z71GU7EwB7AXCy
 /// SIMD-0504: stricter validation of shreds and FEC sets, from the epoch after the activation.
 pub const STRICTER_SHREDS: Pubkey = Pubkey::from_str_const("s5o4YoA9zUrw9j4v335ncdG5PpznDBsrgM6CvUGrasA");
 
+/// Makes agave 4.4 drop shreds without a retransmitter's signature, which neither Tandem nor agave 4.5 makes. No public
+/// cluster activates it.
+pub const RETRANSMITTER_SIGNATURE: Pubkey = agave_feature_set::verify_retransmitter_signature::ID;
+
 /// Ids that agave 4.4 knows and agave 4.5 does not. A development genesis may have them active, and then their rules
 /// hold. A pending one is never activated, because the cluster's validators do not activate it either.
 pub const WITHDRAWN: [Pubkey; 3] =

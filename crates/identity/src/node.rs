@@ -1,10 +1,10 @@
-//! What a node says under its name, without any term: messages to its peers, TLS handshakes, and shreds of others that it sends on. Each has a
-//! method of its own that signs nothing else, so no vote and no block of ours can be signed here.
+//! Signs messages to peers and TLS handshakes, which need no term. Each has a method that signs nothing else, so no
+//! vote and no Merkle root can be signed here.
 
 use {
     crate::{key::SecretKey, refusal::Refusal},
     std::{fmt, sync::Arc},
-    tandem_types::{Hash, Pubkey, Signature, Signer},
+    tandem_types::{Pubkey, Signature, Signer},
     tandem_wire::NodeMessage,
 };
 
@@ -32,15 +32,6 @@ impl NodeKey {
     pub fn sign_handshake(&self, message: &[u8]) -> Result<Signature, Refusal> {
         let is_tls = message.strip_prefix(&[b' '; 64]).is_some_and(|rest| rest.starts_with(b"TLS 1.3, "));
         if is_tls { Ok(self.key.sign_message(message)) } else { Err(Refusal::NotAHandshake) }
-    }
-
-    /// Who sends a shred on signs the merkle root of its set, after the leader (ledger/src/shred.rs: resign_shred, v4.4.0). For a block of our
-    /// own that would be the leader's signature: there only a `BlockSigner` signs.
-    pub fn sign_sent_on(&self, leader: &Pubkey, root: &Hash) -> Result<Signature, Refusal> {
-        if self.key.pubkey() == *leader {
-            return Err(Refusal::OwnBlock);
-        }
-        Ok(self.key.sign_message(root.as_ref()))
     }
 }
 

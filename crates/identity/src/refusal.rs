@@ -25,8 +25,6 @@ pub enum Refusal {
     SetSignedBefore { slot: Slot, set: u32, next: u32 },
     #[error("this is no TLS handshake")]
     NotAHandshake,
-    #[error("the block is this node's own: it is signed under a claim of its slot only")]
-    OwnBlock,
     #[error("the block of slot {0} has had as many tip cranks as a block may have")]
     CrankSignedBefore(Slot),
     #[error("a login challenge has 1 to 128 bytes, but not 8 for BAM, and this one has {bytes}")]

@@ -1,5 +1,7 @@
 //! Votes and blocks from promise to signature, and everything that must not be signed.
 
+mod domains;
+
 use {
     super::*,
     solana_vote_interface::instruction::VoteInstruction,
@@ -369,10 +371,6 @@ fn each_handle_signs_what_it_is_for_and_nothing_else() {
     // A message of a node's own says what it is: a signed ping is no signed merkle root, though both are 32 bytes.
     let ping = Ping::signed(identity, [7; 8], |message| node.sign(message));
     assert!(ping.verify() && ping.token[8..] == [0; 24]);
-    let root = Hash::new_from_array([5; 32]);
-    let sent_on = node.sign_sent_on(&other, &root).unwrap();
-    assert!(verify_signature(&sent_on, &identity, root.as_ref()), "as whoever sends a shred of another leader on");
-    assert_eq!(node.sign_sent_on(&identity, &root), Err(Refusal::OwnBlock), "that would be a leader's signature");
 
     let permit = vault.unlock(Term(1));
     let vote = vault.vote_keys().sign_tower_vote(promised(&mut store(1), 5, false), &permit, &identity).unwrap();

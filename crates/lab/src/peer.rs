@@ -13,7 +13,6 @@ use {
         harness::{Cluster, ClusterSpec, Node},
         interrupt,
     },
-    agave_feature_set as gates,
     blocks::Builder,
     chain::Chain,
     network::Network,
@@ -35,9 +34,8 @@ pub struct Peer<const N: usize> {
 impl<const N: usize> Peer<N> {
     /// Starts the `N` nodes of `spec`, of which the first is agave, and joins them as its absent validator `lab`.
     pub fn start(spec: ClusterSpec) -> Result<Self, Failure> {
-        // The lab validator sends shreds directly to the clients, and not along the turbine tree. Slots of 400 ms leave
-        // several validators enough time on a small machine.
-        let spec = spec.inactive_gates(&[gates::verify_retransmitter_signature::ID]).slow_slots();
+        // Slots of 400 ms leave several validators enough time on a small machine.
+        let spec = spec.slow_slots();
         // This filter makes agave log how many votes it has refused, and why.
         let mut cluster = spec.with("agave", |agave| agave.log_filter("solana_metrics::metrics=info")).prepare()?;
         for node in 0..N {

@@ -41,6 +41,14 @@ impl Shred {
         Self::parse(Bytes::copy_from_slice(packet))
     }
 
+    /// Returns the Merkle root of a set of 64 in which `packet` is the data shred `index`, whatever its headers say.
+    pub fn root_of_unparsed(packet: &[u8], index: u32) -> Option<Hash> {
+        let layout = Layout::from_variant(*packet.get(AT_VARIANT)?).filter(|layout| layout.proof_len == PROOF_LEN)?;
+        let payload = packet.get(..layout.payload_bytes())?;
+        let proof = &payload[layout.proof_at()..layout.retransmitter_at()];
+        merkle::root_of(index as usize % DATA_SHREDS_PER_SET, merkle::leaf(payload, layout.proof_at()), proof)
+    }
+
     /// From parts that were made together: our own shreds and recovered ones.
     pub(crate) fn assemble(payload: Bytes, header: ShredHeader, merkle_root: Hash, leaf: merkle::Node) -> Self {
         debug_assert_eq!(payload.len(), header.layout.payload_bytes());
@@ -160,7 +168,7 @@ impl Shred {
             .is_some_and(|signature| verify_signature(&signature, node, self.merkle_root.as_ref()))
     }
 
-    /// Puts our signature of the merkle root where the sender's was. False: this shred has no room for one.
+    /// Overwrites the retransmitter's signature. Returns false if this shred has no room for one.
     pub fn resign(&mut self, signature: &Signature) -> bool {
         let Some(range) = self.retransmitter_range() else { return false };
         // No copy is made where these bytes are not shared.

@@ -87,7 +87,7 @@ impl PruneData {
         sign: impl FnOnce(&NodeMessage<'_>) -> Signature,
     ) -> Self {
         let mut data = Self { pubkey, prunes, signature: Signature::default(), destination, wallclock };
-        data.signature = sign(&NodeMessage::new(&data.signable(false)));
+        data.signature = sign(&NodeMessage::new(&data.signable(true)));
         data
     }
 

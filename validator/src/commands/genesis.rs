@@ -89,6 +89,7 @@ fn describe(ledger: &Path, args: &GenesisArgs, keys: &mut KeyFiles) -> Result<De
     if !args.all_features {
         genesis.deactivated_features = features_for_steady_slots();
     }
+    genesis.deactivated_features.push(tandem_genesis::gate_ids::RETRANSMITTER_SIGNATURE);
     for feature in &args.deactivate_feature {
         genesis.deactivated_features.push(feature.parse().map_err(|error| {
             Failure::usage(format!("--deactivate-feature {feature}: {error}"))

@@ -80,7 +80,8 @@ fn a_genesis_has_the_gates_of_agave_4_5_unless_another_release_is_named() {
         bench.text(&format!("genesis -l @{folder} {with} {flag}"));
         let accounts = Genesis::load(&bench.path(folder)).unwrap().config.accounts;
         let gates = accounts.iter().filter(|(_, account)| solana_feature_gate_interface::check_id(&account.owner));
-        assert!(gates.map(|(id, _)| *id).eq(release.gates()), "{flag:?}");
+        let expected = &release.gates() - &[tandem_genesis::gate_ids::RETRANSMITTER_SIGNATURE].into();
+        assert!(gates.map(|(id, _)| *id).eq(expected), "{flag:?}");
     }
     bench.fails(&format!("genesis -l @d {with} --agave-release 4.2"), USAGE, &["--agave-release", "4.4, 4.5"]);
     let version = bench.text("--version");

@@ -74,7 +74,7 @@ pub struct GenesisArgs {
     #[arg(long, value_name = "FILE")]
     pub primordial_accounts_file: Vec<std::path::PathBuf>,
 
-    /// Leave every feature active (200 ms slots from epoch 1)
+    /// Leave every feature active except verify_retransmitter_signature (200 ms slots from epoch 1)
     #[arg(long)]
     pub all_features: bool,
 

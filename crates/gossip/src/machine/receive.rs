@@ -177,8 +177,11 @@ impl Gossip {
         false
     }
 
-    /// Our own contact info, coming back. Only a later instance than ours is worth a word.
+    /// Our own contact info, coming back. Only a later instance in our own cluster is a twin.
     pub(super) fn check_own_identity(&mut self, step: &mut Step, info: &ContactInfo) {
+        if info.shred_version != self.me.shred_version {
+            return step.count(Reason::OtherShredVersion);
+        }
         if info.outset <= self.me.outset {
             return;
         }

@@ -100,7 +100,10 @@ impl GenesisSpec {
         command.args(["--faucet-lamports", "500000000000000000"]);
         // The standard programs are older than SBPF v3, and the tests deploy one of them.
         let slot_gates = if self.has_slow_slots { &SHORT_SLOT_GATES[..] } else { &[] };
-        for gate in slot_gates.iter().chain([&gates::disable_sbpf_v0_v1_v2_deployment::ID]) {
+        for gate in slot_gates
+            .iter()
+            .chain([&gates::disable_sbpf_v0_v1_v2_deployment::ID, &gates::verify_retransmitter_signature::ID])
+        {
             command.args(["--deactivate-feature", &gate.to_string()]);
         }
         // The command line has one stake for all bootstrap validators, so the others are listed in a file.

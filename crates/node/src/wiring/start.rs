@@ -20,7 +20,7 @@ use {
     tandem_bank::{Bank, RestoreError},
     tandem_bootstrap::Wanted,
     tandem_env::exit::{Failure, Status},
-    tandem_genesis::Genesis,
+    tandem_genesis::{Genesis, gate_ids::RETRANSMITTER_SIGNATURE},
     tandem_ledger::Ledger,
     tandem_shred::shred_version,
     tandem_snapshot::{ArchiveName, SnapshotError, Source, find_highest, find_increment, find_states},
@@ -171,6 +171,12 @@ pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut
     noted.map_err(|error| Failure::caused(Status::Failed, &error))?;
     for gate in root.gate_accounts().iter().filter(|gate| gate.is_tolerated) {
         tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is active, and is taken to have no rules");
+    }
+    if root.feature_set().is_active(&RETRANSMITTER_SIGNATURE) && !config.network.entrypoints.is_empty() {
+        tracing::warn!(
+            "the feature verify_retransmitter_signature is active, so agave 4.4 drops the last shreds of each block \
+             that this node retransmits, and has to repair them; make the genesis without {RETRANSMITTER_SIGNATURE}"
+        );
     }
     // Logs and balances are only for JSON-RPC, now or after a later start, and for the gRPC stream.
     let has_full_rpc = config.network.rpc.is_some() && !config.network.minimal_rpc_api;

@@ -77,7 +77,7 @@ fn layouts() {
         UnixMillis(9),
         |bytes| {
             assert_eq!(
-                **bytes,
+                bytes.strip_prefix(b"\x12\0\0\0\0\0\0\0\xffSOLANA_PRUNE_DATA").unwrap(),
                 [&key[..], &[1, 0, 0, 0, 0, 0, 0, 0], &[0; 32], &[2; 32], &[9, 0, 0, 0, 0, 0, 0, 0]].concat()
             );
             me.sign_message(bytes)
@@ -103,7 +103,8 @@ fn prunes_verify_with_and_without_domain() {
     let plain =
         PruneData::signed(me.pubkey(), vec![], Pubkey::default(), UnixMillis(1), |bytes| me.sign_message(bytes));
     assert!(plain.verify());
-    let prefixed = PruneData { signature: me.sign_message(&plain.signable(true)), ..plain.clone() };
+    let (prefixed, plain) = (plain.clone(), PruneData { signature: me.sign_message(&plain.signable(false)), ..plain });
+    assert_ne!(prefixed, plain);
     assert!(prefixed.verify());
     assert!(!PruneData { wallclock: UnixMillis(2), ..plain }.verify());
 }

@@ -92,3 +92,18 @@ fn a_new_owner_tells_the_next_leaders_first_and_repeats_it_after_their_ping() {
         assert_eq!(net.nodes[at].gossip.contact(&net.pubkey(4)).and_then(ContactInfo::gossip), Some(addr_of(4)));
     }
 }
+
+#[test]
+fn the_same_identity_in_another_cluster_is_no_twin() {
+    let mut net = Net::new(3);
+    net.run(4_000);
+    for (shred_version, is_twin) in [(SHRED_VERSION + 1, false), (SHRED_VERSION, true)] {
+        // The other node's pull requests and pushes reach node 1, as if a peer passed them on.
+        let (key, at) = (Key(net.nodes[1].key.0.insecure_clone()), net.join(shred_version));
+        let contact = contact(&key, addr_of(at), net.outset(), shred_version);
+        net.nodes[at].gossip = Gossip::new(Config::new(vec![addr_of(1)], true), contact, net.rng.random());
+        net.nodes[at].key = key;
+        net.run(20_000);
+        assert_eq!(!elsewhere(&net, 1).is_empty(), is_twin);
+    }
+}

@@ -26,7 +26,7 @@ use {
     tandem_producer::block_source::Service,
     tandem_shred::{Shred, ShredId},
     tandem_turbine::{AddressRule, Cipher, ClusterNodes, FANOUT, Room},
-    tandem_types::{Epoch, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot, Tick},
+    tandem_types::{Epoch, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Signature, Slot, Tick},
     tandem_views::Views,
     tandem_wire::contact_info::{ContactInfo, SocketTag},
 };
@@ -51,8 +51,6 @@ pub(super) struct Turbine {
     /// So many may draw ahead.
     spare: usize,
     ahead: Ahead,
-    /// Our signature of the last set that wanted one: its shreds come together.
-    resigned: Option<(Pubkey, Hash, Signature)>,
 }
 
 /// Of one slot.
@@ -103,7 +101,6 @@ impl Turbine {
             workers,
             spare: (threads - 1).max(1),
             ahead: Ahead::default(),
-            resigned: None,
         })
     }
 
@@ -135,7 +132,7 @@ impl Turbine {
         for some in shreds.chunk_by(|one, next| one.slot() == next.slot()).flat_map(|all| all.chunks(SHREDS_A_JOB)) {
             let Some(tree) = self.tree(bank, some[0].slot()) else { continue };
             self.take_back();
-            let shreds = some.iter().filter_map(|shred| self.prepare(views, &tree.leader, shred)).collect();
+            let shreds = some.iter().map(|shred| self.prepare(shred)).collect();
             let job = Sending { shreds, tree, views: views.clone() };
             if job.work() >= WORK_MIN && self.workers.has_room() {
                 self.workers.give(Job::Send(job, self.worker_port.clone()))
@@ -232,13 +229,14 @@ impl Turbine {
         }
     }
 
-    fn prepare(&mut self, views: &Views, leader: &Pubkey, shred: &Shred) -> Option<(Shred, Option<Vec<usize>>)> {
+    /// Leaves zeros as the retransmitter's signature, as agave 4.5 does. Only a leader signs a Merkle root.
+    fn prepare(&mut self, shred: &Shred) -> (Shred, Option<Vec<usize>>) {
         let mut shred = shred.clone();
-        if shred.resigned() {
-            shred.resign(&self.signature(views, leader, shred.merkle_root())?);
+        if shred.retransmitter_signature().is_some_and(|signature| signature != Signature::default()) {
+            shred.resign(&Signature::default());
         }
         let children = self.ahead.take(&shred);
-        Some((shred, children))
+        (shred, children)
     }
 
     /// `None` for a slot of our own.
@@ -264,19 +262,6 @@ impl Turbine {
             self.clusters.insert(epoch, Arc::new(cluster));
         }
         self.clusters.get(&epoch)
-    }
-
-    fn signature(&mut self, views: &Views, leader: &Pubkey, root: Hash) -> Option<Signature> {
-        if let Some((by, of, signature)) = self.resigned
-            && by == self.me
-            && of == root
-        {
-            return Some(signature);
-        }
-        let key = views.speaker.key();
-        let signature = key.sign_sent_on(leader, &root).ok()?;
-        self.resigned = Some((key.pubkey(), root, signature));
-        Some(signature)
     }
 }
 
