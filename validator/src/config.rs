@@ -2,6 +2,7 @@
 //!
 //! A failure here is one line: the file or address, the reason, the remedy.
 
+mod features;
 mod grpc;
 mod index;
 mod leading;
@@ -22,6 +23,7 @@ pub use {
     store::tower_storage,
 };
 
+pub use features::features;
 use {
     crate::args::{Failback, FailoverMode, Fate, FetchArgs, OnLoss, OnRestart, RunArgs, TowerStorageKind, UseArchives},
     std::{fs, path::Path, time::Duration},
@@ -121,7 +123,7 @@ fn read_with_keys(
         portable_crypto: args.portable_crypto,
         // A key that came through a pipe cannot be read a second time.
         may_restart: !args.identity.iter().chain(&args.authorized_voter).any(|key| tandem_identity::is_stream(key)),
-        allowed_features: args.allow_unknown_feature.clone(),
+        features: features(&args.features)?,
         log: args.log.clone().filter(|path| path != Path::new("-")),
         release_log: args.release_log.clone(),
         influx: Target::from_environment().map_err(|error| {

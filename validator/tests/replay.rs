@@ -89,7 +89,7 @@ fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused_needs_captures() {
     }
     // What a node does at its start.
     let genesis = Genesis::load(&folder).unwrap();
-    let loaded = load(&Source { full, incremental }, &genesis.config, genesis.hash, Accounts::new(), |_| {});
+    let loaded = load(&Source { full, incremental }, &genesis, Accounts::new(), |_| {});
     assert!(matches!(loaded, Err(SnapshotError::Restore(RestoreError::BeyondUs(_)))));
 }
 
@@ -129,8 +129,7 @@ fn compare(printed: &str, banks: &BTreeMap<Slot, Golden>, from: Slot) -> usize {
 /// Writes the archive in `whole` again, without the plain accounts that no block after it names. How many those are.
 fn cut(whole: &Path, to: &Path, genesis: &Genesis, blocks: &LedgerReader) -> usize {
     let (full, incremental) = find_newest(whole).unwrap().unwrap();
-    let bank =
-        load(&Source { full, incremental }, &genesis.config, genesis.hash, Accounts::new(), |_| {}).unwrap().bank;
+    let bank = load(&Source { full, incremental }, genesis, Accounts::new(), |_| {}).unwrap().bank;
     let entries = blocks.slots_from(FROM).filter_map(|slot| blocks.block(slot)?.ok()).flatten();
     let transactions = entries.flat_map(|entry| entry.transactions);
     let named = transactions.flat_map(|transaction| transaction.message.static_account_keys().to_vec()).collect();

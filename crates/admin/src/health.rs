@@ -69,6 +69,7 @@ pub const VOTER_KEY: &str = "voter_key";
 pub const DISKS: &str = "disks";
 pub const NOTIFY: &str = "notify";
 pub const FEATURES: &str = "features";
+pub const FEATURE_SETTINGS: &str = "feature_settings";
 pub const BLOCK_RULES: &str = "block_rules";
 
 /// Computes the verdict. A check is fine only if the evidence shows that it is.
@@ -101,6 +102,7 @@ impl Check {
             VOTER_KEY => "a machine cannot vote in an epoch whose key it lacks",
             DISKS => "a validator exits when its disk is full, and etcd refuses all writes at its quota",
             NOTIFY => "nobody may be told of the next failure",
+            FEATURE_SETTINGS => "one machine stops when the feature gate activates",
             BLOCK_RULES => "the identity votes Skip for blocks that the cluster accepts",
             FEATURES => "both machines stop at the first feature gate that this version lacks",
             _ => "it is part of the health verdict",

@@ -67,6 +67,7 @@ pub struct AdminContext {
     pub contact: Arc<ArcSwap<ContactInfo>>,
     pub status: Arc<ArcSwap<NodeStatus>>,
     pub voters: AuthorizedVoters,
+    pub set_features: crate::reload::SetFeatures,
     pub set_log_filter: SetLogFilter,
     pub change_setting: crate::leading::ChangeSetting,
     /// Snapshots are enabled.

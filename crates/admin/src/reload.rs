@@ -6,7 +6,11 @@ use {
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, fmt},
     tandem_env::exit::Status,
+    tandem_types::Pubkey,
 };
+
+/// Replaces the values of `--allow-unknown-feature` and `--feature`, or says why not.
+pub type SetFeatures = Box<dyn Fn(&[Pubkey], &[String]) -> Result<(), String> + Send + Sync>;
 
 /// The values of each flag that was given. `Debug` leaves the values out, because some are tokens.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -20,6 +24,9 @@ pub struct RunningConfig {
     pub authorized_voters: Vec<String>,
     /// Is `None` if this validator cannot change its endpoints while it runs.
     pub etcd_endpoints: Option<Vec<String>>,
+    /// The settings for new feature gates, or `None` if this validator cannot change them while it runs.
+    #[serde(default)]
+    pub feature_settings: Option<Vec<String>>,
 }
 
 /// The differences between a running validator and its configuration file.
@@ -45,14 +52,24 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
             flags: context.flags.clone(),
             authorized_voters: context.voters.list().iter().map(ToString::to_string).collect(),
             etcd_endpoints: context.failover.as_ref().map(|desk| desk.kv.endpoints()),
+            feature_settings: context.status.load().feature_settings.clone(),
         })
     })?;
+    module.register_blocking_method("tandemSetFeatures", |params, context, _| -> Reply<()> {
+        let settings: Vec<String> = params.one()?;
+        let allowed = Vec::from_iter(settings.iter().filter_map(|id| id.parse().ok()));
+        let bindings = Vec::from_iter(settings.into_iter().filter(|text| text.parse::<Pubkey>().is_err()));
+        Ok((context.set_features)(&allowed, &bindings).map_err(refuse)?)
+    })?;
     module.register_blocking_method("tandemSetEtcdEndpoints", |params, context, _| -> Reply<()> {
-        let refuse = |reason: String| AdminError { status: Status::Refused as u8, reason, remedy: None };
         let desk = context.failover.as_ref().ok_or_else(|| refuse("this validator does not use etcd".to_owned()))?;
         desk.kv.set_endpoints(&params.one::<Vec<String>>()?).map_err(|error| refuse(error.to_string()))?;
         tracing::info!("the etcd endpoints are now {}", desk.kv.endpoints().join(","));
         Ok(())
     })?;
     Ok(())
+}
+
+fn refuse(reason: String) -> AdminError {
+    AdminError { status: Status::Refused as u8, reason, remedy: None }
 }

@@ -99,6 +99,9 @@ pub struct NodeStatus {
     /// Describes the link to the other machine. Only a pair with TLS certificates has one, and only under Alpenglow.
     #[serde(default)]
     pub pair_link: Option<PairLink>,
+    /// The ids of `--allow-unknown-feature` and the bindings of `--feature` that are in effect.
+    #[serde(default)]
+    pub feature_settings: Option<Vec<String>>,
     /// Is true if clients should use this machine: it has caught up, and is not an owner with a standby that has too.
     #[serde(default)]
     pub is_serving: bool,
@@ -144,6 +147,7 @@ impl NodeStatus {
             owner: None,
             etcd: None,
             pair_link: None,
+            feature_settings: None,
             is_serving: false,
         }
     }

@@ -54,6 +54,7 @@ impl Bench {
             status: status.clone(),
             voters: vault.authorized_voters(),
             change_setting: Box::new(|_| Ok(())),
+            set_features: Box::new(|_, _| Ok(())),
             set_log_filter: Box::new(|filter| if filter == "info" { Ok(()) } else { Err("no such level".into()) }),
             writes_snapshots: true,
             failover: None,
@@ -150,6 +151,7 @@ fn status() -> NodeStatus {
         owner: None,
         etcd: None,
         pair_link: None,
+        feature_settings: None,
     }
 }
 
@@ -178,6 +180,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
         status: Arc::new(ArcSwap::from_pointee(status())),
         voters: bench.vault.authorized_voters(),
         change_setting: Box::new(|_| Ok(())),
+        set_features: Box::new(|_, _| Ok(())),
         set_log_filter: Box::new(|_| Ok(())),
         writes_snapshots: false,
         failover: None,

@@ -9,15 +9,9 @@ use {
     agave_feature_set::alpenglow,
     solana_account::ReadableAccount,
     solana_feature_gate_interface as feature,
-    std::{
-        fmt,
-        sync::{
-            Mutex, PoisonError,
-            atomic::{AtomicBool, Ordering::Relaxed},
-        },
-    },
+    std::fmt,
     tandem_epoch::gate_ids::TEST_GATE,
-    tandem_types::{EpochSchedule, Pubkey, Slot},
+    tandem_types::{EpochSchedule, FeatureSettings, Pubkey, Slot},
 };
 
 /// Why this version cannot follow the chain.
@@ -52,22 +46,10 @@ pub struct GateAccount {
     pub gate: Option<Gate>,
     /// `None`: it waits, for the next epoch at the soonest.
     pub activated_at: Option<Slot>,
-    /// Is true for an unknown, active gate that is taken to have no rules. See [`GateAccount::tolerate`].
+    /// Is true for an unknown gate that is taken to have no rules. See [`GateAccount::tolerate`].
     pub is_tolerated: bool,
 }
 
-/// Lets this process follow a cluster in which these unknown gates are active (`--allow-unknown-feature`).
-pub fn allow_unknown_features(ids: &[Pubkey]) {
-    ALLOWED.lock().unwrap_or_else(PoisonError::into_inner).extend(ids);
-}
-
-/// Lets this process follow a cluster whatever unknown gates are active. This is only for a node that never votes.
-pub fn allow_all_unknown_features() {
-    ALLOWS_ALL.store(true, Relaxed);
-}
-
-static ALLOWED: Mutex<Vec<Pubkey>> = Mutex::new(Vec::new());
-static ALLOWS_ALL: AtomicBool = AtomicBool::new(false);
 const FORGOTTEN_AFTER_EPOCHS: u64 = 30;
 
 impl GateAccount {
@@ -78,17 +60,18 @@ impl GateAccount {
         Some(Self { id: *id, gate, activated_at, is_tolerated: false })
     }
 
-    /// Marks the unknown, active gates that the operator allows, and those that agave must have dropped. A gate counts
-    /// as dropped if it is more than 30 epochs old at `slot`, and older than a gate that is new in our release.
-    pub fn tolerate(all: &mut [Self], slot: Slot, schedule: &EpochSchedule) {
+    /// Applies the operator's settings, and marks the unknown gates that agave must have dropped. A gate counts as
+    /// dropped if it is more than 30 epochs old at `slot`, and older than a gate that is new in our release.
+    pub fn tolerate(all: &mut [Self], slot: Slot, schedule: &EpochSchedule, settings: &FeatureSettings) {
         let new = all.iter().filter(|account| account.gate.is_some_and(|gate| gate.is_new()));
         let newest = new.filter_map(|account| account.activated_at).max();
-        let allowed = ALLOWED.lock().unwrap_or_else(PoisonError::into_inner);
-        for account in all.iter_mut().filter(|account| account.gate.is_none()) {
-            let Some(since) = account.activated_at else { continue };
-            let is_old = schedule.get_epoch(since).saturating_add(FORGOTTEN_AFTER_EPOCHS) < schedule.get_epoch(slot);
-            account.is_tolerated =
-                is_old && Some(since) < newest || allowed.contains(&account.id) || ALLOWS_ALL.load(Relaxed);
+        let is_old =
+            |since| schedule.get_epoch(since).saturating_add(FORGOTTEN_AFTER_EPOCHS) < schedule.get_epoch(slot);
+        for account in all.iter_mut().filter(|it| it.gate.is_none() || Some(it.id) == settings.forgotten) {
+            let is_passed = |since| settings.follows_any || is_old(since) && Some(since) < newest;
+            account.gate = Gate::bound_to(&account.id, settings);
+            account.is_tolerated = account.gate.is_none()
+                && (settings.allowed.contains(&account.id) || account.activated_at.is_some_and(is_passed));
         }
     }
 
@@ -168,14 +151,24 @@ impl Bank {
 
     /// Returns every feature account of this bank.
     pub fn gate_accounts(&self) -> Vec<GateAccount> {
+        self.gate_accounts_with(&self.forks.feature_settings())
+    }
+
+    /// Returns an active gate that this version could not follow with these settings.
+    pub fn active_gate_lost_with(&self, settings: &FeatureSettings) -> Option<Pubkey> {
+        let mut gates = self.gate_accounts_with(settings).into_iter();
+        gates.find(|gate| gate.activated_at.is_some() && gate.lacks_rules()).map(|gate| gate.id)
+    }
+
+    fn gate_accounts_with(&self, settings: &FeatureSettings) -> Vec<GateAccount> {
         let accounts = self.forks.accounts.collect(Some(&feature::id()), &self.ancestors, |_, _| true);
         let mut gates: Vec<_> =
             accounts.iter().filter_map(|(id, account)| GateAccount::of(id, account.data())).collect();
-        GateAccount::tolerate(&mut gates, self.slot(), self.epoch_schedule());
+        GateAccount::tolerate(&mut gates, self.slot(), self.epoch_schedule(), settings);
         gates
     }
 
-    fn feature(&self, id: &Pubkey) -> Option<feature::Feature> {
+    pub(crate) fn feature(&self, id: &Pubkey) -> Option<feature::Feature> {
         feature::state::from_account(&self.load(id)?.0)
     }
 }
@@ -249,7 +242,7 @@ mod tests {
             (None, gate_ids::STRICTER_SHREDS, Some(200), 9_000, false),
         ] {
             let mut gates = [at(KEY, since), at(other, other_since), at(TEST_GATE, since)];
-            GateAccount::tolerate(&mut gates, now, &schedule);
+            GateAccount::tolerate(&mut gates, now, &schedule, &FeatureSettings::default());
             assert_eq!(gates.map(|gate| gate.lacks_rules()), [!is_tolerated, false, true], "{since:?} {other} {now}");
         }
     }
@@ -257,10 +250,10 @@ mod tests {
     #[test]
     fn the_operator_can_allow_one_unknown_gate() {
         let allowed = Pubkey::new_from_array([78; 32]);
-        allow_unknown_features(&[allowed, TEST_GATE]);
-        check(allowed, feature_account(Some(0)), None);
-        for other in [KEY, TEST_GATE] {
-            assert!(world_with(vec![(other, feature_account(Some(0)))]).start.beyond_us().is_some());
+        for id in [allowed, KEY, TEST_GATE] {
+            let start = world_with(vec![(id, feature_account(Some(0)))]).start;
+            start.forks().set_feature_settings(crate::feature_settings(&[allowed, TEST_GATE], &[], None).unwrap());
+            assert_eq!(start.beyond_us().is_none(), id == allowed);
         }
     }
 

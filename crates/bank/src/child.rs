@@ -103,6 +103,7 @@ impl Bank {
         } else {
             self.add_epoch_stakes(self.chain.epoch_schedule.get_leader_schedule_epoch(self.slot));
         }
+        self.apply_bindings();
         self.distribute_stake_rewards();
         self.prepare_programs_for_next_epoch();
         self.write_slot_hashes();

@@ -1,8 +1,8 @@
 //! What a block may cost (protocol.md 8.3).
 
 use {
-    crate::{Bank, DeadBlock, PreparedTx},
-    agave_feature_set::{FeatureSet, raise_block_limits_to_100m},
+    crate::{Bank, DeadBlock, PreparedTx, gates::ahead::raised_block_limit},
+    agave_feature_set::FeatureSet,
     solana_account::ReadableAccount,
     solana_cost_model::{cost_model::CostModel, transaction_cost::TransactionCost},
     solana_runtime_transaction::{transaction_meta::TransactionMeta, transaction_with_meta::writable_accounts},
@@ -78,9 +78,10 @@ impl Bank {
         has_price.then(|| config.compute_unit_price_in_microlamports())
     }
 
-    /// Of this slot's parameter row.
+    /// Returns the cost limits of this block.
     pub fn block_limits(&self) -> CostLimits {
-        self.slot_params().cost_limits(self.features.is_active(&raise_block_limits_to_100m::id()))
+        let limits = self.slot_params().cost_limits(self.epoch_features.raise_block_limits_to_100m);
+        CostLimits { block_cost: raised_block_limit(&self.features).unwrap_or(limits.block_cost), ..limits }
     }
 
     pub fn block_cost(&self) -> BlockCost {

@@ -36,7 +36,9 @@ impl Bank {
     pub(crate) fn active_features(&self, with_pending: bool) -> (FeatureSet, BTreeSet<Pubkey>) {
         let mut features = FeatureSet::clone(&self.features);
         let mut pending = BTreeSet::new();
-        for id in self.features.inactive() {
+        let settings = self.forks.feature_settings();
+        let known = self.features.inactive().iter().filter(|id| Some(**id) != settings.forgotten);
+        for id in known.chain(&settings.allowed).chain(settings.bound.values()) {
             let Some(feature) = self.load(id).and_then(|(account, _)| feature::state::from_account(&account)) else {
                 continue;
             };
@@ -49,6 +51,7 @@ impl Bank {
                 Some(_) | None => {}
             }
         }
+        settings.forgotten.iter().for_each(|id| features.deactivate(id));
         (features, pending)
     }
 
@@ -67,7 +70,7 @@ impl Bank {
 
     /// The first thing a new epoch does (bank.rs:compute_and_apply_new_feature_activations). The order is agave's.
     pub(crate) fn activate_pending_features(&mut self) {
-        let (features, new) = self.active_features(true);
+        let (features, mut new) = self.active_features(true);
         let full_inflation = features.full_inflation_features_enabled();
         self.apply_features(features);
         for id in &new {
@@ -82,6 +85,8 @@ impl Bank {
             }
         }
 
+        // A gate that a test has made us forget has no rules.
+        new.retain(|id| self.features.is_active(id));
         if new.contains(&deprecate_rent_exemption_threshold::id()) {
             self.rent = without_exemption_threshold(&self.rent);
             self.write_rent();
@@ -126,7 +131,7 @@ impl Bank {
     }
 
     pub(crate) fn apply_cost_limits(&mut self) {
-        let limits = self.slot_params.at(self.slot).cost_limits(self.epoch_features.raise_block_limits_to_100m);
+        let limits = self.block_limits();
         self.costs.get_mut().expect("invariant: no panic while the costs are held").set_limits(CostTrackerLimits::new(
             limits.account_cost,
             limits.block_cost,

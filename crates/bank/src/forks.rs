@@ -11,7 +11,7 @@ use {
         },
     },
     tandem_accounts::{Accounts, StoreError},
-    tandem_types::Slot,
+    tandem_types::{FeatureSettings, Slot},
 };
 
 /// Shared by every bank made from one genesis. (The program cache is shared too, inside the banks' processors.)
@@ -24,6 +24,7 @@ pub struct Forks {
     /// The program cache of the banks' processors; set with the first bank.
     pub(crate) programs: OnceLock<Arc<RwLock<ProgramCache<SlotTree>>>>,
     records_transactions: AtomicBool,
+    feature_settings: RwLock<Arc<FeatureSettings>>,
     pub(crate) capture: WriteCapture,
     /// The id of the newest bank.
     pub(crate) last_bank_id: AtomicU64,
@@ -58,6 +59,16 @@ impl Forks {
 
     pub fn root(&self) -> Slot {
         self.tree.read().expect("invariant: no panic while the tree is held").root
+    }
+
+    /// Returns the operator's settings for unknown feature gates.
+    pub fn feature_settings(&self) -> Arc<FeatureSettings> {
+        self.feature_settings.read().expect("invariant: no panic while the settings are held").clone()
+    }
+
+    /// Replaces the settings for unknown feature gates. They apply to every bank that begins afterwards.
+    pub fn set_feature_settings(&self, settings: FeatureSettings) {
+        *self.feature_settings.write().expect("invariant: no panic while the settings are held") = Arc::new(settings);
     }
 
     /// Whether commits carry logs, inner instructions, return data and balances (an RPC node wants them; they cost time).

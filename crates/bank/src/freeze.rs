@@ -81,13 +81,30 @@ impl Bank {
     }
 
     pub(crate) fn bank_hash(&self, accounts: &LtHash) -> Hash {
-        let hash = hash_of(&[
+        self.hasher().finish(accounts)
+    }
+
+    pub(crate) fn hasher(&self) -> BankHasher {
+        let block = hash_of(&[
             self.parent_hash.as_ref(),
             &self.signature_count().to_le_bytes(),
             self.last_blockhash().as_ref(),
         ]);
-        let hash = hash_of(&[hash.as_ref(), &accounts.to_bytes()]);
-        match self.chain.hard_forks.get_hash_data(self.slot, self.parent_slot) {
+        BankHasher { block, hard_forks: self.chain.hard_forks.get_hash_data(self.slot, self.parent_slot) }
+    }
+}
+
+/// The inputs of a bank hash other than the accounts.
+#[derive(Clone, Debug)]
+pub(crate) struct BankHasher {
+    block: Hash,
+    hard_forks: Option<[u8; 8]>,
+}
+
+impl BankHasher {
+    pub(crate) fn finish(&self, accounts: &LtHash) -> Hash {
+        let hash = hash_of(&[self.block.as_ref(), &accounts.to_bytes()]);
+        match self.hard_forks {
             Some(forks) => hash_of(&[hash.as_ref(), &forks]),
             None => hash,
         }

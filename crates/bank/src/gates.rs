@@ -4,6 +4,9 @@
 //! and so into the bank hash. The engine's own list ends with its release; who has the rules of its gates is in `gates.toml`. What came later has a row here, what
 //! it has no more a line in `retired_gates.txt`.
 
+pub(crate) mod activations;
+pub(crate) mod ahead;
+
 use {
     agave_feature_set::{FEATURE_NAMES, FeatureSet},
     std::{collections::BTreeMap, fmt, sync::LazyLock},
@@ -50,6 +53,11 @@ impl Gate {
     /// Names the part of this gate's rules that may differ from agave's. The node runs on with such a gate, and exits
     /// if the cluster finalizes a block for which it computed another result.
     pub fn gap(&self) -> Option<&'static str> {
+        if self.name == ahead::V1_SIZE_8192.name {
+            return Some(
+                "transactions above 4,096 bytes in its own blocks and in JSON-RPC requests: it only replays them",
+            );
+        }
         (self.id == ids::BIG_MOD_EXP)
             .then_some("a check of its compute unit prices against agave 4.5: they are those of 4.5.0-alpha.4")
     }

@@ -46,7 +46,7 @@ mod tests;
 
 pub use alpenglow::{Certificate, FooterError, FooterVotes, SlotVoters, Standing};
 pub use bank::{Bank, EpochEntry};
-pub use beyond::{BeyondUs, GateAccount, allow_all_unknown_features, allow_unknown_features};
+pub use beyond::{BeyondUs, GateAccount};
 pub use blockhashes::BlockhashQueue;
 pub use capture::CapturedWrites;
 pub use checks::Arrival;
@@ -58,6 +58,10 @@ pub use execute::{ExecutedBatch, Fate, Mode};
 pub use fees::LeaderFees;
 pub use forks::{Forks, RootReport, SlotTree};
 pub use gates::{Gate, Rules};
+pub use gates::{
+    activations::UnknownActivations,
+    ahead::{BindError, feature_settings},
+};
 pub use prepare::{PreparedBy, Verify};
 pub use replay::{BlockExecution, ReplayTimings, ReplayedTx};
 pub use restart::{RestartChanges, RestartError};

@@ -13,7 +13,7 @@ pub(crate) use timings::BankWork;
 pub use {timings::ReplayTimings, workers::ReplayedTx};
 
 use {
-    crate::{Bank, DeadBlock, PreparedTx, Verify},
+    crate::{Bank, DeadBlock, PreparedTx, Verify, engine_shim::transaction::v1_bytes_max},
     ahash::AHashSet,
     rayon::prelude::*,
     solana_runtime_transaction::transaction_meta::TransactionMeta,
@@ -22,7 +22,7 @@ use {
         sync::Arc,
         time::{Duration, Instant},
     },
-    tandem_entry::{Entry, Signed, TOGETHER, are_signed, check_transaction},
+    tandem_entry::{Entry, Signed, TOGETHER, are_signed, checked_size_within},
     tandem_types::{Hash, TransactionError, VersionedTransaction},
     workers::{VerifyBatch, Workers},
 };
@@ -123,7 +123,8 @@ impl Bank {
     /// Its form first: a message is written out again for its signatures, and a leader can send anything.
     fn open(&self, tx: VersionedTransaction) -> Result<(PreparedTx, Signed), DeadBlock> {
         let dead = DeadBlock::caused_by(&tx);
-        let signed = check_transaction(&tx).and_then(|()| Signed::of(&tx)).map_err(&dead)?;
+        let signed =
+            checked_size_within(&tx, v1_bytes_max(&self.features)).and_then(|_| Signed::of(&tx)).map_err(&dead)?;
         Ok((self.resolve(tx, signed.message_hash()).map_err(dead)?, signed))
     }
 }

@@ -30,6 +30,7 @@ use {
         EpochFeatures, EpochRewards, EpochStakes, PointValue, RewardDistribution, RewardInputs, SlotLeader, SlotParams,
         SlotParamsTable, StakeHistory, StakesCache, VoteAccount, recalculate_stake_rewards,
     },
+    tandem_genesis::Genesis,
     tandem_types::{BlockId, Epoch, EpochSchedule, Hash, Pubkey, Slot, UnixTimestamp},
 };
 
@@ -112,50 +113,46 @@ impl Bank {
     /// stakes of all epochs needed, processed transactions against the slot history, the lattice hash and
     /// the capitalization over all accounts, and the bank hash.
     pub fn restore(
-        genesis: &GenesisConfig,
-        genesis_hash: Hash,
+        genesis: &Genesis,
         restored: RestoredBank,
         accounts: Accounts,
         totals: &Totals,
     ) -> Result<Arc<Bank>, RestoreError> {
-        Self::assemble(genesis, genesis_hash, restored, accounts, |bank, said| bank.check_all(said, totals))
+        Self::assemble(genesis, restored, accounts, |bank, said| bank.check_all(said, totals))
     }
 
     /// As `restore`, also where this version cannot follow the cluster: `beyond_us` says so then, and no block may be built on this bank.
     pub fn restore_to_read(
-        genesis: &GenesisConfig,
-        genesis_hash: Hash,
+        genesis: &Genesis,
         restored: RestoredBank,
         accounts: Accounts,
         totals: &Totals,
     ) -> Result<Arc<Bank>, RestoreError> {
         let check = |bank: &Self, said: &Said| bank.check_all(said, totals);
-        Self::assemble_for(Purpose::Read, genesis, genesis_hash, restored, accounts, check)
+        Self::assemble_for(Purpose::Read, genesis, restored, accounts, check)
     }
 
     /// `check` holds what the rooted accounts say against what was said of them.
     pub(crate) fn assemble(
-        genesis: &GenesisConfig,
-        genesis_hash: Hash,
+        genesis: &Genesis,
         restored: RestoredBank,
         accounts: Accounts,
         check: impl FnOnce(&Self, &Said) -> Result<(), RestoreError>,
     ) -> Result<Arc<Bank>, RestoreError> {
-        Self::assemble_for(Purpose::Follow, genesis, genesis_hash, restored, accounts, check)
+        Self::assemble_for(Purpose::Follow, genesis, restored, accounts, check)
     }
 
     fn assemble_for(
         purpose: Purpose,
-        genesis: &GenesisConfig,
-        genesis_hash: Hash,
+        genesis: &Genesis,
         restored: RestoredBank,
         accounts: Accounts,
         check: impl FnOnce(&Self, &Said) -> Result<(), RestoreError>,
     ) -> Result<Arc<Bank>, RestoreError> {
-        check_cluster(genesis, &restored)?;
-        let RestoredState { hash, leader, mut bank, said } =
-            RestoredState::new(genesis, genesis_hash, restored, accounts)?;
+        check_cluster(&genesis.config, &restored)?;
+        let RestoredState { hash, leader, mut bank, said } = RestoredState::new(genesis, restored, accounts)?;
         bank.tower_until = bank.end_of_tower();
+        bank.forks.set_feature_settings(genesis.features.clone());
         bank.restore_features()?;
         // First of all checks: what such a snapshot says otherwise is judged by rules that do not hold there.
         let beyond = bank.beyond_us().map(RestoreError::BeyondUs);
@@ -263,13 +260,8 @@ pub(crate) struct Said {
 }
 
 impl RestoredState {
-    fn new(
-        genesis: &GenesisConfig,
-        genesis_hash: Hash,
-        restored: RestoredBank,
-        accounts: Accounts,
-    ) -> Result<Self, RestoreError> {
-        let slot = restored.slot;
+    fn new(genesis: &Genesis, restored: RestoredBank, accounts: Accounts) -> Result<Self, RestoreError> {
+        let (slot, genesis_hash, genesis) = (restored.slot, genesis.hash, &genesis.config);
         let schedule = restored.epoch_schedule;
         let epoch = schedule.get_epoch(slot);
         let features = gates::inactive();

@@ -17,7 +17,6 @@ use {
     serde::{Deserialize, Serialize, de::DeserializeOwned},
     solana_account::AccountSharedData,
     solana_fee_calculator::FeeRateGovernor,
-    solana_genesis_config::GenesisConfig,
     solana_hard_forks::HardForks,
     solana_inflation::Inflation,
     std::{
@@ -25,6 +24,7 @@ use {
         sync::{Arc, atomic::Ordering::Relaxed},
     },
     tandem_accounts::{Accounts, Batch, LtHash, Note, RootedStore, StoreError},
+    tandem_genesis::Genesis,
     tandem_types::{BlockId, Epoch, Hash, Pubkey, Slot, UnixTimestamp},
 };
 
@@ -206,13 +206,8 @@ impl SavedEpoch {
 impl Bank {
     /// The bank that was the root when the process before ended. Its accounts are taken as they are: they were checked when they came, and each
     /// has a checksum. The bank hash is computed, and so whether all of it belongs together.
-    pub fn resume(
-        genesis: &GenesisConfig,
-        genesis_hash: Hash,
-        saved: SavedBank,
-        accounts: Accounts,
-    ) -> Result<Arc<Bank>, RestoreError> {
-        if saved.genesis_hash != genesis_hash {
+    pub fn resume(genesis: &Genesis, saved: SavedBank, accounts: Accounts) -> Result<Arc<Bank>, RestoreError> {
+        if saved.genesis_hash != genesis.hash {
             return Err(RestoreError::OtherCluster { what: "genesis hash" });
         }
         let store = accounts.rooted();
@@ -236,7 +231,7 @@ impl Bank {
         }
         statuses.keep_roots(saved.roots);
 
-        let ticks = saved.slot.saturating_add(1).saturating_mul(genesis.ticks_per_slot);
+        let ticks = saved.slot.saturating_add(1).saturating_mul(genesis.config.ticks_per_slot);
         let lt_hash = saved.lt_hash.as_slice().try_into().map_err(|_| RestoreError::Saved(BANK.to_owned()))?;
         let restored = RestoredBank {
             slot: saved.slot,
@@ -249,14 +244,14 @@ impl Bank {
             tick_height: ticks,
             max_tick_height: ticks,
             hashes_per_tick: saved.hashes_per_tick,
-            ticks_per_slot: genesis.ticks_per_slot,
+            ticks_per_slot: genesis.config.ticks_per_slot,
             transaction_count: saved.transaction_count,
             signature_count: saved.signature_count,
             capitalization: saved.capitalization,
-            genesis_creation_time: genesis.creation_time,
+            genesis_creation_time: genesis.config.creation_time,
             hard_forks: saved.hard_forks,
             fees: FeeRateGovernor { lamports_per_signature: saved.lamports_per_signature, ..saved.fees },
-            epoch_schedule: genesis.epoch_schedule.clone(),
+            epoch_schedule: genesis.config.epoch_schedule.clone(),
             inflation: saved.inflation,
             blockhashes: saved.blockhashes,
             stakes: RestoredStakes::default(),
@@ -264,7 +259,7 @@ impl Bank {
             lt_hash: LtHash::from_bytes(lt_hash),
             statuses,
         };
-        let bank = Self::assemble(genesis, genesis_hash, restored, accounts, |_, _| Ok(()))?;
+        let bank = Self::assemble(genesis, restored, accounts, |_, _| Ok(()))?;
         {
             let mut statuses = bank.forks.statuses.write().expect("invariant: the forks are new");
             for (slot, processed) in processed {
@@ -300,4 +295,4 @@ const STATUSES_BEFORE: &str = "statuses before";
 const FORM: u32 = 1;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

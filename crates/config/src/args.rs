@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod doctor;
 mod failover;
+mod feature_flags;
 mod features;
 mod fetch;
 mod genesis;
@@ -52,6 +53,7 @@ pub use {
         FailoverCommand, FailoverTarget, HistoryArgs, HoldArgs, HoldWish, PlanArgs, RecoverArgs, RehearseArgs,
         RunHandoverArgs, StatusArgs,
     },
+    feature_flags::FeatureFlags,
     features::FeaturesArgs,
     fetch::FetchArgs,
     genesis::GenesisArgs,
@@ -59,8 +61,8 @@ pub use {
     index::{IndexArgs, Indexed},
     leading::{BlockEngineArgs, BlockProductionArgs, BlocksArgs, LeadingArgs},
     ledger::{
-        CheckAccountsArgs, CheckSnapshotArgs, CreateSnapshotArgs, GenesisHashArgs, LedgerCommand, PurgeArgs,
-        ReplayArgs, SlotArgs, SlotsArgs, VerifyArgs,
+        CheckAccountsArgs, CheckSnapshotArgs, CreateSnapshotArgs, GenesisHashArgs, LatestSlotsArgs, LedgerCommand,
+        PurgeArgs, ReplayArgs, SlotArgs, SlotsArgs, VerifyArgs,
     },
     notify::{NotifyArgs, NotifyCommand, SECRET_FLAGS},
     operate::{AuthorizedVoterCommand, ExitArgs, MonitorArgs, Monitoring, OutputFormat, SetIdentityArgs, WaitArgs},

@@ -25,6 +25,9 @@ pub use {
     marked::{Aggregate, Finalized, Footer, Header, MarkedError, MarkedPart, MarkedReader, SlotVotes, UpdateParent},
     poh::{Poh, PohEntry},
     ticks::{TickError, TickVerifier},
-    transactions::{Signed, TOGETHER, are_signed, check_transaction, checked_size, verify_signatures, verify_together},
+    transactions::{
+        Signed, TOGETHER, are_signed, check_transaction, checked_size, checked_size_within, verify_signatures,
+        verify_together,
+    },
     written::{Unplaced, component_of},
 };

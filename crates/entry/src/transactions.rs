@@ -17,8 +17,13 @@ pub fn check_transaction(transaction: &VersionedTransaction) -> Result<(), Trans
 
 /// The same, and the bytes that it takes in an entry.
 pub fn checked_size(transaction: &VersionedTransaction) -> Result<u64, TransactionError> {
+    checked_size_within(transaction, v1::MAX_TRANSACTION_SIZE)
+}
+
+/// Works like `checked_size`, with another limit on the size of a version 1 transaction.
+pub fn checked_size_within(transaction: &VersionedTransaction, v1_bytes_max: usize) -> Result<u64, TransactionError> {
     let size_max = match transaction.version() {
-        TransactionVersion::Number(1) => v1::MAX_TRANSACTION_SIZE,
+        TransactionVersion::Number(1) => v1_bytes_max,
         TransactionVersion::Number(_) | TransactionVersion::Legacy(_) => PACKET_BYTES_MAX,
     };
     let size = wincode::serialized_size(transaction).map_err(|_| TransactionError::SanitizeFailure)?;

@@ -21,6 +21,8 @@ pub struct Genesis {
     pub hash: Hash,
     /// Of a cluster that had no hard fork yet.
     pub shred_version: u16,
+    /// The operator's settings for the banks of this cluster. They are no part of the genesis file.
+    pub features: tandem_types::FeatureSettings,
 }
 
 impl Genesis {
@@ -35,7 +37,7 @@ impl Genesis {
         // This field is in no file, so every node that reads one starts with zero; bank 0 depends on it.
         config.fee_rate_governor.lamports_per_signature = 0;
         let hash = Hash::new_from_array(Sha256::digest(encode(&config)?).into());
-        Ok(Self { config, hash, shred_version: shred_version(&hash, &[]) })
+        Ok(Self { config, hash, shred_version: shred_version(&hash, &[]), features: Default::default() })
     }
 
     /// Content of a genesis.bin. As agave does, the hash is that of the configuration: bytes after it do not count.

@@ -109,8 +109,8 @@ pub struct Config {
     pub portable_crypto: bool,
     /// Is true if the process may execute its command line again, to start from a newer snapshot.
     pub may_restart: bool,
-    /// Lists the unknown feature gates that may be active.
-    pub allowed_features: Vec<Pubkey>,
+    /// The unknown feature gates that may activate, and the rules that are bound to them.
+    pub features: tandem_types::FeatureSettings,
     pub log: Option<PathBuf>,
     pub release_log: Option<PathBuf>,
     /// Where points go, as agave's do.

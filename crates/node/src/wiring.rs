@@ -8,6 +8,7 @@ mod dashboard;
 mod disks;
 mod etcd_survey;
 mod failover;
+mod features;
 mod files;
 mod grpc;
 mod last_store;
@@ -87,7 +88,6 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
         tandem_types::use_portable_crypto();
         tracing::info!("--portable-crypto: the hand-written SIMD code is off");
     }
-    tandem_bank::allow_unknown_features(&config.allowed_features);
     runtime::start_replay_pool(config.threads.replay);
     signals::explain_bus_errors(&config.accounts);
     let clock = MonotonicClock::start();
@@ -129,6 +129,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let fork = restart::fork_of(&root, restarted, shred_version);
     restart::abandon_others(&mut ledger, &reader, root.slot(), shred_version)?;
     chain::check_leaders(&config, &root)?;
+    features::check(&config, &root, &config.features).map_err(Failure::usage)?;
     let history = chain::open_history(&config, &root)?;
     let role = role_of(&config, &root);
     let ports = Ports::bind(&config, root.is_alpenglow())?;
@@ -280,6 +281,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
             contact: views.contact.clone(),
             status: views.status.clone(),
             voters: vault.authorized_voters(),
+            set_features: features::setter(config.clone(), views.clone()),
             set_log_filter: Box::new(logging::set_filter),
             change_setting: Box::new(move |setting| leading.change(setting)),
             writes_snapshots: config.write_snapshots.is_some(),

@@ -8,7 +8,6 @@ use {
         manifest::{BankFields, BlockhashQueueFields, Manifest},
         status_cache,
     },
-    solana_genesis_config::GenesisConfig,
     std::{
         collections::BTreeMap,
         fs::File,
@@ -25,7 +24,8 @@ use {
     tandem_bank::{
         Bank, BlockhashQueue, RestoreError, RestoredBank, RestoredEpochStakes, RestoredStakes, SnapshotStatuses,
     },
-    tandem_types::{BlockId, Hash, Pubkey, Slot},
+    tandem_genesis::Genesis,
+    tandem_types::{BlockId, Pubkey, Slot},
 };
 
 /// A full archive and, if there is one, the increment on top of it.
@@ -69,64 +69,59 @@ pub struct Loaded {
 /// verify_snapshot_bank; snapshot_bank_utils.rs): `Bank::restore` says which. `accounts` are empty, and take what is in the archives.
 pub fn load(
     source: &Source,
-    genesis: &GenesisConfig,
-    genesis_hash: Hash,
+    genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
 ) -> Result<Loaded, SnapshotError> {
     let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
-    contents.restored(|restored, totals| Bank::restore(genesis, genesis_hash, restored, accounts, totals))
+    contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
 /// As `load`, also where this version cannot follow the cluster: `Bank::beyond_us` of what comes out says so then, and it is only to be read.
 pub fn load_to_read(
     source: &Source,
-    genesis: &GenesisConfig,
-    genesis_hash: Hash,
+    genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
 ) -> Result<Loaded, SnapshotError> {
     let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
-    contents.restored(|restored, totals| Bank::restore_to_read(genesis, genesis_hash, restored, accounts, totals))
+    contents.restored(|restored, totals| Bank::restore_to_read(genesis, restored, accounts, totals))
 }
 
 /// As `load`, for archives that hold only some of the accounts, as those cut out of a live cluster's do. `Bank::restore_part` says what that spares them.
 pub fn load_part(
     source: &Source,
-    genesis: &GenesisConfig,
-    genesis_hash: Hash,
+    genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
 ) -> Result<Loaded, SnapshotError> {
     let contents = Contents::read(Input::of_source(source)?, &accounts, progress)?;
-    contents.restored(|restored, _| Bank::restore_part(genesis, genesis_hash, restored, accounts))
+    contents.restored(|restored, _| Bank::restore_part(genesis, restored, accounts))
 }
 
 /// Loads a full archive of `bytes` from `content`, which may block while the archive is still being downloaded. `path`
 /// gives the archive's name.
 pub fn load_stream(
     (path, content, bytes): (&Path, Box<dyn Read>, u64),
-    genesis: &GenesisConfig,
-    genesis_hash: Hash,
+    genesis: &Genesis,
     accounts: Accounts,
 ) -> Result<Loaded, SnapshotError> {
     let name = ArchiveName::of(path)?;
     check_pair(path, (name, None))?;
     let contents = Contents::read(vec![Input { path, name, content, bytes }], &accounts, |_| {})?;
-    contents.restored(|restored, totals| Bank::restore(genesis, genesis_hash, restored, accounts, totals))
+    contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
 /// Applies an incremental archive alone, and makes every check that `load` makes. The store of `accounts` must have
 /// been prepared with `DiskStore::begin_increment`.
 pub fn load_increment(
     path: &Path,
-    genesis: &GenesisConfig,
-    genesis_hash: Hash,
+    genesis: &Genesis,
     accounts: Accounts,
     progress: impl FnMut(Progress),
 ) -> Result<Loaded, SnapshotError> {
     let contents = Contents::read(vec![Input::open(path)?], &accounts, progress)?;
-    contents.restored(|restored, totals| Bank::restore(genesis, genesis_hash, restored, accounts, totals))
+    contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
 /// Holds an archive that is about to be read.

@@ -26,7 +26,7 @@ fn newest() -> Source {
 
 fn load_here(source: &Source) -> Result<Loaded, SnapshotError> {
     let genesis = Genesis::load(&testdata().join("genesis.tar.bz2")).unwrap();
-    load(source, &genesis.config, genesis.hash, Accounts::new(), |_| {})
+    load(source, &genesis, Accounts::new(), |_| {})
 }
 
 /// What agave logged when it froze the bank.
@@ -65,7 +65,7 @@ fn a_cluster_that_went_over_to_alpenglow_goes_on_by_it() {
     let folder = testdata().join("migrated");
     let genesis = Genesis::load(&folder.join("genesis.tar.bz2")).unwrap();
     let (full, incremental) = find_newest(&folder).unwrap().unwrap();
-    let loaded = load(&Source { full, incremental }, &genesis.config, genesis.hash, Accounts::new(), |_| {}).unwrap();
+    let loaded = load(&Source { full, incremental }, &genesis, Accounts::new(), |_| {}).unwrap();
     check(&loaded, &MIGRATED);
     assert!(loaded.bank.is_alpenglow());
     assert_eq!(loaded.bank.alpenglow_certificate().unwrap().slot, 5255);
@@ -90,7 +90,7 @@ fn progress_ends_at_the_whole() {
     let source = newest();
     let genesis = Genesis::load(&testdata().join("genesis.tar.bz2")).unwrap();
     let mut last = Progress::default();
-    load(&source, &genesis.config, genesis.hash, Accounts::new(), |progress| last = progress).unwrap();
+    load(&source, &genesis, Accounts::new(), |progress| last = progress).unwrap();
     assert!(last.accounts > 0 && last.bytes <= last.bytes_total);
     assert!(last.bytes > last.bytes_total / 2, "{last:?}");
 }
@@ -174,7 +174,7 @@ fn archives_that_do_not_belong_together_are_refused() {
 fn a_genesis_of_another_cluster_is_refused() {
     let mut genesis = Genesis::load(&testdata().join("genesis.tar.bz2")).unwrap();
     genesis.config.creation_time += 1;
-    let wrong = load(&newest(), &genesis.config, genesis.hash, Accounts::new(), |_| {}).err().unwrap();
+    let wrong = load(&newest(), &genesis, Accounts::new(), |_| {}).err().unwrap();
     let report = std::error::Error::source(&wrong).unwrap().to_string();
     assert!(report.contains("another cluster"), "{report}");
 }

@@ -51,7 +51,7 @@ fn a_state_in_mainnets_shape_is_written_once_and_its_large_accounts_are_read_onc
     let folder = home.path().join("accounts");
     let source = Source { full: archive.path, incremental: None };
     let store = Arc::new(open(&folder));
-    let loaded = load(&source, &genesis.config, genesis.hash, Accounts::over(store.clone()), |_| {}).unwrap();
+    let loaded = load(&source, &genesis, Accounts::over(store.clone()), |_| {}).unwrap();
     assert_eq!((loaded.bank.hash(), loaded.accounts), (made.hash(), archive.accounts));
     assert!(archive.accounts > SHAPE.accounts + SHAPE.delegations);
     loaded.bank.forks().save(&loaded.bank).unwrap();
@@ -63,7 +63,7 @@ fn a_state_in_mainnets_shape_is_written_once_and_its_large_accounts_are_read_onc
 
     let store = Arc::new(open(&folder));
     let saved = SavedBank::read(store.as_ref()).unwrap().unwrap();
-    let bank = Bank::resume(&genesis.config, genesis.hash, saved, Accounts::over(store.clone())).unwrap();
+    let bank = Bank::resume(&genesis, saved, Accounts::over(store.clone())).unwrap();
     assert_eq!(bank.stakes().delegations_len() as u64, SHAPE.delegations + 1);
     let at_start = store.read_cache_stats();
     assert!(at_start.misses < 500, "a restart has read {} accounts", at_start.misses);
@@ -79,7 +79,7 @@ fn a_state_in_mainnets_shape_is_written_once_and_its_large_accounts_are_read_onc
     let store = Arc::into_inner(store).unwrap().begin_increment(made.slot(), lattice, lamports).unwrap();
     saved.remove_from(&store).unwrap();
     let accounts = Accounts::over(Arc::new(store));
-    let loaded = load_increment(&increment.path, &genesis.config, genesis.hash, accounts, |_| {}).unwrap();
+    let loaded = load_increment(&increment.path, &genesis, accounts, |_| {}).unwrap();
     assert_eq!((loaded.bank.hash(), loaded.accounts), (later.hash(), archive.accounts));
     let written = bytes_in(&folder) - on_disk;
     assert!(written < on_disk / 10, "an increment of a fiftieth has written {written} of {on_disk} bytes");

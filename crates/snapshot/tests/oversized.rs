@@ -33,7 +33,7 @@ fn refusal(kind: EntryType, name: &str, start: &[u8]) -> String {
     fs::write(&full, archive).unwrap();
     let genesis = Genesis::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/genesis.tar.bz2")).unwrap();
     let source = Source { full, incremental: None };
-    let error = load(&source, &genesis.config, genesis.hash, Accounts::new(), |_| {}).err().unwrap();
+    let error = load(&source, &genesis, Accounts::new(), |_| {}).err().unwrap();
 
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")).unwrap();

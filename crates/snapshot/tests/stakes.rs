@@ -50,7 +50,7 @@ fn load_rewritten(mut rewrite: impl FnMut(&str, &mut Vec<u8>)) -> Result<Arc<Ban
     fs::write(&full, zstd::encode_all(&rewritten.into_inner().unwrap()[..], 1).unwrap()).unwrap();
     let genesis = Genesis::load(&testdata.join("genesis.tar.bz2")).unwrap();
     let source = Source { full, incremental: None };
-    load(&source, &genesis.config, genesis.hash, Accounts::new(), |_| {}).map(|loaded| loaded.bank)
+    load(&source, &genesis, Accounts::new(), |_| {}).map(|loaded| loaded.bank)
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {

@@ -34,7 +34,7 @@ fn agaves() -> (Genesis, Source) {
 
 fn load_one(genesis: &Genesis, full: &Path, incremental: Option<&Path>) -> Loaded {
     let source = Source { full: full.to_owned(), incremental: incremental.map(Path::to_owned) };
-    load(&source, &genesis.config, genesis.hash, tandem_accounts::Accounts::new(), |_| {}).unwrap()
+    load(&source, genesis, tandem_accounts::Accounts::new(), |_| {}).unwrap()
 }
 
 fn write_to(folder: &Path, bank: &Arc<Bank>, base: Option<(Slot, &[Pubkey])>) -> Written {

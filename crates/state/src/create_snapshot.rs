@@ -18,7 +18,7 @@ use {
     tandem_ledger::{LedgerReader, ReadOnlyLedger},
     tandem_shred::shred_version,
     tandem_snapshot::{Base, Compression, Snapshot, Written, find_highest, remove_leftovers, write},
-    tandem_types::Slot,
+    tandem_types::{FeatureSettings, Slot},
 };
 
 /// What to make.
@@ -41,6 +41,7 @@ pub struct Order {
     pub folder: PathBuf,
     /// The folder on whose disk the accounts of an archive are unpacked.
     pub scratch: Option<PathBuf>,
+    pub features: FeatureSettings,
 }
 
 impl Order {
@@ -83,6 +84,7 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
             .map_err(|error| Failure::failed(format!("clearing up {}: {error}", order.folder.display())))?;
     }
     let genesis = Genesis::load(&order.ledger).map_err(|error| failed(&error))?;
+    let genesis = Genesis { features: order.features.clone(), ..genesis };
     let from_accounts = last_root(order, &genesis).and_then(|kept| {
         kept.map(|first| make_from(order, order.slot.unwrap_or(first.bank.slot()), first, &ledger, progress))
             .transpose()

@@ -68,7 +68,7 @@ pub fn snapshot_bank(
     let incremental = source.incremental.as_deref().map(file_name);
     tracing::info!(full = file_name(&source.full), incremental, "loading a snapshot");
     let full = ArchiveName::of(&source.full)?.slot;
-    load_and_save(full, report, |progress| load(source, &genesis.config, genesis.hash, accounts, progress))
+    load_and_save(full, report, |progress| load(source, genesis, accounts, progress))
 }
 
 /// Works like `snapshot_bank` for a full archive of `bytes` that is read from `content` while it is downloaded.
@@ -79,7 +79,7 @@ pub fn streamed_bank(
 ) -> Result<First, SnapshotError> {
     tracing::info!(full = file_name(path), "loading a snapshot while it is downloaded");
     let full = ArchiveName::of(path)?.slot;
-    load_and_save(full, &|_| {}, |_| load_stream((path, content, bytes), &genesis.config, genesis.hash, accounts))
+    load_and_save(full, &|_| {}, |_| load_stream((path, content, bytes), genesis, accounts))
 }
 
 /// Works like `snapshot_bank` for an incremental archive on `base` alone, inside `Kept::apply_increment`.
@@ -90,7 +90,7 @@ pub fn increment_bank(
     report: &dyn Fn(Progress),
 ) -> Result<First, SnapshotError> {
     tracing::info!(incremental = file_name(path), "applying an incremental snapshot to the accounts that are here");
-    load_and_save(base, report, |progress| load_increment(path, &genesis.config, genesis.hash, accounts, progress))
+    load_and_save(base, report, |progress| load_increment(path, genesis, accounts, progress))
 }
 
 fn load_and_save(
@@ -129,6 +129,7 @@ pub fn refused(error: &SnapshotError) -> Failure {
 pub fn genesis_bank(genesis: &Genesis, accounts: Accounts) -> Result<Arc<Bank>, Failure> {
     let bank = Bank::from_genesis_with(&genesis.config, genesis.hash, HardForks::default(), accounts)
         .map_err(|error| Failure::caused(Status::Failed, &error))?;
+    bank.forks().set_feature_settings(genesis.features.clone());
     let slot_zero = genesis.slot_zero();
     for entry in &slot_zero.entries {
         bank.register_tick(&entry.hash);

@@ -102,7 +102,7 @@ impl Kept {
             true => Accounts::over(Arc::new(OverlayStore::new(self.store))),
             false => Accounts::over(Arc::new(WriteCache::new(self.store))),
         };
-        Bank::resume(&genesis.config, genesis.hash, root, accounts).map_err(|error| {
+        Bank::resume(genesis, root, accounts).map_err(|error| {
             Failure::caused(Status::Refused, &error)
                 .remedy(format!("the last run's accounts in {} cannot be used: {REMEDY}", self.folder.display()))
         })

@@ -27,6 +27,7 @@ pub struct Replayed {
 pub fn replay_ledger(
     ledger: &Path,
     snapshots: &Path,
+    features: tandem_types::FeatureSettings,
     until: Option<Slot>,
     scratch: Option<&Path>,
     each: &mut dyn FnMut(&Replayed),
@@ -38,7 +39,7 @@ pub fn replay_ledger(
     }
     let read_only = ReadOnlyLedger::open(ledger).map_err(|error| failed(&error))?;
     let reader = read_only.reader();
-    let genesis = Genesis::load(ledger).map_err(|error| failed(&error))?;
+    let genesis = Genesis { features, ..Genesis::load(ledger).map_err(|error| failed(&error))? };
     let until = until.unwrap_or_else(|| reader.root());
     let first = first_bank(Some(snapshots), &genesis, until, scratch)?.bank;
     let mut slots = reader.roots_from(first.slot() + 1, usize::MAX).into_iter().take_while(|slot| *slot <= until);

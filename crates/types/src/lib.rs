@@ -5,12 +5,14 @@
 
 mod block;
 mod exit_status;
+mod feature_settings;
 mod signature;
 mod term;
 mod time;
 
 pub use block::{Block, BlockId, BlockKey};
 pub use exit_status::ExitStatus;
+pub use feature_settings::FeatureSettings;
 pub use signature::verify_signature;
 pub use solana_clock::{DEFAULT_TICKS_PER_SLOT, Epoch, Slot, UnixTimestamp};
 pub use solana_epoch_schedule::EpochSchedule;

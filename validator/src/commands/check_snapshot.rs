@@ -19,9 +19,10 @@ pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Fai
     let genesis_path = args.genesis.as_deref().unwrap_or(ledger);
     let genesis = Genesis::load(genesis_path)
         .map_err(|error| Failure::caused(Status::Failed, &error).remedy("name the cluster's genesis with --genesis"))?;
+    let genesis = Genesis { features: crate::config::features(&args.features)?, ..genesis };
     let started = Instant::now();
     let accounts = scratch_accounts(Some(&source), args.scratch.folder.as_deref())?;
-    let loaded = load_to_read(&source, &genesis.config, genesis.hash, accounts, say_now_and_then())
+    let loaded = load_to_read(&source, &genesis, accounts, say_now_and_then())
         .map_err(|error| scratch_failure(&error).unwrap_or_else(|| Failure::caused(Status::Failed, &error)))?;
     let (bank, seconds) = (&loaded.bank, started.elapsed().as_secs_f64());
     let checksum = bank.lt_hash_checksum().map(|checksum| checksum.to_string()).unwrap_or_default();

@@ -40,6 +40,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
         changes,
         incremental: args.incremental,
         folder: args.to.as_deref().unwrap_or(snapshots).to_owned(),
+        features: crate::config::features(&args.features)?,
         scratch: args.scratch.folder.clone(),
     };
     let started = Instant::now();

@@ -17,7 +17,8 @@ use {
 /// Prints them all. An error where this version cannot follow.
 pub fn features(ledger: &Path, args: &FeaturesArgs) -> Result<(), Failure> {
     let plans = wiki::Plans::read(args.schedule.as_deref(), args.version_floor.as_deref())?;
-    let gates = Gates::ask(&on_chain::rpc(ledger, args.url.as_deref())?).map_err(Failure::failed)?;
+    let settings = crate::config::features(&args.features)?;
+    let gates = Gates::ask(&on_chain::rpc(ledger, args.url.as_deref())?, &settings).map_err(Failure::failed)?;
     if gates.accounts.is_empty() {
         return Err(Failure::failed("the RPC node shows no feature accounts")
             .remedy("name another one with --url http://HOST:8899"));

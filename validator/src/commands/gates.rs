@@ -5,7 +5,7 @@ use {
     serde_json::{Value, json},
     tandem_admin::rpc_client::{RpcClient, RpcError},
     tandem_bank::GateAccount,
-    tandem_types::{Epoch, EpochSchedule, Pubkey, Slot},
+    tandem_types::{Epoch, EpochSchedule, FeatureSettings, Pubkey, Slot},
 };
 
 pub struct Gates {
@@ -19,13 +19,13 @@ pub struct Gates {
 impl Gates {
     /// Reads the slot before the accounts. In the other order, a gate that activates between the two readings would
     /// seem to leave the operator another epoch.
-    pub fn ask(rpc: &RpcClient) -> Result<Self, RpcError> {
+    pub fn ask(rpc: &RpcClient, settings: &FeatureSettings) -> Result<Self, RpcError> {
         let slot = rpc.call("getSlot", json!([{ "commitment": "confirmed" }]))?;
         let confirmed = json!({ "encoding": "base64", "commitment": "confirmed" });
         let accounts: Vec<Value> = rpc.call("getProgramAccounts", json!([FEATURE_PROGRAM, confirmed]))?;
         let schedule = rpc.call("getEpochSchedule", json!([]))?;
         let mut accounts: Vec<GateAccount> = accounts.iter().filter_map(read).collect();
-        GateAccount::tolerate(&mut accounts, slot, &schedule);
+        GateAccount::tolerate(&mut accounts, slot, &schedule, settings);
         accounts.sort_by_key(|gate| (gate.activated_at.unwrap_or(Slot::MAX), gate.id));
         Ok(Self { accounts, slot, schedule })
     }
@@ -57,7 +57,7 @@ impl Gates {
 
     /// They wait, and may be no gates of the cluster.
     pub fn unheard_of(&self) -> impl Iterator<Item = &GateAccount> {
-        self.accounts.iter().filter(|gate| gate.activated_at.is_none() && gate.gate.is_none())
+        self.accounts.iter().filter(|gate| gate.activated_at.is_none() && gate.gate.is_none() && !gate.is_tolerated)
     }
 }
 
@@ -112,7 +112,7 @@ pub mod tests {
                 json!([{ "pubkey": ANNOUNCED.to_string(), "account": { "data": [pending, "base64"] } }])
             }
         });
-        assert_eq!(Gates::ask(&rpc).unwrap().end().unwrap().0, 32);
+        assert_eq!(Gates::ask(&rpc, &FeatureSettings::default()).unwrap().end().unwrap().0, 32);
     }
 
     #[test]

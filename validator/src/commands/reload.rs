@@ -23,13 +23,15 @@ pub struct Comparison {
     pub changes: ConfigChanges,
     endpoints: Option<Vec<String>>,
     new_voters: Vec<Keypair>,
+    features: Option<Vec<String>>,
 }
 
 /// Runs `validator reload`.
 pub fn reload(ledger: &Path, only_checks: bool, format: OutputFormat) -> Result<(), Failure> {
     let mut client = AdminClient::connect(ledger)?;
-    let Comparison { changes, endpoints, new_voters } = compare(&mut client)?;
+    let Comparison { changes, endpoints, new_voters, features } = compare(&mut client)?;
     if !only_checks {
+        features.map_or(Ok(()), |features| client.call("tandemSetFeatures", json!([features])))?;
         endpoints.map_or(Ok(()), |endpoints| client.call("tandemSetEtcdEndpoints", json!([endpoints])))?;
         new_voters
             .iter()
@@ -60,7 +62,11 @@ pub fn compare(client: &mut AdminClient) -> Result<Comparison, Failure> {
     let run = cli.run_args().map_err(Failure::usage)?.unwrap_or(&cli.run);
     let (before, after) = (&running.flags.0, flag_values(&words));
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let is_live = |name: &str| name == VOTERS || name == ENDPOINTS && running.etcd_endpoints.is_some();
+    let is_live = |name: &str| {
+        name == VOTERS
+            || name == ENDPOINTS && running.etcd_endpoints.is_some()
+            || FEATURE_FLAGS.contains(&name) && running.feature_settings.is_some()
+    };
     let restart = names.into_iter().filter(|name| before.get(*name) != after.get(*name) && !is_live(name));
 
     let wanted = running
@@ -70,11 +76,14 @@ pub fn compare(client: &mut AdminClient) -> Result<Comparison, Failure> {
     let endpoints =
         wanted.transpose().map_err(Failure::usage)?.filter(|wanted| Some(wanted) != running.etcd_endpoints.as_ref());
     let (new_voters, unsaved_voters) = compare_voters(run, &running.authorized_voters)?;
-    let reloadable = [(ENDPOINTS, endpoints.is_some()), (VOTERS, !new_voters.is_empty())];
+    let features = Some(crate::config::features(&run.features)?.describe());
+    let features = features.filter(|wanted| running.feature_settings.as_ref().is_some_and(|now| now != wanted));
+    let reloadable =
+        [(ENDPOINTS, endpoints.is_some()), (FEATURE_FLAGS[0], features.is_some()), (VOTERS, !new_voters.is_empty())];
     let reloadable = reloadable.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned());
     let changes =
         ConfigChanges { reloadable: reloadable.collect(), restart: restart.cloned().collect(), unsaved_voters };
-    Ok(Comparison { changes, endpoints, new_voters })
+    Ok(Comparison { changes, endpoints, new_voters, features })
 }
 
 /// Returns the configured voters that are not loaded, and the loaded ones that are not configured.
@@ -92,4 +101,5 @@ fn compare_voters(run: &RunArgs, loaded: &[String]) -> Result<(Vec<Keypair>, Vec
 }
 
 const ENDPOINTS: &str = "etcd-endpoint";
+const FEATURE_FLAGS: [&str; 2] = ["feature", "allow-unknown-feature"];
 const VOTERS: &str = "authorized-voter";

@@ -24,9 +24,17 @@ pub fn replay(ledger: &Path, args: &ReplayArgs) -> Result<(), Failure> {
         return replay_shreds(ledger, args, shreds, &mut shown);
     }
     let snapshots = args.snapshots.as_deref().unwrap_or(ledger);
-    tandem_state::replay_ledger(ledger, snapshots, args.slot, args.scratch.folder.as_deref(), &mut |replayed| {
-        shown.block(&replayed.bank, replayed.hash_before);
-    })?;
+    let features = crate::config::features(&args.features)?;
+    tandem_state::replay_ledger(
+        ledger,
+        snapshots,
+        features,
+        args.slot,
+        args.scratch.folder.as_deref(),
+        &mut |replayed| {
+            shown.block(&replayed.bank, replayed.hash_before);
+        },
+    )?;
     shown.end("all as the node had them");
     Ok(())
 }
@@ -39,11 +47,11 @@ fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut Sh
     let genesis = Genesis::load(args.genesis.as_deref().or(beside).unwrap_or(ledger))
         .map_err(|error| failed(&error).remedy("name the cluster's genesis with --genesis"))?;
     let blocks = Blocks::read(shreds, &mut |_| ()).map_err(|error| failed(&error))?;
-    let (config, hash) = (&genesis.config, genesis.hash);
+    let genesis = Genesis { features: crate::config::features(&args.features)?, ..genesis };
     let accounts = scratch_accounts(Some(&source), args.scratch.folder.as_deref())?;
     let loaded = match args.skip_accounts_verification {
-        false => load(&source, config, hash, accounts, say_now_and_then()),
-        true => load_part(&source, config, hash, accounts, say_now_and_then()),
+        false => load(&source, &genesis, accounts, say_now_and_then()),
+        true => load_part(&source, &genesis, accounts, say_now_and_then()),
     };
     let root = loaded.map_err(|error| scratch_failure(&error).unwrap_or_else(|| failed(&error)))?.bank;
 

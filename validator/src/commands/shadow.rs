@@ -55,8 +55,6 @@ pub fn shadow(ledger: &Path, args: &ShadowArgs) -> Result<ExitCode, Failure> {
     }
     eprintln!("working in {}; the node logs to {}", path.display(), folder::LOG);
 
-    // A shadow run risks nothing, and shows whether an unknown gate changes a bank hash.
-    tandem_bank::allow_all_unknown_features();
     let (checker, probe) = Checker::with_probe();
     let (node, findings) = start_node(config, preflight, probe)?;
     let mut run = Run::new(args, &folder, checker, node, findings);
@@ -66,7 +64,9 @@ pub fn shadow(ledger: &Path, args: &ShadowArgs) -> Result<ExitCode, Failure> {
 }
 
 fn node_config(args: &ShadowArgs, folder: &Path) -> Result<Config, Failure> {
-    let config = config::read_with_throwaway_key(&folder.join(folder::LEDGER), &args.node_args())?;
+    let mut config = config::read_with_throwaway_key(&folder.join(folder::LEDGER), &args.node_args())?;
+    // A shadow run risks nothing, and shows whether an unknown gate changes a bank hash.
+    config.features.follows_any = true;
     // The metrics server and the receivers in the environment are meant for the operator's real validator.
     Ok(Config { log: Some(folder.join(folder::LOG)), influx: None, notify: Vec::new(), may_restart: false, ..config })
 }

@@ -7,7 +7,7 @@ use {
     tandem_bls::{VoteHistory, history_file_name},
     tandem_env::exit::Failure,
     tandem_genesis::gate_ids::TEST_GATE,
-    tandem_lab::harness::{LIMIT, Store, write_patched},
+    tandem_lab::harness::{Cluster, LIMIT, Signal, Slots, Store, write_patched},
     tandem_types::Pubkey,
     tandem_witness::{RecordKind, notarized_slot, read_log},
 };
@@ -27,6 +27,62 @@ fn a_pair_ends_before_an_announced_gate_and_the_cluster_goes_on() -> Result<(), 
 fn a_validator_and_its_spare_end_at_an_unknown_gate_and_leave_the_vote_history_for_agave() -> Result<(), Failure> {
     let warning = "a feature waits for the next epoch that this version does not have";
     pair_ends(Store::None, Pubkey::new_from_array([77; 32]), warning)
+}
+
+#[test]
+fn a_running_pair_is_told_of_a_new_gate_and_votes_through_its_activation() -> Result<(), Failure> {
+    let mut cluster = forgetting(IDLE_GATE, "")?;
+    let settings = [("allow-unknown-feature", ""), ("feature", "raise_block_limit_to_80m=")];
+    let file = cluster.dir.join("validator.toml");
+    fs::write(&file, "").unwrap();
+    for machine in BOTH {
+        cluster.node_mut(machine).changes.insert("--config", Some(file.display().to_string()));
+    }
+    cluster.start_all()?;
+    // The chain stands still, so that the boundary comes later on every machine.
+    cluster.signal(VOTER_A, Signal::STOP);
+    for (machine, (key, name)) in BOTH.into_iter().zip(settings) {
+        fs::write(&file, format!("{key} = [\"{name}{IDLE_GATE}\"]\n")).unwrap();
+        cluster.text(machine, "reload")?;
+        cluster.wait(machine, "the setting", |it| it.feature_settings == Some(vec![format!("{name}{IDLE_GATE}")]))?;
+    }
+    cluster.signal(VOTER_A, Signal::CONT);
+    cluster.wait(PRIMARY, "warned", |status| status.health.checks.iter().any(|it| it.name == "feature_settings"))?;
+    for machine in BOTH {
+        cluster.wait(machine, "rooted the activation", |status| status.root > BOUNDARY)?;
+    }
+    cluster.wait_for_counted_vote(PRIMARY, Slots(100))?;
+    fs::write(&file, "").unwrap();
+    let refusal = cluster.text(PRIMARY, "reload").unwrap_err().to_string();
+    assert!(refusal.contains("is active"), "{refusal}");
+    cluster.finish()
+}
+
+#[test]
+fn a_name_that_is_bound_to_the_wrong_id_leads_to_no_vote_for_the_clusters_blocks() -> Result<(), Failure> {
+    let rent_gate = agave_feature_set::set_lamports_per_byte_to_6333::ID;
+    let mut cluster = forgetting(rent_gate, &format!("--feature raise_block_limit_to_80m={rent_gate}"))?;
+    cluster.start_all()?;
+    for machine in BOTH {
+        let mut node = cluster.node_mut(machine).process.take().unwrap();
+        assert!(node.ends(LIMIT).is_some_and(|status| status != 0));
+        let last = node.log().lines().last().unwrap().to_owned();
+        assert!(last.contains(&rent_gate.to_string()) && last.contains("(rule bank_hash)"), "{last}");
+    }
+    let (released, valid) =
+        (read_log(&cluster.node(PRIMARY).release_log).unwrap(), cluster.node(VOTER_A).bank_hashes());
+    let votes = released.iter().filter(|record| record.kind == RecordKind::Ballot);
+    let last = votes.filter_map(|record| notarized_slot(&record.bytes)).filter(|slot| valid.contains_key(slot)).max();
+    assert!(last.is_some_and(|last| last < BOUNDARY), "{last:?}");
+    cluster.finish_below(BOUNDARY)
+}
+
+/// Prepares a cluster in which `gate` is pending, and the pair does not know it.
+fn forgetting(gate: Pubkey, flags: &str) -> Result<Cluster, Failure> {
+    let spec = voter_and_pair().epoch_slots(BOUNDARY).pair_flags(&format!("--forget-feature-for-tests {gate} {flags}"));
+    let (cluster, pending) = (spec.prepare()?, feature::create_account(&Feature::default(), 1_000_000));
+    cluster.edit_genesis(|config| _ = config.accounts.insert(gate, pending.into()))?;
+    Ok(cluster)
 }
 
 fn pair_ends(store: Store, gate: Pubkey, warning: &str) -> Result<(), Failure> {

@@ -62,6 +62,22 @@ fn under_tower_bft_equal_hashes_pass_and_a_planted_difference_does_not() {
 }
 
 #[test]
+fn a_new_gate_is_passed_and_is_named_if_a_difference_follows() {
+    let idle = agave_feature_set::disable_turbine_fanout_experiments::ID;
+    let rent = agave_feature_set::set_lamports_per_byte_to_6333::ID;
+    // Anybody can create a pending account, which no validator then activates.
+    let pending = [idle, rent, tandem_types::Pubkey::new_unique()];
+    let spec = spec().epoch_slots(32).inactive_gates(&[idle, rent]).node(tandem());
+    let runs =
+        Runs::start(pending.into_iter().fold(spec, |it, id| it.account(id, solana_sdk_ids::feature::ID, &[0; 9])));
+    let flags = "--no-snapshot-fetch --slots 40 --forget-feature-for-tests";
+    runs.report("idle", &mut runs.start_shadow("idle", &format!("{flags} {idle}")), 0);
+    let report = runs.report("rent", &mut runs.start_shadow("rent", &format!("{flags} {rent}")), runs::DIFFERENCE);
+    assert!(report["difference"]["latest_gates"].to_string().contains(&rent.to_string()), "{report}");
+    runs.cluster.finish().unwrap();
+}
+
+#[test]
 fn a_run_without_a_cluster_is_no_success_and_leaves_a_validators_ledger_alone() {
     let bench = bench();
     bench.make_genesis("ledger", "");

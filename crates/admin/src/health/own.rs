@@ -2,8 +2,8 @@
 
 use {
     super::{
-        BLOCK_RULES, CERTIFICATES, Check, DISKS, FEATURES, LINK, NOTIFY, VOTER_KEY, bad, certificates, deliveries::Delivery, fine,
-        machines::Machine, unknown, warn, watch::Observation,
+        BLOCK_RULES, CERTIFICATES, Check, DISKS, FEATURE_SETTINGS, FEATURES, LINK, NOTIFY, VOTER_KEY, bad,
+        certificates, deliveries::Delivery, fine, machines::Machine, unknown, warn, watch::Observation,
     },
     crate::{
         disks::DiskUsage,
@@ -24,6 +24,7 @@ pub(super) struct MachineReport {
     /// The machine's own checks that are not green.
     pub checks: Vec<Check>,
     pub deliveries: Vec<Delivery>,
+    pub feature_settings: Option<Vec<String>>,
 }
 
 /// Says whether this machine has the keys that may vote in this epoch and in those that the chain has scheduled.
@@ -86,11 +87,30 @@ pub(super) fn merge<'a>(mut checks: Vec<Check>, others: impl Iterator<Item = (&'
     checks
 }
 
+/// Warns if another running machine has other settings for new feature gates.
+pub(super) fn compare_feature_settings<'a>(
+    seen: &Observation<'_>,
+    others: impl Iterator<Item = (&'a String, &'a Machine)>,
+) -> Option<Check> {
+    let ours = seen.node.feature_settings.as_ref()?;
+    let (host, theirs) = others.filter(|(_, machine)| !machine.is_down).find_map(|(host, machine)| {
+        Some((host, machine.report.as_ref()?.feature_settings.as_ref().filter(|theirs| *theirs != ours)?))
+    })?;
+    let text = format!(
+        "{} follows the new feature gates [{}], and {host} [{}]",
+        seen.here.host,
+        ours.join(", "),
+        theirs.join(", ")
+    );
+    let remedy = "give both the same `feature` and `allow-unknown-feature`, and run `validator reload` on each";
+    Some(Check { name: FEATURE_SETTINGS.to_owned(), ..warn(text, remedy) })
+}
+
 impl MachineReport {
     /// Keeps what another machine needs of this machine's checks.
-    pub fn new(checks: &[Check], deliveries: &[Delivery]) -> Self {
+    pub fn new(checks: &[Check], seen: &Observation<'_>) -> Self {
         let checks = checks.iter().filter(|check| check.level != Level::Fine).cloned().collect();
-        Self { checks, deliveries: deliveries.to_vec() }
+        Self { checks, deliveries: seen.deliveries.clone(), feature_settings: seen.node.feature_settings.clone() }
     }
 }
 

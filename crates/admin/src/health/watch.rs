@@ -201,8 +201,10 @@ impl HealthWatch {
         // The record of a dead machine stays for seconds, so only a new record proves that the link should work.
         let missing_for = heard_at.zip(self.link_missing_since).filter(|(at, since)| at > since);
         let checks = own::checks(seen, missing_for.map_or(Duration::ZERO, |(at, since)| at.since(since)));
-        self.report = MachineReport::new(&checks, &seen.deliveries);
-        own::merge(checks, self.machines.except(host))
+        self.report = MachineReport::new(&checks, seen);
+        let mut checks = own::merge(checks, self.machines.except(host));
+        checks.extend(own::compare_feature_settings(seen, self.machines.except(host)));
+        checks
     }
 
     fn find_other_deliveries(

@@ -8,6 +8,7 @@ mod tests;
 mod traits;
 
 use {
+    crate::gates::ahead::{V1_ACCOUNTS_128, V1_SIZE_8192},
     agave_feature_set::FeatureSet,
     solana_compute_budget::compute_budget_limits::{MAX_HEAP_FRAME_BYTES, MIN_HEAP_FRAME_BYTES},
     solana_message::{AddressLoader, SimpleAddressLoader, TransactionSignatureDetails, VersionedMessage},
@@ -18,7 +19,7 @@ use {
     solana_transaction::sanitized::{MessageHash, SanitizedTransaction},
     solana_transaction_error::TransactionError,
     std::{collections::HashSet, ops::Deref},
-    tandem_entry::check_transaction,
+    tandem_entry::checked_size_within,
     tandem_epoch::gate_ids::V1_ACCOUNT_LIMIT_96,
     tandem_types::{Hash, Pubkey, VersionedTransaction},
 };
@@ -51,11 +52,13 @@ impl PreparedTx {
         features: &FeatureSet,
     ) -> Result<Self, TransactionError> {
         let accounts = tx.message.static_account_keys().len();
-        if matches!(tx.message, VersionedMessage::V1(_)) && accounts > V1_ACCOUNTS_MAX_BEFORE {
+        if matches!(tx.message, VersionedMessage::V1(_))
+            && (accounts > V1_ACCOUNTS_MAX_BEFORE || features.is_active(&V1_SIZE_8192.id))
+        {
             if accounts > v1_accounts_max(features) {
                 return Err(TransactionError::SanitizeFailure);
             }
-            return WideTx::try_create(tx, message_hash, reserved_keys).map(|wide| Self(Inner::Wide(wide)));
+            return WideTx::try_create(tx, message_hash, reserved_keys, features).map(|wide| Self(Inner::Wide(wide)));
         }
         RuntimeTransaction::try_create(tx, MessageHash::Precomputed(message_hash), None, lookup_tables, reserved_keys)
             .map(|tx| Self(Inner::Engine(tx)))
@@ -88,9 +91,10 @@ impl WideTx {
         tx: VersionedTransaction,
         message_hash: Hash,
         reserved_keys: &HashSet<Pubkey>,
+        features: &FeatureSet,
     ) -> Result<Self, TransactionError> {
         let VersionedMessage::V1(message) = &tx.message else { return Err(TransactionError::SanitizeFailure) };
-        check_transaction(&tx)?;
+        checked_size_within(&tx, v1_bytes_max(features))?;
         if tx.signatures.len() > V1_SIGNATURES_MAX || !message.config.heap_size.is_none_or(is_valid_heap_size) {
             return Err(TransactionError::SanitizeFailure);
         }
@@ -119,7 +123,15 @@ impl WideTx {
 
 /// Returns how many accounts a version 1 transaction may name. The older `increase_tx_account_lock_limit` has no say.
 pub(crate) fn v1_accounts_max(features: &FeatureSet) -> usize {
+    if features.is_active(&V1_ACCOUNTS_128.id) {
+        return 128;
+    }
     if features.is_active(&V1_ACCOUNT_LIMIT_96) { V1_ACCOUNTS_MAX } else { V1_ACCOUNTS_MAX_BEFORE }
+}
+
+/// Returns how many bytes a version 1 transaction may have in a replayed block.
+pub(crate) fn v1_bytes_max(features: &FeatureSet) -> usize {
+    if features.is_active(&V1_SIZE_8192.id) { 8_192 } else { solana_message::v1::MAX_TRANSACTION_SIZE }
 }
 
 fn is_valid_heap_size(bytes: u32) -> bool {

@@ -141,7 +141,8 @@ fn a_restart_during_the_distribution_pays_the_same_rewards() {
     drop(root);
     let store = store(folder.path());
     let saved = SavedBank::read(&*store).unwrap().unwrap();
-    let restarted = Bank::resume(&genesis, GENESIS_HASH, saved, Accounts::over(store)).unwrap();
+    let restarted =
+        Bank::resume(&crate::save::tests::with_hash(&genesis, GENESIS_HASH), saved, Accounts::over(store)).unwrap();
 
     let steady = next_epoch(&first_bank(&genesis, Accounts::new()));
     let [restarted, steady] = [restarted, steady].map(|bank| next_epoch(&bank));

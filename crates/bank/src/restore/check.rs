@@ -5,25 +5,24 @@ use {
     crate::{Bank, SnapshotStatuses},
     rayon::slice::ParallelSliceMut,
     solana_account::{AccountSharedData, ReadableAccount},
-    solana_genesis_config::GenesisConfig,
     solana_sdk_ids::{stake, sysvar, vote},
     solana_stake_interface::{stake_history::MAX_ENTRIES, state::Delegation},
     std::sync::{Arc, RwLock, atomic::Ordering::Relaxed},
     tandem_accounts::{Accounts, LtHash, Totals},
     tandem_epoch::{CacheRules, EpochRewards, StakeAccount, StakeHistory, StakesCache},
-    tandem_types::{Epoch, Hash, Pubkey},
+    tandem_genesis::Genesis,
+    tandem_types::{Epoch, Pubkey},
 };
 
 impl Bank {
     /// As `restore`, where `accounts` holds only some of those that the cluster has: what all of them add up to is believed, and nothing else. What a
     /// block reads has to be there, or it gives another hash than the cluster's; and so have all vote and stake accounts.
     pub fn restore_part(
-        genesis: &GenesisConfig,
-        genesis_hash: Hash,
+        genesis: &Genesis,
         restored: RestoredBank,
         accounts: Accounts,
     ) -> Result<Arc<Bank>, RestoreError> {
-        Self::assemble(genesis, genesis_hash, restored, accounts, |bank, said| bank.check_statuses(&said.statuses))
+        Self::assemble(genesis, restored, accounts, |bank, said| bank.check_statuses(&said.statuses))
     }
 
     pub(super) fn check_all(&self, said: &Said, totals: &Totals) -> Result<(), RestoreError> {

@@ -28,7 +28,12 @@ fn first_bank(accounts: Accounts) -> Arc<Bank> {
 fn resume(folder: &Path) -> Arc<Bank> {
     let store = store(folder);
     let saved = SavedBank::read(&store).unwrap().unwrap();
-    Bank::resume(&genesis_with(Vec::new()), GENESIS_HASH, saved, Accounts::over(Arc::new(store))).unwrap()
+    Bank::resume(
+        &crate::save::tests::with_hash(&genesis_with(Vec::new()), GENESIS_HASH),
+        saved,
+        Accounts::over(Arc::new(store)),
+    )
+    .unwrap()
 }
 
 /// The next block, with a transfer in it.
@@ -124,6 +129,14 @@ fn a_store_without_a_root_has_no_bank_and_one_of_another_genesis_is_refused() {
     let store = store(folder.path());
     assert!(store.is_durable());
     let saved = SavedBank::read(&store).unwrap().unwrap();
-    let other = Bank::resume(&genesis_with(Vec::new()), Default::default(), saved, Accounts::over(Arc::new(store)));
+    let other = Bank::resume(
+        &crate::save::tests::with_hash(&genesis_with(Vec::new()), Default::default()),
+        saved,
+        Accounts::over(Arc::new(store)),
+    );
     assert!(other.unwrap_err().to_string().contains("another cluster"));
+}
+
+pub(crate) fn with_hash(config: &tandem_genesis::GenesisConfig, hash: tandem_types::Hash) -> tandem_genesis::Genesis {
+    tandem_genesis::Genesis { config: config.clone(), hash, shred_version: 0, features: Default::default() }
 }

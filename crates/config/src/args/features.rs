@@ -23,5 +23,8 @@ pub struct FeaturesArgs {
     pub version_floor: Option<String>,
 
     #[command(flatten)]
+    pub features: super::FeatureFlags,
+
+    #[command(flatten)]
     pub format: OutputFormat,
 }

@@ -112,6 +112,9 @@ pub struct ReplayArgs {
     pub scratch: ScratchArgs,
 
     #[command(flatten)]
+    pub features: super::FeatureFlags,
+
+    #[command(flatten)]
     pub format: OutputFormat,
 }
 
@@ -170,6 +173,9 @@ pub struct CheckSnapshotArgs {
 
     #[command(flatten)]
     pub scratch: ScratchArgs,
+
+    #[command(flatten)]
+    pub features: super::FeatureFlags,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -252,6 +258,9 @@ pub struct CreateSnapshotArgs {
 
     #[command(flatten)]
     pub scratch: ScratchArgs,
+
+    #[command(flatten)]
+    pub features: super::FeatureFlags,
 
     #[command(flatten)]
     pub format: OutputFormat,

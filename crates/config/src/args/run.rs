@@ -7,7 +7,6 @@ use {
     },
     clap::{Args, ValueEnum},
     std::path::PathBuf,
-    tandem_types::Pubkey,
 };
 
 /// The group of the flags that name known validators.
@@ -211,10 +210,8 @@ pub struct RunArgs {
     #[arg(long, help_heading = IDENTITY)]
     pub no_voting: bool,
 
-    /// Start although this unknown feature gate is active; may be given several times. If the gate has rules, this node
-    /// computes wrong bank hashes and exits
-    #[arg(long, value_name = "ID", help_heading = MACHINE)]
-    pub allow_unknown_feature: Vec<Pubkey>,
+    #[command(flatten)]
+    pub features: super::FeatureFlags,
 
     /// Turn the hand-written SIMD code off and use the portable cryptography, which is slower
     #[arg(long, help_heading = MACHINE)]

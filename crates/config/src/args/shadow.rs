@@ -67,6 +67,9 @@ pub struct ShadowArgs {
     pub portable_crypto: bool,
 
     #[command(flatten)]
+    pub features: super::FeatureFlags,
+
+    #[command(flatten)]
     pub format: OutputFormat,
 
     #[command(flatten)]
@@ -123,6 +126,7 @@ impl ShadowArgs {
             expected_genesis_hash: network.expected_genesis_hash.clone(),
             expected_shred_version: network.expected_shred_version,
             no_voting: true,
+            features: self.features.clone(),
             portable_crypto: self.portable_crypto,
             limit_ledger_size: Some(self.limit_ledger_size),
             fetch: self.fetch.clone(),

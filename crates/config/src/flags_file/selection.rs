@@ -29,7 +29,8 @@ const START_ONLY: [&str; 6] =
 const OF_THE_LEDGER: [&str; 4] = ["accounts", "snapshots", "tower", "genesis-hash"];
 
 /// `shadow` takes these to follow the validator's cluster. It keeps its own ports, folders and limits.
-const OF_THE_CLUSTER: [&str; 8] = [
+const OF_THE_CLUSTER: [&str; 9] = [
+    "feature",
     "cluster",
     "entrypoint",
     "known-validator",

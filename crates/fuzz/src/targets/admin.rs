@@ -59,6 +59,7 @@ fn start() -> (AdminServer, TempDir) {
         flags: Default::default(),
         status,
         voters: vault.authorized_voters(),
+        set_features: Box::new(|_, _| Ok(())),
         set_log_filter: Box::new(|_| Ok(())),
         change_setting: Box::new(|_| Ok(())),
         writes_snapshots: false,

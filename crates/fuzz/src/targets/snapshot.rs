@@ -57,8 +57,7 @@ fn check(mut input: &[u8]) -> bool {
     frames[index] = &frame;
     let file = frames.concat();
     let bytes = file.len() as u64;
-    let loaded =
-        load_stream((path, Box::new(Cursor::new(file)), bytes), &genesis.config, genesis.hash, Accounts::new());
+    let loaded = load_stream((path, Box::new(Cursor::new(file)), bytes), genesis, Accounts::new());
     let Ok(loaded) = loaded else { return false };
     let state = (loaded.bank.slot(), loaded.bank.hash(), loaded.bank.capitalization());
     assert_eq!(state, *expected.get_or_init(|| state), "a snapshot with another state was accepted");

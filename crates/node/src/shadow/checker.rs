@@ -19,6 +19,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_bank::GateAccount,
     tandem_env::{
         Drops,
         exit::{Failure, Status},
@@ -67,6 +68,8 @@ pub struct Difference {
     pub components: Vec<BlockComponent>,
     /// The feature gates on chain that this version lacks. They are the most likely cause.
     pub unsupported_gates: Vec<String>,
+    /// The gates that were activated last before the block, and those that the block itself may have activated.
+    pub latest_gates: Vec<String>,
 }
 
 /// One entry batch or block marker, as its leader serialized it.
@@ -150,13 +153,18 @@ impl Checker {
             }
             thread::sleep(Duration::from_millis(5));
         }
-        let mut gates = session.views.chain.load().processed.gate_accounts();
+        let tip = session.views.chain.load().processed.clone();
+        let (mut gates, schedule) = (tip.gate_accounts(), tip.epoch_schedule());
+        let parent = session.comparator.local(cluster.slot).map_or(tip.slot(), |local| local.parent.slot);
+        let latest_gates =
+            latest_gates(&gates, cluster.slot, schedule.get_epoch(parent) < schedule.get_epoch(cluster.slot));
         gates.retain(|gate| gate.is_tolerated || gate.lacks_rules() || gate.ends_us());
         Difference {
             cluster,
             local: session.comparator.local(cluster.slot).cloned(),
             details,
             components,
+            latest_gates,
             unsupported_gates: gates.iter().map(ToString::to_string).collect(),
         }
     }
@@ -197,6 +205,17 @@ impl Session {
 
     fn handle_replayed(&mut self, block: LocalBlock, details: BankDetails) {
         let (slot, is_dead) = (block.slot, block.dead_reason.is_some());
+        // The node has replayed this block with other gates, so the earlier results for it and its children are void.
+        if self.details.get(&slot).is_some_and(|before| before.unknown_activations.is_some()) {
+            for void in self.comparator.forget_local_from(slot) {
+                let count = if void.dead_reason.is_some() {
+                    &mut self.stats.dead_blocks
+                } else {
+                    &mut self.stats.slots_followed
+                };
+                *count = count.saturating_sub(1);
+            }
+        }
         // A slot that the node fetches and replays again counts once.
         let is_new = self.comparator.local(slot).is_none_or(|before| before.dead_reason.is_some() != is_dead);
         if is_dead {
@@ -270,7 +289,7 @@ impl Session {
         let results = self.certificates.take_results(&self.views.ledger).into_iter().chain(self.votes.take_results());
         results.for_each(|block| self.comparator.add_cluster(block));
         let mut matched = Vec::new();
-        let different = self.comparator.advance(&mut matched);
+        let different = self.comparator.advance(&mut matched).filter(|block| !self.is_only_an_activation(block));
         for slot in matched {
             let micros = self.replay_times.remove(&slot).unwrap_or_default().as_micros();
             let rounded = Duration::from_micros(u64::try_from(micros / 10 * 10).unwrap_or(u64::MAX));
@@ -285,6 +304,12 @@ impl Session {
             self.forget_compared();
         }
         different
+    }
+
+    /// Returns true if the block differs only by unknown gates. Replay finds that too, and executes the block again.
+    fn is_only_an_activation(&self, cluster: &ClusterBlock) -> bool {
+        let candidates = self.details.get(&cluster.slot).and_then(|details| details.unknown_activations.as_ref());
+        candidates.zip(cluster.bank_hash).is_some_and(|(candidates, hash)| candidates.explain(hash).is_some())
     }
 
     fn forget_compared(&mut self) {
@@ -314,6 +339,17 @@ impl Session {
         let is_other_version = cluster.block_id.zip(stored).is_some_and(|(wanted, stored)| wanted != stored);
         if is_other_version { (Vec::new(), false) } else { stored_components(ledger, cluster.slot) }
     }
+}
+
+/// Describes the gates that came just before the block in `slot`. The pending ones count if the block begins an epoch.
+fn latest_gates(gates: &[GateAccount], slot: Slot, begins_epoch: bool) -> Vec<String> {
+    let since = |gate: &GateAccount| gate.activated_at.or(begins_epoch.then_some(slot));
+    let latest = gates.iter().filter_map(since).filter(|since| (1..=slot).contains(since)).max();
+    let describe = |gate: &GateAccount| match gate.activated_at {
+        Some(since) => format!("{gate}, active since slot {since}"),
+        None => format!("{gate}, pending until this block"),
+    };
+    gates.iter().filter(|gate| latest.is_some() && since(gate) == latest).map(describe).collect()
 }
 
 const OBSERVATIONS_MAX: usize = 4_096;

@@ -76,6 +76,11 @@ impl Comparator {
         insert_bounded(&mut self.local, self.last_match, block.slot, block);
     }
 
+    /// Drops the results from `slot` on, because replay will compute them again. Returns them.
+    pub(super) fn forget_local_from(&mut self, slot: Slot) -> impl Iterator<Item = LocalBlock> {
+        self.local.split_off(&slot).into_values()
+    }
+
     pub(super) fn add_cluster(&mut self, block: ClusterBlock) {
         insert_bounded(&mut self.cluster, self.last_match, block.slot, block);
     }

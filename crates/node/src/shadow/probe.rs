@@ -56,6 +56,7 @@ pub(super) struct StartedNode {
 /// The inputs of a bank hash, copied before replay can drop the bank.
 #[derive(Clone, Debug)]
 pub struct BankDetails {
+    pub(super) unknown_activations: Option<tandem_bank::UnknownActivations>,
     pub epoch: u64,
     pub leader: Pubkey,
     pub signature_count: u64,
@@ -91,7 +92,8 @@ impl Probe {
         });
     }
 
-    /// Reports a block that replay has frozen. A waived fault is a difference too, because a voter would skip the block.
+    /// Reports a block that replay has frozen. A waived fault is a difference too, because a voter would skip the
+    /// block.
     pub(crate) fn frozen(&self, bank: &Bank, waived: Option<FormFault>) {
         self.send(|| replayed(bank, bank.block_id(), waived.map(|fault| Dead::Form(fault).to_string()), Vec::new()));
     }
@@ -101,7 +103,8 @@ impl Probe {
         let Some(bank) = building.map(Building::bank) else { return };
         self.send(|| {
             // These errors say that we hold another version of the block or its parent, not that the block is invalid.
-            let is_verdict = !matches!(dead, Dead::Gone | Dead::OtherParent { .. } | Dead::Form(FormFault::ParentBlockId { .. }));
+            let is_verdict =
+                !matches!(dead, Dead::Gone | Dead::OtherParent { .. } | Dead::Form(FormFault::ParentBlockId { .. }));
             let block_id = stored_block_id(ledger, bank.slot(), bank.is_alpenglow()).filter(|_| is_verdict);
             replayed(bank, block_id, Some(dead.to_string()), stored_components(ledger, bank.slot()).0)
         });
@@ -167,6 +170,7 @@ fn replayed(
     let block = LocalBlock { slot, parent, block_id, bank_hash: bank.key().map(|key| key.hash), dead_reason };
     let written = |key| Some((key, bank.forks().accounts().written_in(&key, slot)?));
     let details = BankDetails {
+        unknown_activations: bank.unknown_activations(),
         epoch: bank.epoch(),
         leader: bank.leader().identity,
         signature_count: bank.signature_count(),

@@ -26,9 +26,10 @@ use {
         stage::{Progress, Stage},
         topology::{ChainInput, RepairInput, ReplayInput, ReplayOut, Shared, ShredInput, VotorInput},
     },
+    dead_blocks::DeadBlocks,
     pace::Pace,
     root::Roots,
-    rules::Rules, dead_blocks::DeadBlocks,
+    rules::Rules,
     snapshots::Intervals,
     std::{
         collections::{BTreeMap, VecDeque},
@@ -152,6 +153,7 @@ impl ReplayStage {
             }
             ReplayInput::Disagreed(disagreed) => self.take_disagreed(disagreed),
             ReplayInput::FinalizedDead(block) => self.revive(block),
+            ReplayInput::Unreadable(block, reject) => self.stop_at_unreadable(block, reject),
         }
         Ok(())
     }
@@ -195,6 +197,7 @@ impl ReplayStage {
                 self.shared.views.counters.add("blocks_dumped", 1);
                 self.tell_voter(ChainInput::Purged(slot))?;
                 self.waive_refetched(slot, wanted);
+                self.adopt_activations(slot, wanted);
                 self.tell_shreds(ShredInput::Dump(slot))?;
                 self.out.repair.offer(RepairInput::Wanted(slot));
             }
@@ -287,6 +290,9 @@ impl ReplayStage {
         self.note_own_votes(&bank, &own_tower_votes);
         waived.iter().try_for_each(|fault| self.report_waived(&bank, fault))?;
         self.shared.probe.frozen(&bank, waived);
+        if !bank.is_alpenglow() && self.forks.feature_settings().follows_any {
+            self.note_boundary(&bank);
+        }
         // Published before the machine speaks of it: a dump has to come after.
         let (slot, transactions) = (bank.slot(), records.len());
         self.publish(bank, records, capture)?;

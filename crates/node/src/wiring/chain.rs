@@ -104,6 +104,7 @@ pub fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
 
 pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, Failure> {
     let genesis = Genesis::load(&config.ledger).map_err(|error| Failure::caused(Status::Failed, &error))?;
+    let genesis = Genesis { features: config.features.clone(), ..genesis };
     if let Some(expected) = &config.expected_genesis_hash
         && genesis.hash != *expected
     {

@@ -170,7 +170,7 @@ pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut
     };
     noted.map_err(|error| Failure::caused(Status::Failed, &error))?;
     for gate in root.gate_accounts().iter().filter(|gate| gate.is_tolerated) {
-        tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is active, and is taken to have no rules");
+        tracing::warn!(%gate, since = gate.activated_at, "an unknown feature is taken to have no rules");
     }
     if root.feature_set().is_active(&RETRANSMITTER_SIGNATURE) && !config.network.entrypoints.is_empty() {
         tracing::warn!(

@@ -81,6 +81,7 @@ fn stopped() -> (Chain, TempDir, Order) {
         incremental: false,
         folder: to,
         scratch: None,
+        features: FeatureSettings::default(),
     };
     (chain, home, order)
 }

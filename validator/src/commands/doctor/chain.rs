@@ -79,8 +79,7 @@ pub fn look(
         }
     };
     findings.push(clock(patient, &rpc));
-    tandem_bank::allow_unknown_features(&patient.run.allow_unknown_feature);
-    findings.push(features::look(&rpc));
+    findings.push(features::look(&rpc, &crate::config::features(&patient.run.features).unwrap_or_default()));
     let Some((vote_account, state)) = keys.vote_account.zip(state) else { return };
     match state {
         Ok(state) => {

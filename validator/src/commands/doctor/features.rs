@@ -6,8 +6,8 @@ use {
     tandem_admin::rpc_client::RpcClient,
 };
 
-pub fn look(rpc: &RpcClient) -> Finding {
-    match Gates::ask(rpc) {
+pub fn look(rpc: &RpcClient, settings: &tandem_types::FeatureSettings) -> Finding {
+    match Gates::ask(rpc, settings) {
         Ok(gates) if gates.accounts.is_empty() => {
             Finding::warn(SUBJECT, "not compared", "the node asked shows no feature accounts", ASK_ANOTHER)
         }

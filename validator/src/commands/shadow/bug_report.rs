@@ -33,6 +33,8 @@ pub struct DifferenceSummary {
     /// The inputs of our bank hash.
     bank: Option<Value>,
     pub unsupported_gates: Vec<String>,
+    /// The gates that were activated last before the difference, or may have been in its block.
+    pub latest_gates: Vec<String>,
     /// The folder with the files. `None` if they could not be written.
     pub files: Option<PathBuf>,
 }
@@ -57,6 +59,7 @@ pub fn write(folder: &Path, difference: &Difference, stats: &Stats, portable_cry
         parent_bank_hash: local.map(|local| local.parent.hash.to_string()),
         bank: difference.details.as_ref().map(bank_json),
         unsupported_gates: difference.unsupported_gates.clone(),
+        latest_gates: difference.latest_gates.clone(),
         files: Some(files.clone()),
     };
     if let Err(error) = write_files(&files, &summary, difference) {

@@ -108,7 +108,7 @@ fn ask_gates(rpc: &RpcClient, config: &Config) -> Result<Gates, String> {
             return Err(format!("the node that was asked has genesis hash {hash}, not {expected}"));
         }
     }
-    let gates = Gates::ask(rpc).map_err(|error| error.to_string())?;
+    let gates = Gates::ask(rpc, &config.features).map_err(|error| error.to_string())?;
     if gates.accounts.is_empty() { Err("the node that was asked shows no feature accounts".into()) } else { Ok(gates) }
 }
 

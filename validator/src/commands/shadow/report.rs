@@ -159,6 +159,7 @@ impl Report {
                 ("Dead here because", difference.dead_reason.clone()),
                 ("Evidence", Some(difference.evidence.clone())),
                 ("Unsupported gates", gates),
+                ("Latest gates", Some(difference.latest_gates.join(", ")).filter(|gates| !gates.is_empty())),
                 ("For a bug report", difference.files.as_ref().map(|files| files.display().to_string())),
             ]);
         }

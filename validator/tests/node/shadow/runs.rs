@@ -10,7 +10,7 @@ use {
     tandem_types::{Hash, Keypair, Pubkey, Slot},
 };
 
-const DIFFERENCE: i32 = 12;
+pub const DIFFERENCE: i32 = 12;
 const RECENT_BLOCKHASHES: &str = "SysvarRecentB1ockHashes11111111111111111111";
 const SLOT_HASHES: &str = "SysvarS1otHashes111111111111111111111111111";
 

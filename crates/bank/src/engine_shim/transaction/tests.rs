@@ -127,6 +127,41 @@ fn replay_orders_transactions_that_share_only_their_96th_account() {
     assert_sum(&bank);
 }
 
+/// The addresses of 128 accounts alone take 4,096 bytes, so SIMD-0743 reaches its limit only with SIMD-0742.
+#[test]
+fn simd_0743_and_0742_raise_the_limits_of_version_1_only() {
+    use crate::gates::ahead::{V1_ACCOUNTS_128 as WIDE, V1_SIZE_8192 as LARGE};
+    let passes = |gates: &[crate::Gate], make: &dyn Fn(&Bank) -> VersionedTransaction| {
+        let start = start(ON, OFF);
+        // Any active feature account serves as the gate.
+        let bound = gates.iter().map(|gate| (gate.name, V1_ACCOUNT_LIMIT_96)).collect();
+        start.forks().set_feature_settings(tandem_types::FeatureSettings { bound, ..Default::default() });
+        let bank = Bank::child(&start, 1);
+        replay(&bank, make(&bank)).is_ok()
+    };
+    for (gates, accounts, expected) in [
+        (&[LARGE][..], 97, false),
+        (&[WIDE], 97, true),
+        (&[WIDE], 128, false),
+        (&[WIDE, LARGE], 128, true),
+        (&[WIDE, LARGE], 129, false),
+    ] {
+        assert_eq!(passes(gates, &|bank| version_1(bank, &transfers(accounts))), expected, "{accounts} {gates:?}");
+    }
+    assert!(!passes(&[WIDE, LARGE], &|bank| version_0(bank, &transfers(65))));
+    for (gate, bytes, expected) in
+        [(WIDE, 4_096, true), (WIDE, 4_097, false), (LARGE, 8_192, true), (LARGE, 8_193, false)]
+    {
+        let padded = |bank: &Bank| {
+            let mut instructions = [transfer(recipient(0), SOL / 10)];
+            let size = tandem_entry::checked_size(&version_1(bank, &instructions)).unwrap() as usize;
+            instructions[0].data.extend(vec![0; bytes - size]);
+            version_1(bank, &instructions)
+        };
+        assert_eq!(passes(&[gate], &padded), expected, "{bytes} bytes");
+    }
+}
+
 /// Returns slot 0 of a chain with SIMD-0596 and the withdrawn `increase_tx_account_lock_limit` in the given states.
 fn start(simd_0596: GateState, lock_limit_128: GateState) -> Arc<Bank> {
     let gate = |state: GateState| match state {

@@ -162,7 +162,12 @@ fn a_restarted_bank_has_the_rules_of_its_slot() {
         drop(bank);
         let store = disk_store(folder.path());
         let saved = SavedBank::read(&store).unwrap().unwrap();
-        bank = Bank::resume(&genesis, GENESIS_HASH, saved, Accounts::over(Arc::new(store))).unwrap();
+        bank = Bank::resume(
+            &crate::save::tests::with_hash(&genesis, GENESIS_HASH),
+            saved,
+            Accounts::over(Arc::new(store)),
+        )
+        .unwrap();
         bank.forks().record_transactions(true);
         bank = grow(bank, restart_slot + 2, |bank| {
             let expected = if bank.slot() < BOUNDARY { &[][..] } else { &GATES };

@@ -12,7 +12,7 @@ use {
     tandem_chain::ChainEvent,
     tandem_env::exit::Failure,
     tandem_replay::Event,
-    tandem_state::{BlockRule, Building, Dead, FormFault, Waiver},
+    tandem_state::{BlockRule, Building, Dead, FormFault, StateFault, Waiver},
     tandem_types::{Block, BlockId, Hash, Slot, Tick},
 };
 
@@ -38,6 +38,12 @@ impl ReplayStage {
     pub(super) fn report_dead(&mut self, slot: Slot, dead: Dead) -> String {
         let reason = dead.to_string();
         self.shared.probe.dead(self.building.get(&slot), &dead, &self.shared.views.ledger);
+        if let Dead::State(StateFault::BankHash { said, .. }) = dead
+            && let Some(bank) = self.building.get(&slot).map(Building::bank).cloned()
+        {
+            self.note_boundary(&bank);
+            self.adopt_activations(slot, said);
+        }
         // A block that was dropped in the meantime is nobody's concern.
         if self.machine.is_unfinished(slot) {
             tracing::warn!(slot, reason, "block is dead");
@@ -61,6 +67,12 @@ impl ReplayStage {
             self.handle(Event::Revived { slot });
             self.shared.views.ledger.progress(slot).into_iter().for_each(|progress| self.take_progress(progress));
         }
+    }
+
+    /// Ends the node at a finalized block with a shred that cannot be parsed.
+    pub(super) fn stop_at_unreadable(&mut self, block: Block, reject: tandem_shred::Reject) {
+        self.dead.reasons.insert(block.slot, StateFault::Shred(reject).into());
+        self.disagree(block.slot, block.id);
     }
 
     /// Waives the faults of form of a block that is fetched again under Tower BFT. `wanted` is the confirmed bank hash,

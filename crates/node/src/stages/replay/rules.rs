@@ -8,15 +8,18 @@ use {
         topology::{Disagreed, RoleInput},
     },
     std::{collections::BTreeSet, fmt::Display, sync::atomic::Ordering::Relaxed, time::Duration},
-    tandem_bank::Bank,
+    tandem_bank::{Bank, UnknownActivations},
     tandem_role::event::Event,
-    tandem_types::{AGAVE_RELEASE, Pubkey, Slot, Tick},
+    tandem_state::{Dead, StateFault},
+    tandem_types::{AGAVE_RELEASE, FeatureSettings, Hash, Pubkey, Slot, Tick},
 };
 
 #[derive(Default)]
 pub(super) struct Rules {
     /// Why nothing is executed any more.
     pub(super) parted: Option<String>,
+    /// The last block that began an epoch while unknown gates were pending, if its bank hash is in doubt.
+    boundary: Option<(Slot, UnknownActivations)>,
     told: BTreeSet<Pubkey>,
     next_look: Tick,
 }
@@ -31,6 +34,28 @@ impl ReplayStage {
                 false
             }
         }
+    }
+
+    /// Keeps what is needed to tell later which unknown gates the cluster has activated in this frozen bank's block.
+    pub(super) fn note_boundary(&mut self, bank: &Bank) {
+        if let Some(candidates) = bank.unknown_activations() {
+            self.rules.boundary = Some((bank.slot(), candidates));
+        }
+    }
+
+    /// Makes a shadow run activate the unknown gates that give the cluster's bank hash, when it replays the slot again.
+    pub(super) fn adopt_activations(&self, slot: Slot, wanted: Hash) {
+        let settings = self.forks.feature_settings();
+        if settings.follows_any
+            && let Some(allowed) = self.activations_for(slot, wanted)
+        {
+            tracing::warn!(slot, gates = ?allowed, "the cluster has activated these unknown features: following it");
+            self.forks.set_feature_settings(FeatureSettings { allowed, ..FeatureSettings::clone(&settings) });
+        }
+    }
+
+    fn activations_for(&self, slot: Slot, wanted: Hash) -> Option<BTreeSet<Pubkey>> {
+        self.rules.boundary.as_ref().filter(|(boundary, _)| *boundary == slot)?.1.explain(wanted)
     }
 
     /// What failed before the newest version of any block came may have failed for another reason: its parent was not the right one.
@@ -48,6 +73,20 @@ impl ReplayStage {
             format!("this node's result for slot {slot} differs from the cluster's ({wanted}), whatever it fetches");
         if let Some(reason) = self.dead.reasons.get(&slot) {
             said += &format!("; it is dead here, because {reason}");
+        }
+        if let Some(Dead::State(StateFault::BankHash { said: hash, .. })) = self.dead.reasons.get(&slot)
+            && let Some(gates) = self.activations_for(slot, *hash)
+        {
+            let gates = Vec::from_iter(gates.iter().map(ToString::to_string)).join(", ");
+            said += &format!(
+                "; only feature accounts differ: of the unknown ones the cluster has activated [{gates}], see \
+                 --allow-unknown-feature and --feature"
+            );
+        }
+        let settings = self.forks.feature_settings().describe().join(", ");
+        if !settings.is_empty() {
+            said +=
+                &format!("; one of the new feature gates [{settings}] may have other rules than this node was told");
         }
         let names = Outlook::of(&views, &views.chain.load().finalized).missing_names();
         if !names.is_empty() {

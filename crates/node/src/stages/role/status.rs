@@ -63,6 +63,7 @@ impl RoleStage {
             absent_machines: Vec::new(),
             owner: None,
             etcd: views.figures.health_inputs.etcd.load().as_deref().cloned(),
+            feature_settings: Some(views.chain.load().processed.forks().feature_settings().describe()),
             pair_link: views.figures.health_inputs.link.load().as_deref().cloned(),
             is_serving: false,
         };

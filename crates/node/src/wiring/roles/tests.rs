@@ -71,7 +71,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         leave_etcd: false,
         portable_crypto: false,
         may_restart: false,
-        allowed_features: Vec::new(),
+        features: Default::default(),
         roles: Roles {
             host: "machine:ledger".into(),
             failback: Failback::Preferred,

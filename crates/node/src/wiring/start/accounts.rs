@@ -71,6 +71,7 @@ impl<'a> StartAccounts<'a> {
     fn start_preload(&self, name: ArchiveName, paths: (&Path, &Path), bytes: u64) -> Option<Preload> {
         let is_expected = |genesis: &Genesis| self.config.expected_genesis_hash.is_none_or(|hash| hash == genesis.hash);
         let genesis = Genesis::load(&self.config.ledger).ok().filter(is_expected)?;
+        let genesis = Genesis { features: self.config.features.clone(), ..genesis };
         let is_newer = self.root().ok()?.is_none_or(|(root, _)| root < name.slot);
         let kept = is_newer.then(|| self.take().ok()).flatten()?;
         Preload::start(kept, genesis, paths, bytes).ok()

@@ -39,7 +39,7 @@ fn up_to_64_accounts_our_type_and_the_engines_agree_in_every_accessor_and_error(
         let ours = PreparedTx::try_create(tx.clone(), HASH, tables(), &reserved, &features);
         assert_eq!(ours.map(|tx| accessors(&tx, &features)), expected, "seed {seed}");
         if version == Version::V1 {
-            let wide = WideTx::try_create(tx, HASH, &reserved).map(|wide| PreparedTx(Inner::Wide(wide)));
+            let wide = WideTx::try_create(tx, HASH, &reserved, &features).map(|wide| PreparedTx(Inner::Wide(wide)));
             assert_eq!(wide.map(|tx| accessors(&tx, &features)), expected, "seed {seed}");
         }
         *results.entry((version, format!("{:?}", expected.err()))).or_insert(0) += 1;

@@ -1,0 +1,85 @@
+//! Finds out from the cluster's bank hash which unknown gates it has activated.
+//!
+//! Anybody can make a pending feature account, and the cluster activates only those that its software knows. An
+//! activation writes one account, so each guess is tested on the lattice hash without executing the block again.
+
+use {
+    crate::{Bank, freeze::BankHasher},
+    solana_feature_gate_interface::{Feature, state::to_account},
+    std::collections::BTreeSet,
+    tandem_accounts::{LtHash, account_element},
+    tandem_types::{Hash, Pubkey},
+};
+
+/// The unknown gates that were pending before an epoch's first block, and the inputs of that block's hash.
+#[derive(Clone, Debug)]
+pub struct UnknownActivations {
+    hasher: BankHasher,
+    lattice: LtHash,
+    activated_here: BTreeSet<Pubkey>,
+    /// Each gate, with the change of the lattice hash if the cluster has decided otherwise than this node.
+    candidates: Vec<(Pubkey, LtHash)>,
+}
+
+impl Bank {
+    /// Returns `None` unless this bank is frozen, begins an epoch, and could have activated an unknown gate.
+    pub fn unknown_activations(&self) -> Option<UnknownActivations> {
+        let lattice = self.lattice.get().filter(|_| self.epoch_schedule().get_epoch(self.parent_slot) < self.epoch)?;
+        let (mut activated_here, mut candidates) = (BTreeSet::new(), Vec::new());
+        let unknown = self.gate_accounts().into_iter().filter(|account| account.gate.is_none());
+        for gate in unknown.filter(|it| it.activated_at.is_none_or(|slot| slot == self.slot)).take(CANDIDATES_MAX) {
+            let Some(ours) = self.account(&gate.id) else { continue };
+            let mut other = ours.clone();
+            // Writing `None` sets only the tag, so the slot behind it is cleared first.
+            let states = [Some(0), gate.activated_at.xor(Some(self.slot))];
+            if states.into_iter().all(|activated_at| to_account(&Feature { activated_at }, &mut other).is_some()) {
+                let mut change = account_element(&gate.id, &other);
+                change.mix_out(&account_element(&gate.id, &ours));
+                activated_here.extend(gate.activated_at.map(|_| gate.id));
+                candidates.push((gate.id, change));
+            }
+        }
+        let (hasher, lattice) = (self.hasher(), lattice.clone());
+        (!candidates.is_empty()).then_some(UnknownActivations { hasher, lattice, activated_here, candidates })
+    }
+}
+
+impl UnknownActivations {
+    /// Returns the unknown gates whose activation gives this bank hash, if that is all that differs. The guesses that
+    /// differ least from this node's come first, and their number is bounded.
+    pub fn explain(&self, wanted: Hash) -> Option<BTreeSet<Pubkey>> {
+        let mut guesses_left = GUESSES_MAX;
+        let changed = (1..=self.candidates.len())
+            .find_map(|count| self.search(&self.lattice, 0, count, wanted, &mut guesses_left))?;
+        Some(&changed ^ &self.activated_here)
+    }
+
+    /// Tries each choice of `count` candidates from number `first` on.
+    fn search(
+        &self,
+        lattice: &LtHash,
+        first: usize,
+        count: usize,
+        wanted: Hash,
+        guesses_left: &mut u32,
+    ) -> Option<BTreeSet<Pubkey>> {
+        if count == 0 {
+            return (self.hasher.finish(lattice) == wanted).then(BTreeSet::new);
+        }
+        for (number, (id, change)) in self.candidates.iter().enumerate().skip(first) {
+            *guesses_left = guesses_left.checked_sub(1)?;
+            let mut next = lattice.clone();
+            next.mix_in(change);
+            if let Some(mut found) = self.search(&next, number + 1, count - 1, wanted, guesses_left) {
+                found.insert(*id);
+                return Some(found);
+            }
+        }
+        None
+    }
+}
+
+/// Each candidate takes 2 KiB.
+const CANDIDATES_MAX: usize = 4_096;
+/// This is enough for any choice among 12 candidates, three among 50, and two among 250.
+const GUESSES_MAX: u32 = 32_768;

@@ -1,0 +1,23 @@
+//! The flags for feature gates that came after this version. Every command that executes blocks has them.
+
+use {clap::Args, tandem_types::Pubkey};
+
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+pub struct FeatureFlags {
+    /// Treat this unknown feature gate as one without rules, which activates with the next epoch if it is pending; may
+    /// be given several times. If the gate has rules, this node computes wrong bank hashes and exits
+    #[arg(long, value_name = "ID", help_heading = HEADING)]
+    pub allow_unknown_feature: Vec<Pubkey>,
+
+    /// Give its id to a feature gate whose rules this version has built ahead; may be given several times. The names
+    /// are raise_block_limit_to_60m (also 70m, 80m, 90m and 100m), increase_tx_v1_size_limit_to_8192 and
+    /// increase_tx_v1_account_lock_limit_to_128
+    #[arg(long, value_name = "NAME=ID", help_heading = HEADING)]
+    pub feature: Vec<String>,
+
+    /// Treat this known feature gate as unknown; only for tests
+    #[arg(long, value_name = "ID", hide = true)]
+    pub forget_feature_for_tests: Option<Pubkey>,
+}
+
+const HEADING: &str = "New feature gates";

@@ -1,0 +1,32 @@
+//! Checks the settings for new feature gates against the chain, at the start and when `validator reload` changes them.
+
+use {
+    crate::config::Config,
+    std::sync::Arc,
+    tandem_admin::reload::SetFeatures,
+    tandem_bank::{Bank, BindError, feature_settings},
+    tandem_types::FeatureSettings,
+    tandem_views::Views,
+};
+
+/// Refuses bound rules for a voter under Tower BFT, where no footer shows a wrong binding before the vote.
+pub fn check(config: &Config, root: &Bank, settings: &FeatureSettings) -> Result<(), BindError> {
+    let is_safe = settings.bound.is_empty() || root.is_alpenglow() || !config.voting;
+    if is_safe { Ok(()) } else { Err(BindError::TowerVoter) }
+}
+
+/// Returns the function with which the admin socket replaces the settings.
+pub fn setter(config: Arc<Config>, views: Arc<Views>) -> SetFeatures {
+    Box::new(move |allowed, bindings| {
+        let tip = views.chain.load().processed.clone();
+        let settings =
+            feature_settings(allowed, bindings, config.features.forgotten).map_err(|error| error.to_string())?;
+        check(&config, &tip, &settings).map_err(|error| error.to_string())?;
+        if let Some(id) = tip.active_gate_lost_with(&settings) {
+            return Err(format!("the feature {id} is active, and this version would not start without its setting"));
+        }
+        tracing::info!(settings = ?settings.describe(), "the settings for new feature gates have changed");
+        tip.forks().set_feature_settings(settings);
+        Ok(())
+    })
+}
