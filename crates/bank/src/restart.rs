@@ -5,8 +5,9 @@ use {
     sha2::{Digest, Sha256},
     solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
     solana_feature_gate_interface as feature,
-    std::sync::Arc,
-    tandem_types::{BlockId, Hash, Pubkey},
+    std::{collections::BTreeSet, sync::Arc},
+    tandem_epoch::StakeAccount,
+    tandem_types::{BlockId, Hash, Pubkey, Slot},
 };
 
 /// Lists the changes that the instructions for a restart ask for.
@@ -26,8 +27,6 @@ pub enum RestartError {
     NoAccount(Pubkey),
     #[error("the account {0} is not a feature account")]
     NotAFeature(Pubkey),
-    #[error("no stake account is delegated to {0}")]
-    NoStake(Pubkey),
     #[error("the changes burn {0} lamports, which needs --enable-capitalization-change")]
     Capitalization(u64),
 }
@@ -42,22 +41,23 @@ impl RestartChanges {
 }
 
 impl Bank {
-    /// Returns the frozen child of `parent` that has the changes, only ticks, and a hard fork. Its hash depends on
-    /// nothing but the arguments. Its features are still the parent's, so it is only good for writing a snapshot.
-    pub fn restart_child(parent: &Arc<Bank>, changes: &RestartChanges) -> Result<Arc<Bank>, RestartError> {
-        let bank = Self::child_with_forks(parent, parent.slot + 1, &[parent.slot + 1]);
+    /// Returns the frozen child of `parent` that has the changes, only ticks, and these further hard forks. Its hash is
+    /// the one that agave's ledger tool gets. Its features are still the parent's, so it is only good for a snapshot.
+    pub fn restart_child(
+        parent: &Arc<Bank>,
+        changes: &RestartChanges,
+        hard_forks: &[Slot],
+    ) -> Result<Arc<Bank>, RestartError> {
+        let bank = Self::child_with_forks(parent, parent.slot + 1, hard_forks);
         let account = |key: &Pubkey| bank.account(key).ok_or(RestartError::NoAccount(*key));
         for id in &changes.deactivated_features {
             feature::state::from_account(&account(id)?).ok_or(RestartError::NotAFeature(*id))?;
         }
         changes.removed_accounts.iter().try_for_each(|key| account(key).map(drop))?;
-        for vote_account in &changes.destaked_vote_accounts {
-            for key in bank.stake_accounts_of(vote_account)? {
-                let mut stake = account(&key)?;
-                // Both states begin with the same authorities and lockup.
-                stake.data_as_mut_slice()[..4].copy_from_slice(&STAKE_INITIALIZED.to_le_bytes());
-                bank.store(&[(key, stake)]);
-            }
+        for (key, mut stake) in bank.stake_accounts_of(&changes.destaked_vote_accounts) {
+            // Both states begin with the same authorities and lockup.
+            stake.data_as_mut_slice()[..4].copy_from_slice(&STAKE_INITIALIZED.to_le_bytes());
+            bank.store(&[(key, stake)]);
         }
         let mut burned = 0;
         for key in changes.deactivated_features.iter().chain(&changes.removed_accounts) {
@@ -68,7 +68,9 @@ impl Bank {
             return Err(RestartError::Capitalization(burned));
         }
         let hash_of = |parts: [&[u8]; 2]| Hash::new_from_array(Sha256::digest(parts.concat()).into());
-        let tick = hash_of([parent.last_blockhash().as_ref(), b"restart"]);
+        // The ticks continue the parent's hash chain. Alpenglow has no hash count, so there the blockhash stays.
+        let hashes = bank.ticks_per_slot().saturating_mul(bank.hashes_per_tick().unwrap_or(0));
+        let tick = tandem_entry::next_hash(&parent.last_blockhash(), hashes, &[]);
         while !bank.is_complete() {
             bank.register_tick(&tick);
         }
@@ -78,15 +80,22 @@ impl Bank {
         Ok(bank)
     }
 
-    fn stake_accounts_of(&self, vote_account: &Pubkey) -> Result<Vec<Pubkey>, RestartError> {
+    /// Returns the stake accounts that are delegated to these vote accounts. Published lists also name vote accounts
+    /// without stake, which agave's tool accepts.
+    fn stake_accounts_of(&self, vote_accounts: &[Pubkey]) -> Vec<(Pubkey, AccountSharedData)> {
+        if vote_accounts.is_empty() {
+            return Vec::new();
+        }
+        let wanted = BTreeSet::from_iter(vote_accounts.iter().copied());
+        let voter = |account: &AccountSharedData| Some(StakeAccount::parse(account)?.delegation().voter_pubkey);
         // The stakes cache leaves out delegations that are no longer effective, so the accounts are read.
-        let is_delegated = |_: &Pubkey, account: &AccountSharedData| {
-            tandem_epoch::StakeAccount::parse(account).is_some_and(|it| it.delegation().voter_pubkey == *vote_account)
-        };
-        let found = self.forks.accounts.collect(Some(&solana_sdk_ids::stake::id()), &self.ancestors, is_delegated);
-        Some(Vec::from_iter(found.into_iter().map(|(key, _)| key)))
-            .filter(|keys| !keys.is_empty())
-            .ok_or(RestartError::NoStake(*vote_account))
+        let found = self.forks.accounts.collect(Some(&solana_sdk_ids::stake::id()), &self.ancestors, |_, account| {
+            voter(account).is_some_and(|voter| wanted.contains(&voter))
+        });
+        for unused in wanted.difference(&found.iter().filter_map(|(_, account)| voter(account)).collect()) {
+            tracing::warn!("no stake account is delegated to {unused}");
+        }
+        found
     }
 }
 

@@ -31,9 +31,9 @@ pub struct Order {
     pub snapshots: PathBuf,
     /// `None`: the last root.
     pub slot: Option<Slot>,
-    /// The cluster is to be restarted on that slot, with a hard fork there.
-    pub is_restart: bool,
-    /// With changes, the snapshot and the hard fork are in a new block that follows `slot`.
+    /// The hard forks of a cluster restart, at `slot` or later. A slot that is named twice counts twice.
+    pub hard_forks: Vec<Slot>,
+    /// With changes, the snapshot is of a new block that follows `slot`.
     pub changes: RestartChanges,
     /// Only what changed after the full snapshot that it begins from.
     pub incremental: bool,
@@ -45,9 +45,10 @@ pub struct Order {
 }
 
 impl Order {
-    /// Returns true if the block of `slot` gets the hard fork, which changes its hash, so that it is executed again.
+    /// Returns true if the hard forks are added to the block of `slot`, which is therefore executed again. Otherwise
+    /// the new block after it gets them.
     fn forks_at_slot(&self) -> bool {
-        self.is_restart && self.changes.is_empty()
+        self.hard_forks.iter().any(|fork| self.changes.is_empty() || Some(*fork) == self.slot)
     }
 }
 
@@ -79,6 +80,13 @@ pub fn create_snapshot(order: &Order, progress: &mut dyn FnMut(Step)) -> Result<
     let failed = |error: &dyn std::error::Error| Failure::caused(Status::Failed, error);
     let read_only = ReadOnlyLedger::open(&order.ledger).map_err(|error| failed(&error))?;
     let ledger = read_only.reader();
+    let order = &Order { slot: order.slot.or(order.hard_forks.first().map(|_| ledger.root())), ..order.clone() };
+    if let Some((fork, slot)) = order.hard_forks.iter().min().zip(order.slot).filter(|(fork, slot)| *fork < slot) {
+        return Err(Failure::usage(format!(
+            "--hard-fork {fork} lies before slot {slot}, on which the cluster restarts"
+        ))
+        .remedy("compare both with the instructions, and leave out the hard forks of earlier restarts"));
+    }
     if order.folder.is_dir() {
         remove_leftovers(&order.folder)
             .map_err(|error| Failure::failed(format!("clearing up {}: {error}", order.folder.display())))?;
@@ -131,13 +139,13 @@ fn make_from(
     let blocks = line.len() as u64;
     let (from, until) = (first.slot(), slot);
     let mut bank = first;
+    let (in_last, in_child) = order.hard_forks.split_at(if order.forks_at_slot() { order.hard_forks.len() } else { 0 });
     for slot in line {
-        let at_fork = order.forks_at_slot() && slot == until;
-        bank = replay(&bank, slot, at_fork, ledger)?;
+        bank = replay(&bank, slot, if slot == until { in_last } else { &[] }, ledger)?;
         progress(Step::Replayed { slot, until });
     }
     if !order.changes.is_empty() {
-        bank = Bank::restart_child(&bank, &order.changes)
+        bank = Bank::restart_child(&bank, &order.changes, in_child)
             .map_err(|error| Failure::usage(error).remedy("compare the flags with the instructions for the restart"))?;
         bank.forks().set_root(&bank).map_err(|error| failed(&error))?;
     }
@@ -208,9 +216,13 @@ fn line_to(ledger: &LedgerReader, from: Slot, slot: Slot) -> Result<Vec<Slot>, F
     Ok(line)
 }
 
-fn replay(parent: &Arc<Bank>, slot: Slot, at_fork: bool, ledger: &LedgerReader) -> Result<Arc<Bank>, Failure> {
-    let finished = if at_fork { replay_block_with_forks(parent, slot, &[slot], ledger) } else { replay_block(parent, slot, ledger) }
-        .map_err(|dead| Failure::refused(format!("the block of slot {slot} is not valid: {dead}")))?;
+fn replay(parent: &Arc<Bank>, slot: Slot, hard_forks: &[Slot], ledger: &LedgerReader) -> Result<Arc<Bank>, Failure> {
+    let finished = match hard_forks {
+        [] => replay_block(parent, slot, ledger),
+        _ => replay_block_with_forks(parent, slot, hard_forks, ledger),
+    };
+    let finished =
+        finished.map_err(|dead| Failure::refused(format!("the block of slot {slot} is not valid: {dead}")))?;
     let bank = finished.bank;
     if let Some(before) = finished.hash_before.filter(|before| *before != bank.hash()) {
         return Err(Failure::failed(format!(

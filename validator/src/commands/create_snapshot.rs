@@ -10,6 +10,7 @@ use {
     tandem_bank::RestartChanges,
     tandem_env::exit::Failure,
     tandem_state::{Made, Order, Step},
+    tandem_types::Slot,
 };
 
 /// Shows on standard error how far it is, and on standard output what was made.
@@ -21,25 +22,23 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
         removed_accounts: args.remove_account.clone(),
         may_change_capitalization: args.enable_capitalization_change,
     };
-    // With changes, instructions may name either the last block or the new one after it as the hard fork.
-    if let (Some(fork), Some(slot)) = (args.hard_fork, args.slot)
-        && fork != slot
-        && (changes.is_empty() || slot.checked_add(1) != Some(fork))
-    {
-        return Err(Failure::usage(format!(
-            "--hard-fork {fork} and --slot {slot}: the cluster restarts on the block of the fork"
-        ))
-        .remedy("give both the same slot, or leave --slot out"));
-    }
+    let (slot, hard_forks) = slot_and_forks(args, !changes.is_empty())?;
+    let for_increment = args.incremental_snapshot_archive_path.as_deref().filter(|_| args.incremental);
     let order = Order {
         ledger: ledger.to_owned(),
         accounts: args.accounts.clone().unwrap_or_else(|| ledger.join("accounts")),
         snapshots: snapshots.to_owned(),
-        slot: args.slot.or(args.hard_fork),
-        is_restart: args.hard_fork.is_some(),
+        slot,
+        hard_forks,
         changes,
         incremental: args.incremental,
-        folder: args.to.as_deref().unwrap_or(snapshots).to_owned(),
+        folder: args
+            .to
+            .as_deref()
+            .or(args.output_directory.as_deref())
+            .or(for_increment)
+            .unwrap_or(snapshots)
+            .to_owned(),
         features: crate::config::features(&args.features)?,
         scratch: args.scratch.folder.clone(),
     };
@@ -78,7 +77,7 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
         "{} accounts in {} bytes, {blocks} blocks replayed from slot {from}, {seconds:.1} s",
         archive.accounts, archive.bytes
     );
-    if args.hard_fork.is_some() {
+    if !args.hard_fork.is_empty() {
         println!(
             "all validators start from it with:\n  --wait-for-supermajority {} --expected-shred-version {shred_version} --expected-bank-hash {}",
             bank.slot(),
@@ -86,6 +85,27 @@ pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), F
         );
     }
     Ok(())
+}
+
+/// Returns the last slot to replay and the hard forks. With a slot, both are taken as given, as agave's tool does.
+fn slot_and_forks(args: &CreateSnapshotArgs, has_changes: bool) -> Result<(Option<Slot>, Vec<Slot>), Failure> {
+    let forks = args.hard_fork.clone();
+    match (args.last_slot.as_deref(), args.slot, &forks[..]) {
+        (Some("ROOT"), ..) => Ok((None, forks)),
+        (Some(text), ..) => {
+            let slot = text.parse().map_err(|_| Failure::usage(format!("{text} is neither a slot nor ROOT")))?;
+            Ok((Some(slot), forks))
+        }
+        (None, None, &[last]) if has_changes => {
+            let next = last.saturating_add(1);
+            eprintln!(
+                "warning: without a slot, this means `--slot {last} --hard-fork {next}`; agave's command always names \
+                 the slot, so give --slot as the instructions do"
+            );
+            Ok((Some(last), vec![next]))
+        }
+        (None, slot, _) => Ok((slot.or(forks.iter().min().copied()), forks)),
+    }
 }
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);

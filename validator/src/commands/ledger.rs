@@ -23,6 +23,7 @@ const ROOT_LAG_SLOTS: u64 = 32;
 pub fn ledger(ledger: &Path, command: &LedgerCommand) -> Result<(), Failure> {
     match command {
         LedgerCommand::Slots(args) => slots::slots(ledger, args),
+        LedgerCommand::LatestOptimisticSlots(args) => slots::latest_roots(ledger, args),
         LedgerCommand::Block(args) => slots::block(ledger, args),
         LedgerCommand::Shreds(args) => slots::shreds(ledger, args),
         LedgerCommand::Stats(format) => slots::stats(ledger, *format),

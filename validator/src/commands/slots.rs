@@ -44,6 +44,25 @@ pub fn slots(ledger: &Path, args: &SlotsArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Prints the newest roots with their bank hashes, the newest first.
+pub fn latest_roots(ledger: &Path, args: &crate::args::LatestSlotsArgs) -> Result<(), Failure> {
+    let (_lock, reader) = open(ledger)?;
+    let roots = reader.roots_from(0, usize::MAX).into_iter().rev().take(args.num_slots);
+    let rows = roots.map(|slot| (slot, reader.bank_hash(slot).map(|hash| hash.to_string())));
+    let first = reader.shred(reader.root(), 0);
+    if first.is_some_and(|shred| tandem_entry::Header::find(shred.data()).is_none()) {
+        eprintln!("warning: these are rooted slots; under Tower BFT the cluster may have confirmed later ones");
+    }
+    if args.format.json() {
+        let slots = Vec::from_iter(rows.map(|(slot, hash)| json!({ "slot": slot, "bank_hash": hash })));
+        println!("{}", json!({ "slots": slots }));
+    } else {
+        println!("{:>20} {:>44}", "Slot", "Hash");
+        rows.for_each(|(slot, hash)| println!("{slot:>20} {:>44}", hash.unwrap_or_default()));
+    }
+    Ok(())
+}
+
 /// One block that is whole, with the signatures of its transactions.
 pub fn block(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
     let (_lock, reader) = open(ledger)?;

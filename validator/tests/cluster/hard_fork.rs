@@ -61,7 +61,10 @@ fn restart(cluster: &mut Cluster, secondary_fetches: bool) -> Result<(), Failure
     // Without the voters nothing more is finalized, and the pair skips the rest of the window.
     cluster.wait(PRIMARY, "voted on alone", |status| status.last_vote > Some(status.root))?;
     [PRIMARY, SECONDARY].into_iter().try_for_each(|node| cluster.stop(node))?;
-    let (fork, _) = cluster.hard_fork(&ALL)?;
+    // In the first restart a new block follows the one with the hard fork.
+    let gate = tandem_genesis::gate_ids::STRICTER_SHREDS;
+    let changes = format!("--deactivate-feature-gate {gate} --enable-capitalization-change");
+    let (fork, _) = cluster.hard_fork_with(&ALL, 0, if secondary_fetches { "" } else { &changes })?;
     if secondary_fetches {
         let secondary = cluster.node_mut(SECONDARY);
         secondary.fetches = true;
@@ -69,6 +72,9 @@ fn restart(cluster: &mut Cluster, secondary_fetches: bool) -> Result<(), Failure
         let archives: Vec<_> =
             files.filter(|path| path.to_string_lossy().contains(&format!("/snapshot-{fork}-"))).collect();
         fs::remove_file(&archives[0]).unwrap();
+        // It has made a snapshot of its own, and named the hard fork once too often.
+        let wrong = format!("ledger create-snapshot --hard-fork {fork} --hard-fork {fork} -- {fork} {SECONDARY}");
+        assert!(ALL.into_iter().any(|node| cluster.text(node, &wrong).is_ok()));
     }
 
     cluster.start(VOTER_A)?;

@@ -30,6 +30,8 @@ pub enum LedgerCommand {
     CheckAccounts(CheckAccountsArgs),
     /// Write a snapshot archive of a stopped validator's state, for other validators (agave's too) to start from
     CreateSnapshot(CreateSnapshotArgs),
+    /// Show the newest rooted slots of a stopped validator, for the choice of a cluster restart's slot
+    LatestOptimisticSlots(LatestSlotsArgs),
     /// Show the hash and the shred version of a genesis
     GenesisHash(GenesisHashArgs),
 }
@@ -46,6 +48,24 @@ pub struct SlotsArgs {
     /// Last slot to show [default: the newest]
     #[arg(long, value_name = "SLOT")]
     pub to: Option<u64>,
+
+    #[command(flatten)]
+    pub format: OutputFormat,
+}
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Under Alpenglow a slot is confirmed when it is finalized, so these are agave-ledger-tool's slots. \
+                        Under Tower BFT the cluster may have confirmed later ones, which Tandem does not store."
+)]
+pub struct LatestSlotsArgs {
+    /// How many slots to show
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    pub num_slots: usize,
+
+    /// Has no effect: Alpenglow has no vote transactions
+    #[arg(long, hide = true)]
+    pub exclude_vote_only_slots: bool,
 
     #[command(flatten)]
     pub format: OutputFormat,
@@ -210,30 +230,41 @@ pub struct CheckAccountsArgs {
                   Examples:\n  validator -l ledger ledger create-snapshot\n  validator -l ledger ledger \
                   create-snapshot --slot 5000 --to /srv/snapshots\n  validator -l ledger ledger create-snapshot \
                   --incremental --output json\n\
+                  For a cluster restart, paste the published command with `validator ledger` in place of \
+                  `agave-ledger-tool`:\n  validator ledger -l ledger create-snapshot 5000 --hard-fork 5001 \
+                  --deactivate-feature-gate ID --enable-capitalization-change\n\
                   Exit status 0: the archive is there; 1: it could not be written; 2: no such ledger; 5: the ledger \
                   cannot be replayed up to that slot."
 )]
 pub struct CreateSnapshotArgs {
-    /// Slot of the snapshot; the ledger must hold its block [default: the last root]
+    /// The same as --slot, or ROOT
+    #[arg(value_name = "SLOT", conflicts_with = "slot")]
+    pub last_slot: Option<String>,
+
+    /// The same as --to
+    #[arg(value_name = "DIR", conflicts_with = "to")]
+    pub output_directory: Option<PathBuf>,
+
+    /// The last slot to replay; the ledger must hold its block [default: that of --hard-fork, or the last root]
     #[arg(long, value_name = "SLOT")]
     pub slot: Option<u64>,
 
-    /// Add a hard fork at this slot for a cluster restart, and take the snapshot there. It must be the cluster's last
-    /// finalized block, and the accounts or an archive must be from before it
-    #[arg(long, value_name = "SLOT", conflicts_with = "incremental")]
-    pub hard_fork: Option<u64>,
+    /// Add a hard fork at this slot for a cluster restart; may be given several times. For one in the last replayed
+    /// block, the accounts or an archive must be from before that block
+    #[arg(long, value_name = "SLOT", num_args = 1..)]
+    pub hard_fork: Vec<u64>,
 
-    /// Remove this feature account; may be given several times. With this flag or one of the next two, the snapshot and
-    /// its hard fork are in a new block, one slot later
-    #[arg(long, value_name = "ID", requires = "hard_fork", num_args = 1..)]
+    /// Remove this feature account; may be given several times. With this flag or one of the next two, the snapshot is
+    /// of a new block, one slot later
+    #[arg(long, value_name = "ID", num_args = 1..)]
     pub deactivate_feature_gate: Vec<Pubkey>,
 
     /// Undelegate all stake accounts from this vote account; may be given several times
-    #[arg(long, value_name = "ADDRESS", requires = "hard_fork", num_args = 1..)]
+    #[arg(long, value_name = "ADDRESS", num_args = 1..)]
     pub destake_vote_account: Vec<Pubkey>,
 
     /// Remove this account; may be given several times
-    #[arg(long, value_name = "ADDRESS", requires = "hard_fork", num_args = 1..)]
+    #[arg(long, value_name = "ADDRESS", num_args = 1..)]
     pub remove_account: Vec<Pubkey>,
 
     /// Allow the lamports of removed accounts and feature accounts to be burned
@@ -249,8 +280,22 @@ pub struct CreateSnapshotArgs {
     pub accounts: Option<PathBuf>,
 
     /// Folder with snapshot archives to begin from [default: the ledger folder]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", overrides_with = "snapshots")]
+    #[arg(visible_aliases = ["snapshot-archive-path", "full-snapshot-archive-path"])]
     pub snapshots: Option<PathBuf>,
+
+    /// Where to write the archive with --incremental, unless --to is given
+    // The value's name differs from that of a start, so that a configuration file does not move the archive.
+    #[arg(long, value_name = "FOLDER")]
+    pub incremental_snapshot_archive_path: Option<PathBuf>,
+
+    /// Flags of agave-ledger-tool that change neither the bank hash nor the shred version, and have no effect
+    #[arg(long = "snapshot-version", hide = true, value_name = "IGNORED", aliases = IGNORED_WITH_VALUE)]
+    pub ignored_values: Vec<String>,
+
+    /// Switches of the same kind
+    #[arg(long = "force-update-to-open", hide = true, action = clap::ArgAction::Count, aliases = IGNORED_SWITCHES)]
+    pub ignored_switches: u8,
 
     /// Where to write the archive [default: the folder of --snapshots]
     #[arg(long, value_name = "DIR")]
@@ -275,3 +320,19 @@ pub struct GenesisHashArgs {
     #[command(flatten)]
     pub format: OutputFormat,
 }
+
+const IGNORED_WITH_VALUE: [&str; 7] = [
+    "accounts-index-bins",
+    "accounts-index-path",
+    "max-genesis-archive-unpacked-size",
+    "snapshot-archive-format",
+    "snapshot-zstd-compression-level",
+    "use-snapshot-archives-at-startup",
+    "wal-recovery-mode",
+];
+const IGNORED_SWITCHES: [&str; 4] = [
+    "accounts-db-skip-shrink",
+    "disable-accounts-disk-index",
+    "ignore-ulimit-nofile-error",
+    "os-memory-stats-reporting",
+];

@@ -11,20 +11,22 @@ impl Cluster {
     /// Makes a restart snapshot at the newest root of the Tandem nodes `asked`, and gives it and its flags to every
     /// node. Returns the slot and the new shred version.
     pub fn hard_fork(&mut self, asked: &[&str]) -> Result<(Slot, u64), Failure> {
-        self.hard_fork_with(asked, "")
+        self.hard_fork_with(asked, 0, "")
     }
 
     /// Works like `hard_fork`, with flags of `create-snapshot` that change accounts. The restart is then one slot later.
-    pub fn hard_fork_with(&mut self, asked: &[&str], changes: &str) -> Result<(Slot, u64), Failure> {
+    /// The hard fork lies `fork_offset` slots after the last replayed block.
+    pub fn hard_fork_with(&mut self, asked: &[&str], fork_offset: u64, changes: &str) -> Result<(Slot, u64), Failure> {
         let mut newest = (0, asked[0]);
         for node in asked {
-            let root = self.json(*node, "ledger check-accounts")?["slot"].as_u64();
+            let root = self.json(*node, "ledger latest-optimistic-slots")?["slots"][0]["slot"].as_u64();
             newest = newest.max((root.unwrap_or_default(), node));
         }
         let (last, node) = newest;
         let slot = last + u64::from(!changes.is_empty());
+        let fork = last + fork_offset;
         let made =
-            self.json(node, &format!("ledger create-snapshot --hard-fork {last} --to restart-{slot} {changes}"))?;
+            self.json(node, &format!("ledger create-snapshot {last} restart-{slot} --hard-fork {fork} {changes}"))?;
         let name = made["archive"].as_str().and_then(|archive| Path::new(archive).file_name());
         let (Some(name), Some(hash), Some(version), true) =
             (name, made["bank_hash"].as_str(), made["shred_version"].as_u64(), made["slot"] == slot)

@@ -19,7 +19,7 @@ pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failur
             "put the snapshot of the restart into the folder of --snapshots, or leave --wait-for-supermajority out",
         ));
     }
-    let is_forked = root.hard_forks().iter().any(|(fork, _)| *fork == slot);
+    let is_forked = root.hard_forks().iter().any(|(fork, _)| is_fork_of(*fork, slot));
     if slot > 0 && root.is_alpenglow() && !is_forked {
         let what = format!("there is no hard fork at slot {slot} here: what was said after it would go on to count");
         return Err(Failure::refused(what).remedy(format!(
@@ -49,6 +49,12 @@ pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failur
     }
 }
 
+/// Returns true if a hard fork belongs to the restart from the snapshot of `slot`. Instructions name the last replayed
+/// block or the slot after it, and the snapshot is of either.
+fn is_fork_of(fork: Slot, slot: Slot) -> bool {
+    fork.abs_diff(slot) <= 1
+}
+
 /// Returns the chain whose vote history binds this validator.
 pub fn fork_of(root: &Bank, begins_after: Option<Slot>, shred_version: u16) -> ChainFork {
     let forks = root.hard_forks();
@@ -57,7 +63,7 @@ pub fn fork_of(root: &Bank, begins_after: Option<Slot>, shred_version: u16) -> C
     ChainFork {
         last: Some(last),
         previous: forks.next().map(|(slot, _)| *slot),
-        is_new: begins_after == Some(last),
+        is_new: begins_after.is_some_and(|slot| is_fork_of(last, slot)),
         shred_version: Some(shred_version),
         is_repeated: count > 1,
     }

@@ -13,7 +13,7 @@ use {
     std::{
         collections::VecDeque,
         fs, iter,
-        path::PathBuf,
+        path::{Path, PathBuf},
         sync::Arc,
         time::{Duration, Instant},
     },
@@ -55,6 +55,11 @@ pub fn first_bank(
     let genesis = load_genesis()?;
     let (mut started, root_before) = (Instant::now(), accounts.root()?.map(|(slot, _)| slot));
     let mut loaded = newest_bank(config, &genesis, accounts, fetch, in_pieces)?;
+    if let Some(wrong) = wrong_restart_archive(config, &loaded) {
+        // Dropping the bank closes the accounts.
+        drop(loaded);
+        loaded = replace_restart_archive(config, &genesis, accounts, fetch, &wrong)?;
+    }
     let long_load = SLOT_MIN * u32::try_from(catch_up_slots(config)).unwrap_or(u32::MAX).max(10);
     for _ in 0..INCREMENTS_AFTER_LOAD_MAX {
         let root = loaded.0.bank.slot();
@@ -112,6 +117,43 @@ fn newest_bank(
     } else {
         Ok((First::alone(genesis_bank(genesis, accounts.take()?.begin_again()?)?), None))
     }
+}
+
+/// Returns the loaded archive if it is of the restart's slot and lacks the expected bank hash.
+fn wrong_restart_archive(config: &Config, (first, archives): &Loaded) -> Option<PathBuf> {
+    let (slot, expected) = config.restarted_at?;
+    if first.bank.slot() != slot || first.bank.hash() == expected? {
+        return None;
+    }
+    let loaded = archives.as_ref().map(|archives| archives.incremental.unwrap_or(archives.full));
+    let states = find_states(config.snapshots.as_ref()?).ok()?;
+    let paths = states.into_iter().map(|(full, incremental)| incremental.unwrap_or(full));
+    let is_it = |name: ArchiveName| name.slot == slot && loaded.is_none_or(|loaded| loaded == name);
+    paths.into_iter().find(|path| ArchiveName::of(path).is_ok_and(is_it))
+}
+
+/// Sets a wrong archive aside, and fetches and loads the restart's snapshot. Without another one the archive gets its
+/// name back, because the operator may have mistyped the hash.
+fn replace_restart_archive(
+    config: &Config,
+    genesis: &Genesis,
+    accounts: &StartAccounts<'_>,
+    fetch: &Fetch<'_>,
+    wrong: &Path,
+) -> Result<Loaded, Failure> {
+    let aside = wrong.with_added_extension("wrong-hash");
+    tracing::warn!("{} does not have the expected bank hash: looking for another snapshot", wrong.display());
+    if let Err(error) = fs::rename(wrong, &aside) {
+        tracing::warn!("it cannot be set aside: {error}");
+        return resume(genesis, accounts);
+    }
+    let root = accounts.root()?;
+    let in_pieces = fetch(Wanted::Full, root).inspect_err(|failure| tracing::warn!("{}", failure.what));
+    if newer_archives(config, root.and_then(|(slot, _)| slot.checked_sub(1)))?.is_empty() {
+        fs::rename(&aside, wrong).map_err(|error| Failure::failed(format!("renaming {}: {error}", aside.display())))?;
+        return resume(genesis, accounts);
+    }
+    newest_bank(config, genesis, accounts, fetch, in_pieces.unwrap_or_default())
 }
 
 fn resume(genesis: &Genesis, accounts: &StartAccounts<'_>) -> Result<Loaded, Failure> {

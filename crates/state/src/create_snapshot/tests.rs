@@ -76,7 +76,7 @@ fn stopped() -> (Chain, TempDir, Order) {
         accounts,
         snapshots: to.clone(),
         slot: None,
-        is_restart: false,
+        hard_forks: Vec::new(),
         changes: RestartChanges::default(),
         incremental: false,
         folder: to,
@@ -99,7 +99,7 @@ fn refused(order: &Order) -> String {
 fn an_archive_for_a_restart_of_the_cluster() {
     let (chain, home, order) = stopped();
     let usual = make(&Order { folder: home.path().join("elsewhere"), ..order.clone() });
-    let restart = make(&Order { slot: Some(3), is_restart: true, ..order.clone() });
+    let restart = make(&Order { slot: Some(3), hard_forks: vec![3], ..order.clone() });
     assert_eq!((restart.bank.slot(), restart.blocks), (3, 2));
     assert_ne!(restart.bank.hash(), usual.bank.hash());
     let first = first_bank(Some(&order.folder), &chain.genesis, Slot::MAX, None).unwrap().bank;
@@ -113,19 +113,18 @@ fn a_restart_with_changes_has_its_own_block_which_loads_again() {
     let (chain, home, order) = stopped();
     let [vote, stake, faucet, absent] = [32, 33, 34, 35].map(|byte| Pubkey::new_from_array([byte; 32]));
     let gate = tandem_genesis::gate_ids::STRICTER_SHREDS;
-    let with = |changes| Order { slot: Some(3), is_restart: true, changes, ..order.clone() };
+    let with = |changes| Order { slot: Some(3), hard_forks: vec![4], changes, ..order.clone() };
     let none = RestartChanges::default;
     for (changes, reason) in [
         (RestartChanges { deactivated_features: vec![gate], ..none() }, "needs --enable-capitalization-change"),
         (RestartChanges { deactivated_features: vec![faucet], ..none() }, "is not a feature account"),
         (RestartChanges { removed_accounts: vec![absent], ..none() }, "does not exist"),
-        (RestartChanges { destaked_vote_accounts: vec![faucet], ..none() }, "no stake account is delegated"),
     ] {
         assert!(refused(&with(changes)).contains(reason) && !order.folder.exists(), "{reason}");
     }
     let changes = RestartChanges {
         deactivated_features: vec![gate, gate],
-        destaked_vote_accounts: vec![vote],
+        destaked_vote_accounts: vec![vote, absent],
         removed_accounts: vec![faucet],
         may_change_capitalization: true,
     };
@@ -206,13 +205,13 @@ fn the_last_root_needs_no_blocks() {
 #[test]
 fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone() {
     let (chain, home, order) = stopped();
-    let restart = Order { slot: Some(3), is_restart: true, ..order.clone() };
+    let restart = Order { slot: Some(3), hard_forks: vec![3], ..order.clone() };
     let expected = make(&Order { folder: home.path().join("from-genesis"), ..restart.clone() });
     let accounts =
         Kept::open((&order.accounts, &[]), Some(Default::default()), 1 << 20, &|_| {}).unwrap().begin_again().unwrap();
     let root = crate::genesis_bank(&chain.genesis, accounts).unwrap();
     let (ledger, reader) = Ledger::open(&order.ledger, Options::default()).unwrap();
-    let replayed = replay(&root, 1, false, &reader).unwrap();
+    let replayed = replay(&root, 1, &[], &reader).unwrap();
     root.forks().accounts().rooted().flush(&|_| {}).unwrap();
     drop((replayed, root, ledger, reader));
     let files = || {
@@ -226,7 +225,7 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
     assert_eq!((loaded.hash(), loaded.hard_forks()), (expected.bank.hash(), vec![(3, 1)]));
     drop(made);
     assert!(files() == before);
-    let at_root = make(&Order { slot: Some(1), folder: home.path().join("at-root"), ..restart });
+    let at_root = make(&Order { hard_forks: vec![1], slot: Some(1), folder: home.path().join("at-root"), ..restart });
     assert_eq!((at_root.from, at_root.bank.hard_forks()), (0, vec![(1, 1)]));
 }
 
@@ -243,7 +242,7 @@ fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
     abandoned.forks().set_root(&abandoned).unwrap();
     abandoned.forks().accounts().rooted().flush(&|_| {}).unwrap();
     drop((root, abandoned));
-    let made = make(&Order { slot: Some(3), is_restart: true, ..order });
+    let made = make(&Order { slot: Some(3), hard_forks: vec![3], ..order });
     assert_eq!((made.from, made.blocks, made.bank.hard_forks()), (0, 2, vec![(3, 1)]));
 }
 

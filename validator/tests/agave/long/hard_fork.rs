@@ -65,7 +65,7 @@ fn a_pair_restarts_from_another_nodes_snapshot_with_a_deactivated_gate() -> Resu
     thread::sleep(Duration::from_secs(2));
     [TANDEM].into_iter().chain(PAIR).try_for_each(|node| cluster.stop(node))?;
     let changes = format!("--deactivate-feature-gate {GATE} --enable-capitalization-change");
-    let (slot, _) = cluster.hard_fork_with(&[TANDEM], &changes)?;
+    let (slot, _) = cluster.hard_fork_with(&[TANDEM], 0, &changes)?;
     let known = cluster.node(TANDEM).identity.to_string();
     for machine in PAIR {
         let node = cluster.node_mut(machine);
