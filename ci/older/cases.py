@@ -303,7 +303,7 @@ def calls(session: Session) -> None:
 
 
 def metrics(session: Session, ledger: str, port: int) -> Iterator[str]:
-    """Yields the name of each metric, and `NAME{LABEL}` for each of its labels."""
+    """Yields the name of each metric, `NAME{LABEL}` for each of its labels, and the values of the label `link`."""
     text = session.get(port, "/metrics")
     # A counter appears with its first event, which may not happen in this run. Its name must then be in the program.
     counters = set(status(session, ledger).get("counters", {}))
@@ -314,6 +314,7 @@ def metrics(session: Session, ledger: str, port: int) -> Iterator[str]:
         if name not in left_out:
             yield name
             yield from (f"{name}{{{label}}}" for label in re.findall(r'[{,](\w+)="', labels))
+    yield from (f"link={link}" for link in re.findall(r'[{,]link="(\w+)"', text))
 
 
 def stopped_node(session: Session) -> None:

@@ -73,7 +73,7 @@ impl Bells {
 }
 
 macro_rules! links {
-    ($($(#[$doc:meta])* $name:ident: $item:ty, $capacity:expr => $reader:ident;)*) => {
+    ($($(#[$doc:meta])* $name:ident: $item:ty, $capacity:expr, $label:literal => $reader:ident;)*) => {
         /// The writing ends, whole, for the wiring.
         #[derive(Clone)]
         pub struct Writers { $($(#[$doc])* pub $name: Tx<$item>,)* }
@@ -94,7 +94,7 @@ macro_rules! links {
         pub struct Readers { $($(#[$doc])* pub $name: Rx<$item>,)* }
 
         pub fn build(bells: &Bells) -> (Writers, Readers) {
-            $(let $name = link::<$item>(stringify!($name), $capacity, &bells.$reader);)*
+            $(let $name = link::<$item>($label, $capacity, &bells.$reader);)*
             (Writers { $($name: $name.0,)* }, Readers { $($name: $name.1,)* })
         }
     };
@@ -119,53 +119,54 @@ macro_rules! outs {
 }
 
 // name: item, capacity => who reads it.
+// The string in each row is the value of the metric label `link`, which must never change.
 links! {
     /// From the network.
-    gossip_packets: Packet, 4_096 => gossip;
-    gossip: GossipCommand, 1_024 => gossip;
+    gossip_packets: Packet, 4_096, "gossip_packets" => gossip;
+    gossip: GossipCommand, 1_024, "gossip" => gossip;
     /// From the network: turbine.
-    tvu_packets: Packet, 8_192 => shreds;
-    shreds: ShredInput, 8_192 => shreds;
+    tvu_packets: Packet, 8_192, "tvu_packets" => shreds;
+    shreds: ShredInput, 8_192, "shreds" => shreds;
     /// From the network: answers to our requests.
-    repair_packets: Packet, 4_096 => repair;
+    repair_packets: Packet, 4_096, "repair_packets" => repair;
     /// From the network: requests of others.
-    serve_repair_packets: Packet, 4_096 => repair;
-    repair: RepairInput, 1_024 => repair;
-    replay: ReplayInput, 16_384 => replay;
+    serve_repair_packets: Packet, 4_096, "serve_repair_packets" => repair;
+    repair: RepairInput, 1_024, "repair" => repair;
+    replay: ReplayInput, 16_384, "replay" => replay;
     /// To be written; one at a time.
-    roots: Arc<Bank>, 1 => roots;
-    vote: ChainInput, 8_192 => vote;
+    roots: Arc<Bank>, 1, "roots" => roots;
+    vote: ChainInput, 8_192, "vote" => vote;
     /// Is read by the Votor stage or by the Tower stage. Neither ever waits for room in another link.
-    voter: VoterInput, 1_024 => voter;
-    promise: PromiseInput, 256 => promise;
+    voter: VoterInput, 1_024, "voter" => voter;
+    promise: PromiseInput, 256, "promise" => promise;
     /// Holds the one request that is in flight.
-    store: StoreRequest, 1 => store;
-    producer: ProducerInput, 1_024 => producer;
-    transactions: VerifiedTransaction, 16_384 => producer;
-    bundles: Supplied, 2_048 => producer;
+    store: StoreRequest, 1, "store" => store;
+    producer: ProducerInput, 1_024, "producer" => producer;
+    transactions: VerifiedTransaction, 16_384, "transactions" => producer;
+    bundles: Supplied, 2_048, "bundles" => producer;
     /// Also from people (admin socket, signals), the store's watch, and the errands to the store: each a thread that nobody waits for.
-    role: RoleInput, 1_024 => role;
+    role: RoleInput, 1_024, "role" => role;
     /// From the network: QUIC.
-    tpu_packets: tandem_net::TpuPacket, 16_384 => tpu;
+    tpu_packets: tandem_net::TpuPacket, 16_384, "tpu_packets" => tpu;
     /// Transactions that arrive over QUIC at the TPU forwards port.
-    tpu_forwards_packets: tandem_net::TpuPacket, 16_384 => tpu;
+    tpu_forwards_packets: tandem_net::TpuPacket, 16_384, "tpu_forwards_packets" => tpu;
     /// Transactions that the other machine of the pair has accepted.
-    relayed_transactions: tandem_net::TpuPacket, 32_768 => tpu;
-    forwards: Forward, 16_384 => forwarding;
+    relayed_transactions: tandem_net::TpuPacket, 32_768, "relayed_transactions" => tpu;
+    forwards: Forward, 16_384, "forwards" => forwarding;
     /// From the network: votes over UDP.
-    vote_packets: Packet, 8_192 => tpu;
+    vote_packets: Packet, 8_192, "vote_packets" => tpu;
     /// From the network: votes and certificates of Alpenglow. Six a slot of each voter.
-    ballot_packets: PeerDatagram, 16_384 => ballots;
-    ballots: VotorInput, 1_024 => ballots;
+    ballot_packets: PeerDatagram, 16_384, "ballot_packets" => ballots;
+    ballots: VotorInput, 1_024, "ballots" => ballots;
     /// Votes and certificates from the other machine of the pair.
-    relayed: RelayedMessage, 16_384 => ballots;
+    relayed: RelayedMessage, 16_384, "relayed" => ballots;
     /// From JSON-RPC, which tells the client when it is full.
-    courier: Submission, 8_192 => courier;
-    earnings: EarningsMessage, 1_024 => earnings;
+    courier: Submission, 8_192, "courier" => courier;
+    earnings: EarningsMessage, 1_024, "earnings" => earnings;
     /// One more than is being written.
-    snapshots: SnapshotOrder, 1 => snapshots;
+    snapshots: SnapshotOrder, 1, "snapshots" => snapshots;
     /// Events for gRPC subscribers. Nobody may wait for this link.
-    stream: StreamEvent, 2_048 => stream;
+    stream: StreamEvent, 2_048, "stream" => stream;
 }
 
 // stage writes { field: what it does when the link is full <item> => link }

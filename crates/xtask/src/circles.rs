@@ -31,7 +31,7 @@ fn waits(text: &str) -> Result<BTreeMap<&str, BTreeSet<&str>>> {
         let (_, rest) = text.split_once(&begin).with_context(|| format!("{TOPOLOGY} has no table {name}!"))?;
         Ok::<_, anyhow::Error>(rest.split("\n}\n").next().unwrap_or_default())
     };
-    // `name: item, capacity => reader;`
+    // `name: item, capacity, "label" => reader;`
     let readers: BTreeMap<&str, &str> = table("links")?
         .lines()
         .filter_map(|line| {

@@ -1,4 +1,4 @@
-//! Chores of the repository: `cargo xtask tidy`, `cargo xtask sim`, `cargo xtask bank`, `cargo xtask follow`.
+//! Chores of the repository: `cargo xtask tidy`, `test`, `sim`, `bank` and `follow`.
 
 mod bank;
 mod circles;
@@ -9,6 +9,7 @@ mod follow;
 mod gates;
 mod layers;
 mod modules;
+mod named_code;
 mod planted;
 mod product;
 mod purity;
@@ -17,6 +18,7 @@ mod sim;
 mod sites;
 mod sources;
 mod tidy;
+mod unit_tests;
 mod unused;
 
 use {clap::Parser, std::process::ExitCode};
@@ -26,6 +28,8 @@ use {clap::Parser, std::process::ExitCode};
 enum Chore {
     /// Hold the tree against docs/ARCHITECTURE.md: layers, purity, links, promises, sizes, documents and more; prints every breach
     Tidy(tidy::Args),
+    /// Run the unit tests of one crate, and compile only what they need
+    Test(unit_tests::Args),
     /// Run simulated failovers by seed, or look whether each planted bug is seen
     Sim(sim::Args),
     /// Plant each known bug of the bank, and look whether the chains that agave agreed with tell it
@@ -40,6 +44,7 @@ fn main() -> ExitCode {
     }
     let done = match Chore::parse() {
         Chore::Tidy(args) => tidy::run(&args),
+        Chore::Test(args) => unit_tests::run(&args),
         Chore::Sim(args) => sim::run(&args),
         Chore::Bank(args) => bank::run(&args),
         Chore::Follow(args) => follow::run(&args),

@@ -48,6 +48,12 @@ fn lowered(before: &Ratchet, now: Ratchet) -> Ratchet {
     }
 }
 
+/// Reports an allowance that is larger than what exists, because new breaches could hide in it.
+pub fn slack(sources: &[Source], ratchet: &Ratchet) -> Vec<String> {
+    let has_slack = lowered(ratchet, measure(sources)) != *ratchet;
+    Vec::from_iter(has_slack.then(|| format!("{FILE} allows more than exists: run `cargo xtask tidy --ratchet`")))
+}
+
 pub fn sizes(sources: &[Source], ratchet: &Ratchet) -> Vec<String> {
     let longer = |(file, lines): (&String, &usize)| {
         let limit = ratchet.lines.get(file).copied().unwrap_or(LINES_MAX);
@@ -172,6 +178,7 @@ mod tests {
         assert_eq!(limits.wide_comments, BTreeMap::from([("vote".to_owned(), 3)]));
         assert!(comment_widths(&crates(2, 0), &limits).is_empty());
         assert!(comment_widths(&crates(1, 0), &limits).is_empty());
+        assert_eq!([2, 1].map(|wide| slack(&crates(wide, 0), &limits).len()), [0, 1]);
         let grown = comment_widths(&crates(3, 0), &limits);
         assert!(grown.len() == 1 && grown[0].starts_with("vote has 4 comment lines"), "{grown:?}");
         let moved = comment_widths(&crates(1, 1), &limits);

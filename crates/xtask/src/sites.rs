@@ -61,6 +61,10 @@ pub fn signatures(sources: &[Source]) -> Vec<String> {
 
 /// A node whose votes are blank would be green and mute.
 pub fn blank_votes(sources: &[Source]) -> Vec<String> {
+    let mut outside = sources.iter().filter(|source| !source.path.starts_with("crates/xtask/"));
+    if !outside.any(|source| source.text.contains("::with_blank_votes")) {
+        return vec!["nothing calls with_blank_votes: give this check the function's new name".to_owned()];
+    }
     let elsewhere = sources
         .iter()
         .filter(|source| !["crates/sim/", "crates/xtask/"].iter().any(|place| source.path.starts_with(place)));

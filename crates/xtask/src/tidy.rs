@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        circles, commands, documents, gates, layers, modules, planted, product, purity,
+        circles, commands, documents, gates, layers, modules, named_code, planted, product, purity,
         ratchet::{self, tighten},
         sites, sources, unused,
     },
@@ -39,6 +39,8 @@ pub fn run(args: &Args) -> Result<()> {
         ("sizes", ratchet::sizes(&sources, &worst)),
         ("documented functions", ratchet::documentation(&sources, &worst)),
         ("comment width", ratchet::comment_widths(&sources, &worst)),
+        ("allowances", ratchet::slack(&sources, &worst)),
+        ("code named in lists", named_code::check(&root, &sources)?),
         ("unused items", unused::check(&sources)),
         ("documents", documents::check(&root)?),
         ("cargo calls", commands::check(&root)?),

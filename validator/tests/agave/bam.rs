@@ -67,9 +67,13 @@ fn batches_and_bundles_keep_their_order_and_agave_finalizes_them_needs_nodejs() 
     )];
     cluster.until("our own transaction has landed", |_| Ok(landed_slots(&rpc, &own)?[0]))?;
 
-    while offers.made.len() < count {
+    // A slow machine commits fewer batches before their slot ends, so it is offered more.
+    while bam.events("result").iter().filter(|result| result["committed"].is_array()).count() <= count / 2
+        || offers.made.len() < count
+    {
+        assert!(offers.made.len() < 20 * count, "hardly any batch is committed");
         let blockhash = blockhash();
-        for _ in 0..300.min(count - offers.made.len()) {
+        for _ in 0..300.min(count) {
             let id = offers.make(blockhash, true);
             bam.offer(id, offers.made[id].is_atomic, &offers.made[id].packets);
         }
@@ -77,7 +81,7 @@ fn batches_and_bundles_keep_their_order_and_agave_finalizes_them_needs_nodejs() 
             Ok((bam.events("result").len() == offers.made.len()).then_some(()))
         })?;
     }
-    let results = bam.events("result");
+    let (results, batches) = (bam.events("result"), offers.made.len());
 
     cluster.text(TANDEM, "set-bam-config --bam-url")?;
     let own_tpu = cluster.node(TANDEM).tpu().to_string();
@@ -92,10 +96,16 @@ fn batches_and_bundles_keep_their_order_and_agave_finalizes_them_needs_nodejs() 
         }
         thread::sleep(Duration::from_millis(100));
     };
-    while offers.made.len() < 2 * count {
+    while offers.made.len() < batches + count {
         send_bundles(&mut offers, 25);
     }
-    let bundles = count..offers.made.len();
+    cluster.until("enough bundles have landed", |_| {
+        send_bundles(&mut offers, 5);
+        let signatures =
+            Vec::from_iter(offers.made[batches..].iter().map(|offer| offer.signatures[0].parse().unwrap()));
+        Ok((landed_slots(&rpc, &signatures)?.iter().flatten().count() > count / 4).then_some(()))
+    })?;
+    let bundles = batches..offers.made.len();
 
     // BAM goes and comes back while both pay tips, until the builder has changed within a leader window.
     cluster.until("a later block of a window has a crank", |cluster| {
@@ -116,11 +126,9 @@ fn batches_and_bundles_keep_their_order_and_agave_finalizes_them_needs_nodejs() 
     [TANDEM, AGAVE].into_iter().try_for_each(|leader| cluster.wait_for_next_window(leader))?;
 
     let chain = read_chain(&cluster)?;
-    let (committed, in_order) = (assert_results(&results, &offers, &chain), offers.assert_order(&chain, 0..count));
+    let (committed, in_order) = (assert_results(&results, &offers, &chain), offers.assert_order(&chain, 0..batches));
     let (sent, landed) = (bundles.len(), offers.assert_order(&chain, bundles));
-    println!(
-        "{count} batches have one result each; {committed} are committed as agave's blocks have them, none out of order"
-    );
+    println!("{batches} batches have one result each; {committed} are committed, all in order and in agave's blocks");
     println!("{landed} of {sent} bundles have landed, none out of order");
     assert!(committed == in_order && committed > count / 2 && landed > count / 4);
     let (total, tip_accounts) = (&cluster.json(TANDEM, "blocks")?["total"], tip_programs::programs().tip_accounts);

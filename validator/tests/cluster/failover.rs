@@ -106,6 +106,7 @@ fn the_commands_describe_a_healthy_pair(cluster: &mut Cluster) -> Result<(), Fai
     let before = cluster.json(SECONDARY, "failover history")?;
     let rehearsal = cluster.json(SECONDARY, "failover rehearse --rounds 3")?;
     assert_eq!(rehearsal["fenced_every_time"], true, "{rehearsal}");
+    assert!(rehearsal["phases_ms"]["read"]["p99"].is_number(), "{rehearsal}");
     assert!(rehearsal["phases_ms"]["claim"]["p99"].as_f64().is_some_and(|ms| ms > 0.0), "{rehearsal}");
     assert!(rehearsal["peers"][0]["host"].as_str().is_some_and(|host| host.ends_with("/primary")), "{rehearsal}");
     assert_eq!(cluster.json(SECONDARY, "failover history")?, before, "a rehearsal leaves no trace");

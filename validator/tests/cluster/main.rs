@@ -18,7 +18,6 @@ mod partition;
 mod ports;
 mod power_cuts;
 mod reads;
-mod slow_transactions;
 mod stranded;
 mod stream;
 mod tips;

@@ -132,7 +132,9 @@ impl Pair {
 
     /// The owner is also the machine that has sent all messages so far.
     fn lose_the_quorum_and_take_over(&mut self) -> Result<(), Failure> {
-        self.expect("voting", "bad", "etcd has no quorum: 1 of 3 members", |cluster| cluster.cut_power(PRIMARY))?;
+        self.expect("voting", "bad", "NOT VOTING: etcd", |cluster| cluster.cut_power(PRIMARY))?;
+        let knows_why = |status: &NodeStatus| status.health.checks[0].text.contains("no quorum: 1 of 3 members");
+        self.cluster.wait(SECONDARY, "counted etcd's members", knows_why)?;
         let started = Instant::now();
         self.cluster.fails(SECONDARY, "set-identity @validator-keypair.json", 8, &["nothing was claimed"])?;
         println!("set-identity without a quorum has failed after {:.1?}", started.elapsed());

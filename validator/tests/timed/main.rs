@@ -4,6 +4,7 @@
 mod block_engine;
 mod handover;
 mod input_limits;
+mod slow_transactions;
 mod two_cities;
 
 const VALIDATOR: &str = env!("CARGO_BIN_EXE_validator");

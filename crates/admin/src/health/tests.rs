@@ -86,6 +86,16 @@ fn check(cases: &[Case]) {
 const LOST: Votes = Votes { recent: None, judged: 32, missing: 8, are_lost: true };
 
 #[test]
+fn a_machine_that_cannot_read_etcd_advises_no_claim_before_the_survey_knows_why() {
+    for owner in [Owner::Unknown, owner_with(None)] {
+        let standby = Standby::StoreSilent(Duration::from_secs(7));
+        let health = judge(&Evidence { owner, standby, votes: LOST, ..healthy() });
+        assert!(health.headline().text.contains("etcd does not answer"), "{health:#?}");
+        assert!(!format!("{health:?}").contains("set-identity"), "{health:#?}");
+    }
+}
+
+#[test]
 fn a_healthy_pair_is_green_with_its_evidence() {
     let health = judge(&healthy());
     let checks: Vec<_> = health.checks.iter().map(|check| (check.name.as_str(), check.text.as_str())).collect();

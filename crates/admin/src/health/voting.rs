@@ -24,11 +24,19 @@ pub(super) fn check(evidence: &Evidence) -> Check {
         return bad(format!("NOT VOTING here: {}", problem.what), &problem.remedy);
     }
     let check = check_owner(evidence).or_else(|| check_chain(evidence)).unwrap_or_else(|| check_votes(evidence));
-    // Without a quorum no machine can take over, so that advice would be wrong.
+    // Without a quorum no machine can take over, so that advice would be wrong. The missing votes, the store's silence
+    // and the survey of its members are noticed in any order.
+    let advises_claim = check.remedy.as_ref().is_some_and(|remedy| remedy.contains("set-identity"));
     let is_store_silent = matches!(evidence.standby, Standby::StoreSilent(_) | Standby::Unknown);
-    match evidence.etcd.check_quorum().filter(|_| is_store_silent && check.level == Level::Bad) {
-        Some(quorum) => Check { text: format!("NOT VOTING: {}", quorum.text), ..quorum },
-        None => check,
+    match evidence.etcd.check_quorum() {
+        Some(quorum) if advises_claim || is_store_silent && check.level == Level::Bad => {
+            Check { text: format!("NOT VOTING: {}", quorum.text), ..quorum }
+        }
+        None if advises_claim && is_store_silent => bad(
+            "NOT VOTING: etcd does not answer, so this machine can neither read the owner nor take over",
+            "bring back a majority of etcd's members; `validator failover status` shows which are down",
+        ),
+        Some(_) | None => check,
     }
 }
 

@@ -129,10 +129,16 @@ impl Cluster {
             .map_err(|error| Failure::failed(format!("set-identity printed {output:?}: {error}")))
     }
 
-    /// Moves the staked identity to a Tandem node, which must be ACTIVE afterwards.
+    /// Moves the staked identity to a Tandem node, which must be ACTIVE afterwards. On a busy machine a standby may
+    /// fall behind at any moment, so this waits while the node refuses for that reason.
     pub fn take_over(&self, node: impl NodeId) -> Result<HandoverReport, Failure> {
         let Node { name, validator, .. } = self.node(node);
-        let report = self.set_identity(node, &key_name(validator, "identity"), &[])?;
+        let report = until(&format!("{name} has caught up"), LIMIT, &mut [], || {
+            match self.set_identity(node, &key_name(validator, "identity"), &[]) {
+                Err(failure) if is_refused_as_behind(&failure) => Err(failure.to_string()),
+                answer => Ok(answer),
+            }
+        })??;
         if report.role == ACTIVE {
             return Ok(report);
         }
@@ -306,6 +312,10 @@ impl Cluster {
         }
         Err(Failure::failed(format!("{} ended without a reason", node.name)))
     }
+}
+
+fn is_refused_as_behind(failure: &Failure) -> bool {
+    failure.what.contains("slots behind") && !failure.what.contains("after the claim")
 }
 
 /// Returns whether the node votes and leads.

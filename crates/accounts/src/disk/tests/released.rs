@@ -1,7 +1,10 @@
 //! A store that a released version wrote opens whole. A node writes shard files only for half a million accounts, so
-//! `testdata/dad03e48` was written by `record` below, with that version's code and the small sizes of these tests.
+//! each folder of `testdata` was written by `record`, with that version's code and the small sizes of these tests.
 
-use super::*;
+use super::{
+    secondary::{assert_exact, indexed, open_indexed, run_files, token},
+    *,
+};
 
 const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata");
 const LAST_SLOT: Slot = 12;
@@ -20,12 +23,38 @@ fn commit(store: &dyn RootedStore, slot: Slot) -> Vec<Note> {
     notes
 }
 
-#[test]
-fn a_store_of_dad03e48_keeps_its_accounts_and_its_index() {
+/// Works like `commit`, and also creates a token account that no later slot changes.
+fn commit_with_token(store: &dyn RootedStore, slot: Slot) -> Vec<Note> {
+    let version = Version { key: key(100 + slot as u16), account: token(1, slot as u8 % 5, slot as u8 % 3), slot };
+    store.commit(&Batch { slot, accounts: &[version], notes: &[] }).unwrap();
+    commit(store, slot)
+}
+
+fn copy_of(release: &str) -> TempDir {
     let folder = TempDir::new().unwrap();
-    for entry in fs::read_dir(Path::new(TESTDATA).join("dad03e48")).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(Path::new(TESTDATA).join(release)).unwrap().map(Result::unwrap) {
         fs::copy(entry.path(), folder.path().join(entry.file_name())).unwrap();
     }
+    folder
+}
+
+#[test]
+fn a_store_of_72aa4d92_keeps_both_generations_and_its_secondary_indexes() {
+    let (folder, model) = (copy_of("72aa4d92"), MemoryStore::default());
+    let mut notes = (1..=LAST_SLOT).fold(Vec::new(), |_, slot| commit_with_token(&model, slot));
+    for slot in [LAST_SLOT + 1, LAST_SLOT + 2] {
+        let store = open_indexed(folder.path());
+        assert_eq!(content(&store), expected(&model, &notes));
+        assert_exact(&store);
+        commit_with_token(&store, slot);
+        notes = commit_with_token(&model, slot);
+        store.tend().unwrap();
+    }
+}
+
+#[test]
+fn a_store_of_dad03e48_keeps_its_accounts_and_its_index() {
+    let folder = copy_of("dad03e48");
     let (store, model) = (open(folder.path()), MemoryStore::default());
     let mut notes = Vec::new();
     for slot in 1..=LAST_SLOT {
@@ -44,14 +73,17 @@ fn a_store_of_dad03e48_keeps_its_accounts_and_its_index() {
 #[test]
 #[ignore = "it writes testdata/new, to be named after the release"]
 fn record() {
-    let store = open(&Path::new(TESTDATA).join("new"));
+    let folder = Path::new(TESTDATA).join("new");
+    let store = DiskStore::open(&folder, &StoreOptions { merge_changes_min: 0, ..indexed() }, &mut |_| {}).unwrap();
     for slot in 1..=LAST_SLOT {
-        commit(&store, slot);
+        commit_with_token(&store, slot);
         // This leaves entries in shard files, changes in the checkpoint, and records that only the log has.
         match slot {
+            7 => store.compact(&store.segment(Place::new(0, 0)).unwrap()).unwrap(),
             8 => store.tend().unwrap(),
             10 => store.write_checkpoint().unwrap(),
             _ => {}
         }
     }
+    assert!(store.writer().cold.is_some() && !run_files(&folder).is_empty());
 }

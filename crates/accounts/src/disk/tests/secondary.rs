@@ -15,16 +15,16 @@ use {
     },
 };
 
-fn indexed() -> StoreOptions {
+pub(super) fn indexed() -> StoreOptions {
     let all = AccountIndex { by: [Program, TokenOwner, TokenMint].into(), keys: OwnerFilter::AllBut([].into()) };
     StoreOptions { secondary: Some(all), merge_changes_min: 1, load_threads: 3, ..options() }
 }
 
-fn open_indexed(folder: &Path) -> DiskStore {
+pub(super) fn open_indexed(folder: &Path) -> DiskStore {
     DiskStore::open(folder, &indexed(), &mut |_| {}).unwrap()
 }
 
-fn token(lamports: u64, wallet: u8, mint: u8) -> AccountSharedData {
+pub(super) fn token(lamports: u64, wallet: u8, mint: u8) -> AccountSharedData {
     let mut account = AccountSharedData::new(lamports, 0, &TOKEN_PROGRAMS[0]);
     account.set_data_from_slice(&[&[mint; 32][..], &[wallet; 32], &[0; 101]].concat());
     account
@@ -66,7 +66,7 @@ fn found(store: &dyn RootedStore) -> Vec<(Option<Vec<Pubkey>>, BTreeSet<Pubkey>)
 }
 
 #[track_caller]
-fn assert_exact(store: &DiskStore) {
+pub(super) fn assert_exact(store: &DiskStore) {
     for (candidates, all) in found(store) {
         let mut candidates = candidates.expect("the index is in use");
         candidates.sort_unstable();
@@ -75,7 +75,7 @@ fn assert_exact(store: &DiskStore) {
     assert!(store.verify_secondary_indexes(&mut || {}).unwrap().is_some());
 }
 
-fn run_files(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn run_files(folder: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "run")).collect()
 }

@@ -54,6 +54,10 @@ impl Stopwatch {
             Some((started, unix_nanos)) => (millis(started.elapsed()), unix_nanos),
             None => (0.0, unix_nanos()),
         };
+        // Scripts read these fields, so a phase that a takeover has skipped is reported with no time.
+        let mut phases_ms =
+            BTreeMap::from(["read", "intent", "claim", "adopt", "switch"].map(|it| (it.to_owned(), 0.0)));
+        phases_ms.extend(self.phases.clone());
         HandoverReport {
             role: report.role.to_string(),
             last_vote_slot: report.last_vote_slot,
@@ -63,7 +67,7 @@ impl Stopwatch {
             requested_unix_nanos,
             claimed_unix_nanos: self.claimed_unix_nanos,
             ms,
-            phases_ms: self.phases.clone(),
+            phases_ms,
             vote_file: None,
             warning: None,
         }

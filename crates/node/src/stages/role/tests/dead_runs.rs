@@ -144,7 +144,7 @@ fn a_report_tells_the_slots_missed_also_where_nobody_asked_for_it() {
     };
     let shown = stopwatch.report(&report, leader().pubkey());
     assert_eq!((shown.slots_missed, shown.last_vote_slot, shown.term), (4, Some(99), Some(5)));
-    assert_eq!(shown.phases_ms.keys().collect::<Vec<_>>(), ["intent"]);
+    assert_eq!(shown.phases_ms.keys().collect::<Vec<_>>(), ["adopt", "claim", "intent", "read", "switch"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Transactions that cost few compute units and much time do not cost the leader a slot.
 
 use {
-    crate::{VALIDATOR, VOTER_A},
+    crate::VALIDATOR,
     base64::{Engine, prelude::BASE64_STANDARD},
     serde_json::{Value, json},
     solana_transaction::{AccountMeta, Instruction, Transaction},
@@ -11,6 +11,7 @@ use {
 };
 
 const LOADER: Pubkey = Pubkey::from_str_const("BPFLoaderUpgradeab1e11111111111111111111111");
+const VOTER_A: &str = "voter-a";
 const BURST: u32 = 128;
 
 fn call_loader(buffer: &Keypair, authority: &Keypair, data: &[u8]) -> Instruction {
