@@ -18,6 +18,7 @@ pub fn compare_outcome(
 
 /// The frozen banks, field by field.
 pub fn compare_result(ours: &BankResult, theirs: &BankResult) -> Vec<String> {
+    let ours = with_revenue_merged(ours.clone(), theirs);
     macro_rules! fields {
         ($($name:ident),*) => {
             [$((ours.$name != theirs.$name)
@@ -28,6 +29,22 @@ pub fn compare_result(ours: &BankResult, theirs: &BankResult) -> Vec<String> {
         .into_iter()
         .flatten()
         .collect()
+}
+
+/// agave 4.5.0 lists a stake account's block revenue by itself. The oracle still adds it to the inflation reward.
+fn with_revenue_merged(mut ours: BankResult, theirs: &BankResult) -> BankResult {
+    for mut revenue in Vec::from_iter(ours.rewards.extract_if(.., |reward| reward.1 == "BlockRevenueSharing")) {
+        if let Some(inflation) = ours.rewards.iter_mut().find(|reward| reward.0 == revenue.0) {
+            inflation.2 += revenue.2;
+            continue;
+        }
+        if let Some(their_reward) = theirs.rewards.iter().find(|reward| reward.0 == revenue.0) {
+            revenue.1.clone_from(&their_reward.1);
+        }
+        ours.rewards.push(revenue);
+    }
+    ours.rewards.sort();
+    ours
 }
 
 /// Every account that one of the two wrote in the block.

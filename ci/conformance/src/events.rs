@@ -16,6 +16,12 @@ pub fn events(block: &Block, schedule: &EpochSchedule) -> Vec<String> {
     if epoch > schedule.get_epoch(block.parent) {
         events.extend(boundary(block));
     }
+    events.extend(block.refused_footers.iter().map(|_| "footer: refused".to_owned()));
+    if let Some(footer) = &block.footer {
+        events.extend(footer.finalized.as_ref().map(|_| "footer: a finalization".to_owned()));
+        events.extend(footer.notarized.as_ref().map(|_| "footer: rewards for Notarize".to_owned()));
+        events.extend(footer.skipped.as_ref().map(|_| "footer: rewards for Skip".to_owned()));
+    }
     for step in &block.steps {
         let Step::Entry(entry, outcomes) = step else { continue };
         let succeeded = entry.transactions.iter().zip(outcomes).filter(|(_, outcome)| outcome.status.is_ok());

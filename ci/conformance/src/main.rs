@@ -3,6 +3,7 @@
 mod compare;
 mod events;
 mod oracle;
+mod restart;
 
 use {
     clap::Parser,
@@ -35,6 +36,12 @@ struct Options {
     /// Blocks of each chain
     #[arg(long, default_value_t = 160)]
     blocks: usize,
+    /// Make chains of Alpenglow, with footers, in place of Tower BFT
+    #[arg(long, conflicts_with = "captures")]
+    alpenglow: bool,
+    /// Make no chains, and print agave's bank hashes for restarts at the root of this ledger
+    #[arg(long, value_name = "LEDGER", exclusive = true)]
+    restart: Option<PathBuf>,
     /// Write there what the tests of the product hold their bank to
     #[arg(long)]
     golden: Option<PathBuf>,
@@ -81,6 +88,10 @@ struct Counts {
 
 fn main() -> ExitCode {
     let options = Options::parse();
+    if let Some(ledger) = &options.restart {
+        let printed = restart::print_restarts(ledger).inspect_err(|error| eprintln!("{}: {error}", ledger.display()));
+        return printed.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     let (start, next, done) = (Instant::now(), AtomicUsize::new(0), Mutex::new(Vec::new()));
     thread::scope(|scope| {
         for _ in 0..options.threads.max(1) {
@@ -147,7 +158,11 @@ fn main() -> ExitCode {
 
 /// The first difference as text, if there is one.
 fn run(seed: u64, options: &Options) -> Result<(Counts, String), String> {
-    let chain = if options.captures.is_some() { Chain::signed(seed) } else { Chain::new(seed) };
+    let chain = match (options.alpenglow, &options.captures) {
+        (true, _) => Chain::alpenglow(seed),
+        (false, Some(_)) => Chain::signed(seed),
+        (false, None) => Chain::new(seed),
+    };
     let mut chain = chain.map_err(|error| format!("no bank of its genesis: {error}"))?;
     let oracle = Oracle::new(&chain.genesis)?;
     let mut capture = capture(seed, options, &chain).map_err(|error| format!("writing its capture: {error}"))?;

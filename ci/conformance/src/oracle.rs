@@ -6,8 +6,12 @@ use {
     bytes::Bytes,
     solana_accounts_db::accounts_db::ACCOUNTS_DB_CONFIG_FOR_TESTING,
     solana_cost_model::cost_model::CostModel,
+    solana_entry::block_component::BlockComponent,
     solana_leader_schedule::SlotLeader,
-    solana_runtime::{bank::Bank, bank_forks::BankForks, leader_schedule_utils::leader_schedule},
+    solana_runtime::{
+        bank::Bank, bank_forks::BankForks, block_component_processor::BlockComponentProcessor,
+        installed_scheduler_pool::BankWithScheduler, leader_schedule_utils::leader_schedule,
+    },
     solana_runtime_transaction::{runtime_transaction::ReplayTransaction, transaction_with_meta::writable_accounts},
     solana_svm::transaction_processor::ExecutionRecordingConfig,
     solana_svm_timings::ExecuteTimings,
@@ -16,8 +20,9 @@ use {
         panic::{self, AssertUnwindSafe},
         sync::{Arc, RwLock},
     },
-    tandem_conformance::{BankResult, Block, Genesis, Outcome, Step},
-    tandem_types::{Slot, TransactionError, VersionedTransaction},
+    tandem_conformance::{BankResult, Block, Genesis, Outcome, SHRED_VERSION, Step},
+    tandem_entry::{Footer, Header},
+    tandem_types::{BlockId, Slot, TransactionError, VersionedTransaction},
 };
 
 /// The same chain on agave's side.
@@ -60,14 +65,19 @@ impl Oracle {
             forks.prune_program_cache(root);
             drop(forks.set_root(root, None, None));
         }
-        let parent = self.bank(block.parent)?;
-        let leader = leader_at(&parent, block.slot).ok_or("agave knows no leader of it")?;
-        let bank = Bank::new_from_parent(parent, leader, block.slot);
-        let bank = self.forks.write().expect("one thread uses a chain").insert(bank);
+        let bank = self.child(block.parent, block.slot)?;
         let mut differences = Vec::new();
         for step in &block.steps {
             match step {
-                Step::Entry(entry, _) if entry.is_tick() => bank.register_tick(&entry.hash),
+                Step::Entry(entry, _) if entry.is_tick() => {
+                    for footer in &block.refused_footers {
+                        if self.apply_footer(&bank, footer, SHRED_VERSION).is_ok() {
+                            return Err(format!("agave accepts a footer that we refuse: {footer:?}"));
+                        }
+                    }
+                    block.footer.iter().try_for_each(|footer| self.apply_footer(&bank, footer, SHRED_VERSION))?;
+                    bank.register_tick(&entry.hash);
+                }
                 Step::Entry(entry, outcomes) => {
                     for (tx, outcome) in entry.transactions.iter().zip(outcomes) {
                         differences.extend(compare_outcome(tx, outcome, &execute(&bank, tx)));
@@ -90,7 +100,37 @@ impl Oracle {
         Ok(())
     }
 
-    fn bank(&self, slot: Slot) -> Result<Arc<Bank>, String> {
+    /// Returns a new bank for a block that is replayed.
+    pub fn child(&self, parent: Slot, slot: Slot) -> Result<BankWithScheduler, String> {
+        let parent = self.bank(parent)?;
+        let leader = leader_at(&parent, slot).ok_or("agave knows no leader of it")?;
+        let bank = Bank::new_from_parent(parent, leader, slot);
+        let mut forks = self.forks.write().expect("one thread uses a chain");
+        if forks.migration_status().should_have_alpenglow_ticks(slot) {
+            bank.set_tick_height(bank.max_tick_height() - 1);
+        }
+        Ok(forks.insert(bank))
+    }
+
+    /// Lets agave parse, check and apply a footer from its bytes.
+    pub fn apply_footer(&self, bank: &BankWithScheduler, footer: &Footer, shred_version: u16) -> Result<(), String> {
+        let status = self.forks.read().expect("one thread uses a chain").migration_status();
+        let header = Header { parent: bank.parent_slot(), parent_id: BlockId::default() };
+        let (mut processor, mut timings) = (BlockComponentProcessor::default(), ExecuteTimings::default());
+        for bytes in [header.to_component(), footer.to_component()] {
+            let Ok(BlockComponent::BlockMarker(marker)) = wincode::deserialize(&bytes) else {
+                return Err(format!("agave cannot read {footer:?}"));
+            };
+            let parent = self.bank(header.parent)?;
+            processor
+                .on_marker(bank, parent, shred_version, marker, false, None, &status, &mut timings)
+                .map_err(|error| format!("agave refuses a footer: {error}: {footer:?}"))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the bank of a slot that has not been pruned.
+    pub fn bank(&self, slot: Slot) -> Result<Arc<Bank>, String> {
         self.forks
             .read()
             .expect("one thread uses a chain")
@@ -105,7 +145,7 @@ fn leader_at(parent: &Bank, slot: Slot) -> Option<SlotLeader> {
 }
 
 /// One transaction by itself, as the scheduler of agave's replay does it.
-fn execute(bank: &Arc<Bank>, tx: &VersionedTransaction) -> Result<Outcome, TransactionError> {
+pub fn execute(bank: &Arc<Bank>, tx: &VersionedTransaction) -> Result<Outcome, TransactionError> {
     let bytes = wincode::serialize(tx).map_err(|_| TransactionError::SanitizeFailure)?;
     let view =
         TransactionView::try_new_unsanitized(Bytes::from(bytes)).map_err(|_| TransactionError::SanitizeFailure)?;

@@ -4,7 +4,7 @@ use {
     sha2::{Digest, Sha256},
     std::sync::Arc,
     tandem_bank::Bank,
-    tandem_entry::Entry,
+    tandem_entry::{Entry, Footer},
     tandem_types::{Hash, Pubkey, Slot, TransactionError, VersionedTransaction},
 };
 
@@ -15,6 +15,9 @@ pub struct Block {
     /// The slot that is rooted before the block begins, if one is.
     pub root: Option<Slot>,
     pub steps: Vec<Step>,
+    /// Under Alpenglow the footer, which comes before the tick, and the footers that our bank has refused in its place.
+    pub footer: Option<Footer>,
+    pub refused_footers: Vec<Footer>,
     pub result: BankResult,
     /// Ours, frozen.
     pub bank: Arc<Bank>,

@@ -5,6 +5,7 @@ use {
         acts,
         block::{BankResult, Block, Outcome, Step},
         dice::Dice,
+        footers::{Footers, SHRED_VERSION},
         genesis,
         world::{SOL, World, lamports},
     },
@@ -15,7 +16,7 @@ use {
         sync::Arc,
     },
     tandem_bank::{Bank, BankError, CommitInfo, DeadBlock, Verify},
-    tandem_entry::Entry,
+    tandem_entry::{Entry, Footer},
     tandem_genesis::Genesis,
     tandem_types::{Epoch, Hash, Pubkey, Slot, VersionedTransaction},
 };
@@ -26,6 +27,7 @@ pub struct Chain {
     first: Arc<Bank>,
     dice: Dice,
     world: World,
+    footers: Footers,
     /// From the root on, with side forks.
     banks: BTreeMap<Slot, Arc<Bank>>,
     tip: Slot,
@@ -41,17 +43,22 @@ pub struct Chain {
 impl Chain {
     /// Slot 0, frozen. Some signatures of the blocks will be false, as only so can every gate be activated while the chain runs.
     pub fn new(seed: u64) -> Result<Self, BankError> {
-        Self::begin(seed, World::new(seed, true))
+        Self::begin(seed, World::new(seed, true), false)
+    }
+
+    /// Works like `new` for a cluster that has run Alpenglow since its genesis.
+    pub fn alpenglow(seed: u64) -> Result<Self, BankError> {
+        Self::begin(seed, World::new(seed, true), true)
     }
 
     /// Another chain than `new` makes of the seed, one whose signatures are all good.
     pub fn signed(seed: u64) -> Result<Self, BankError> {
-        Self::begin(seed, World::new(seed, false))
+        Self::begin(seed, World::new(seed, false), false)
     }
 
-    fn begin(seed: u64, mut world: World) -> Result<Self, BankError> {
+    fn begin(seed: u64, mut world: World, is_alpenglow: bool) -> Result<Self, BankError> {
         let mut dice = Dice::new(seed);
-        let genesis = genesis::random(&mut world, &mut dice);
+        let genesis = genesis::random(&mut world, &mut dice, is_alpenglow);
         let first = Bank::from_genesis(&genesis.config, genesis.hash)?;
         genesis.slot_zero().entries.iter().for_each(|tick| first.register_tick(&tick.hash));
         first.freeze();
@@ -59,6 +66,7 @@ impl Chain {
             genesis,
             first: first.clone(),
             dice,
+            footers: Footers::new(&world),
             world,
             banks: BTreeMap::from([(0, first)]),
             tip: 0,
@@ -100,6 +108,8 @@ impl Chain {
         for _ in 0..self.dice.below(TRANSACTIONS_MAX) {
             self.transact(&mut maker);
         }
+        let mut refused_footers = Vec::new();
+        let footer = bank.is_alpenglow().then(|| self.apply_footer(&bank, &mut refused_footers));
         maker.tick_to_the_end();
         let steps = maker.steps;
         bank.freeze();
@@ -111,7 +121,21 @@ impl Chain {
         if parent.slot() == self.tip || self.dice.percent(50) {
             self.tip = slot;
         }
-        Some(Block { slot, parent: parent.slot(), root, steps, result, bank })
+        Some(Block { slot, parent: parent.slot(), root, steps, footer, refused_footers, result, bank })
+    }
+
+    /// Draws footers until the bank accepts one.
+    fn apply_footer(&mut self, bank: &Bank, refused: &mut Vec<Footer>) -> Footer {
+        loop {
+            // The first blocks can reward nobody.
+            let turnout = if refused.len() < 3 { self.turnout.1 } else { 0 };
+            let footer = self.footers.random(bank, &mut self.dice, turnout);
+            if bank.check_footer(&footer, SHRED_VERSION, Verify::Signatures).is_ok() {
+                bank.apply_footer(&footer, SHRED_VERSION).expect("a footer that passes its checks can be applied");
+                return footer;
+            }
+            refused.push(footer);
+        }
     }
 
     /// The tip, or one before it that is not rooted away.

@@ -18,19 +18,25 @@ use {
         state::{Authorized, Delegation, Meta, Stake, StakeStateV2},
     },
     solana_vote_interface::state::{VoteStateV4, VoteStateVersions},
-    tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec, standard_programs},
+    tandem_genesis::{DevelopmentGenesis, Genesis, ValidatorSpec, bls_pubkey, standard_programs},
     tandem_types::{Epoch, EpochSchedule, Pubkey},
 };
 
-pub(crate) fn random(world: &mut World, dice: &mut Dice) -> Genesis {
-    let validators: Vec<ValidatorSpec> = (0..2 + dice.below(6)).map(|_| validator(world, dice)).collect();
+pub(crate) fn random(world: &mut World, dice: &mut Dice, is_alpenglow: bool) -> Genesis {
+    let mut validators: Vec<ValidatorSpec> = (0..2 + dice.below(6)).map(|_| validator(world, dice)).collect();
+    for validator in validators.iter_mut().filter(|_| is_alpenglow) {
+        validator.bls = world.keypair(&validator.identity).and_then(|identity| bls_pubkey(identity).ok());
+    }
     let rent = Rent::default();
     let faucet = world.new_key();
     let mut description = DevelopmentGenesis::new(1_700_000_000, faucet, 1_000_000 * SOL, validators);
+    description.alpenglow = is_alpenglow;
     description.programs = standard_programs(&rent);
     let mut config = description.build().expect("invariant: the description is sound").config;
     // A development genesis activates gates that the oracle does not know. `features` draws the chain's own.
-    config.accounts.retain(|_, account| !solana_sdk_ids::feature::check_id(&account.owner));
+    config
+        .accounts
+        .retain(|key, account| *key == gate::alpenglow::ID || !solana_sdk_ids::feature::check_id(&account.owner));
 
     let mut put = |key: Pubkey, account: Account| config.accounts.insert(key, account);
     for key in &world.payers {

@@ -9,6 +9,7 @@ mod block;
 mod capture;
 mod chain;
 mod dice;
+mod footers;
 mod gates;
 mod genesis;
 mod world;
@@ -19,4 +20,5 @@ pub use {
     block::{BankResult, Block, ChainHash, Outcome, Step},
     capture::CaptureWriter,
     chain::Chain,
+    footers::SHRED_VERSION,
 };

@@ -3,29 +3,39 @@
 
 use {
     std::{collections::BTreeMap, sync::Arc, thread},
-    tandem_bank::{Bank, Verify},
-    tandem_conformance::{Block, Chain, ChainHash, Genesis},
+    tandem_bank::{Bank, BankError, Verify},
+    tandem_conformance::{Block, Chain, ChainHash, Genesis, SHRED_VERSION},
     tandem_types::Slot,
 };
 
 #[test]
 fn chains_that_agave_agreed_with_are_still_the_same() {
-    let file = include_str!("../golden/agave.txt");
+    check_all(include_str!("../golden/agave.txt"), Chain::new);
+}
+
+#[test]
+fn alpenglow_chains_that_agave_agreed_with_are_still_the_same() {
+    check_all(include_str!("../golden/alpenglow.txt"), Chain::alpenglow);
+}
+
+type NewChain = fn(u64) -> Result<Chain, BankError>;
+
+fn check_all(file: &str, new_chain: NewChain) {
     let lines: Vec<&str> = file.lines().filter(|line| !line.starts_with('#')).collect();
     assert!(!lines.is_empty());
     let (first, second) = lines.split_at(lines.len() / 2);
     thread::scope(|scope| {
-        scope.spawn(|| first.iter().for_each(|line| check(line)));
-        second.iter().for_each(|line| check(line));
+        scope.spawn(|| first.iter().for_each(|line| check(line, new_chain)));
+        second.iter().for_each(|line| check(line, new_chain));
     });
 }
 
 /// A seed, how many blocks, and what all their bank hashes give.
-fn check(line: &str) {
+fn check(line: &str, new_chain: NewChain) {
     let words: Vec<&str> = line.split_whitespace().collect();
     let [seed, blocks, expected] = words[..] else { panic!("not three words: {line}") };
     let (seed, blocks): (u64, usize) = (seed.parse().expect("a seed"), blocks.parse().expect("a count"));
-    let mut chain = Chain::new(seed).expect("a genesis");
+    let mut chain = new_chain(seed).expect("a genesis");
     let mut follower = Follower::new(&chain.genesis);
     let mut hash = ChainHash::default();
     for _ in 0..blocks {
@@ -54,7 +64,12 @@ impl Follower {
             self.0.retain(|slot, _| *slot >= root.slot() && !report.dropped.contains(slot));
         }
         let bank = Bank::child(&self.0[&block.parent], block.slot);
-        bank.execute_entries(block.entries(), Verify::Done).expect("the block is good");
+        let mut entries = block.entries();
+        if let Some(footer) = &block.footer {
+            bank.execute_entries(entries.drain(..entries.len() - 1).collect(), Verify::Done).expect("valid entries");
+            bank.apply_footer(footer, SHRED_VERSION).expect("a valid footer");
+        }
+        bank.execute_entries(entries, Verify::Done).expect("the block is good");
         bank.freeze();
         assert_eq!(bank.hash(), block.result.hash, "slot {} side by side", block.slot);
         self.0.insert(block.slot, bank);

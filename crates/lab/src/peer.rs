@@ -7,6 +7,7 @@ pub mod chain;
 mod gossip;
 pub mod network;
 mod repair;
+pub mod serve;
 
 use {
     crate::{
@@ -16,7 +17,10 @@ use {
     blocks::Builder,
     chain::Chain,
     network::Network,
-    std::time::{Duration, Instant},
+    std::{
+        net::SocketAddr,
+        time::{Duration, Instant},
+    },
     tandem_env::exit::Failure,
     tandem_types::{Keypair, Pubkey, Signature, Signer, Slot},
     tandem_wire::NodeMessage,
@@ -37,7 +41,13 @@ impl<const N: usize> Peer<N> {
         // Slots of 400 ms leave several validators enough time on a small machine.
         let spec = spec.slow_slots();
         // This filter makes agave log how many votes it has refused, and why.
-        let mut cluster = spec.with("agave", |agave| agave.log_filter("solana_metrics::metrics=info")).prepare()?;
+        let cluster = spec.with("agave", |agave| agave.log_filter("solana_metrics::metrics=info")).prepare()?;
+        Self::join(cluster, N, None)
+    }
+
+    /// Starts the first `N` nodes of a prepared cluster and joins them. Gossip names `serve_repair` if it is given.
+    /// It waits for the first `awaited` clients only, because a pair takes its identity once the chain moves.
+    pub fn join(mut cluster: Cluster, awaited: usize, serve_repair: Option<SocketAddr>) -> Result<Self, Failure> {
         for node in 0..N {
             cluster.start(node)?;
             cluster.until("the node answers JSON-RPC", |cluster| cluster.node(node).tip().map(Some))?;
@@ -45,7 +55,7 @@ impl<const N: usize> Peer<N> {
         let (identity, faucet) = (cluster.keypair("lab-identity")?, cluster.keypair("faucet")?);
         let chain = Chain::new(&cluster.genesis()?)?;
         let clients = cluster.nodes.first_chunk_mut().expect("the spec has N nodes");
-        let network = Network::join(&identity, clients, chain.shred_version)?;
+        let network = Network::join(&identity, clients, awaited, chain.shred_version, serve_repair)?;
         Ok(Self { cluster, network, chain, identity, faucet })
     }
 

@@ -6,6 +6,7 @@ mod block_engine;
 mod hot_spare;
 mod long;
 mod test_validator;
+mod unusual;
 
 use {
     std::path::{Path, PathBuf},

@@ -1,4 +1,4 @@
-//! The files that release dad03e48 stored open whole. `testdata/README.md` says how they were made.
+//! The files that the releases dad03e48 and 72aa4d92 stored open whole. `testdata/README.md` says how they were made.
 
 use {
     base64::{Engine, prelude::BASE64_STANDARD},
@@ -11,27 +11,75 @@ use {
 
 #[test]
 fn an_alpenglow_ledger_with_the_file_store_opens_whole() {
-    check_ledger(&unpack("alpenglow-file"));
+    unpack_each("alpenglow-file").for_each(|bench| check_ledger(&bench));
 }
 
 #[test]
 fn a_tower_bft_ledger_with_the_file_store_opens_whole() {
-    check_ledger(&unpack("tower-bft-file"));
+    unpack_each("tower-bft-file").for_each(|bench| check_ledger(&bench));
 }
 
 #[test]
 fn an_alpenglow_ledger_and_its_records_in_etcd_open_whole() {
-    check_ledger_with_etcd(unpack("alpenglow-etcd"));
+    unpack_each("alpenglow-etcd").for_each(check_ledger_with_etcd);
 }
 
 #[test]
 fn a_tower_bft_ledger_and_its_records_in_etcd_open_whole() {
-    check_ledger_with_etcd(unpack("tower-bft-etcd"));
+    unpack_each("tower-bft-etcd").for_each(check_ledger_with_etcd);
+}
+
+#[test]
+fn a_sealed_store_stays_sealed_and_keeps_its_votes() {
+    for folder in ["alpenglow-etcd", "tower-bft-etcd"] {
+        let mut bench = unpack("72aa4d92", folder);
+        let _etcd = restore_etcd(&mut bench, "etcd-sealed");
+        let run = |command: &str| bench.json(&format!("-l @ledger vote-history {command} -i @i.json +"));
+        assert_eq!(run("show")["sealed"], true);
+        assert_eq!(run("unseal")["wasSealed"], true);
+        assert_eq!(run("show")["lastVote"], recorded(&bench, "votes")["lastVote"]);
+    }
+}
+
+/// `ci/conformance/run --restart` has computed the expected values on agave's own bank.
+#[test]
+fn a_restart_snapshot_has_the_bank_hash_and_the_shred_version_of_agave() {
+    for (folder, lines) in [
+        ("alpenglow-file", include_str!("../../testdata/restarts-alpenglow.txt")),
+        ("tower-bft-file", include_str!("../../testdata/restarts-tower-bft.txt")),
+    ] {
+        let bench = unpack("72aa4d92", folder);
+        let root = recorded(&bench, "stats")["root"].as_u64().unwrap();
+        bench.text("-l @ledger ledger create-snapshot 2 @ledger");
+        assert_eq!(lines.lines().count(), 4);
+        for line in lines.lines() {
+            let (expected, flags) = line.split_once(&format!(" --slot {root} ")).unwrap();
+            let mut forms = vec![format!("{root} @out {flags}"), format!("--incremental {flags} -- {root} @out")];
+            // Without a slot, the hard fork names the last block, as it did in 72aa4d92.
+            let changes = flags.strip_prefix(&format!("--hard-fork {} ", root + 1));
+            forms.extend(changes.map(|changes| format!("--hard-fork {root} {changes} --to @out")));
+            for form in forms {
+                let printed = bench.text(&format!("-l @ledger ledger create-snapshot --output json {form}"));
+                let made: Value = serde_json::from_str(&printed).unwrap();
+                assert_eq!(
+                    format!("{} {}", made["bank_hash"].as_str().unwrap(), made["shred_version"]),
+                    expected,
+                    "{form}"
+                );
+                assert_eq!(made["base_slot"] == 2, form.contains("--incremental"));
+                println!("{folder}: {form}: {expected}");
+                fs::remove_dir_all(bench.path("out")).unwrap();
+            }
+        }
+    }
 }
 
 #[test]
 fn a_pair_folder_keeps_its_settings_and_its_certificates_can_be_renewed() {
-    let bench = unpack("");
+    unpack_each("").for_each(check_pair_folder);
+}
+
+fn check_pair_folder(bench: Bench) {
     // The certificates expire, so these commands run on a day on which they were valid.
     let day = fs::read_to_string(bench.path("valid-on")).unwrap();
     let succeeds = |line: &str| {
@@ -54,10 +102,14 @@ fn a_pair_folder_keeps_its_settings_and_its_certificates_can_be_renewed() {
     succeeds("pair validate pair/primary/tandem");
 }
 
+fn unpack_each(folder: &str) -> impl Iterator<Item = Bench> {
+    ["dad03e48", "72aa4d92"].into_iter().map(move |release| unpack(release, folder))
+}
+
 /// Returns a bench whose folder has the content of this folder of the archive.
-fn unpack(folder: &str) -> Bench {
+fn unpack(release: &str, folder: &str) -> Bench {
     let bench = Bench::new(VALIDATOR);
-    let archive = fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/dad03e48.tar.zst")).unwrap();
+    let archive = fs::File::open(format!("{}/testdata/{release}.tar.zst", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let unpacked = bench.path("archive");
     tar::Archive::new(zstd::Decoder::new(archive).unwrap()).unpack(&unpacked).unwrap();
     for entry in fs::read_dir(unpacked.join(folder)).unwrap().map(Result::unwrap) {
@@ -71,15 +123,20 @@ fn recorded(bench: &Bench, name: &str) -> Value {
 }
 
 fn check_ledger_with_etcd(mut bench: Bench) {
+    let _etcd = restore_etcd(&mut bench, "etcd");
+    check_ledger(&bench);
+}
+
+fn restore_etcd(bench: &mut Bench, records: &str) -> Etcd {
     let etcd = Etcd::alone(1).unwrap();
     let put = |record: &Value| Op::Put {
         key: record["key"].as_str().unwrap().to_owned(),
         value: BASE64_STANDARD.decode(record["value"].as_str().unwrap()).unwrap(),
     };
-    let txn = Txn { then: recorded(&bench, "etcd").as_array().unwrap().iter().map(put).collect(), ..Txn::default() };
+    let txn = Txn { then: recorded(bench, records).as_array().unwrap().iter().map(put).collect(), ..Txn::default() };
     assert!(EtcdKv::open(etcd.options()).unwrap().txn(&txn, Duration::from_secs(60)).unwrap().succeeded);
     bench.store = etcd.flags();
-    check_ledger(&bench);
+    etcd
 }
 
 /// The tools must report what the release reported, and a node must go on from the stored root and votes.
@@ -92,14 +149,14 @@ fn check_ledger(bench: &Bench) {
 
     let port = bench.port(42);
     let flags = "+ --require-tower --enable-rpc-transaction-history --private-rpc";
-    let mut node = bench.start(&format!("{flags} --rpc-port {port}"));
+    let mut node = bench.start(&format!("{flags} {INDEXES} --rpc-port {port}"));
     let root = recorded(bench, "stats")["root"].as_u64().unwrap();
     let last_vote = recorded(bench, "votes")["lastVote"].as_u64();
     node.wait_until("it roots new blocks", || bench.status().is_some_and(|status| status.root > root + 4));
     let has_voted = || bench.json(&format!("-l @ledger {show_votes}"))["lastVote"].as_u64() > last_vote;
     node.wait_until("it votes again", has_voted);
     let answers = recorded(bench, "answers");
-    assert_eq!(answers.as_array().unwrap().len(), 5);
+    assert!(answers.as_array().unwrap().len() >= 5);
     for answer in answers.as_array().unwrap() {
         let method = answer["method"].as_str().unwrap();
         let result: Value = bench.rpc(port).call(method, answer["params"].clone()).unwrap();
@@ -123,6 +180,7 @@ fn assert_keeps(path: &str, now: &Value, before: &Value) {
 }
 
 const VALIDATOR: &str = env!("CARGO_BIN_EXE_validator");
+const INDEXES: &str = "--account-index program-id --account-index spl-token-owner --account-index spl-token-mint";
 /// These fields depend on the clock, or on the etcd cluster into which the records are put.
 const NOT_STORED: [&str; 6] =
     ["seconds", "claimedAgeSeconds", "lastVoteAgeSeconds", "revision", "ownerRevision", "storeId"];

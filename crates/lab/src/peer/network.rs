@@ -37,6 +37,8 @@ pub struct Network<const N: usize> {
     votes: HashMap<(Slot, Pubkey), FirstVote>,
     identities: [Pubkey; N],
     links: Vec<Link>,
+    /// The TVU addresses of the nodes that do not have a client's identity.
+    standbys: HashSet<SocketAddr>,
     tvu: UdpSocket,
     repair: Repair,
     messages: Receiver<PeerDatagram>,
@@ -49,14 +51,20 @@ pub struct Network<const N: usize> {
 
 /// The ways to one client. Each has a sender of its own, so that clients can get different votes.
 struct Link {
-    tvu: SocketAddr,
+    tvu: Option<SocketAddr>,
     sender: DatagramSender,
     counters: Arc<DatagramSenderCounters>,
 }
 
 impl<const N: usize> Network<N> {
-    /// Joins gossip, and waits until the vote connections with all clients are open in both directions.
-    pub(super) fn join(keypair: &Keypair, clients: &mut [Node; N], shred_version: u16) -> Result<Self, Failure> {
+    /// Joins gossip, and waits until the vote connections with the first `awaited` clients are open in both directions.
+    pub(super) fn join(
+        keypair: &Keypair,
+        clients: &mut [Node; N],
+        awaited: usize,
+        shred_version: u16,
+        serve_repair: Option<SocketAddr>,
+    ) -> Result<Self, Failure> {
         let (gossip_socket, tvu, alpenglow) = (bind()?, bind()?, bind()?);
         gossip_socket.set_read_timeout(Some(Duration::from_millis(20))).map_err(Failure::failed)?;
         tvu.set_nonblocking(true).map_err(Failure::failed)?;
@@ -64,6 +72,9 @@ impl<const N: usize> Network<N> {
         let sockets = [(SocketTag::Gossip, &gossip_socket), (SocketTag::Tvu, &tvu), (SocketTag::Alpenglow, &alpenglow)];
         for (tag, socket) in sockets {
             contact.set_socket(tag, socket.local_addr().map_err(Failure::failed)?).map_err(Failure::failed)?;
+        }
+        if let Some(address) = serve_repair {
+            contact.set_socket(SocketTag::ServeRepair, address).map_err(Failure::failed)?;
         }
         let identities = clients.each_ref().map(|client| client.identity);
 
@@ -99,13 +110,17 @@ impl<const N: usize> Network<N> {
             let counters = Arc::<DatagramSenderCounters>::default();
             let sender = DatagramSender::spawn(runtime.handle(), bind()?, &identity, counters.clone())
                 .map_err(Failure::failed)?;
+            if links.len() >= awaited {
+                links.push(Link { tvu: None, sender, counters });
+                continue;
+            }
             sender.connect([(pubkey, address(SocketTag::Alpenglow)?)].into());
-            links.push(Link { tvu: address(SocketTag::Tvu)?, sender, counters });
+            links.push(Link { tvu: Some(address(SocketTag::Tvu)?), sender, counters });
             repair_peers.push(RepairPeer { pubkey, addr: address(SocketTag::ServeRepair)?, stake: 1, lowest_slot: 0 });
         }
         until("the lab validator is connected to all clients", JOIN_TIMEOUT, &mut processes, || {
             let open = [inbound.open.load(Relaxed), links.iter().map(|link| link.counters.open.load(Relaxed)).sum()];
-            let is_connected = open.iter().all(|open| *open >= N as u64);
+            let is_connected = open.iter().all(|open| *open >= awaited as u64);
             is_connected.then_some(()).ok_or(format!("{open:?} inbound and outbound connections"))
         })?;
         Ok(Self {
@@ -113,6 +128,7 @@ impl<const N: usize> Network<N> {
             votes: HashMap::new(),
             identities,
             links,
+            standbys: HashSet::new(),
             tvu,
             repair: Repair::new(bind()?, NodeKey(keypair.insecure_clone()), repair_peers).map_err(Failure::failed)?,
             messages,
@@ -145,9 +161,26 @@ impl<const N: usize> Network<N> {
             (0..N)
                 .filter(|client| *client != leader)
                 .try_for_each(|client| self.send_shreds_to(client, &[shred.payload()]))?;
+            self.send_to_standbys(shred.payload())?;
             chain.insert(shred)?;
         }
         self.repair.step(chain).map_err(Failure::failed)
+    }
+
+    /// Follows a client's identity to the machine that gossip names now, and sends shreds to all other nodes too.
+    pub fn follow_handovers(&mut self) {
+        let shared = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
+        self.standbys.extend(shared.contacts.values().filter_map(|contact| contact.socket(SocketTag::Tvu)));
+        for (identity, link) in self.identities.iter().zip(&mut self.links) {
+            let addresses =
+                [SocketTag::Tvu, SocketTag::Alpenglow].map(|tag| shared.contacts.get(identity)?.socket(tag));
+            let [Some(tvu), Some(votes)] = addresses else { continue };
+            if link.tvu != Some(tvu) {
+                self.standbys.extend(link.tvu.replace(tvu));
+                link.sender.connect([(*identity, votes)].into());
+            }
+            self.standbys.remove(&tvu);
+        }
     }
 
     /// Returns the first vote of each client in `slot`.
@@ -179,12 +212,19 @@ impl<const N: usize> Network<N> {
 
     /// Sends shreds to all clients.
     pub fn send_shreds(&self, payloads: &[Vec<u8>]) -> Result<(), Failure> {
-        payloads.iter().try_for_each(|payload| (0..N).try_for_each(|client| self.send_shreds_to(client, &[payload])))
+        payloads.iter().try_for_each(|payload| {
+            (0..N).try_for_each(|client| self.send_shreds_to(client, &[payload]))?;
+            self.send_to_standbys(payload)
+        })
+    }
+
+    fn send_to_standbys(&self, payload: &[u8]) -> Result<(), Failure> {
+        self.standbys.iter().try_for_each(|to| self.tvu.send_to(payload, to).map(drop)).map_err(Failure::failed)
     }
 
     /// Sends shreds to one client.
     pub fn send_shreds_to(&self, client: usize, payloads: &[impl AsRef<[u8]>]) -> Result<(), Failure> {
-        let address = self.links[client].tvu;
+        let Some(address) = self.links[client].tvu else { return Ok(()) };
         payloads
             .iter()
             .try_for_each(|payload| self.tvu.send_to(payload.as_ref(), address).map(drop))
@@ -192,7 +232,7 @@ impl<const N: usize> Network<N> {
     }
 }
 
-fn bind() -> Result<UdpSocket, Failure> {
+pub(super) fn bind() -> Result<UdpSocket, Failure> {
     let port =
         UdpPort::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), &UdpOptions::big()).map_err(Failure::failed)?;
     port.socket().map_err(Failure::failed)

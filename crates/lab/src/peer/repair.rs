@@ -37,7 +37,11 @@ impl Repair {
         while let Ok((size, from)) = socket.recv_from(&mut buffer) {
             let packet = Packet { from, bytes: buffer[..size].to_vec() };
             if fetcher.is_answer(&packet) {
-                fetcher.take_answer(packet, |shred| chain.leader(shred.slot()).is_some_and(|leader| shred.verify(&leader)), &mut effects);
+                fetcher.take_answer(
+                    packet,
+                    |shred| chain.leader(shred.slot()).is_some_and(|leader| shred.verify(&leader)),
+                    &mut effects,
+                );
             } else if size == PING_RESPONSE_BYTES
                 && let Ok(RepairResponse::Ping(ping)) = RepairResponse::decode(&packet.bytes)
             {

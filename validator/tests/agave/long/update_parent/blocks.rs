@@ -2,7 +2,7 @@
 //! transactions, clock and bank hash are right for the parent that its last marker names.
 
 use {
-    sha2::{Digest, Sha256},
+    crate::unusual::sets::{AT_FLAGS, DATA_COMPLETE, append_proofs},
     tandem_entry::{Entry, Footer},
     tandem_lab::peer::{
         blocks::{Builder, Built, encode, header, transfer},
@@ -182,31 +182,17 @@ pub fn with_marker(
 /// set again. Returns its data shreds and its new Merkle root.
 fn flag_first_shred(set: &Shredded, leader: &Keypair) -> (Vec<Vec<u8>>, Hash) {
     const SIGNATURE_BYTES: usize = 64;
-    const FLAGS_OFFSET: usize = 85;
-    const DATA_COMPLETE: u8 = 0x40;
-    const NODE_BYTES: usize = 20;
-    const PROOF_BYTES: usize = 6 * NODE_BYTES;
-    let hash = |parts: &[&[u8]]| -> [u8; 32] { Sha256::digest(parts.concat()).into() };
+    const PROOF_BYTES: usize = 6 * 20;
 
     let mut payloads: Vec<Vec<u8>> = set.data.iter().chain(&set.code).map(|shred| shred.payload().to_vec()).collect();
-    payloads[0][FLAGS_OFFSET] |= DATA_COMPLETE;
+    payloads[0][AT_FLAGS] |= DATA_COMPLETE;
     payloads.iter_mut().for_each(|payload| payload.truncate(payload.len() - PROOF_BYTES));
-    let leaf = |payload: &Vec<u8>| hash(&[b"\x00SOLANA_MERKLE_SHREDS_LEAF", &payload[SIGNATURE_BYTES..]]);
-    let mut level: Vec<[u8; 32]> = payloads.iter().map(leaf).collect();
-    for height in 0..PROOF_BYTES / NODE_BYTES {
-        for (index, payload) in payloads.iter_mut().enumerate() {
-            payload.extend_from_slice(&level[(index >> height) ^ 1][..NODE_BYTES]);
-        }
-        let join = |pair: &[[u8; 32]]| {
-            hash(&[b"\x01SOLANA_MERKLE_SHREDS_NODE", &pair[0][..NODE_BYTES], &pair[1][..NODE_BYTES]])
-        };
-        level = level.chunks(2).map(join).collect();
-    }
-    let signature = leader.sign_message(&level[0]);
+    let root = append_proofs(&mut payloads, 6);
+    let signature = leader.sign_message(root.as_ref());
     payloads.truncate(DATA_SHREDS_PER_SET);
     payloads.iter_mut().for_each(|payload| payload[..SIGNATURE_BYTES].copy_from_slice(signature.as_ref()));
     assert!(Shred::parse_slice(&payloads[1]).unwrap().verify(&leader.pubkey()), "the set is signed correctly");
-    (payloads, Hash::new_from_array(level[0]))
+    (payloads, root)
 }
 
 /// Returns the UpdateParent marker that names `parent`.

@@ -1,0 +1,200 @@
+//! Drives a cluster window by window with the lab validator's blocks and votes.
+//!
+//! No certificate forms without the lab validator. It sends a row in the first slot of its window, and holds back its
+//! votes for the slot before until the clients have had time for the row. No timeout runs meanwhile.
+
+use {
+    super::{
+        draft::{Draft, Written},
+        rows::{Edit, Row},
+    },
+    std::{
+        sync::Arc,
+        time::{Duration, Instant},
+    },
+    tandem_bls::{BlsSecretKey, Certified, Vote},
+    tandem_env::exit::Failure,
+    tandem_lab::{
+        harness::{ClusterSpec, LIMIT},
+        peer::{Peer, chain::Replayed, network::FirstVote, serve::BlockServer},
+    },
+    tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
+};
+
+/// The lab validator. Of its `N` clients the last is the pair. With agave as the first it votes as agave does, and
+/// otherwise it finalizes all of its own blocks.
+pub struct Leader<const N: usize> {
+    pub peer: Peer<N>,
+    /// The first slot that the lab validator has not decided.
+    pub slot: Slot,
+    /// The newest block for which it votes.
+    pub head: Arc<Replayed>,
+    /// The number of transactions in the finalized blocks of each client.
+    pub transactions: [usize; N],
+    finalized: Option<Block>,
+    held_votes: Vec<Vote>,
+    server: BlockServer,
+    signers: [(usize, BlsSecretKey); 2],
+}
+
+impl<const N: usize> Leader<N> {
+    const HAS_AGAVE: bool = N > 1;
+
+    /// `cosigner` has the rank and the name of the validator whose key signs certificates in footers too.
+    pub fn start(spec: ClusterSpec, cosigner: (usize, &str)) -> Result<Self, Failure> {
+        let cluster =
+            spec.epoch_slots(EPOCH_SLOTS).pair_flags("--on-identity-loss standby --failback sticky").prepare()?;
+        let key = |name| cluster.keypair(&format!("{name}-identity")).unwrap();
+        let signers = [(0, "lab"), cosigner].map(|(rank, name)| (rank, BlsSecretKey::derive(&key(name)).unwrap()));
+        let server = BlockServer::open(key("lab"))?;
+        let mut peer = Peer::join(cluster, 1, Some(server.address))?;
+        peer.cluster.start("secondary")?;
+        peer.cluster.until("the secondary answers", |cluster| cluster.node("secondary").tip().map(Some))?;
+        let head = peer.chain.blocks[&0].clone();
+        Ok(Self { peer, slot: 1, head, transactions: [0; N], finalized: None, held_votes: Vec::new(), server, signers })
+    }
+
+    /// Runs ordinary windows until `is_done` holds.
+    pub fn run_until(&mut self, what: &str, mut is_done: impl FnMut(&Self) -> bool) -> Result<(), Failure> {
+        let began = Instant::now();
+        while !is_done(self) {
+            assert!(began.elapsed() < LIMIT, "not so in slot {}: {what}", self.slot);
+            self.finish_window()?;
+        }
+        Ok(())
+    }
+
+    /// Runs until the pair votes and a window of the lab validator fits one of `rows`, which it removes and returns.
+    pub fn next_row(&mut self, rows: &mut Vec<Row>) -> Result<Row, Failure> {
+        rows.sort_by_key(|row| row.in_first_epoch != Some(true));
+        let fits = |slot| rows.iter().position(|row| row.in_first_epoch.is_none_or(|it| it == (slot < EPOCH_SLOTS)));
+        self.run_until("the pair votes, and a row fits", |this| {
+            let pair_votes = this.peer.network.votes(this.slot - 1)[N - 1].is_some();
+            this.slot > 3 * WINDOW
+                && this.finalized.is_some()
+                && this.leads()
+                && pair_votes
+                && fits(this.slot).is_some()
+        })?;
+        Ok(rows.remove(fits(self.slot).unwrap()))
+    }
+
+    /// Sends a row's block, and returns it with the clients' votes. `patience` multiplies the time that they get.
+    pub fn send_row(&mut self, row: Row, patience: u32) -> Result<(Arc<Replayed>, [Option<FirstVote>; N]), Failure> {
+        let (block, sets) = self.send_block(row.edit, patience * SET_PAUSE)?;
+        self.wait((10 + sets as u32) * patience * SET_PAUSE, |_| Ok(false))?;
+        self.release_votes()?;
+        Ok((block, self.wait_for_votes(N, 5 * VOTE_TIMEOUT)?))
+    }
+
+    /// Decides the current slot. Without `finalizes` only a descendant or a fast certificate makes the block final.
+    pub fn decide(&mut self, block: Option<Arc<Replayed>>, finalizes: bool) {
+        let slot = self.slot;
+        self.slot += 1;
+        let Some(block) = block else { return self.held_votes.push(Vote::Skip { slot }) };
+        self.held_votes.push(Vote::Notarize { slot, block: block.block.id });
+        self.held_votes.extend(finalizes.then_some(Vote::Finalize { slot }));
+        self.peer.chain.blocks.insert(slot, block.clone());
+        self.head = block;
+    }
+
+    /// Fills the rest of the current window with ordinary blocks.
+    pub fn finish_window(&mut self) -> Result<(), Failure> {
+        for slot in self.slot..(self.slot + 1).next_multiple_of(WINDOW) {
+            self.release_votes()?;
+            let block = match (slot.is_multiple_of(WINDOW) || self.head.block.slot + 1 == slot, self.leads()) {
+                (true, true) => self.lead()?,
+                (true, false) => self.follow()?,
+                (false, _) => None,
+            };
+            self.decide(block, true);
+        }
+        // The pair's vote shows whether it is ready for a row.
+        let last = self.slot - 1;
+        self.wait(VOTE_TIMEOUT, |peer| Ok(peer.network.votes(last)[N - 1].is_some())).map(drop)
+    }
+
+    fn leads(&self) -> bool {
+        self.peer.chain.leader(self.slot) == Some(self.peer.identity.pubkey())
+    }
+
+    fn lead(&mut self) -> Result<Option<Arc<Replayed>>, Failure> {
+        let (block, _) = self.send_block(Edit::None, SET_PAUSE)?;
+        let vote = self.wait_for_votes(1, if Self::HAS_AGAVE { LIMIT } else { VOTE_TIMEOUT / 4 })?[0];
+        Ok(Some(block).filter(|block| !Self::HAS_AGAVE || vote == Some(FirstVote::Notarize(block.block.id))))
+    }
+
+    /// Returns another leader's block if the first client votes for it.
+    fn follow(&mut self) -> Result<Option<Arc<Replayed>>, Failure> {
+        let vote = self.wait_for_votes(1, if Self::HAS_AGAVE { LIMIT } else { VOTE_TIMEOUT })?[0];
+        let Some(FirstVote::Notarize(id)) = vote else { return Ok(None) };
+        let block = Block { slot: self.slot, id };
+        assert!(self.wait(LIMIT, |peer| Ok(peer.chain.replay(block)?.is_some()))?, "{block:?} has not arrived");
+        let (replayed, leader) = (self.peer.chain.blocks[&block.slot].clone(), self.peer.chain.leader(block.slot));
+        let client = self.peer.clients().iter().position(|client| Some(client.identity) == leader).unwrap();
+        self.transactions[client] += replayed.signatures.len();
+        Ok(Some(replayed))
+    }
+
+    /// Returns the block and its number of FEC sets. The pause after each set fixes their order of arrival.
+    fn send_block(&mut self, edit: Edit, pause: Duration) -> Result<(Arc<Replayed>, usize), Failure> {
+        let draft = Draft::new(self.peer.builder(self.slot), &self.head, self.finalized, &self.signers);
+        let Written { replayed, sent, served } = draft.write(edit);
+        for (index, set) in sent.iter().enumerate() {
+            if index + 1 == sent.len() && !matches!(edit, Edit::None) {
+                // agave checks chained roots on another thread, which must not lose the race against its replay.
+                self.wait(8 * pause, |_| Ok(false))?;
+            }
+            self.peer.network.send_shreds(set)?;
+            self.wait(pause, |_| Ok(false))?;
+        }
+        self.server.insert(self.slot, served);
+        Ok((Arc::new(replayed), sent.len()))
+    }
+
+    /// Sends the held votes until they have had their effect.
+    pub fn release_votes(&mut self) -> Result<(), Failure> {
+        let (votes, began) = (std::mem::take(&mut self.held_votes), Instant::now());
+        let has_effect = |peer: &Peer<N>, vote: &Vote| match (*vote, Self::HAS_AGAVE) {
+            (Vote::Skip { slot }, true) => peer.network.certificates.contains(&Certified::Skipped { slot }),
+            (Vote::Notarize { slot, block }, true) => {
+                peer.network.certificates.contains(&Certified::FinalizedFast { slot, block })
+            }
+            _ => true,
+        };
+        loop {
+            votes.iter().for_each(|vote| self.peer.network.send_vote(*vote));
+            if self.wait(VOTE_TIMEOUT, |peer| Ok(votes.iter().all(|vote| has_effect(peer, vote))))? {
+                break;
+            }
+            assert!(began.elapsed() < LIMIT, "no certificate has {votes:?}");
+        }
+        if votes.contains(&Vote::Finalize { slot: self.head.block.slot }) {
+            self.finalized = Some(self.head.block);
+        }
+        Ok(())
+    }
+
+    fn wait_for_votes(&mut self, clients: usize, timeout: Duration) -> Result<[Option<FirstVote>; N], Failure> {
+        let slot = self.slot;
+        self.wait(timeout, |peer| Ok(peer.network.votes(slot)[..clients].iter().all(Option::is_some)))?;
+        Ok(self.peer.network.votes(slot))
+    }
+
+    /// Works like `Peer::wait`, and serves repair meanwhile.
+    pub fn wait(
+        &mut self,
+        timeout: Duration,
+        mut is_done: impl FnMut(&mut Peer<N>) -> Result<bool, Failure>,
+    ) -> Result<bool, Failure> {
+        self.peer.wait(timeout, |peer| {
+            peer.network.follow_handovers();
+            self.server.answer()?;
+            is_done(peer)
+        })
+    }
+}
+
+pub const EPOCH_SLOTS: u64 = 128;
+const SET_PAUSE: Duration = Duration::from_millis(15);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,0 +1,109 @@
+//! The table of unusual blocks. An ordinary block has four components, each in one FEC set: the header, the entries,
+//! the footer and the tick.
+
+mod content;
+mod framing;
+
+use {
+    super::{draft::Draft, sets::Set},
+    tandem_state::BlockRule,
+};
+
+#[derive(Clone, Copy)]
+pub struct Row {
+    /// The rule that the block breaks, or just keeps.
+    pub rule: BlockRule,
+    pub name: &'static str,
+    pub verdict: Verdict,
+    pub edit: Edit,
+    /// Whether the row needs the first epoch or a later one. Gates apply to shreds an epoch after their activation.
+    pub in_first_epoch: Option<bool>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    Valid,
+    /// The block is valid until `stricter_shred_validation` of agave 4.5 applies, and then has a fault of form.
+    Strict,
+    Form,
+    State,
+    /// The shreds never become a block that replay could judge.
+    Incomplete,
+}
+
+#[derive(Clone, Copy)]
+pub enum Edit {
+    None,
+    Content(fn(&mut Draft<'_>)),
+    Components(fn(&mut Vec<Vec<u8>>, &Draft<'_>)),
+    Sets(fn(&mut Vec<Set>)),
+}
+
+/// Returns every row.
+pub fn all() -> Vec<Row> {
+    let mut rows = Vec::new();
+    for &rule in BlockRule::ALL {
+        let add_rows = match rule {
+            BlockRule::FecSet => framing::fec_set,
+            BlockRule::ChainedMerkleRoot => framing::chained_merkle_root,
+            BlockRule::ShredCount => framing::shred_count,
+            BlockRule::ProofLength => framing::proof_length,
+            BlockRule::ShredParent => framing::shred_parent,
+            BlockRule::ParentBlockId => framing::parent_block_id,
+            BlockRule::HeaderPosition => framing::header_position,
+            BlockRule::ComponentOrder => framing::component_order,
+            BlockRule::UpdateParent => framing::update_parent,
+            BlockRule::Encoding => framing::encoding,
+            BlockRule::HeaderAndFooter => framing::header_and_footer,
+            BlockRule::ParentSlot => framing::parent_slot,
+            BlockRule::Ticks => content::ticks,
+            BlockRule::EntryChain => content::entry_chain,
+            BlockRule::FooterTime => content::footer_time,
+            BlockRule::FooterCertificates => content::footer_certificates,
+            BlockRule::CostLimits => content::cost_limits,
+            BlockRule::Transaction => content::transaction,
+            BlockRule::BankHash => content::bank_hash,
+        };
+        let mut table = Table { rule, in_first_epoch: None, rows: Vec::new() };
+        add_rows(&mut table);
+        let valid = table.rows.iter().filter(|row| row.verdict == Verdict::Valid).count();
+        assert!(0 < valid && valid < table.rows.len(), "{rule:?} needs a row on either side of its limit");
+        rows.extend(table.rows);
+    }
+    rows
+}
+
+/// Returns the first row of each rule that is not valid, and all rows of chained roots. Huge blocks are left out.
+pub fn short() -> Vec<Row> {
+    let is_chain = |row: &Row| row.rule == BlockRule::ChainedMerkleRoot;
+    let mut rows = all();
+    rows.retain(|row| is_chain(row) || row.verdict != Verdict::Valid && row.rule != BlockRule::ShredCount);
+    rows.dedup_by(|row, before| row.rule == before.rule && !is_chain(row));
+    rows
+}
+
+/// Collects the rows of one rule.
+struct Table {
+    rule: BlockRule,
+    /// Applies to the rows that are added next.
+    in_first_epoch: Option<bool>,
+    rows: Vec<Row>,
+}
+
+impl Table {
+    fn add(&mut self, verdict: Verdict, name: &'static str, edit: Edit) {
+        self.rows.push(Row { rule: self.rule, name, verdict, edit, in_first_epoch: self.in_first_epoch });
+    }
+
+    fn content(&mut self, verdict: Verdict, name: &'static str, edit: fn(&mut Draft<'_>)) {
+        self.add(verdict, name, Edit::Content(edit));
+    }
+
+    fn components(&mut self, verdict: Verdict, name: &'static str, edit: fn(&mut Vec<Vec<u8>>, &Draft<'_>)) {
+        self.add(verdict, name, Edit::Components(edit));
+    }
+
+    fn sets(&mut self, verdict: Verdict, name: &'static str, edit: fn(&mut Vec<Set>)) {
+        self.add(verdict, name, Edit::Sets(edit));
+    }
+}
