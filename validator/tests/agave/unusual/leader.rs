@@ -18,6 +18,7 @@ use {
         harness::{ClusterSpec, LIMIT},
         peer::{Peer, chain::Replayed, network::FirstVote, serve::BlockServer},
     },
+    tandem_state::BlockRule,
     tandem_types::{Block, NUM_CONSECUTIVE_LEADER_SLOTS as WINDOW, Signer, Slot},
 };
 
@@ -81,6 +82,8 @@ impl<const N: usize> Leader<N> {
 
     /// Sends a row's block, and returns it with the clients' votes. `patience` multiplies the time that they get.
     pub fn send_row(&mut self, row: Row, patience: u32) -> Result<(Arc<Replayed>, [Option<FirstVote>; N]), Failure> {
+        // agave checks chained roots on another thread, which must be done before the last set lets replay finish.
+        let patience = if row.rule == BlockRule::ChainedMerkleRoot { 10 } else { patience };
         let (block, sets) = self.send_block(row.edit, patience * SET_PAUSE)?;
         self.wait((10 + sets as u32) * patience * SET_PAUSE, |_| Ok(false))?;
         self.release_votes()?;
@@ -142,7 +145,6 @@ impl<const N: usize> Leader<N> {
         let Written { replayed, sent, served } = draft.write(edit);
         for (index, set) in sent.iter().enumerate() {
             if index + 1 == sent.len() && !matches!(edit, Edit::None) {
-                // agave checks chained roots on another thread, which must not lose the race against its replay.
                 self.wait(8 * pause, |_| Ok(false))?;
             }
             self.peer.network.send_shreds(set)?;
