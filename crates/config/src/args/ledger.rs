@@ -237,11 +237,11 @@ pub struct CheckAccountsArgs {
                   cannot be replayed up to that slot."
 )]
 pub struct CreateSnapshotArgs {
-    /// The same as --slot, or ROOT
+    /// The last slot to replay, or ROOT for the last root; this is agave's form of --slot
     #[arg(value_name = "SLOT", conflicts_with = "slot")]
     pub last_slot: Option<String>,
 
-    /// The same as --to
+    /// The folder for the archive; this is agave's form of --to
     #[arg(value_name = "DIR", conflicts_with = "to")]
     pub output_directory: Option<PathBuf>,
 
@@ -293,7 +293,7 @@ pub struct CreateSnapshotArgs {
     #[arg(long = "snapshot-version", hide = true, value_name = "IGNORED", aliases = IGNORED_WITH_VALUE)]
     pub ignored_values: Vec<String>,
 
-    /// Switches of the same kind
+    /// Switches of agave-ledger-tool that have no effect here
     #[arg(long = "force-update-to-open", hide = true, action = clap::ArgAction::Count, aliases = IGNORED_SWITCHES)]
     pub ignored_switches: u8,
 

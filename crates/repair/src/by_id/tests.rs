@@ -12,7 +12,7 @@ use {
     },
 };
 
-/// Who has one block, of slot 9.
+/// A source of shreds that has one block, of slot 9.
 struct Shelf(BlockTree, Vec<Shred>);
 
 impl Shelf {
