@@ -1,6 +1,6 @@
 //! A leader writes unusual blocks, and agave 4.4.0 is the judge. The pair must vote as agave does.
 //!
-//! The same run has handovers, a feature gate that Tandem was made to forget, and a restart of the cluster.
+//! The test also has handovers, a feature gate that Tandem was made to forget, and a restart of the cluster.
 
 mod draft;
 mod finalized;
