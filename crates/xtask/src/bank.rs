@@ -16,7 +16,7 @@ pub struct Args {
     only: String,
 }
 
-/// Fails if a bug is not told, and names it.
+/// Runs the check, and fails with the names of the bugs that went undetected.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let root = tidy::root()?;
     let mut tested = planted::of_the_gates(&root)?;

@@ -1,4 +1,4 @@
-//! Stages that wait for room in each other's links must not do so in a circle: full links would hold all of them for ever.
+//! Checks that no stages block on each other's links in a cycle, which would deadlock once the links are full.
 
 use {
     anyhow::{Context, Result, ensure},
@@ -11,6 +11,7 @@ use {
 
 const TOPOLOGY: &str = "crates/node/src/topology.rs";
 
+/// Reports a cycle of blocking links, and any stage that could block on the gRPC stream.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let text = fs::read_to_string(root.join(TOPOLOGY)).with_context(|| format!("reading {TOPOLOGY}"))?;
     let circle = circle(&waits(&text)?);
@@ -24,7 +25,7 @@ fn depends_on_stream(text: &str) -> Option<String> {
     Some(format!("{TOPOLOGY}: `{}` lets a stage depend on the stream", end.trim()))
 }
 
-/// Who waits for whom, by the tables `links!` and `outs!`.
+/// Returns, for each stage, the stages that it can block on according to the tables `links!` and `outs!`.
 fn waits(text: &str) -> Result<BTreeMap<&str, BTreeSet<&str>>> {
     let table = |name: &str| {
         let begin = format!("\n{name}! {{\n");
@@ -55,7 +56,7 @@ fn waits(text: &str) -> Result<BTreeMap<&str, BTreeSet<&str>>> {
     Ok(found)
 }
 
-/// The stages of one circle, the first once more at the end.
+/// Returns the stages of one cycle, with the first repeated at the end.
 fn circle<'a>(waits: &BTreeMap<&'a str, BTreeSet<&'a str>>) -> Option<Vec<&'a str>> {
     fn walk<'a>(
         waits: &BTreeMap<&'a str, BTreeSet<&'a str>>,

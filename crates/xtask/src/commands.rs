@@ -1,5 +1,5 @@
-//! Cargo calls of our own scripts say `--ignore-rust-version`: crates of the execution engine ask for a newer compiler than they
-//! need, and without the flag cargo refuses them.
+//! Checks that our scripts pass `--ignore-rust-version` to cargo. The execution engine's crates ask for a newer
+//! compiler than they need, and cargo refuses them without the flag.
 
 use {
     anyhow::{Context, Result},
@@ -12,6 +12,7 @@ use {
 const COMPILING: [&str; 7] = ["build", "check", "clippy", "run", "test", "nextest run", "install"];
 const FLAG: &str = "--ignore-rust-version";
 
+/// Reports each cargo call that lacks the flag.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let mut breaches = Vec::new();
     for file in scripts(root)? {

@@ -1,7 +1,7 @@
-//! `cargo xtask sim --coverage`: how many lines of the failover's own code the simulated histories run.
+//! `cargo xtask sim --coverage` measures how many lines of the failover code the simulator runs.
 //!
-//! Cargo calls this program instead of rustc for the crates of the workspace, and it adds the flag: so crates of others are not built
-//! again. `cargo-llvm-cov` does the same, and would be one more tool to install; the compiler's own two do the rest.
+//! Cargo uses this program as the compiler wrapper of the workspace's crates, so dependencies are not rebuilt.
+//! `cargo-llvm-cov` works the same way, but would be one more tool to install.
 
 use {
     anyhow::{Context, bail, ensure},
@@ -14,30 +14,30 @@ use {
     },
 };
 
-/// What the simulator is there to run.
+/// The folders whose coverage is reported.
 const FOLDERS: [&str; 4] = ["crates/failover/src", "crates/role/src", "crates/fence/src", "tower-storage/src"];
 
-/// Lines that can be run, and that were.
+/// The number of executable lines, and of those that ran.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 struct Lines {
     all: u64,
     run: u64,
 }
 
-/// When cargo starts this program as a wrapper: the compiler and its arguments.
+/// Returns the compiler and its arguments if cargo started this program as a compiler wrapper.
 pub fn wrapped_compiler() -> Option<(OsString, Vec<OsString>)> {
     let mut args = std::env::args_os().skip(1);
     let compiler = args.next().filter(|first| Path::new(first).file_stem().is_some_and(|name| name == "rustc"))?;
     Some((compiler, args.collect()))
 }
 
-/// Runs the compiler with these arguments, and has it count.
+/// Runs the compiler with coverage instrumentation.
 pub fn compile(compiler: OsString, args: Vec<OsString>) -> ExitCode {
     let status = Command::new(compiler).args(args).args(["-C", "instrument-coverage"]).status();
     if status.is_ok_and(|status| status.success()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Builds the simulator so that it counts, and runs it with `args`.
+/// Builds the simulator with coverage instrumentation, and runs it with `args`.
 pub fn run(root: &Path, target: &Path, args: &[String]) -> anyhow::Result<()> {
     let tools = tools()?;
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
@@ -69,7 +69,7 @@ pub fn run(root: &Path, target: &Path, args: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The folder of llvm-profdata and llvm-cov that fit this compiler.
+/// Returns the folder with this compiler's llvm-profdata and llvm-cov.
 fn tools() -> anyhow::Result<PathBuf> {
     let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
     let output = Command::new(rustc).args(["--print", "target-libdir"]).output().context("starting rustc")?;

@@ -1,4 +1,4 @@
-//! Documents lead somewhere: relative links of every Markdown file, and the files that the maps of the code name.
+//! Checks that the relative links of all Markdown files, and the paths in the developer documents, exist.
 
 use {
     anyhow::{Context, Result},
@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// What these name in backticks must exist, from the top of the repository. (The book speaks of operators' files, too.)
+/// The documents whose paths in backticks must exist. The book is left out, because it names operators' files too.
 const MAPS: [&str; 6] = [
     "CONTRIBUTING.md",
     "docs/ARCHITECTURE.md",
@@ -18,6 +18,7 @@ const MAPS: [&str; 6] = [
     "ci/README.md",
 ];
 
+/// Reports each broken link and each missing path.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let mut breaches = Vec::new();
     for file in markdown_files(root)? {
@@ -36,7 +37,7 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
     Ok(breaches)
 }
 
-/// `[text](target)` with a target in the repository; what comes behind `#` is left out.
+/// Returns the line and the target of each link into the repository, without its anchor.
 fn links(text: &str) -> impl Iterator<Item = (usize, &str)> {
     prose(text).flat_map(|(number, line)| {
         let targets = line.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
@@ -48,7 +49,7 @@ fn links(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Words in backticks that look like a path of the repository: small letters, at least one `/`, nothing else.
+/// Returns the words in backticks that look like a path of the repository.
 fn paths(text: &str) -> impl Iterator<Item = (usize, &str)> {
     prose(text).flat_map(|(number, line)| {
         let quoted = line.split('`').skip(1).step_by(2);
@@ -62,7 +63,7 @@ fn is_path(word: &str) -> bool {
     word.contains('/') && word.chars().all(is_of_path) && FOLDERS.contains(&first)
 }
 
-/// The lines outside of code blocks, numbered from 1.
+/// Returns the lines outside code blocks, numbered from 1.
 fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut in_code = false;
     text.lines().enumerate().filter_map(move |(index, line)| {
@@ -91,7 +92,7 @@ fn markdown_files(root: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// At the top of the repository.
+/// The repository's top-level folders.
 const FOLDERS: [&str; 9] = ["validator", "vote", "tower-storage", "ledger", "rpc", "crates", "docs", "ci", "scripts"];
 
 #[cfg(test)]

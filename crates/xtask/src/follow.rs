@@ -1,4 +1,4 @@
-//! `cargo xtask follow`: what a new release of agave changes for us, read from its published crates (docs/following-agave.md).
+//! `cargo xtask follow` compares the published crates of two agave releases (docs/following-agave.md).
 
 pub mod crates;
 pub mod gate_list;
@@ -55,7 +55,7 @@ pub fn run(args: &Args) -> Result<()> {
     }
 }
 
-/// Cargo would take `4.4` for any release that begins so.
+/// Accepts only a complete version, because cargo would take `4.4` for any release with that prefix.
 fn release(text: &str) -> Result<String> {
     let (numbers, prerelease) = text.split_once('-').map_or((text, None), |(numbers, rest)| (numbers, Some(rest)));
     let is_number = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_digit());

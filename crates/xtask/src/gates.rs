@@ -1,4 +1,4 @@
-//! The engine's list of feature gates grows with its release. None comes in before somebody has looked who has its rules (`crates/bank/gates.toml`).
+//! Checks that `crates/bank/gates.toml` says for each of the engine's feature gates who implements its rules.
 
 use {
     crate::{
@@ -21,7 +21,7 @@ use {
 pub const FILE: &str = "crates/bank/gates.toml";
 const TYPES: &str = "crates/types/src/lib.rs";
 
-/// Ids by the names of the gates, each in one part. The file says what the parts mean.
+/// The sections of `gates.toml`, each of which maps gate names to ids. The file explains the sections.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LookedAt {
@@ -33,7 +33,7 @@ struct LookedAt {
     always: BTreeMap<String, String>,
 }
 
-/// Each gate has one place, each of ours is asked for, and the release that the node tells others is the engine's.
+/// Checks that each gate is in one section, that our code reads ours, and that the node reports the engine's release.
 pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let text = fs::read_to_string(root.join(FILE)).with_context(|| format!("reading {FILE}"))?;
     let looked_at: LookedAt = toml::from_str(&text).with_context(|| format!("parsing {FILE}"))?;
@@ -41,7 +41,7 @@ pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let listed = gate_list::read(&fetch_feature_set(&engine)?)?;
     let mut breaches = breaches(&looked_at, &listed, sources);
     let types = fs::read_to_string(root.join(TYPES)).with_context(|| format!("reading {TYPES}"))?;
-    // A pre-release is told to nobody: then it is the release before it, which `release.rs` of crates/epoch holds against its gates.
+    // With a pre-release the node reports the release before it, which `release.rs` in crates/epoch checks.
     if !engine.contains('-') && !types.contains(&format!("AGAVE_RELEASE: &str = \"{engine}\"")) {
         breaches.push(format!("{TYPES}: AGAVE_RELEASE is not {engine}, the release of the engine that is linked"));
     }
@@ -71,7 +71,7 @@ fn breaches(looked_at: &LookedAt, listed: &[Listed], sources: &[Source]) -> Vec<
     unseen.chain(gone).chain(unasked).collect()
 }
 
-/// Where rules of a cluster are obeyed.
+/// The crates that implement the rules of feature gates.
 const IN_THE_PRODUCT: [&str; 3] = ["crates/bank", "crates/epoch", "crates/node"];
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The layer table of docs/ARCHITECTURE.md, and the crate edges held against it.
+//! Checks the dependencies between our crates against the layer table in docs/ARCHITECTURE.md.
 
 use {
     anyhow::{Context, Result, ensure},
@@ -37,8 +37,7 @@ impl Table {
     }
 }
 
-/// A crate may use crates of lower layers, and of its own layer those listed before it. (Layer 2 knows no layer 3 by this,
-/// and a circle is impossible.)
+/// Checks that a crate uses only crates of lower layers, and those of its own layer that are listed before it.
 pub fn check(root: &Path, table: &Table) -> Result<Vec<String>> {
     let folders = folders(root)?;
     let mut edges = Vec::new();
@@ -74,7 +73,7 @@ fn breaches(table: &Table, members: &[&str], edges: &[(String, String)]) -> Vec<
     breaches
 }
 
-/// The folder of each crate of the workspace, by the name that others depend on.
+/// Returns the folder of each workspace crate by its package name.
 pub fn folders(root: &Path) -> Result<BTreeMap<String, String>> {
     let workspace = read_manifest(root)?;
     let aliases = workspace["workspace"]["dependencies"].as_table().context("workspace.dependencies")?;
@@ -82,7 +81,7 @@ pub fn folders(root: &Path) -> Result<BTreeMap<String, String>> {
     Ok(ours.collect())
 }
 
-/// The crates of the workspace that a crate is built with. Dev-dependencies are left alone: a test may look upwards.
+/// Returns the workspace crates that a crate depends on. Dev-dependencies are left out, since tests may use any layer.
 pub fn uses(root: &Path, folder: &str, folders: &BTreeMap<String, String>) -> Result<Vec<String>> {
     let manifest = read_manifest(&root.join(folder))?;
     let Some(dependencies) = manifest.get("dependencies").and_then(toml::Value::as_table) else {

@@ -1,4 +1,4 @@
-//! Chores of the repository: `cargo xtask tidy`, `test`, `sim`, `bank` and `follow`.
+//! The repository's development tasks: `cargo xtask tidy`, `test`, `sim`, `bank` and `follow`.
 
 mod bank;
 mod circles;
@@ -23,10 +23,10 @@ mod unused;
 
 use {clap::Parser, std::process::ExitCode};
 
-/// Chores of the repository.
+/// Development tasks of the repository.
 #[derive(Parser)]
 enum Chore {
-    /// Hold the tree against docs/ARCHITECTURE.md: layers, purity, links, promises, sizes, documents and more; prints every breach
+    /// Check the tree against the rules in docs/ARCHITECTURE.md, and print every breach
     Tidy(tidy::Args),
     /// Run the unit tests of one crate, and compile only what they need
     Test(unit_tests::Args),

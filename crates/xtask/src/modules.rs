@@ -1,8 +1,9 @@
-//! One style of modules: `a.rs` with its parts in `a/`, so that a file's name says what it is. (The folder of an integration test has a
-//! `mod.rs`, as cargo wants it.)
+//! Checks that a module is `a.rs` with its submodules in `a/`, so that a file's name says what it holds. Only the
+//! helpers of an integration test have a `mod.rs`, as cargo requires.
 
 use crate::sources::Source;
 
+/// Reports each `mod.rs` outside the integration tests.
 pub fn check(sources: &[Source]) -> Vec<String> {
     let is_old = |source: &&Source| source.path.ends_with("/mod.rs") && !source.path.contains("/tests/");
     let old = sources.iter().filter(is_old);

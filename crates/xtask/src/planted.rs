@@ -21,7 +21,7 @@ struct Planted {
     tested: Vec<Tested>,
 }
 
-/// A bug that is not for the simulator: a test of the same tree fails with it.
+/// A planted bug that a test must detect instead of the simulator.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tested {
@@ -38,18 +38,18 @@ impl Tested {
     }
 }
 
-/// One place of one or more bugs.
+/// A replacement in the source that plants one or more bugs.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Bug {
     file: PathBuf,
     before: String,
-    /// The same with the bugs in it, each asked for by name.
+    /// The replacement for `before`, in which `mutant("name")` switches each bug on.
     after: String,
 }
 
 const BUGS: &str = "crates/sim/planted/bugs.toml";
-/// All of these are for one test: the chains that agave agreed with.
+/// The bugs that the recorded conformance chains must detect.
 const BUGS_OF_THE_BANK: &str = "crates/conformance/planted.toml";
 /// Each of these has a unit test that must fail with it.
 const BUGS_OF_THE_GATES: &str = "crates/bank/planted.toml";
@@ -58,7 +58,7 @@ const TYPES: &str = "crates/types/src/lib.rs";
 const MANIFEST: &str = "Cargo.toml";
 const LOCK: &str = "Cargo.lock";
 
-/// Every bug still has its place, and the table of names knows them all.
+/// Checks that the code that each bug replaces still exists, and that each bug's name is listed.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let Planted { bug: bugs, tested } = load(root, BUGS)?;
     let mut breaches = Vec::new();
@@ -122,15 +122,15 @@ pub fn scratch(root: &Path, target: &Path, tested: &[Tested]) -> Result<PathBuf>
         let _ = fs::remove_dir_all(&patches);
         symlink(root.join("patches"), &patches).with_context(|| format!("linking {}", patches.display()))?;
     }
-    // What has left the tree since the last time would still be built.
+    // Files that were deleted from the tree since the last run would otherwise still be built.
     for old in self::files(&copy)?.difference(&files).filter(|old| **old != added) {
         fs::remove_file(copy.join(old)).with_context(|| format!("removing {}", old.display()))?;
     }
     Ok(copy)
 }
 
-/// Our crates' version in the manifest or the lock file, with a mark. Cargo tells builds in one folder apart by name and version: without it,
-/// the tree's next build could be taken for done when it is the copy's.
+/// Marks our crates' version in the manifest or the lock file. Cargo distinguishes builds in one folder by name and
+/// version, and could otherwise take the copy's build for the tree's.
 fn renumber(text: &str) -> Result<String> {
     let mut ours = false;
     let lines = text.lines().map(|line| {
@@ -158,17 +158,17 @@ pub fn of_the_gates(root: &Path) -> Result<Vec<Tested>> {
     Ok(load(root, BUGS_OF_THE_GATES)?.tested)
 }
 
-/// The bugs that tests are to see.
+/// Returns the failover bugs that tests must detect.
 pub fn tested(root: &Path) -> Result<Vec<Tested>> {
     Ok(load(root, BUGS)?.tested)
 }
 
-/// The names of those that the chains of `crates/conformance` are to tell.
+/// Returns the names of the bugs that the chains of `crates/conformance` must detect.
 pub fn of_the_bank(root: &Path) -> Result<BTreeSet<String>> {
     Ok(load(root, BUGS_OF_THE_BANK)?.bug.iter().flat_map(|bug| asked_for(&bug.after)).collect())
 }
 
-/// Where the bug goes: nobody guesses between two places.
+/// Returns the offset of the code that the bug replaces, which must occur exactly once.
 fn place(text: &str, bug: &Bug) -> Result<usize> {
     let mut found = text.match_indices(&bug.before);
     let file = bug.file.display();
@@ -191,12 +191,12 @@ fn plant(text: String, bugs: &[&Bug]) -> Result<String> {
     Ok(planted)
 }
 
-/// The names of the bugs in a planted text.
+/// Returns the names of the bugs in a replacement.
 fn asked_for(after: &str) -> impl Iterator<Item = String> {
     after.split("mutant(\"").skip(1).filter_map(|rest| rest.split('"').next()).map(str::to_owned)
 }
 
-/// All files of the workspace, by their path from its root.
+/// Returns the paths of all workspace files, relative to `root`.
 fn files(root: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut found: BTreeSet<PathBuf> = [MANIFEST, LOCK, "rust-toolchain.toml"].map(PathBuf::from).into();
     let mut open: Vec<PathBuf> =
@@ -215,7 +215,7 @@ fn files(root: &Path) -> Result<BTreeSet<PathBuf>> {
     Ok(found)
 }
 
-/// Leaves a file alone that is as it should be: cargo builds what has changed.
+/// Writes a file only if its content differs, so that cargo rebuilds only what changed.
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     if fs::read(path).is_ok_and(|there| there == bytes) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What the validator is built from: nothing of the simulator, the playground or the chores, however far down.
+//! Checks that the validator does not depend on the simulator, the playground or xtask, even indirectly.
 
 use {
     crate::layers,
@@ -9,6 +9,7 @@ use {
 const PRODUCT: &str = "validator";
 const NEVER: [&str; 5] = ["crates/conformance", "crates/fuzz", "crates/sim", "crates/lab", "crates/xtask"];
 
+/// Reports each test tool among the validator's dependencies.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let folders = layers::folders(root)?;
     let mut parts = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Layers 0 to 2 decide and do nothing: no clock, thread, entropy, file, socket, environment, or state beside their machines.
+//! Checks that layers 0 to 2 are pure: they use no clock, thread, entropy, file, socket, environment or global state.
 
 use crate::{layers::Table, sources::Source};
 
@@ -27,7 +27,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
     ("Atomic", "state beside its machines"),
 ];
 
-/// Where pure work is spread over threads, or its tables are kept: the result is the same without.
+/// The exceptions, which spread pure work over threads or cache tables. None of them changes a result.
 const ALLOWED: [(&str, &str); 12] = [
     ("crates/ed25519/src/equations.rs", "LazyLock"),
     // The switch between SIMD and portable code changes no result either.
@@ -45,6 +45,7 @@ const ALLOWED: [(&str, &str); 12] = [
     ("crates/shred/src/shredder.rs", "rayon"),
 ];
 
+/// Reports each impure line in layers 0 to 2.
 pub fn check(sources: &[Source], table: &Table) -> Vec<String> {
     let mut breaches = Vec::new();
     for row in table.rows.iter().filter(|row| row.layer <= 2) {

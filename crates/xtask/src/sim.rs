@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: builds the simulator, from a scratch copy with the planted bugs where they are asked for, and runs it.
+//! `cargo xtask sim` builds and runs the simulator. With `--mutants` it builds a scratch copy with the planted bugs.
 
 use {
     crate::{
@@ -57,6 +57,7 @@ pub struct Args {
     coverage: bool,
 }
 
+/// Runs the simulator, and fails on a violation or an undetected planted bug.
 pub fn run(args: &Args) -> anyhow::Result<()> {
     let seeds = [format!("--seeds={}", args.seeds), format!("--first-seed={}", args.first_seed)];
     if args.coverage {
@@ -174,7 +175,7 @@ pub(crate) fn cargo(subcommand: &str) -> Command {
     command
 }
 
-/// Where cargo builds.
+/// Returns cargo's target folder, and creates it if needed.
 pub(crate) fn target(root: &Path) -> anyhow::Result<PathBuf> {
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
     std::fs::create_dir_all(&target).with_context(|| format!("making {}", target.display()))?;

@@ -1,13 +1,12 @@
-//! What the proof of safety rests on is done in few places, which a reviewer can look at: promises are made in one function each, and keys
-//! sign in one crate.
+//! Keeps the code that safety rests on in few places: one function creates each proof of a record, and one crate signs.
 
 use crate::sources::Source;
 
-/// Made in one place each: whoever has one has passed through it.
+/// The types that only one place may construct, so that a value proves that its checks ran.
 const MADE_ONCE: [&str; 5] =
     ["PromisedTowerVote", "PromisedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
 
-/// Where the node's keys sign. The others sign with keys of their own making: a rehearsal's, a local cluster's.
+/// The code that may sign. Only the first uses the node's keys, and the others make their own for a rehearsal or test.
 const SIGNERS: [&str; 7] = [
     "crates/identity/src/",
     "crates/admin/src/desk/rehearse.rs",
@@ -18,6 +17,7 @@ const SIGNERS: [&str; 7] = [
     "crates/xtask/src/",
 ];
 
+/// Reports each proof type that is not constructed in exactly one place.
 pub fn construction(sources: &[Source]) -> Vec<String> {
     MADE_ONCE
         .iter()
@@ -35,7 +35,7 @@ pub fn construction(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
-/// `Name {` as an expression: not its definition, its `impl`, a variant or a return type.
+/// Returns whether the line has `Name {` as an expression, and not as a definition, `impl`, variant or return type.
 fn makes(line: &str, literal: &str) -> bool {
     let Some((before, _)) = line.split_once(literal) else { return false };
     let is_word = before.ends_with(|c: char| c.is_alphanumeric() || c == ':' || c == '_');
@@ -44,6 +44,7 @@ fn makes(line: &str, literal: &str) -> bool {
     !is_word && !defines && !before.trim().is_empty()
 }
 
+/// Reports each signature that is made outside `SIGNERS`.
 pub fn signatures(sources: &[Source]) -> Vec<String> {
     let elsewhere = sources.iter().filter(|source| !SIGNERS.iter().any(|place| source.path.starts_with(place)));
     let calls = elsewhere.flat_map(|source| {

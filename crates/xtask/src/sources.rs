@@ -1,4 +1,4 @@
-//! The Rust files of the workspace, and which of their lines ship: tests, examples and comments do not.
+//! Loads the workspace's Rust files, and separates the shipped lines from tests, examples and comments.
 
 use {
     anyhow::{Context, Result},
@@ -10,22 +10,22 @@ use {
 };
 
 pub struct Source {
-    /// From the top of the repository.
+    /// The path relative to the repository.
     pub path: String,
     pub text: String,
-    /// Compiled for tests only, or an example.
+    /// Whether the file is an example or is compiled only for tests.
     pub is_test: bool,
 }
 
 impl Source {
-    /// Numbered from 1; without comments, and up to an inline test module.
+    /// Returns the lines before an inline test module, without comments and numbered from 1.
     pub fn shipped(&self) -> impl Iterator<Item = (usize, &str)> {
         let lines = if self.is_test { "" } else { &self.text };
         let lines = lines.lines().enumerate().map(|(index, line)| (index + 1, line));
         lines.take_while(|(_, line)| *line != "mod tests {").filter(|(_, line)| !line.trim_start().starts_with("//"))
     }
 
-    /// The crate's folder.
+    /// Returns the folder of the file's crate.
     pub fn folder(&self) -> &str {
         let parts = ["/src/", "/tests/", "/examples/", "/benches/", "/planted/", "/build.rs"];
         let end = parts.iter().find_map(|part| self.path.find(part));
@@ -33,14 +33,14 @@ impl Source {
     }
 }
 
-/// From the top of the repository.
 const FOLDERS: [&str; 7] = ["ci/conformance", "crates", "ledger", "rpc", "tower-storage", "validator", "vote"];
 
+/// Reads all Rust files of the workspace and of the conformance check.
 pub fn load(root: &Path) -> Result<Vec<Source>> {
     below(root, &FOLDERS)
 }
 
-/// Those in some folders of any tree of Rust.
+/// Reads the Rust files in these folders of any source tree.
 pub fn below(root: &Path, folders: &[&str]) -> Result<Vec<Source>> {
     let mut texts = BTreeMap::new();
     let mut open: Vec<PathBuf> =
@@ -71,7 +71,7 @@ fn sorted(texts: BTreeMap<String, String>) -> Vec<Source> {
     sources.collect()
 }
 
-/// Where the modules are that a file declares for tests only, without `.rs`.
+/// Returns the paths, without `.rs`, of the modules that a file declares only for tests.
 fn test_modules(path: &str, text: &str) -> Vec<String> {
     let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
     let folder = match name {
@@ -84,6 +84,7 @@ fn test_modules(path: &str, text: &str) -> Vec<String> {
     names.map(|name| format!("{folder}/{name}")).collect()
 }
 
+/// Creates sources from pairs of a path and a text.
 #[cfg(test)]
 pub fn made(files: &[(&str, &str)]) -> Vec<Source> {
     sorted(files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect())

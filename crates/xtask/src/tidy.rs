@@ -17,6 +17,7 @@ pub struct Args {
     ratchet: bool,
 }
 
+/// Runs all checks, and fails if any reports a breach.
 pub fn run(args: &Args) -> Result<()> {
     let root = root()?;
     let document = root.join("docs/ARCHITECTURE.md");
@@ -61,7 +62,8 @@ pub fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Of the workspace that `cargo xtask` was called in: the program itself may have been built in another copy of the tree.
+/// Returns the workspace in which `cargo xtask` was called. The program may have been built in another copy of the
+/// tree.
 pub fn root() -> Result<PathBuf> {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Ok(PathBuf::from(here).join("../..").canonicalize()?)

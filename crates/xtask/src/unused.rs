@@ -1,11 +1,11 @@
-//! Public items that nobody uses: the compiler does not say it of a library. Code that nothing calls is not a feature.
+//! Finds unused public items, which the compiler does not report in a library.
 
 use {
     crate::sources::Source,
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Written and tested, and not called yet: what waits for them. One that is used, or gone, is a breach as well.
+/// The items that may be unused for now, each with the reason. An entry that is used or gone is reported too.
 const KNOWN: [(&str, &str); 0] = [];
 
 const ITEMS: [&str; 9] = [
@@ -20,14 +20,15 @@ const ITEMS: [&str; 9] = [
     "pub static ",
 ];
 
+/// Reports each public item that only its own crate's tests use, or nothing.
 pub fn check(sources: &[Source]) -> Vec<String> {
     breaches(sources, &KNOWN.map(|(name, _)| name))
 }
 
 fn breaches(sources: &[Source], known: &[&str]) -> Vec<String> {
-    // Each word, and the crates that have it; the tests of a crate say nothing about its own items.
+    // A use in a crate's own tests does not count for that crate's items.
     let mut used: BTreeMap<&str, Uses> = BTreeMap::new();
-    // But for the list above.
+    // This file is skipped, because `KNOWN` names items.
     for source in sources.iter().filter(|source| !source.path.ends_with("xtask/src/unused.rs")) {
         for word in source.text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|_| source.is_test) {
             used.entry(word).or_default().in_tests_of.insert(source.folder());
@@ -62,7 +63,7 @@ struct Uses<'a> {
     in_tests_of: BTreeSet<&'a str>,
 }
 
-/// The name of the public item that a line defines.
+/// Returns the name of the public item that a line defines.
 pub fn item(line: &str) -> Option<&str> {
     let rest = ITEMS.iter().find_map(|item| line.trim_start().strip_prefix(item))?;
     rest.split(|c: char| !c.is_alphanumeric() && c != '_').next()

@@ -1,4 +1,4 @@
-//! Agave's crates: which of them concern us, and where their sources lie. Cargo fetches them, so its configuration holds.
+//! Lists the agave crates that concern us and finds their sources. Cargo fetches them, so its configuration applies.
 
 use {
     anyhow::{Context, Result, bail},
@@ -13,7 +13,7 @@ use {
 /// The crate with the list of feature gates. Its release is the engine's.
 pub const FEATURE_SET: &str = "agave-feature-set";
 
-/// Crates whose rules we have in code of our own. (Some are linked all the same, for the sake of a type.)
+/// The agave crates whose rules we implement ourselves. Some are also linked, for a type.
 const FOLLOWED: [&str; 29] = [
     "agave-bls-cert-verify",
     "agave-bls-sigverify",
@@ -46,7 +46,7 @@ const FOLLOWED: [&str; 29] = [
     "solana-vote",
 ];
 
-/// Agave's crates that concern us, by name: whether the rules in it are linked, or ours.
+/// Returns the name of each agave crate that concerns us, and whether we link its rules.
 pub fn names(root: &Path) -> Result<Vec<(String, bool)>> {
     let packages = locked(root)?;
     let engine = release_in(&packages)?;
@@ -57,17 +57,17 @@ pub fn names(root: &Path) -> Result<Vec<(String, bool)>> {
     Ok(names)
 }
 
-/// The release of the engine that is linked.
+/// Returns the release of the linked execution engine.
 pub fn engine(root: &Path) -> Result<String> {
     release_in(&locked(root)?)
 }
 
-/// The folder with the manifest of one crate. `None`: there is no such release of it.
+/// Returns the source folder of a crate, or `None` if it has no such release.
 pub fn fetch(name: &str, release: &str) -> Result<Option<PathBuf>> {
     if let Some(source) = unpacked(name, release)? {
         return Ok(Some(source));
     }
-    // Asked about a crate, cargo fetches it, and none of those that it needs. Unless the registry is named, a stand-in of ours answers for it.
+    // `cargo info` fetches a crate without its dependencies. Without `--registry` it would find our patched stand-in.
     let cargo = env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let spec = format!("{name}@{release}");
     let asked = Command::new(cargo).args(["info", "--quiet", "--color=never", "--registry=crates-io", &spec]).output();
@@ -83,7 +83,7 @@ pub fn fetch(name: &str, release: &str) -> Result<Option<PathBuf>> {
     bail!("cargo cannot fetch {spec}: {}", said.trim().trim_start_matches("error: "))
 }
 
-/// As `fetch`, of a crate that every release has.
+/// Returns the source folder of `agave-feature-set`, which every release has.
 pub fn fetch_feature_set(release: &str) -> Result<PathBuf> {
     let source = fetch(FEATURE_SET, release)?;
     source.with_context(|| {
@@ -93,14 +93,14 @@ pub fn fetch_feature_set(release: &str) -> Result<PathBuf> {
     })
 }
 
-/// Both releases of each crate, those without any left out. Says how far it is: the first time takes a minute.
+/// Fetches these releases of each crate that has any of them. It prints progress, since a first run takes a minute.
 pub fn fetch_all(root: &Path, releases: &[&str]) -> Result<Vec<Crate>> {
     let names = names(root)?;
     let mut found = Vec::new();
     for (index, (name, is_linked)) in names.iter().enumerate() {
         eprintln!("{}/{}: {name}", index + 1, names.len());
         let sources: Vec<_> = releases.iter().map(|release| fetch(name, release)).collect::<Result<_>>()?;
-        // The Solana SDK has numbers of its own, and one may be the same by chance.
+        // The Solana SDK has its own version numbers, and one may be equal by chance.
         let is_agave = sources.iter().flatten().next().map_or(Ok(false), |source| is_agave(source))?;
         if is_agave {
             found.push(Crate { name: name.clone(), is_linked: *is_linked, sources });
@@ -114,16 +114,16 @@ pub fn fetch_all(root: &Path, releases: &[&str]) -> Result<Vec<Crate>> {
     Ok(found)
 }
 
-/// One crate, and the folder of each release that was asked for and has it.
+/// An agave crate, with its source folder for each requested release that exists.
 pub struct Crate {
     pub name: String,
-    /// Its rules run here as they are.
+    /// Whether we link this crate's rules instead of implementing them.
     pub is_linked: bool,
     pub sources: Vec<Option<PathBuf>>,
 }
 
 impl Crate {
-    /// Both releases can be compared.
+    /// Returns whether the crate exists in all requested releases.
     pub fn is_in_all(&self) -> bool {
         self.sources.iter().all(Option::is_some)
     }

@@ -1,4 +1,4 @@
-//! The gates that a release of agave knows, read from the source of its crate: a program can link one release only.
+//! Reads a release's feature gates from the source of `agave-feature-set`, because a program can link only one release.
 
 use {
     anyhow::{Context, Result, ensure},
@@ -12,18 +12,17 @@ use {
 /// One gate in agave's list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its module: `alpenglow`, `full_inflation::devnet_and_testnet`.
+    /// The gate's module, such as `alpenglow` or `full_inflation::devnet_and_testnet`.
     pub name: String,
     pub id: String,
-    /// The number of its proposal.
     pub simd: Option<u16>,
-    /// The rest of what the list says.
+    /// The gate's description, without the SIMD number.
     pub text: String,
-    /// `FeatureSnapshot` has a field for it: its rule can still be off.
+    /// Whether `FeatureSnapshot` has a field for the gate, which means that its rule can still be off.
     pub has_field: bool,
 }
 
-/// From the folder of the crate. In agave's order.
+/// Reads the gates, in agave's order, from the crate's source folder.
 pub fn read(source: &Path) -> Result<Vec<Listed>> {
     let file = source.join("src/lib.rs");
     let text = fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
@@ -59,7 +58,7 @@ fn parse(text: &str) -> Result<Vec<Listed>> {
     Ok(gates)
 }
 
-/// By module: `pub mod name { solana_pubkey::declare_id!("…"); }`, some within others.
+/// Returns each gate's id by its possibly nested module: `pub mod name { solana_pubkey::declare_id!("…"); }`.
 fn ids(text: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     let mut open: Vec<&str> = Vec::new();
@@ -82,7 +81,7 @@ fn fields(text: &str) -> BTreeSet<&str> {
     lines.filter_map(|line| line.trim().strip_prefix("pub ")?.strip_suffix(": bool,")).collect()
 }
 
-/// Up to the closing quotation mark. A backslash at the end of a line takes the next one's indentation away.
+/// Reads a Rust string literal up to its closing quote, and joins the lines that end in a backslash.
 fn quoted(text: &str) -> Option<String> {
     let (mut found, mut rest) = (String::new(), text);
     loop {
@@ -102,7 +101,7 @@ fn quoted(text: &str) -> Option<String> {
     }
 }
 
-/// "SIMD-0268: Raise …", "SIMD-0437-1: Set …", "SIMD-0186 Amendment: Define …".
+/// Splits the SIMD number off a description that opens like "SIMD-0268:", "SIMD-0437-1:" or "SIMD-0186 Amendment:".
 fn split(text: &str) -> (Option<u16>, &str) {
     let Some((number, rest)) = text.strip_prefix("SIMD-").and_then(|text| text.split_once(": ")) else {
         return (None, text);
@@ -111,7 +110,7 @@ fn split(text: &str) -> (Option<u16>, &str) {
     (digits.parse().ok(), rest)
 }
 
-/// May stand in a name.
+/// Returns whether the character can be part of an identifier.
 pub fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
@@ -120,7 +119,7 @@ pub fn is_word(c: char) -> bool {
 mod tests {
     use super::*;
 
-    /// As agave writes it.
+    /// A sample in the form of agave's source.
     const SOURCE: &str = r#"
 pub struct FeatureSnapshot {
     pub alpenglow: bool,

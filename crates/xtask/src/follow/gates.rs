@@ -1,4 +1,4 @@
-//! `cargo xtask follow gates`: what became of the list of feature gates, and the rows that our table lacks.
+//! `cargo xtask follow gates` prints how the list of feature gates changed, and the rows that our table lacks.
 
 use {
     super::{
@@ -13,7 +13,7 @@ use {
     std::{collections::BTreeSet, fmt::Write},
 };
 
-/// Prints what is new, and what to write down of it.
+/// Prints the changed gates, and the lines to add to our tables.
 pub fn run(releases: &Releases) -> Result<()> {
     let root = tidy::root()?;
     let Releases { old, new } = releases;
@@ -26,13 +26,13 @@ pub fn run(releases: &Releases) -> Result<()> {
     Ok(())
 }
 
-/// From one release to another.
+/// The differences between the feature gates of two releases.
 struct Changes<'a> {
     new: Vec<&'a Listed>,
-    /// As it was, and as it is.
+    /// The old and the new entry of each gate whose id changed.
     rekeyed: Vec<(&'a Listed, &'a Listed)>,
     gone: Vec<&'a Listed>,
-    /// Still listed, and obeyed whether active or not.
+    /// The gates that are still listed, but whose rule now applies whether or not they are active.
     always: Vec<&'a Listed>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Changes<'a> {
             "Nobody asks for these any more: the rule holds always, or is gone",
             self.always.iter().map(always).collect(),
         );
-        // What leads up to a release can be older than the last one, and have ids that were given up since.
+        // A pre-release can be older than the last release, and have ids that were dropped since.
         let is_release = !release.contains('-');
         let rekeyed = self.rekeyed.iter().map(|(old, new)| if is_release { (*new, release) } else { (*old, last) });
         let with_rows = self.new.iter().map(|gate| (*gate, release)).chain(rekeyed);
@@ -95,7 +95,7 @@ impl<'a> Changes<'a> {
         );
         let read = |gate: &Listed| now.part(&gate.name);
         let rekeyed = self.rekeyed.iter().map(|(_, gate)| (if is_release { read(gate) } else { "without" }, *gate));
-        // A rule of ours may go on asking for its gate: older ledgers need that.
+        // A rule of ours may keep reading its gate, because older ledgers need that.
         let settled = self.always.iter().filter(|gate| then.part(&gate.name) == "engine").map(|gate| ("always", *gate));
         let lines = self.new.iter().map(|gate| (read(gate), *gate)).chain(rekeyed).chain(settled);
         let lines = lines.map(|(part, gate)| format!("[{part}] {} = {:?}", key(&gate.name), gate.id));

@@ -1,19 +1,18 @@
-//! Which files of ours follow a file of agave's: their comments name it, in one of the ways that people write such things.
-//!
-//!     solana-runtime-4.4.0/src/status_cache.rs      gossip/src/crds.rs      solana-core 4.4.0 validator.rs      bank.rs: new_from_genesis
+//! Finds our files whose comments cite a file of agave. A citation has one of the forms `gossip/src/crds.rs`,
+//! `solana-runtime-4.4.0/src/status_cache.rs`, `solana-core 4.4.0 validator.rs` and `bank.rs: new_from_genesis`.
 
 use {super::gate_list::is_word, crate::sources::Source, std::collections::BTreeSet};
 
 /// A file of agave's that a comment of ours names.
 pub struct Mention {
-    /// Without its crate: `repair/serve_repair.rs`.
+    /// The path within the crate's sources, such as `repair/serve_repair.rs`.
     file: String,
-    /// Other crates are not meant. Empty: nothing says which.
+    /// The crates that the comment names. If it names none, the file may be in any.
     crates: BTreeSet<String>,
     ours: String,
 }
 
-/// In all comments but those of this program.
+/// Collects the citations in all comments outside this program.
 pub fn of(sources: &[Source], crates: &[String]) -> Vec<Mention> {
     let sources_of_ours = sources.iter().filter(|source| source.folder() != "crates/xtask");
     sources_of_ours
@@ -23,7 +22,7 @@ pub fn of(sources: &[Source], crates: &[String]) -> Vec<Mention> {
         .collect()
 }
 
-/// Ours that follow `file` (`src/bank.rs`) of a crate.
+/// Returns our files that cite `file`, such as `src/bank.rs`, of the crate `name`.
 pub fn beside<'a>(mentions: &'a [Mention], name: &str, file: &str) -> BTreeSet<&'a str> {
     let file = file.strip_prefix("src/").unwrap_or(file);
     // So many crates have these that they say nothing without the crate's name.
@@ -41,7 +40,7 @@ fn in_comment(text: &str, source: &Source, sources: &[Source], crates: &[String]
     let named: BTreeSet<String> = words(&text).filter_map(|word| crate_in(word, crates)).collect();
     let mut found = Vec::new();
     for word in words(&text).filter(|word| word.ends_with(".rs")) {
-        // Agave's folders are called as its crates, without the beginning.
+        // Agave's folders have the names of its crates, without the prefix.
         let (of, file) = match word.split_once("/src/") {
             Some((folder, file)) => (crate_in(folder, crates), file),
             None => (None, word.strip_prefix("src/").unwrap_or(word)),
@@ -59,7 +58,7 @@ fn in_comment(text: &str, source: &Source, sources: &[Source], crates: &[String]
     found
 }
 
-/// The crate that a word names: by itself, with its release, or by its folder.
+/// Returns the crate that a word names, by its name with or without a release, or by its folder.
 fn crate_in(word: &str, crates: &[String]) -> Option<String> {
     let word = word.split('/').next()?.to_lowercase();
     let is_it = |name: &&String| {
@@ -75,7 +74,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     words.map(|word| word.trim_end_matches('.')).filter(|word| !word.is_empty())
 }
 
-/// `{a,b}.rs` is `a.rs b.rs`, with what stands before it.
+/// Expands `dir/{a,b}.rs` to `dir/a.rs dir/b.rs`.
 fn unfolded(text: &str) -> String {
     let Some((before, rest)) = text.split_once('{') else { return text.to_owned() };
     let Some((inner, after)) = rest.split_once('}') else { return text.to_owned() };
@@ -86,7 +85,7 @@ fn unfolded(text: &str) -> String {
     format!("{}{} {}", &before[..begin], all.join(" "), unfolded(&after[end..]))
 }
 
-/// Neighbouring lines of comments are one.
+/// Returns the comments of a file, with adjacent lines joined.
 fn comments(text: &str) -> Vec<String> {
     let mut found: Vec<String> = Vec::new();
     let mut is_open = false;

@@ -1,4 +1,4 @@
-//! Which crates of agave look at a gate: where its rule is. One that nobody looks at is obeyed always, or is not written yet.
+//! Finds the agave crates that read each gate. If none does, the gate's rule always applies or is not written yet.
 
 use {
     super::{crates::Crate, gate_list::is_word, texts},
@@ -6,20 +6,20 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// Crates that only carry the gates from place to place.
+/// The crates that only pass the gates on, and have no rules.
 const CARRIERS: [&str; 2] = [super::crates::FEATURE_SET, "solana-svm-feature-set"];
 
-/// Who looks at the gates of one release.
+/// The crates that read each feature gate in one release.
 #[derive(Default)]
 pub struct Readers {
-    /// By gate: the crates, and whether each is linked.
+    /// The crates that read each gate, and whether we link them.
     of: BTreeMap<String, Vec<(String, bool)>>,
-    /// Some crates could not be looked at.
+    /// Whether the source of some crate was unavailable.
     has_gaps: bool,
 }
 
 impl Readers {
-    /// `release` is its place in the sources of each crate.
+    /// Searches the crates' sources. `release` is an index into `Crate::sources`.
     pub fn of(crates: &[Crate], release: usize) -> Result<Self> {
         let mut found = Self { has_gaps: !crates.iter().all(Crate::is_in_all), ..Self::default() };
         for one in crates.iter().filter(|one| one.is_in_all() && !CARRIERS.contains(&&*one.name)) {
@@ -33,18 +33,18 @@ impl Readers {
         Ok(found)
     }
 
-    /// The crates, by name.
+    /// Returns the names of the crates that read the gate.
     pub fn who(&self, gate: &str) -> String {
         let names: Vec<&str> = self.get(gate).iter().map(|(name, _)| name.as_str()).collect();
         if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
     }
 
-    /// Whether anybody looks at it.
+    /// Returns whether any crate reads the gate.
     pub fn is_read(&self, gate: &str) -> bool {
         !self.get(gate).is_empty()
     }
 
-    /// The part of the checked-in list in which the gate belongs, as far as the sources tell.
+    /// Returns the section of `gates.toml` in which the gate belongs, as far as the sources show.
     pub fn part(&self, gate: &str) -> &'static str {
         let readers = self.get(gate);
         match (readers.iter().any(|(_, is_linked)| *is_linked), readers.iter().any(|(_, is_linked)| !is_linked)) {
@@ -57,13 +57,13 @@ impl Readers {
     }
 
     fn get(&self, gate: &str) -> &[(String, bool)] {
-        // Of a module in a module the last two names are written.
+        // Code names a nested module by its last two segments.
         let end = gate.rmatch_indices("::").nth(1).map_or(gate, |(at, _)| &gate[at + 2..]);
         self.of.get(end).map_or(&[], Vec::as_slice)
     }
 }
 
-/// `alpenglow::id()`, `alpenglow::ID` and the field `.alpenglow`, with other names written in these ways.
+/// Returns the names that the code uses as it would a gate: `name::id()`, `name::ID` or the field `.name`.
 pub fn mentioned(text: &str) -> impl Iterator<Item = String> {
     let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     code.flat_map(|line| {

@@ -18,14 +18,14 @@ use {
     },
 };
 
-/// What changed in one crate.
+/// The changes in one crate between two releases.
 struct Difference {
     name: String,
     is_linked: bool,
-    /// As git writes it.
+    /// The output of `git diff`.
     text: String,
     lines: usize,
-    /// Public items that only one of the two has.
+    /// The public items that only the newer release has.
     came: Vec<String>,
     went: Vec<String>,
 }
@@ -65,7 +65,7 @@ pub fn run(releases: &Releases, out: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// Both releases of the crate without tests, side by side in `folder`, and what git says of them. `None`: they are the same.
+/// Writes both releases of the crate without tests to `folder`, and returns their difference, if there is one.
 fn compare(one: &Crate, Releases { old, new }: &Releases, folder: &Path) -> Result<Option<Difference>> {
     let mut items = Vec::new();
     for (release, source) in [old, new].into_iter().zip(&one.sources) {
@@ -93,7 +93,7 @@ fn compare(one: &Crate, Releases { old, new }: &Releases, folder: &Path) -> Resu
         .current_dir(folder)
         .output()
         .context("starting git")?;
-    // It ends with 1 when there is a difference.
+    // git exits with 1 when there is a difference.
     ensure!(git.status.code().is_some_and(|code| code < 2), "git diff: {}", String::from_utf8_lossy(&git.stderr));
     let text = String::from_utf8_lossy(&git.stdout).into_owned();
     let lines = changed(&text);
@@ -158,14 +158,14 @@ fn changed(diff: &str) -> usize {
     diff.lines().filter(is_change).count()
 }
 
-/// Takes away what an earlier call wrote there, and nothing else.
+/// Empties the output folder, but only if an earlier run created it.
 fn clear(folder: &Path) -> Result<()> {
     let attributes = folder.join("attributes");
     if folder.exists() {
         ensure!(attributes.is_file(), "{} is there, and not from this command: name another folder", folder.display());
         fs::remove_dir_all(folder).with_context(|| format!("removing {}", folder.display()))?;
     }
-    // So that git names the function of each part.
+    // This attribute makes git name the function of each hunk.
     write(&attributes, "*.rs diff=rust\n")
 }
 

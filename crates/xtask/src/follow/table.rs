@@ -1,4 +1,4 @@
-//! Our own rows for gates: `LATER` in `crates/bank/src/gates.rs`.
+//! Reads and formats the rows of `LATER` in `crates/bank/src/gates.rs`.
 
 use {
     super::gate_list::Listed,
@@ -10,7 +10,7 @@ pub const FILE: &str = "crates/bank/src/gates.rs";
 /// The file that defines the constants by which rows name their ids.
 const IDS_FILE: &str = "crates/epoch/src/gate_ids.rs";
 
-/// One row, as it is written there.
+/// One feature gate in that table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     pub id: String,
@@ -21,16 +21,16 @@ pub struct Row {
 }
 
 impl Row {
-    /// For a gate that a newer release has. Its rules are not here yet.
+    /// Creates the row for a gate of a newer release, whose rules we do not have yet.
     pub fn new(gate: &Listed, release: &str) -> Self {
-        // The first release of a minor, and what led up to it, go by the minor's name.
+        // The first release of a minor version and its pre-releases are named by the minor version.
         let short = release.split('-').next().unwrap_or(release);
         let release = short.strip_suffix(".0").unwrap_or(short).to_owned();
         let (id, name, simd) = (gate.id.clone(), gate.name.clone(), gate.simd);
         Self { id, name, simd, release, rules: "Announced".to_owned() }
     }
 
-    /// The same gate. Who has the rules is ours to say, and it may have come with an earlier release.
+    /// Returns whether both rows describe the same gate, whatever they say about its rules and its release.
     pub fn is_of(&self, other: &Self) -> bool {
         (&self.id, &self.name, self.simd) == (&other.id, &other.name, other.simd)
     }
@@ -44,7 +44,7 @@ impl fmt::Display for Row {
     }
 }
 
-/// From the source: nothing of the product is linked here.
+/// Parses the table from its source file, because xtask links nothing of the product.
 pub fn load(root: &Path) -> Result<Vec<Row>> {
     let text = fs::read_to_string(root.join(FILE)).with_context(|| format!("reading {FILE}"))?;
     let ids = fs::read_to_string(root.join(IDS_FILE)).with_context(|| format!("reading {IDS_FILE}"))?;

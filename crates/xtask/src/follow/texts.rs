@@ -1,4 +1,4 @@
-//! Agave's files without what only its tests see.
+//! Reads agave's source files without their test code.
 
 use {
     crate::sources::{self, Source},
@@ -8,20 +8,20 @@ use {
 
 /// One file of a crate.
 pub struct File {
-    /// From the folder of the crate.
+    /// The path relative to the crate's folder.
     pub path: String,
     pub text: String,
 }
 
-/// What ships of the crate in `source`.
+/// Returns the files of the crate in `source`, without test code.
 pub fn load(source: &Path) -> Result<Vec<File>> {
-    // Some files say themselves that they are for tests.
+    // Some test files can be recognized only by their name.
     let is_named_so = |path: &str| ["tests.rs", "_test.rs"].iter().any(|end| path.ends_with(end));
     let files = sources::below(source, &["src"])?.into_iter().filter(|file| !file.is_test && !is_named_so(&file.path));
     Ok(files.map(|Source { path, text, .. }| File { path, text: without_tests(&text) }).collect())
 }
 
-/// Leaves out the items behind these attributes. Where an item ends is told by its indentation, as rustfmt makes it.
+/// Removes the items that have a test-only attribute. It relies on rustfmt's indentation to find their end.
 fn without_tests(text: &str) -> String {
     let mut kept = String::new();
     let mut lines = text.lines();
