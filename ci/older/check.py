@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that what worked in Tandem's releases works with VALIDATOR. ci/older/README.md explains the method."""
+"""Checks that what worked in Tandem's releases works with VALIDATOR. docs/testing.md explains the method."""
 
 import argparse
 import os
