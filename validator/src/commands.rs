@@ -1,4 +1,4 @@
-//! One file for each command of the command line.
+//! The subcommands of `validator`, each in its own module.
 
 mod audit;
 mod authorized_voter;
@@ -77,7 +77,7 @@ pub use {
     unsupported::{init, unsupported},
 };
 
-/// The keypair of a file, or of standard input.
+/// Reads a keypair from `path`, or from standard input if there is none.
 fn keypair_from(path: Option<&PathBuf>) -> Result<Keypair, Failure> {
     match path {
         Some(path) => read_keypair(path),

@@ -1,6 +1,6 @@
-//! What the operator asked for, checked once and turned into plain data. Everything after this file can trust it.
+//! Validates the operator's flags once, and turns them into a `Config` that all later code can trust.
 //!
-//! A failure here is one line: the file or address, the reason, the remedy.
+//! Each error is one line with the file or address, the reason and the remedy.
 
 mod features;
 mod grpc;
@@ -33,12 +33,12 @@ use {
     tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
 };
 
-/// Reads the key files, asks DNS for the entrypoints, looks at the certificate files. Changes nothing.
+/// Builds the node's configuration. It reads keys and certificates and resolves host names, but changes nothing.
 pub fn read(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
     read_with_keys(ledger, args, keys_of)
 }
 
-/// Like [`read`], but for a node under a new random identity that exists only in memory.
+/// Works like [`read`], but with a new random identity that exists only in memory.
 pub fn read_with_throwaway_key(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
     read_with_keys(ledger, args, |_| Ok(Keys { identity: Keypair::new(), authorized_voters: Vec::new(), faucet: None }))
 }
@@ -192,7 +192,7 @@ fn fetch(args: &FetchArgs) -> Result<Fetch, Failure> {
     })
 }
 
-/// An address, or a keypair file whose public half is meant.
+/// Parses `--vote-account` as an address, or reads the public key of that keypair file.
 fn vote_account(text: &str) -> Result<Pubkey, Failure> {
     if let Ok(address) = text.parse() {
         return Ok(address);
@@ -204,7 +204,7 @@ fn vote_account(text: &str) -> Result<Pubkey, Failure> {
     Ok(keypair("--vote-account", Path::new(text))?.pubkey())
 }
 
-/// A flag of agave's that somebody relies on, and that does nothing here, is no reason to start and hope.
+/// Refuses the agave flags that operators rely on and that Tandem does not implement.
 fn refuse_what_is_missing(args: &RunArgs) -> Result<(), Failure> {
     for (group, flags) in args.agave.given() {
         if let Fate::Refused { remedy } = group.fate {
@@ -232,7 +232,7 @@ fn genesis_hash(text: &str) -> Result<Hash, Failure> {
     })
 }
 
-/// What can be said against automatic failover before the genesis is known.
+/// Checks `--failover auto` as far as possible without the genesis, and returns its priority if it is on.
 fn auto(args: &RunArgs) -> Result<Option<u8>, Failure> {
     match (args.failover, args.store.tower_storage) {
         (FailoverMode::Off, _) => Ok(None),
@@ -254,8 +254,8 @@ fn on_loss(wanted: OnLoss) -> tandem_role::OnLoss {
     }
 }
 
-/// `machine:ledger`. The ledger folder belongs to one process at a time, so no two running nodes share this name unless
-/// two machines share both their names and their folder layout; the store's random instance ids tell even those apart.
+/// Returns this node's name, `machine:ledger`. A ledger folder has one process at a time, so names collide only if two
+/// machines share a host name and a path. The store's random instance ids distinguish even those.
 fn host_name(ledger: &Path) -> String {
     format!("{}:{}", machine_name(), ledger.display())
 }

@@ -1,5 +1,5 @@
-//! The `validator` binary: parse, dispatch, report. What runs is `crates/node`; the commands are in `commands/`; the playground is a binary
-//! of its own (`crates/lab`).
+//! The `validator` binary. It validates the flags once, runs a command or the node, and sets the exit status.
+//! Read `config.rs` first, then `commands/`. The node is in `crates/node`, and the playground in `crates/lab`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -29,7 +29,7 @@ fn main() -> ExitCode {
     #[cfg(feature = "jemalloc")]
     allocator::return_memory_regularly();
     args::set_commit(env!("TANDEM_COMMIT"));
-    // First: what systemd has made of a slip may be no command line at all.
+    // Check systemd's flags file first, because a mistake in it can make the command line unparsable.
     let words = flags_file::check_environment_file().and_then(|()| flags_file::expand(std::env::args_os().collect()));
     let ended = words.and_then(|words| {
         let cli = Cli::parse_from(&words);

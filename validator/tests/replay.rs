@@ -1,4 +1,4 @@
-//! `validator ledger replay --snapshot … --shreds …`: blocks that agave made, on top of a snapshot, give the banks that agave logged.
+//! Checks that `validator ledger replay` of agave's blocks on top of a snapshot gives the banks that agave logged.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -42,7 +42,7 @@ fn agaves_blocks_on_top_of_a_snapshot() {
     let compared = compare(&bench.text(&replay("whole", "")), &golden.golden, FROM);
     assert!(compared > 100, "{compared}");
 
-    // Without the accounts that no later block names, as a snapshot is that was cut out of a live cluster.
+    // Drop the accounts that no later block uses, as in a minimized snapshot of a live cluster.
     let gone = cut(&bench.path("whole"), &bench.path("cut"), &golden.genesis, &golden.blocks.ledger);
     assert!(gone > 0);
     bench.fails(&replay("cut", ""), 1, &["lattice hash"]);
@@ -55,7 +55,7 @@ fn agaves_blocks_on_top_of_a_snapshot() {
     assert!(text.contains(&golden.golden[&221].hash) && text.contains(&golden.golden[&221].lt_hash_checksum), "{text}");
 }
 
-/// The archives are agave's too.
+/// Here agave has written the snapshot archives as well as the blocks.
 #[test]
 fn agaves_blocks_on_top_of_its_own_snapshot() {
     let capture = test_capture("tower-all-features");
@@ -67,7 +67,7 @@ fn agaves_blocks_on_top_of_its_own_snapshot() {
     assert!(compare(&bench.text(&line), &golden, 300) > 30);
 }
 
-/// Of a cluster of agave 4.2.2, some of whose features have ids that nobody has now: a node could not follow it. All that the archives hold is whole.
+/// These agave 4.2.2 archives are intact, but have feature ids that no longer exist, so a node could not follow.
 #[test]
 fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused_needs_captures() {
     let folder = test_capture("snapshots");
@@ -87,13 +87,13 @@ fn a_snapshot_of_a_cluster_that_is_gone_is_read_and_refused_needs_captures() {
         assert_eq!(ours["capitalization"], agaves["capitalization"]);
         assert_eq!(ours["lattice_hash_checksum"], agaves["lt_hash_checksum"]);
     }
-    // What a node does at its start.
+    // Load the snapshot as a starting node would.
     let genesis = Genesis::load(&folder).unwrap();
     let loaded = load(&Source { full, incremental }, &genesis, Accounts::new(), |_| {});
     assert!(matches!(loaded, Err(SnapshotError::Restore(RestoreError::BeyondUs(_)))));
 }
 
-/// The same of its blocks: they are replayed as far as the rules are the same, and then it is said why.
+/// Blocks of a cluster with obsolete features replay until the rules differ, and the error then gives that reason.
 #[test]
 fn a_capture_of_a_cluster_that_is_gone_is_replayed_as_far_as_it_goes_needs_captures() {
     for name in ["forks-real-poh", "all-features-200ms", "stakes-programs-12-epochs"] {
@@ -107,7 +107,7 @@ fn a_capture_of_a_cluster_that_is_gone_is_replayed_as_far_as_it_goes_needs_captu
     }
 }
 
-/// Every bank that agave logged after `from`, and whose block is whole, is there and equal. How many there are.
+/// Asserts that each complete bank that agave logged after `from` matches ours, and returns their number.
 fn compare(printed: &str, banks: &BTreeMap<Slot, Golden>, from: Slot) -> usize {
     let ours: BTreeMap<Slot, Value> = printed
         .lines()
@@ -126,7 +126,7 @@ fn compare(printed: &str, banks: &BTreeMap<Slot, Golden>, from: Slot) -> usize {
     wanted.len()
 }
 
-/// Writes the archive in `whole` again, without the plain accounts that no block after it names. How many those are.
+/// Copies the snapshot without the plain accounts that no later block uses, and returns how many were dropped.
 fn cut(whole: &Path, to: &Path, genesis: &Genesis, blocks: &LedgerReader) -> usize {
     let (full, incremental) = find_newest(whole).unwrap().unwrap();
     let bank = load(&Source { full, incremental }, genesis, Accounts::new(), |_| {}).unwrap().bank;

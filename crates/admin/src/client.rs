@@ -1,4 +1,4 @@
-//! The asking side of the admin socket.
+//! The client of the admin socket.
 
 use {
     super::{
@@ -21,18 +21,19 @@ use {
     zeroize::Zeroizing,
 };
 
-/// A connection to the validator of a ledger.
+/// A connection to the admin socket of a running validator.
 pub struct AdminClient {
     stream: UnixStream,
     path: PathBuf,
 }
 
 impl AdminClient {
+    /// Connects to the admin socket in `ledger`, with a read timeout of 150 s.
     pub fn connect(ledger: &Path) -> Result<Self, Failure> {
         Self::connect_within(ledger, Duration::from_secs(150))
     }
 
-    /// Like `connect`, for a caller that will not wait longer than `patience` for any reply.
+    /// Connects to the admin socket in `ledger`, with the given read timeout.
     pub fn connect_within(ledger: &Path, patience: Duration) -> Result<Self, Failure> {
         let path = usable_socket_path(ledger)?;
         let stream = UnixStream::connect(&path).map_err(|error| {
@@ -45,16 +46,17 @@ impl AdminClient {
         Ok(Self { stream, path })
     }
 
-    /// Who answers here, for a command that waits for something of it.
+    /// Returns a handle to the validator's process, so that a waiting command notices its exit.
     pub fn running(&self) -> Running {
         Running::behind(&self.stream, &self.path)
     }
 
+    /// Calls an admin method. A refusal becomes a `Failure` with the validator's exit status and remedy.
     pub fn call<T: DeserializeOwned>(&mut self, method: &str, params: Value) -> Result<T, Failure> {
         self.call_raw(method, &params.to_string())
     }
 
-    /// A call that brings a key: nothing of it is left behind here.
+    /// Calls an admin method whose first parameter is a keypair, and zeroes all copies of the key.
     pub fn call_with_key<T: DeserializeOwned>(
         &mut self,
         method: &str,
@@ -64,7 +66,7 @@ impl AdminClient {
         self.call_raw(method, &secret::params(keypair, more))
     }
 
-    /// `params`: JSON.
+    /// Sends one request, whose `params` are JSON text, and reads the reply.
     fn call_raw<T: DeserializeOwned>(&mut self, method: &str, params: &str) -> Result<T, Failure> {
         let head = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}","params":"#);
         let mut request = Zeroizing::new(String::with_capacity(head.len() + params.len() + 1));
@@ -100,7 +102,7 @@ impl AdminClient {
     }
 }
 
-/// A socket whose other end has gone says so in several ways, whichever call comes first.
+/// Describes a socket error. Both ways in which a closed connection shows get the same text.
 fn lost(what: &str, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => CLOSED.to_owned(),

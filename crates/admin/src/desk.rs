@@ -1,5 +1,5 @@
-//! What `validator failover` reads and writes in the store: from inside a running node (over the admin socket) or from the
-//! command itself when no node runs. Every call opens a view of its own, so nothing here waits for the vote path.
+//! Reads and writes the vote store for `validator failover`, inside a running node or in the command itself.
+//! Every call opens its own view of the store, so nothing here waits for the vote path.
 
 mod rehearse;
 pub mod report;
@@ -22,7 +22,7 @@ use {
     tokio::sync::oneshot,
 };
 
-/// What only the role stage can answer.
+/// A failover request that only the role stage can answer.
 pub enum Question {
     Plan {
         identity: Option<Pubkey>,
@@ -34,14 +34,14 @@ pub enum Question {
     Recovery {
         reply: oneshot::Sender<Recovery>,
     },
-    /// A person vouches for the store. The answer: whether its records stay as they are.
+    /// An operator overrides the store's quarantine. The reply is true if the stored votes are kept.
     Vouch {
         vouch: Vouch,
         reply: oneshot::Sender<Result<bool, Failure>>,
     },
 }
 
-/// The contested identity, when it is known: a secondary learns it from its vote account.
+/// The pair's staked identity, once it is known. A secondary learns it from the vote account.
 pub type Whose = Arc<ArcSwapOption<Pubkey>>;
 
 pub struct Desk {
@@ -50,13 +50,13 @@ pub struct Desk {
     /// The chain of the running node. Without one, the chain in which the identity was last used is read.
     pub chain: Option<ChainFork>,
     pub whose: Whose,
-    /// Left out: that of the identity's last claim.
+    /// The vote account, or `None` for that of the identity's last claim.
     pub vote_account: Option<Pubkey>,
-    /// Who asks, for audit entries.
+    /// This machine's name, as the failover history records it.
     pub host: String,
 }
 
-/// A person waits for the answer.
+/// Timeouts for store calls. They are short, because an operator is waiting.
 const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(1_000), write_timeout: Duration::from_secs(3) };
 
 impl Desk {
@@ -83,6 +83,7 @@ impl Desk {
         })
     }
 
+    /// Reads the pair's owner, heartbeat, hold and machines from the vote store.
     pub fn view(&self) -> Result<StoreReport, Failure> {
         let mut store = self.store()?;
         let snapshot = store.read().map_err(failure)?;
@@ -90,10 +91,12 @@ impl Desk {
         Ok(StoreReport::of(store.describe(), self.identity()?, &snapshot, &pulse, wall_clock()))
     }
 
+    /// Reads the store's state in the form that the role machine needs to plan a handover.
     pub fn facts(&self) -> Result<StoreFacts, Failure> {
         self.store()?.read().map(|snapshot| snapshot.facts()).map_err(failure)
     }
 
+    /// Reads the past terms and the operators' notes, oldest first.
     pub fn history(&self) -> Result<HistoryReport, Failure> {
         let mut store = self.store()?;
         let terms = store.history().map_err(failure)?;
@@ -102,10 +105,12 @@ impl Desk {
         Ok(history)
     }
 
+    /// Reads the hold on automatic failover, which may be off or expired.
     pub fn hold(&self) -> Result<Option<HoldRecord>, Failure> {
         self.store()?.pulse().map(|pulse| pulse.hold.map(|hold| hold.value)).map_err(failure)
     }
 
+    /// Sets or ends the hold on automatic failover. Without `lasts`, a hold never expires.
     pub fn set_hold(&self, on: bool, reason: String, lasts: Option<Duration>) -> Result<HoldRecord, Failure> {
         let at = wall_clock();
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
@@ -114,11 +119,12 @@ impl Desk {
         self.store()?.set_hold(wish).map_err(failure)
     }
 
+    /// Runs `rounds` practice handovers against etcd under a throwaway identity.
     pub fn rehearse(&self, rounds: u32) -> Result<RehearsalReport, Failure> {
         rehearse::rehearse(self, rounds)
     }
 
-    /// What the store knows; the chain's side is the node's to add.
+    /// Returns the store's part of the recovery report. A running node adds what the chain shows.
     pub fn recovery(&self) -> Result<RecoverReport, Failure> {
         Ok(match self.store()?.read() {
             Ok(snapshot) => RecoverReport::of_store(self.kv_name(), &snapshot),
@@ -132,7 +138,7 @@ impl Desk {
     }
 }
 
-/// A store's error as a command ends with it.
+/// Converts a store error into a command failure with the matching exit status.
 pub fn failure(error: StoreError) -> Failure {
     match &error {
         StoreError::Unavailable { .. } => Failure::caused(Status::StoreLost, &error)
@@ -142,7 +148,7 @@ pub fn failure(error: StoreError) -> Failure {
     }
 }
 
-/// Why `failover recover` changed nothing, as the command ends with it.
+/// Converts a refusal of `failover recover` into a command failure.
 pub fn not_vouched(reason: NotVouched) -> Failure {
     match reason {
         NotVouched::NoStore => Failure::refused("no store is open: this node has no vote account"),

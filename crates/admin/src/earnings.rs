@@ -94,7 +94,6 @@ pub struct EarningsTotal {
     pub bundles_landed: u64,
     #[serde(default)]
     pub net: u64,
-    /// Counts the blocks that BAM has filled.
     #[serde(default)]
     pub bam_blocks: u64,
 }

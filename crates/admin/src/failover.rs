@@ -1,4 +1,4 @@
-//! The methods behind `validator failover`: `tandemFailover…`. The store is asked on a blocking thread of its own.
+//! The admin methods behind `validator failover`. Store calls run on blocking threads.
 
 use {
     super::methods::{AdminContext, AdminError, Reply, RoleRequest, stopping},
@@ -36,7 +36,7 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
         at_desk::<HistoryReport>(&context, |desk| desk.history()).await
     })?;
     module.register_async_method("tandemFailoverHold", |params, context, _| async move {
-        // Nothing: show. Else on or off, why, and for how many milliseconds.
+        // The parameters are on or off, the reason, and the duration in milliseconds. Without them, only read.
         let mut sequence = params.sequence();
         let on = sequence.optional_next::<bool>()?;
         let reason = sequence.optional_next::<String>()?.unwrap_or_default();
@@ -89,7 +89,7 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
     Ok(())
 }
 
-/// An operator's rounds are done within the patience of a client.
+/// The most rounds in one rehearsal, so that it ends before the client's timeout.
 const ROUNDS_MAX: u32 = 1_000;
 
 /// Reads the addresses that the machines of this vote account have announced to each other.
@@ -101,11 +101,11 @@ fn addresses(desk: &Desk) -> Result<Vec<FilesRecord>, Failure> {
     Ok(reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok()).collect())
 }
 
-/// What stands in the way of signing.
+/// Builds the report of why this node may not sign.
 async fn recovery(context: &AdminContext, known: &Recovery) -> Reply<RecoverReport> {
     let store = match &context.failover {
         Some(_) => at_desk(context, Desk::recovery).await?,
-        // A folder of this process: nobody else has written to it, and what was seen in it is what it has.
+        // Only this process writes to a file store, so the store holds what the node last saw in it.
         None => RecoverReport {
             store: context.status.load().store.clone(),
             store_last_vote: known.seen_in_store,
@@ -124,13 +124,14 @@ async fn doubted(context: &AdminContext, known: &Recovery) -> Reply<()> {
     Err(refusal(failure.remedy("see `failover recover`; nothing was changed")))
 }
 
-/// The last vote of an owner that took over after the loss and died since, once no lockout of its binds any more. Only then may its tower stay without an
-/// owner at work: before, the store may have lost votes of that owner, too, and the next one must take the chain's tower and wait.
+/// Returns the last vote of an owner that took over after the store's loss, once all its lockouts have expired.
+/// Only then may a dead owner's tower be kept. Before that, the store may have lost its votes too, so the next owner
+/// must adopt the chain's tower and wait.
 fn outlived(known: &Recovery) -> Option<u64> {
     known.voted_since.filter(|voted| voted.saturating_add(CHAIN_TOWER_HOLD_SLOTS) <= known.tip)
 }
 
-/// Answers whether the store's records stay as they are.
+/// Sends the operator's override to the role stage. Returns whether the stored votes are kept.
 async fn vouch(context: &AdminContext, vouch: Vouch) -> Reply<bool> {
     ask::<Result<bool, Failure>>(context, |reply| Question::Vouch { vouch, reply }).await?.map_err(refusal)
 }

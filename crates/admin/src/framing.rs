@@ -7,17 +7,15 @@ use {
     zeroize::Zeroizing,
 };
 
-/// Largest request or reply. A keypair as bytes is under 1 kB, the status a few; with every connection in use, and each in the
-/// middle of its largest request, the node holds a few MB for them.
+/// The largest request or reply. A keypair takes under 1 kB and the status a few kB.
+/// With a request of this size on every connection, the node buffers a few MB.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 17;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// One whole JSON text.
     Message(Zeroizing<String>),
-    /// More bytes are needed.
     Partial,
-    /// Not JSON, or too long: the connection cannot be understood any further.
+    /// The input is not JSON or is too long, so the rest of the connection cannot be parsed.
     Broken,
 }
 

@@ -1,7 +1,7 @@
 //! The health verdict: are we voting, are we making our blocks, and would the pair survive the next failure?
 //!
-//! [`HealthWatch`] gathers [`Evidence`] from the chain and from etcd, and [`judge`] turns it into a [`Health`]. The node
-//! publishes the result in its status, which `monitor`, the dashboard, `doctor`, the metrics, the alerts and the
+//! [`HealthWatch`] gathers [`Evidence`] from the chain and from etcd, and [`judge`] turns it into a [`Health`]. The
+//! node publishes the result in its status, which `monitor`, the dashboard, `doctor`, the metrics, the alerts and the
 //! notifications only pass on. A new check therefore needs no code in any of them.
 
 mod blocks;
@@ -41,14 +41,14 @@ use {
 pub struct Health {
     /// The worst level of the checks.
     pub level: Level,
-    /// Is empty only in the status of an earlier version, which has no verdict.
+    /// The individual checks. The list is empty only in the status of a version without a verdict.
     pub checks: Vec<Check>,
 }
 
-/// The answer to one question.
+/// The result of one health check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Check {
-    /// One of the constants below, such as [`VOTING`]. It is text, so that a client can show the checks of later versions.
+    /// One of the constants below, such as [`VOTING`]. It is text, so that clients can show checks of later versions.
     pub name: String,
     pub level: Level,
     /// Gives the evidence, or says what is wrong.

@@ -17,12 +17,12 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Holds one new value.
+/// A new value for one setting of block production.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Setting {
-    /// Without a URL the node uses no block engine.
+    /// The block engine to use, or none if `url` is `None`.
     BlockEngine { url: Option<String>, chooses_region: bool },
-    /// Without a URL the node does not use BAM.
+    /// The URL of the BAM node, or `None` to turn BAM off.
     Bam(Option<String>),
     /// These addresses get a copy of the shreds of our own blocks.
     OwnShredReceivers(Vec<SocketAddr>),

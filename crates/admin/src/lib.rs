@@ -1,9 +1,8 @@
-//! The admin socket `<ledger>/admin.rpc`: what an operator, or a script, asks of a running validator, and what that says of itself.
-//! Owns: framing, methods, client and server; the status a node publishes; the desk where the promise store is looked at.
-//! Never knows: how the node does what it is asked for.
-//! In: requests of a client.  Out: `RoleRequest`s, each answered once.
-//! Read first: `methods.rs`, then `desk/mod.rs`.
-//! Must match: agave-validator 4.4.0 src/admin_rpc_service.rs.
+//! Implements the admin RPC on `<ledger>/admin.rpc`: its client, its server, and the node's status and health verdict.
+//! It also reads the vote store for the failover commands.
+//!
+//! Changes of identity go to the role stage as a `RoleRequest`, and each is answered exactly once.
+//! The methods must match agave-validator 4.4.0, src/admin_rpc_service.rs. Read `methods.rs` first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -45,12 +44,12 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Where the socket of a validator with this ledger is.
+/// Returns the path of the admin socket in a ledger folder.
 pub fn socket_path(ledger: &Path) -> PathBuf {
     ledger.join("admin.rpc")
 }
 
-/// The same, refused where no Unix socket can be: the system calls say only that an argument is not valid.
+/// Returns the admin socket's path, or a clear error if it is too long. The kernel would only report `EINVAL`.
 pub fn usable_socket_path(ledger: &Path) -> Result<PathBuf, Failure> {
     let path = socket_path(ledger);
     let bytes = path.as_os_str().as_bytes().len();
@@ -65,5 +64,5 @@ pub fn usable_socket_path(ledger: &Path) -> Result<PathBuf, Failure> {
     Ok(path)
 }
 
-/// `sun_path` of sockaddr_un has 108 bytes, one of them for the end.
+/// The longest socket path: `sun_path` has 108 bytes, including the terminating NUL.
 const SOCKET_PATH_BYTES_MAX: usize = 107;

@@ -28,8 +28,8 @@ use {
     tokio::sync::oneshot,
 };
 
-/// What the admin socket asks of the role stage. Each is answered exactly once.
-#[allow(clippy::large_enum_variant)] // A handful in the life of a node; a box would save nothing.
+/// A request from the admin socket to the role stage. Each is answered exactly once.
+#[allow(clippy::large_enum_variant)] // These requests are rare, so boxing would save nothing.
 pub enum RoleRequest {
     /// `vote-history import` into a file store, whose lock this validator holds.
     Import {
@@ -56,13 +56,13 @@ pub struct AdminError {
     pub remedy: Option<String>,
 }
 
-/// Takes RUST_LOG syntax; answers why it does not understand.
+/// A callback that applies a filter in `RUST_LOG` syntax, or returns the parse error.
 pub type SetLogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
 pub struct AdminContext {
     pub rpc_addr: Option<SocketAddr>,
     pub started: SystemTime,
-    /// Hands a request to the role stage; an error when that has ended.
+    /// Sends a request to the role stage, and fails if that stage has exited.
     pub role: Box<dyn Fn(RoleRequest) -> Result<(), Failure> + Send + Sync>,
     pub contact: Arc<ArcSwap<ContactInfo>>,
     pub status: Arc<ArcSwap<NodeStatus>>,
@@ -70,14 +70,14 @@ pub struct AdminContext {
     pub set_features: crate::reload::SetFeatures,
     pub set_log_filter: SetLogFilter,
     pub change_setting: crate::leading::ChangeSetting,
-    /// Snapshots are enabled.
     pub writes_snapshots: bool,
-    /// Nothing when the store is no etcd, or there is no identity to hand over.
+    /// Access to the shared vote store, or `None` without etcd or without an identity to hand over.
     pub failover: Option<Arc<crate::desk::Desk>>,
     pub pair: Arc<crate::pair::PairView>,
     pub flags: crate::reload::FlagValues,
 }
 
+/// Returns the RPC module with all admin methods of a running validator.
 pub fn methods(context: AdminContext) -> RpcModule<AdminContext> {
     let mut module = RpcModule::new(context);
     let registered = register(&mut module)
@@ -94,7 +94,7 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
     module.register_method("pid", |_, _, _| -> Reply<u32> { Ok(std::process::id()) })?;
     module.register_method("rpcAddress", |_, context, _| -> Reply<Option<SocketAddr>> { Ok(context.rpc_addr) })?;
     module.register_method("startTime", |_, context, _| -> Reply<Value> {
-        // As serde writes a SystemTime, which is what agave sends.
+        // agave sends serde's encoding of a `SystemTime`.
         let since = context.started.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(json!({ "secs_since_epoch": since.as_secs(), "nanos_since_epoch": since.subsec_nanos() }))
     })?;
@@ -145,7 +145,7 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
     Ok(())
 }
 
-/// With the fields of agave-validator 4.4.0 (admin_rpc_service.rs: AdminRpcValidatorAdmissionTicketStatus).
+/// Returns the admission ticket status with the fields of agave 4.4.0's `AdminRpcValidatorAdmissionTicketStatus`.
 fn ticket_status(context: &AdminContext) -> Reply<Value> {
     let status = context.status.load();
     let (Some(standing), Some(Ok(vote_account))) =
@@ -155,7 +155,7 @@ fn ticket_status(context: &AdminContext) -> Reply<Value> {
         return Err(AdminError { status: Status::Refused as u8, reason, remedy: None }.into());
     };
     Ok(json!({
-        // As serde writes an address, which is what agave sends.
+        // agave sends serde's encoding of an address, which is its bytes.
         "vote_account": vote_account.to_bytes(),
         "voting_enabled": context.voters.can_vote(),
         "current_epoch": standing.epoch,
@@ -193,7 +193,7 @@ async fn set_identity(context: &AdminContext, keypair: Keypair, flags: IdentityF
     let (reply, mut answer) = oneshot::channel();
     (context.role)(RoleRequest::SetIdentity { keypair, flags, reply }).map_err(|_| stopping())?;
     let mut waited = tokio::time::timeout(HANDOVER_TIME_MAX, &mut answer).await;
-    // With a tower from the chain it waits 512 slots for safety's sake. A takeover has an end of its own.
+    // Adopting the chain's tower waits 512 slots for safety. The takeover has its own timeout.
     while waited.is_err() && TAKING_OVER.contains(&context.status.load().role.as_str()) {
         waited = tokio::time::timeout(HANDOVER_TIME_MAX, &mut answer).await;
     }
@@ -212,7 +212,7 @@ async fn set_identity(context: &AdminContext, keypair: Keypair, flags: IdentityF
 fn add_voter(context: &AdminContext, keypair: Keypair) -> Reply<()> {
     let voter = keypair.pubkey();
     if context.voters.list().contains(&voter) {
-        // Agave's words: tools look for them.
+        // Tools match on this text of agave.
         return Err(ErrorObjectOwned::owned(REFUSED, "Authorized voter already present", None::<()>));
     }
     tracing::info!("authorized voter {voter} was added");

@@ -26,18 +26,18 @@ pub struct PairReport {
     pub at_unix_ms: u64,
     /// The health verdict in one line.
     pub headline: Headline,
-    /// A validator of an earlier version reports no checks.
+    /// The health checks. A validator of an earlier version reports none.
     #[serde(default)]
     pub health: Health,
     pub machines: Vec<MachineLine>,
-    /// The one that answers.
+    /// The status of the node that made this report.
     pub node: NodeStatus,
-    /// Nothing without etcd, or when it does not answer.
+    /// The vote store's state, or `None` if etcd is not used or does not answer.
     pub store: Option<StoreReport>,
     pub store_error: Option<String>,
     /// The newest changes of owner and notes of operators, the newest last.
     pub events: Vec<HistoryEntry>,
-    /// The newest final slots, the newest last.
+    /// The most recent finalized slots, oldest first.
     pub slots: Vec<SlotLine>,
 }
 
@@ -60,14 +60,14 @@ pub enum Level {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MachineLine {
     pub host: String,
-    /// It is the one that answers.
+    /// True for the machine that made this report.
     pub is_here: bool,
     pub role: String,
     pub identity: String,
     pub tip: Option<Slot>,
     pub caught_up: bool,
     pub term: Option<u64>,
-    /// Whether it would promote itself; nothing when that is off there.
+    /// Says whether the machine would take over automatically. It is `None` if automatic failover is off there.
     pub auto: Option<String>,
     pub version: Option<String>,
     /// The commit that its binary was built from, if it reports one.
@@ -76,7 +76,6 @@ pub struct MachineLine {
     /// The time at which a machine with the role SILENT was last heard from.
     #[serde(default)]
     pub absent_since_unix_ms: Option<u64>,
-    /// Lists what the machine has found wrong with itself.
     #[serde(default)]
     pub problems: Vec<String>,
     /// Is true if the machine would lose votes or blocks as the owner.
@@ -84,25 +83,25 @@ pub struct MachineLine {
     pub is_unfit: bool,
 }
 
-/// What became of one slot, as the final chain has it: whichever machine voted and led.
+/// The identity's vote and block in one slot of the finalized chain, whichever machine was the owner.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SlotLine {
     pub slot: Slot,
-    /// The machine that spoke for the identity then, as far as the newest changes of owner tell.
+    /// The machine that owned the identity in this slot, if the recent failover history shows it.
     pub owner: Option<String>,
-    /// It was the identity's own.
+    /// True if the identity was this slot's leader.
     pub leads: bool,
     pub has_block: bool,
-    /// Nothing while that is open: a vote is paid for eight slots later.
+    /// The vote's outcome, or `None` while it is pending. Rewards follow eight slots later.
     pub vote: Option<VoteFate>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VoteFate {
-    /// In the certificate that decided, or, under Tower BFT, in a block.
+    /// The vote is in the certificate that decided the slot or, under Tower BFT, in a block.
     Counted,
-    /// Others were enough, and it is paid all the same.
+    /// The vote missed the deciding certificate, but was still rewarded.
     Paid,
     Lost,
 }
@@ -129,7 +128,7 @@ pub struct PairView {
 }
 
 impl PairView {
-    /// `desk`: none where the store is no etcd.
+    /// Creates the source of pair reports. Without etcd, they cover only this machine.
     pub fn new(
         status: Arc<ArcSwap<NodeStatus>>,
         desk: Option<Arc<Desk>>,
@@ -144,7 +143,7 @@ impl PairView {
         self.status.load().term.is_some() && self.look().machines.iter().any(is_ready)
     }
 
-    /// Asks the store, and may wait for it; however many look, it is asked twice a second.
+    /// Returns the pair report, and may block on etcd. A cache limits the reads to about two per second.
     pub fn look(&self) -> Arc<PairReport> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, report)) = &*last
@@ -187,7 +186,7 @@ impl PairView {
 }
 
 impl PairReport {
-    /// For programs, and for the page.
+    /// Serializes the report for the dashboard and for scripts.
     pub fn to_json(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("invariant: all its keys are texts")
     }
@@ -287,7 +286,7 @@ const EVENTS_MAX: usize = 12;
 pub(crate) mod tests {
     use {super::*, crate::desk::report::HistoryReport, tandem_identity::Vault, tandem_types::Keypair};
 
-    /// Of a machine with a store of its own.
+    /// Returns the view of a single machine with a file store.
     pub fn view() -> Arc<PairView> {
         let status = NodeStatus::starting(&Vault::new(Keypair::new()));
         let line = SlotLine { slot: 7, owner: None, leads: true, has_block: true, vote: None };
@@ -332,7 +331,7 @@ pub(crate) mod tests {
         .entries;
         assert_eq!([9, 10, 19, 20].map(|slot| report.owner_at(slot)), [None, Some("a"), Some("a"), Some("b")]);
 
-        // On machines of their own, and on one.
+        // The validators run on two hosts, and then on one.
         for (names, short) in [(["m1:/l", "m2:/l"], ["m1", "m2"]), (["m:/x/l", "m:/x/l2"], ["l", "l2"])] {
             report.events = names.iter().map(|name| entry(Some(1), name, None)).collect();
             report.events[1].what = format!("{} asked for it", names[0]);

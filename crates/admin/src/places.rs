@@ -1,8 +1,7 @@
-//! Who is connected to the admin socket, and who has to leave when somebody else wants in.
+//! Limits the number of connections to the admin socket.
 //!
-//! Connections are few and may be kept open. Whoever comes when all places are taken gets the place of the one that has been
-//! quiet longest, so that forgotten connections, or a script that opens them without end, never lock an operator out. One
-//! whose request is being answered stays.
+//! When the table is full, a new connection evicts the one that has been idle longest, so leaked connections never lock
+//! an operator out. A connection is not evicted while its request is being answered.
 
 use {
     std::{
@@ -25,12 +24,12 @@ struct Table {
 }
 
 struct Guest {
-    /// Nothing while a request of it is being answered.
+    /// The time since which the connection is idle, or `None` while a request is being answered.
     quiet_since: Option<Instant>,
     leave: Arc<Notify>,
 }
 
-/// Given back when dropped.
+/// One connection's entry in the table. Dropping it frees the entry.
 pub(super) struct Place {
     places: Arc<Places>,
     number: u64,
@@ -38,11 +37,12 @@ pub(super) struct Place {
 }
 
 impl Places {
+    /// Creates a table for at most `max` connections.
     pub fn new(max: usize) -> Arc<Self> {
         Arc::new(Self { max, table: Mutex::default() })
     }
 
-    /// Nothing when everybody is being answered.
+    /// Admits a connection, evicting the longest idle one if needed. Returns `None` if all are busy.
     pub fn take(self: &Arc<Self>) -> Option<Place> {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         if table.open.len() >= self.max {
@@ -61,12 +61,12 @@ impl Places {
 }
 
 impl Place {
-    /// Ends when somebody else gets this place.
+    /// Completes when this connection is evicted.
     pub async fn asked_to_leave(&self) {
         self.leave.notified().await;
     }
 
-    /// A request is being answered from now on, or not any more.
+    /// Marks the connection as busy with a request, or as idle.
     pub fn note(&self, answering: bool) {
         let mut table = self.places.table.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(guest) = table.open.get_mut(&self.number) {

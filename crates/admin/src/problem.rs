@@ -13,7 +13,6 @@ pub struct Problem {
     pub kind: String,
     /// Describes what is wrong, with the port, address or figure concerned.
     pub what: String,
-    /// Describes how to fix it.
     pub remedy: String,
     /// Is true if this machine would lose votes or blocks as the owner.
     pub prevents_duty: bool,
@@ -53,19 +52,16 @@ impl PeerProblems {
 /// The conditions that a node watches for. A node has at most one problem of each kind.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProblemKind {
-    /// Other nodes cannot reach a port that this node announces.
     PortUnreachable,
     /// The address that this node announces is not the one at which others reach it.
     WrongAddress,
     /// The kernel gave the sockets smaller buffers than the node asked for.
     SmallSocketBuffers,
-    /// Writes to the promise store take too long for votes to be rewarded.
+    /// Writes to the vote store take too long for votes to be rewarded.
     StoreSlow,
-    /// The owner's votes do not reach the chain.
     VotesNotLanding,
     /// The owner's latest leader windows have no finalized block.
     LeaderSlotsLost,
-    /// An operator has put automatic failover on hold.
     FailoverHeld,
     /// The standby has used up its automatic promotions for this hour.
     PromotionBudgetSpent,

@@ -23,12 +23,13 @@ pub struct RpcClient {
 }
 
 impl RpcClient {
+    /// Creates a plain HTTP client with a timeout of 10 s.
     pub fn new(address: SocketAddr) -> Self {
         let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(10))).build();
         Self { url: format!("http://{address}"), agent: config.into() }
     }
 
-    /// A node by its URL. `Err`: why that is none this client can ask.
+    /// Creates a client for an HTTP or HTTPS URL, or says why the URL is unusable.
     pub fn at(url: &str) -> Result<Self, String> {
         let parsed: ureq::http::Uri = url.parse().map_err(|error| format!("{error}"))?;
         let config = ureq::Agent::config_builder().timeout_global(Some(Duration::from_secs(10)));
@@ -47,6 +48,7 @@ impl RpcClient {
         text.map_err(|error| RpcError::Transport { url: self.url.clone(), reason: error.to_string() })
     }
 
+    /// Calls a JSON-RPC method and deserializes its result.
     pub fn call<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<T, RpcError> {
         let transport = |reason: String| RpcError::Transport { url: self.url.clone(), reason };
         let request = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });

@@ -1,5 +1,4 @@
-//! The process behind an admin socket: whoever waits for something of it must hear when it has ended, also where another has taken its place
-//! since, as a service manager sees to.
+//! Detects the exit of the process behind an admin socket, even if a service manager has already started another.
 
 use {
     std::{
@@ -17,17 +16,17 @@ use {
 
 pub struct Running {
     socket: PathBuf,
-    /// Names the process for good, as its number does not. Nothing where it is out of our sight: in another container.
+    /// A pidfd, which unlike a pid is never reused. It is `None` if the process is in another container.
     process: Option<OwnedFd>,
 }
 
 impl Running {
-    /// The one that listens at the other end of `stream`.
+    /// Opens a handle to the process at the other end of `stream`.
     pub(crate) fn behind(stream: &UnixStream, socket: &Path) -> Self {
         Self { socket: socket.to_owned(), process: process_of(stream).ok() }
     }
 
-    /// Waits for its end, at most this long.
+    /// Waits at most the given time, and returns whether the process has exited.
     pub fn ends_within(&self, patience: Duration) -> bool {
         let deadline = Instant::now() + patience;
         loop {
@@ -46,7 +45,7 @@ impl Running {
         }
     }
 
-    /// What a command says that waited in vain.
+    /// Returns the error for a validator that exited while a command was waiting for `waited_for`.
     pub fn gone(&self, waited_for: &str) -> Failure {
         Failure::failed(format!(
             "the validator of {} has ended; no more waiting for {waited_for}",
@@ -59,7 +58,7 @@ impl Running {
 fn process_of(stream: &UnixStream) -> io::Result<OwnedFd> {
     let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
     let mut length = mem::size_of::<libc::ucred>() as libc::socklen_t;
-    // SAFETY: both pointers are to values of ours that live on, and `length` is the size of the first.
+    // SAFETY: both pointers refer to live locals, and `length` is the size of `peer`.
     let asked = unsafe {
         libc::getsockopt(
             stream.as_raw_fd(),
@@ -72,20 +71,20 @@ fn process_of(stream: &UnixStream) -> io::Result<OwnedFd> {
     if asked != 0 {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: takes two numbers and gives a new descriptor, or -1. 0, for a process that we cannot see, is refused.
+    // SAFETY: the call takes two integers and returns a new descriptor or -1. It rejects pid 0 (an invisible process).
     let process = unsafe { libc::syscall(libc::SYS_pidfd_open, peer.pid, 0) };
     match i32::try_from(process) {
-        // SAFETY: it has just been opened, and nobody else has it.
+        // SAFETY: the descriptor was just opened, and nothing else owns it.
         Ok(process) if process >= 0 => Ok(unsafe { OwnedFd::from_raw_fd(process) }),
         Ok(_) | Err(_) => Err(io::Error::last_os_error()),
     }
 }
 
-/// pidfd_open(2): it becomes readable when the process ends.
+/// Polls the pidfd, which becomes readable when the process exits (pidfd_open(2)).
 fn has_ended(process: &OwnedFd, patience: Duration) -> bool {
     let mut asked = libc::pollfd { fd: process.as_raw_fd(), events: libc::POLLIN, revents: 0 };
     let patience = i32::try_from(patience.as_millis()).unwrap_or(i32::MAX);
-    // SAFETY: one entry, which lives on.
+    // SAFETY: the pointer refers to one live `pollfd`.
     unsafe { libc::poll(&raw mut asked, 1, patience) > 0 }
 }
 

@@ -1,5 +1,5 @@
-//! What a key passes through on its way over the admin socket: places that are wiped when they are left, or grow. A vector that grows by
-//! itself leaves a copy of what it held, and so does one that is shortened.
+//! Buffers for keypairs that cross the admin socket. They zero their memory when they grow, shrink or are dropped,
+//! where a plain `Vec` would leave a copy of the key behind.
 
 use {
     serde::{
@@ -11,11 +11,12 @@ use {
     zeroize::{Zeroize, Zeroizing},
 };
 
-/// Bytes received and not understood yet.
+/// A zeroizing buffer for received bytes that are not parsed yet.
 #[derive(Default)]
 pub struct Buffer(Zeroizing<Vec<u8>>);
 
 impl Buffer {
+    /// Appends bytes, and zeroes the old allocation if the buffer has to grow.
     pub fn extend(&mut self, bytes: &[u8]) {
         let needed = self.0.len() + bytes.len();
         if needed > self.0.capacity() {
@@ -26,7 +27,7 @@ impl Buffer {
         self.0.extend_from_slice(bytes);
     }
 
-    /// Forgets the first bytes.
+    /// Removes the first `count` bytes, and zeroes the freed space.
     pub fn take_off(&mut self, count: usize) {
         let (len, left) = (self.0.len(), self.0.len().saturating_sub(count));
         self.0.copy_within(len - left.., 0);
@@ -34,18 +35,20 @@ impl Buffer {
         self.0.truncate(left);
     }
 
+    /// Returns the buffered bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 }
 
-/// The numbers of a key, parsed into a fixed place.
+/// A keypair's bytes, parsed from a JSON array into a fixed buffer that is zeroed on drop.
 pub struct KeyBytes {
     bytes: Zeroizing<[u8; KEY_BYTES]>,
     found: usize,
 }
 
 impl KeyBytes {
+    /// Returns the keypair, or an error unless the array had 64 valid bytes.
     pub fn keypair(&self) -> Result<Keypair, String> {
         if self.found != KEY_BYTES {
             return Err(format!("these {} bytes are not a keypair: it has {KEY_BYTES}", self.found));
@@ -83,7 +86,7 @@ impl<'de> Deserialize<'de> for KeyBytes {
     }
 }
 
-/// The parameters of a call that brings a key: its bytes, and what else there is, as JSON.
+/// Returns JSON-RPC parameters with the keypair's bytes, followed by the JSON texts in `more`.
 pub fn params(keypair: &Keypair, more: &[&str]) -> Zeroizing<String> {
     let bytes = Zeroizing::new(keypair.to_bytes());
     let mut text = Zeroizing::new(String::with_capacity(TEXT_BYTES_MAX));
@@ -92,7 +95,7 @@ pub fn params(keypair: &Keypair, more: &[&str]) -> Zeroizing<String> {
         if index > 0 {
             text.push(',');
         }
-        // Digit by digit: a number made into a string of its own would be left behind.
+        // Push single digits, because a temporary string would leave key bytes in memory.
         for (divisor, least) in [(100, 100), (10, 10), (1, 0)] {
             if *byte >= least {
                 text.push(char::from(b'0' + byte / divisor % 10));
@@ -109,9 +112,9 @@ pub fn params(keypair: &Keypair, more: &[&str]) -> Zeroizing<String> {
 }
 
 const KEY_BYTES: usize = 64;
-/// What is not a key is told how many numbers it has.
+/// The longest array whose length is still counted for the error message.
 const NUMBERS_MAX: usize = 1_024;
-/// 64 numbers with their commas are 256 at most.
+/// The capacity for the parameters. The key's 64 numbers and commas take at most 256 bytes.
 const TEXT_BYTES_MAX: usize = 512;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The listening side of the admin socket.
+//! The server of the admin socket.
 
 use {
     super::{
@@ -29,15 +29,15 @@ use {
     zeroize::{Zeroize, Zeroizing},
 };
 
-/// From a request's first byte to its last, and for taking a reply: who needs longer has stopped.
+/// The time that a client gets to finish a request that it has begun, or to read a reply.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 const STARTUP_CONNECTIONS_MAX: usize = 8;
 
-/// No method subscribes, but the library wants room for it.
+/// The size of the subscription buffer, which jsonrpsee requires although no method subscribes.
 const SUBSCRIPTION_MESSAGES: usize = 1;
 
-/// The socket file disappears when this is dropped.
+/// The running admin server. Dropping it removes the socket file.
 pub struct AdminServer {
     path: PathBuf,
     accepting: JoinHandle<()>,
@@ -130,7 +130,7 @@ async fn accept(listener: UnixListener, places: Arc<Places>, service: Arc<Servic
 }
 
 async fn serve(mut stream: UnixStream, place: &Place, service: Arc<Service>) -> std::io::Result<()> {
-    // Requests bring keys.
+    // Requests can contain keypairs, so both buffers are zeroed.
     let mut buffer = Buffer::default();
     let mut chunk = Zeroizing::new([0u8; 4096]);
     let mut begun: Option<Instant> = None;

@@ -1,5 +1,4 @@
-//! What a running validator says of itself: one immutable value, published by the role stage, read by the admin socket,
-//! health and `monitor`.
+//! The status of a running validator. The role stage publishes it for the admin socket, health checks and `monitor`.
 
 use {
     crate::{
@@ -19,7 +18,7 @@ use {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Role state, as STANDBY or ACTIVE.
+    /// The state of the role machine, such as STANDBY or ACTIVE.
     pub role: String,
     /// The identity this node shows in gossip at the moment.
     pub identity: String,
@@ -27,10 +26,10 @@ pub struct NodeStatus {
     pub pair_identity: Option<String>,
     pub vote_account: Option<String>,
     pub term: Option<u64>,
-    /// Highest slot frozen here, and the slot that voters with a third of the stake have reached.
+    /// The highest slot frozen here. `cluster_tip` is the higher of this and the slot a third of the stake has reached.
     pub tip: Slot,
     pub cluster_tip: Slot,
-    /// Nothing while this node does not know where the cluster is.
+    /// The distance to the cluster's tip, or `None` while that tip is unknown.
     pub slots_behind: Option<u64>,
     pub caught_up: bool,
     pub root: Slot,
@@ -39,13 +38,13 @@ pub struct NodeStatus {
     pub next_leader_slot: Option<Slot>,
     pub peers: usize,
     pub store: String,
-    /// Why nothing is signed on the store's word, if so.
+    /// The reason why the node distrusts the vote store and signs nothing, if it does.
     #[serde(default)]
     pub quarantine: Option<String>,
-    /// Why this node may not claim, by what the chain's root says of its vote account.
+    /// The reason why the rooted vote account prevents this node from claiming the identity, if it does.
     #[serde(default)]
     pub objection: Option<String>,
-    /// Whether the vote account's votes count; nothing under Tower BFT.
+    /// Says whether the vote account's votes count under Alpenglow. It is `None` under Tower BFT.
     #[serde(default)]
     pub standing: Option<StandingReport>,
     #[serde(default)]
@@ -53,30 +52,25 @@ pub struct NodeStatus {
     /// The newest sign that a second process uses this identity's keys with another store, while it is recent.
     #[serde(default)]
     pub twin: Option<TwinReport>,
-    /// The last takeover by this process, when there was one.
     pub last_handover: Option<HandoverReport>,
-    /// The last time this process stopped speaking for the identity, when there was one.
+    /// The last time that this process gave up the identity, if it has.
     #[serde(default)]
     pub last_step_down: Option<StepDownReport>,
-    /// How long votes take, the store apart.
+    /// The latency of votes, with the vote store's share shown separately.
     pub vote_path: VotePathReport,
-    /// Counters by name: what was received, dropped, refused.
+    /// The node's event counters by name, such as packets received or dropped.
     pub counters: BTreeMap<String, u64>,
     #[serde(default)]
     pub failover: FailoverStatus,
-    /// Lists what this node has found wrong with itself.
     #[serde(default)]
     pub problems: Vec<Problem>,
     /// Lists the disks that this node writes to, and etcd's quota.
     #[serde(default)]
     pub disks: Vec<DiskUsage>,
-    /// Describes the block engine, if one is configured.
     #[serde(default)]
     pub block_engine: Option<EngineStatus>,
-    /// Describes BAM, if it is configured.
     #[serde(default)]
     pub bam: Option<EngineStatus>,
-    /// Says what the blocks of this process have earned.
     #[serde(default)]
     pub earnings: EarningsReport,
     /// The version of this validator, and the commit that it was built from.
@@ -87,7 +81,6 @@ pub struct NodeStatus {
     /// Says whether the identity votes and makes its blocks, and whether the pair would survive the next failure.
     #[serde(default)]
     pub health: Health,
-    /// Lists the machines of the pair that are down.
     #[serde(default)]
     pub absent_machines: Vec<AbsentMachine>,
     /// Names the machine that votes, if this one knows it.
@@ -108,6 +101,7 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Returns the initial status of a node, with the role STARTING.
     pub fn starting(vault: &Vault) -> Self {
         Self {
             role: "STARTING".into(),
@@ -157,7 +151,7 @@ impl NodeStatus {
         matches!(self.role.as_str(), "HALT_LEAD" | "HALT_VOTE" | "LOCKED")
     }
 
-    /// Agave's names for the phases of a start (solana-core 4.4.0, validator.rs:ValidatorStartProgress).
+    /// Returns the start-up phase in the format of agave's `ValidatorStartProgress` (solana-core 4.4.0).
     pub fn start_progress(&self) -> Value {
         if let Some(AwaitedStake { slot, percent }) = &self.awaited_stake {
             json!({ "WaitingForSupermajority": { "slot": slot, "gossip_stake_percent": *percent as u64 } })
@@ -169,54 +163,54 @@ impl NodeStatus {
     }
 }
 
-/// The cluster is being restarted, and this much of its stake is there.
+/// The share of stake that is online while the node waits for a supermajority in a cluster restart.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct AwaitedStake {
-    /// The block that all begin with.
+    /// The slot from which the cluster restarts.
     pub slot: Slot,
     pub percent: f64,
 }
 
-/// Automatic failover on this node.
+/// The state of automatic failover on this node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FailoverStatus {
-    /// `--failover auto`.
+    /// True if the node runs with `--failover auto`.
     pub auto: bool,
-    /// "would promote …" or "would not promote: …".
+    /// Says whether this node would take over now, as "would promote …" or "would not promote: …".
     pub outlook: Option<String>,
-    /// Of the hour's budget.
+    /// The automatic takeovers that are left in the hourly budget.
     pub promotions_left: Option<usize>,
-    /// For how long the owner has been silent, as of the last look at the store.
+    /// The time for which the owner had been silent at the last read of the store.
     pub owner_silent_ms: Option<u64>,
 }
 
 /// A second process with this identity's keys and another store.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TwinReport {
-    /// What was seen of it, and what to do.
+    /// The evidence of the duplicate instance, and the remedy.
     pub reason: String,
     pub seconds_ago: u64,
 }
 
-/// What becomes of the vote account's votes under Alpenglow.
+/// Reports whether the vote account is admitted under Alpenglow, and whether its votes are rewarded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandingReport {
     pub epoch: u64,
-    /// They count in this epoch.
+    /// True if the account's votes count in this epoch.
     pub counts: bool,
     pub stake_lamports: u64,
-    /// Vote accounts that were admitted to this epoch.
+    /// The number of vote accounts that were admitted to this epoch.
     pub voters: usize,
-    /// The first epoch, this one or a later one, in which they do not count. As far ahead as anybody can tell.
+    /// The first epoch from this one on in which the votes will not count, if one is foreseeable.
     pub uncounted_from: Option<u64>,
     pub reason: Option<String>,
-    /// What helps when stakes are taken next. Those of the present epoch and the one after it are taken already.
+    /// The fix, which takes effect when epoch stakes are next computed. This epoch's and the next one's are final.
     pub remedy: Option<String>,
     pub next_failure: Option<TicketFailure>,
-    /// From an epoch on its votes count as another identity's (`vote-update-validator`).
+    /// A pending change of the vote account's identity (`vote-update-validator`).
     #[serde(default)]
     pub next_identity: Option<NextIdentity>,
-    /// Of the last hundred slots that were paid for.
+    /// The outcomes of our votes in the last 100 slots whose rewards are settled.
     #[serde(default)]
     pub recent: VoteFates,
 }
@@ -227,14 +221,14 @@ pub struct NextIdentity {
     pub from_epoch: u64,
 }
 
-/// What became of votes, as certificates and the final chain have it.
+/// Counts of our votes by outcome, according to certificates and the finalized chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoteFates {
-    /// In a certificate that decided about the slot.
+    /// Votes that are in the certificate that decided their slot.
     pub in_certificate: usize,
-    /// Others were enough for that, and it is paid all the same.
+    /// Votes that missed the deciding certificate, but were still rewarded.
     pub in_reward: usize,
-    /// Counted by nobody.
+    /// Votes that are in no certificate and earned no reward.
     pub lost: usize,
 }
 
@@ -246,17 +240,17 @@ impl VoteFates {
     }
 }
 
-/// Why the next admission would fail, in the words that agave's admin method has for it (solana-runtime 4.4.0 bank.rs: VATHealthError).
+/// The reason why the next admission would fail, as in agave's `VATHealthError` (solana-runtime 4.4.0, bank.rs).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TicketFailure {
     VoteAccountNotFound,
     #[serde(rename = "NoBLSPubkey")]
     NoBlsPubkey,
-    /// What it has, and what it needs.
+    /// The account's balance and the required balance, in lamports.
     InsufficientFundsInVoteAccount(u64, u64),
 }
 
-/// How a takeover went.
+/// The result and the timings of a change of identity.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct HandoverReport {
     pub identity: String,
@@ -264,20 +258,20 @@ pub struct HandoverReport {
     pub role: String,
     pub term: Option<u64>,
     pub last_vote_slot: Option<Slot>,
-    /// When it was asked for (Unix nanoseconds; information only).
+    /// The time of the request, for information only.
     pub requested_unix_nanos: u64,
-    /// When the store's word that the claim is durable arrived here; nothing when no claim was made.
+    /// The time at which the store confirmed the claim as durable, or `None` if no claim was made.
     #[serde(default)]
     pub claimed_unix_nanos: Option<u64>,
-    /// From the request until this node may vote and lead.
+    /// The time from the request until this node could vote and lead.
     pub ms: f64,
     pub phases_ms: BTreeMap<String, f64>,
-    /// Blocks between the adopted tower's last vote and this node's tip: what the identity has not voted on yet.
+    /// The blocks between the adopted last vote and this node's tip, on which the identity has not voted yet.
     pub slots_missed: u64,
-    /// After stepping down, the path of the current vote history or tower file for agave.
+    /// The path of the vote history or tower file that was written for agave after stepping down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vote_file: Option<String>,
-    /// Why a pair could not write that file. Its votes are safe in etcd.
+    /// The reason why a pair could not write `vote_file`. Its votes are safe in etcd.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -290,12 +284,11 @@ pub struct ImportReport {
     pub term: u64,
 }
 
-/// How this process stopped speaking for the identity.
+/// Says when and why this process gave up the identity.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StepDownReport {
-    /// The term that ended.
     pub term: Option<u64>,
     pub why: String,
-    /// From this moment on every signature for the identity fails (Unix nanoseconds).
+    /// The time from which every attempt to sign for the identity fails.
     pub locked_unix_nanos: u64,
 }

@@ -1,4 +1,4 @@
-//! A server and clients over a real Unix socket.
+//! Tests the admin server and its clients over a real Unix socket.
 
 use {
     super::{client::AdminClient, *},
@@ -21,7 +21,7 @@ use {
     tempfile::TempDir,
 };
 
-/// A validator that is nothing but its admin socket; its role stage takes over for any key but this one.
+/// The seed of the only key for which the mock role stage refuses to take over.
 const JUNK: u8 = 66;
 
 struct Bench {
@@ -194,7 +194,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
     assert!(failure.contains("stopping"), "{failure}");
 }
 
-/// What agave's own client sends and expects (admin_rpc_service.rs, jsonrpc-core-client).
+/// Checks the requests and replies of agave's own client (admin_rpc_service.rs, jsonrpc-core-client).
 #[test]
 fn agaves_methods_answer_in_agaves_shapes() {
     let bench = Bench::new();
@@ -261,7 +261,7 @@ fn authorized_voters_come_and_go() {
     bench.call("addAuthorizedVoter", json!([path]));
     bench.call("addAuthorizedVoterFromBytes", json!([key(9).to_bytes().to_vec()]));
     assert_eq!(bench.vault.voters(), [key(8).pubkey(), key(9).pubkey()]);
-    // Word for word: tools look for it.
+    // Tools match on this exact text.
     let again = json!({ "jsonrpc": "2.0", "id": 1, "method": "addAuthorizedVoter", "params": [path] }).to_string();
     let error = &bench.raw(again.as_bytes(), 1)[0]["error"];
     assert_eq!((&error["code"], &error["message"]), (&json!(-32602), &json!("Authorized voter already present")));
@@ -297,7 +297,7 @@ fn admission_tickets_are_told_in_agaves_words() {
     assert_eq!(bench.call("validatorAdmissionTicketStatus", json!([])), expected);
 }
 
-/// Those of agave-validator 4.4.0, src/admin_rpc_service.rs:AdminRpc, that this node has no use for.
+/// Covers the methods of agave 4.4.0's `AdminRpc` that Tandem does not support.
 #[test]
 fn what_agave_can_do_and_this_node_cannot_is_answered_with_the_reason() {
     let bench = Bench::new();
@@ -321,7 +321,7 @@ fn what_agave_can_do_and_this_node_cannot_is_answered_with_the_reason() {
     }
 }
 
-/// jsonrpc-ipc-server with `Separator::Empty`: requests one after another, one line a reply, in order.
+/// Checks agave's framing (jsonrpc-ipc-server with `Separator::Empty`): each reply is one line, in request order.
 #[test]
 fn requests_need_no_separator_and_may_come_in_pieces() {
     let bench = Bench::new();

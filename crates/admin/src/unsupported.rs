@@ -1,4 +1,4 @@
-//! What agave's admin socket can do and this node's cannot. Tools written for agave get the reason, and not "method not found".
+//! The admin methods of agave that Tandem lacks. Callers get the reason instead of "method not found".
 
 use {
     crate::methods::{AdminContext, AdminError, Reply},
@@ -7,7 +7,7 @@ use {
     tandem_env::exit::Status,
 };
 
-/// Of one thing that cannot be done: agave's methods for it, the command's name, why, and what to do.
+/// One unsupported agave command, with its admin methods, the reason and the alternative.
 pub struct Unsupported {
     methods: &'static [&'static str],
     pub command: &'static str,
@@ -66,7 +66,7 @@ pub const UNSUPPORTED: &[Unsupported] = &[
     },
 ];
 
-/// Every method of `UNSUPPORTED` answers with its refusal; the two that only ask say that there is nothing.
+/// Registers a refusal for each method in `UNSUPPORTED`, and empty lists for the two read-only methods.
 pub fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
     module.register_method("listPlugins", |_, _, _| -> Reply<Value> { Ok(json!([])) })?;
     module.register_method("repairWhitelist", |_, _, _| -> Reply<Value> { Ok(json!({ "whitelist": [] })) })?;

@@ -35,7 +35,6 @@ pub fn account_of(json: &Value) -> Result<Account, String> {
     Ok(Account { lamports, data, owner, executable: json["executable"] == true, rent_epoch })
 }
 
-/// An account has at most this much data.
 pub const ACCOUNT_BYTES_MAX: u64 = 10 << 20;
 /// Decoding takes quadratic time, and JSON-RPC gives at most 128 bytes in base58.
 const BASE58_CHARACTERS_MAX: usize = 10_000;

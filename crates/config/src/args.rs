@@ -155,8 +155,8 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// What to run the validator with, when that is what was asked for. `Err`: flags before the word `run`, which would
-    /// otherwise be silently forgotten.
+    /// Returns the flags for running the validator, or `None` for another command.
+    /// Flags before the word `run` are an error, because they would be silently ignored.
     pub fn run_args(&self) -> Result<Option<&RunArgs>, clap::Error> {
         // `--config` is global, so it may stand on either side of the word.
         let no_flags = || RunArgs { config: self.run.config.clone(), ..Cli::parse_from(["validator"]).run };

@@ -52,12 +52,11 @@ use {
 
 const LEDGER: &str = "ledger";
 
-/// One flag of the file.
+/// One flag from a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting {
-    /// The flag's name.
     pub name: String,
-    /// As they would stand on a command line.
+    /// The flag and its values as command-line arguments.
     pub words: Vec<OsString>,
     pub file: PathBuf,
     pub line: usize,
@@ -91,7 +90,7 @@ pub fn expand_at(words: Vec<OsString>, home: Option<&str>) -> Result<Vec<OsStrin
     Ok(expansion.words)
 }
 
-/// Flags may be given to the program, or to a command of it.
+/// Returns the innermost subcommand and its matches, or the program's own if there is no subcommand.
 fn innermost(mut command: Command, mut matches: &ArgMatches) -> (Command, &ArgMatches) {
     command.build();
     while let Some((name, inner)) = matches.subcommand() {
@@ -179,13 +178,13 @@ fn parse(file: &Path, text: &str, home: Option<&str>, command: &Command) -> Resu
     Ok(settings)
 }
 
-/// By any of its names.
+/// Finds a flag by its long name or an alias.
 fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     let is_it = |arg: &&Arg| {
         let aliases = arg.get_all_aliases().unwrap_or_default();
         arg.get_long() == Some(name) || aliases.contains(&name)
     };
-    // A file that names another file says nothing more than the command line could.
+    // A TOML file may not set `config`: the command line could name that other file directly.
     command.get_arguments().find(is_it).filter(|arg| !["config", "help", "version"].contains(&arg.get_id().as_str()))
 }
 
@@ -204,7 +203,7 @@ fn nearest_flag(name: &str) -> Option<String> {
     }
 }
 
-/// `Err`: why this value cannot be the flag's.
+/// Converts a TOML value into command-line arguments, or says why it does not fit the flag.
 fn words_of(arg: &Arg, long: &str, value: &DeValue<'_>, home: Option<&str>) -> Result<Vec<OsString>, String> {
     let is_switch = matches!(arg.get_action(), ArgAction::SetTrue);
     let may_be_empty = arg.get_num_args().is_some_and(|range| range.min_values() == 0);
@@ -220,7 +219,7 @@ fn words_of(arg: &Arg, long: &str, value: &DeValue<'_>, home: Option<&str>) -> R
     }
 }
 
-/// As far as it can be said of one flag by itself.
+/// Validates one flag's values with clap, ignoring its relations to other flags.
 fn accepted(command: &Command, words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     let alone = command.clone().no_binary_name(true).try_get_matches_from(&words);
     match alone.err().filter(|error| matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation)) {

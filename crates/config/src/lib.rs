@@ -1,8 +1,7 @@
-//! The validator's command line, and the files that can stand for it.
-//! Owns: every flag and command; TOML files, start scripts and units.   Never knows: what a command does.
-//! In: words and files.  Out: `args::Cli`.  Invariant: a script is read and never run.
-//! Read first: `args.rs`, then `flags_file.rs`.
-//! Must match: the flags of agave-validator 2.3 to 4.5.
+//! Defines the validator's command line (`args::Cli`), and reads flags from TOML files, start scripts and systemd
+//! units. The flags must match those of agave-validator 2.3 to 4.5. The commands are implemented elsewhere.
+//!
+//! A start script is only read, and never run. Read `args.rs` first, then `flags_file.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,11 +1,9 @@
-//! Tells people of changes of the health verdict and of the owner: in the log, in a chat, by PagerDuty, a webhook or a
-//! command. It also pings a heartbeat URL.
-//! Owns: when a message is due, which machine sends it, each service's format and limits.
-//! Never knows: what a health check means.
-//! In: the node's published status.  Out: requests, and each receiver's `Delivery`, which the other machine reads.
-//! Invariant: only this crate's own threads wait for a receiver, and no error text contains a token.
-//! Read first: `outbox.rs`, then `services.rs`.
-//! Must match: the environment variables of agave-watchtower.
+//! Sends notifications when the health verdict or the owner changes: to the log, a chat, PagerDuty, a webhook or a
+//! command. It also pings a heartbeat URL, and accepts agave-watchtower's environment variables. The two machines share
+//! each receiver's `Delivery`, so that only one of them sends a message.
+//!
+//! Only this crate's own threads wait for a receiver, and no error text contains a token.
+//! Read `outbox.rs` first, then `services.rs`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod command;

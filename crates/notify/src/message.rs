@@ -22,7 +22,6 @@ pub struct Message {
     /// Names the checks that have not changed and are not green.
     pub still_failing: Vec<String>,
     pub owner_change: Option<OwnerChange>,
-    /// Is true for the message of `validator notify test`.
     pub is_test: bool,
 }
 

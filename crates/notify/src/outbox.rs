@@ -19,11 +19,11 @@ pub(crate) struct View<'a> {
     pub header: Message,
     pub checks: Vec<&'a Check>,
     pub owner: Option<&'a OwnerReport>,
-    /// Is `None` until it is known whether another machine runs.
+    /// The other machines' deliveries, or `None` until it is known whether another machine runs.
     pub others: Option<&'a OtherDeliveries>,
 }
 
-/// All times count from the same arbitrary moment.
+/// The sending state for one receiver. All times count from the same arbitrary moment.
 pub(crate) struct Outbox {
     pub delivery: Delivery,
     differs_since: Option<Duration>,

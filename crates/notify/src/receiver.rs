@@ -115,7 +115,7 @@ fn given(setting: &Option<String>) -> Option<&str> {
     setting.as_deref().map(str::trim).filter(|text| !text.is_empty())
 }
 
-/// The error never repeats the URL, because it contains a token.
+/// Validates a receiver's URL. The error never repeats it, because it contains a token.
 fn checked_url(url: &str, flag: &str) -> Result<String, String> {
     let parsed = url.parse::<ureq::http::Uri>().ok().filter(|uri| uri.host().is_some_and(|host| !host.is_empty()));
     match parsed.as_ref().and_then(|uri| uri.scheme_str()) {
@@ -154,7 +154,7 @@ impl Receiver {
         }
     }
 
-    /// A service may repeat a part of the request in its answer, also with other escapes.
+    /// Removes tokens from a service's answer, which may repeat parts of the request with other escapes.
     fn without_secrets(&self, text: &str) -> String {
         let parts = self.secret().split(|sign: char| !sign.is_alphanumeric() && !"-_".contains(sign));
         let hidden = parts

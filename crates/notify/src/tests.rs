@@ -20,7 +20,6 @@ fn stand_in() -> StandIn {
     StandIn::start(Ipv4Addr::LOCALHOST.into()).unwrap()
 }
 
-/// Returns all receivers that use HTTP.
 fn receivers(base: &str) -> Vec<Receiver> {
     let url = |name: &str| Some(format!("{base}/{name}/{TOKEN}"));
     let settings = Settings {

@@ -1,4 +1,4 @@
-//! `validator certs`: the certificates that etcd and the validators of a pair show each other.
+//! `validator certs`: manages the certificates for mutual TLS between etcd and the validators of a pair.
 
 mod init;
 mod renew;
@@ -26,20 +26,19 @@ pub fn certs(command: &CertsCommand) -> Result<(), Failure> {
     }
 }
 
-/// Certificate and key of a name.
+/// Returns the paths of the certificate and the key called `name`.
 fn files(dir: &Path, name: &str) -> [PathBuf; 2] {
     [dir.join(format!("{name}.pem")), dir.join(format!("{name}-key.pem"))]
 }
 
-/// The key first: a certificate without its key is what readers must never find for long, and they keep the old pair
-/// until both fit.
+/// Writes the key and then the certificate, so the key is never missing. Readers keep the old pair until both match.
 fn write_pair(dir: &Path, name: &str, issued: &Issued) -> Result<(), Failure> {
     let [certificate, key] = files(dir, name);
     write(&key, &issued.key)?;
     write(&certificate, &issued.certificate)
 }
 
-/// Whole or not at all, readable by its owner only.
+/// Writes a file atomically, readable only by its owner.
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     write_durably(path, text.as_bytes()).map_err(|error| Failure::caused(Status::Failed, &error))
 }

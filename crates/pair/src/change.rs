@@ -32,7 +32,6 @@ pub struct Change<'a> {
     pub left_to_others: Vec<Step>,
     has_history: bool,
     votes_lost_since: Option<Instant>,
-    /// Holds the last time at which a validator was starting.
     starting_at: Option<Instant>,
 }
 

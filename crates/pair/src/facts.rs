@@ -25,7 +25,7 @@ pub struct Facts {
     /// Identifies the installed package, unless there is none or it is half installed.
     pub package: Option<String>,
     pub report: Option<Report>,
-    /// Says why there is no report.
+    /// The reason why the validator gave no status report.
     pub silence: String,
 }
 
@@ -34,11 +34,11 @@ pub struct Facts {
 pub struct Unit {
     pub is_running: bool,
     pub is_enabled: bool,
-    /// Is true if it has been installed, and never started.
+    /// True if the service is installed but was never started.
     pub is_new: bool,
     /// Identifies one run of the service.
     pub invocation: String,
-    /// Lists its files that have changed since that run began.
+    /// The service's files that have changed since it last started.
     pub newer: Vec<String>,
 }
 

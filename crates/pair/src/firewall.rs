@@ -12,7 +12,7 @@ pub(crate) const HEADER: &str = "# Written by Tandem. `validator pair apply --fi
 /// The hosts of a pair.
 pub struct Hosts<'a> {
     pub validators: &'a [&'a str],
-    /// Is empty if the pair uses an etcd of the operator's.
+    /// The hosts of etcd's members, or none if the operator manages etcd.
     pub members: &'a [&'a str],
 }
 

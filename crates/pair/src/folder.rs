@@ -30,7 +30,7 @@ pub struct Folder {
 pub struct Machine {
     /// `primary`, `secondary` or `third`, which is also the name of its subfolder.
     pub name: String,
-    /// The argument for ssh.
+    /// The ssh destination, as `USER@HOST`.
     pub place: String,
     /// Holds the variables of its `etcd/default`, unless the pair uses an etcd of the operator's.
     pub etcd: Option<Settings>,
@@ -262,13 +262,13 @@ impl MachineFile {
     }
 }
 
-/// Each line has a machine's name and its argument for ssh.
+/// The file that lists each machine's name and ssh destination.
 pub const MACHINES: &str = "machines";
 /// Has the same form, for the machines that an unfinished `replace` takes out.
 pub const RETIRED: &str = "retired";
 /// Marks a machine's subfolder after a rescue, and a line of `retired` whose machine must not be contacted.
 pub const LOST: &str = "lost";
-/// Exists while a rescue is unfinished.
+/// The file that exists while a rescue is unfinished.
 pub const RESCUE: &str = "rescue.json";
 pub const FIREWALL: &str = "nftables.conf";
 pub const ETCD_SETTINGS: &str = "/etc/default/etcd";

@@ -1,8 +1,7 @@
-//! Looks after a pair from the operator's workstation: the commands of `validator pair` and `validator certs`.
-//! Owns: the pair's folder, the plan of a change, ssh.   Never knows: how a validator votes.
-//! In: the folder, and facts from each machine.  Out: one step at a time.
-//! Invariant: no step costs etcd's quorum or the votes, and each follows from the present facts, so a run can resume.
-//! Read first: `plan.rs` (pure), then `change.rs`; the machines' side is `packaging/pair/agent.sh`.
+//! Implements `validator pair` and `validator certs`, which manage a pair over ssh from the operator's workstation.
+//!
+//! No step costs etcd's quorum or stops the votes. Each follows from the machines' current state, so a run can resume.
+//! Read `plan.rs` first, then `change.rs`. The machines run `packaging/pair/agent.sh`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -32,7 +32,7 @@ pub struct Remote {
     /// The process and the files for which `changes` holds.
     changes_of: Option<(String, BTreeMap<String, String>)>,
     pub etcd: Option<EtcdKv>,
-    /// Is present if this machine's member is part of a quorum.
+    /// etcd's membership as this machine's member sees it, if that member is part of a quorum.
     pub view: Option<MemberView>,
 }
 

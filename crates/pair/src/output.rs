@@ -20,7 +20,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// With `is_json`, progress goes to standard error, and standard output gets one JSON object at the end.
+    /// Creates the printer. With `is_json`, progress goes to stderr, and stdout gets one JSON object at the end.
     pub fn new(is_json: bool) -> Self {
         Self { is_json, result: Map::new(), heading: None, waited_at: None }
     }

@@ -8,11 +8,11 @@ mod etcd;
 mod tests;
 mod validators;
 
-/// All that the plan depends on.
+/// The observed state of the machines and of etcd, from which the next step is planned.
 #[derive(Clone, PartialEq, Debug)]
 pub struct State {
     pub machines: Vec<Machine>,
-    /// Is `None` if no member answers as part of a quorum, or if the pair uses an etcd of the operator's.
+    /// etcd's members, or `None` if none answers as part of a quorum or the operator manages etcd.
     pub members: Option<Vec<Member>>,
     pub votes: Votes,
     pub scope: Scope,
@@ -26,7 +26,7 @@ pub struct State {
 pub enum Scope {
     /// `pair/install` restarts no validator, and waits for none.
     Install,
-    /// Like `Install`, but with another certificate authority, so all members restart at once and the votes pause.
+    /// An install with a new certificate authority, so all etcd members restart at once and the votes pause.
     Reinstall,
     Apply,
 }
@@ -78,13 +78,13 @@ pub struct Validator {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Role {
     Owner,
-    /// It stands by, and could take over now.
+    /// The validator stands by, and could take over now.
     Ready,
-    /// It starts or catches up, which can take hours.
+    /// The validator is starting or catching up, which can take hours.
     Starting(String),
-    /// It takes the identity or gives it up, and must not be disturbed.
+    /// The validator is taking over or stepping down, and must not be disturbed.
     Changing,
-    /// It could not take over, for this reason.
+    /// The validator could not take over, for this reason.
     Unfit(String),
 }
 
@@ -92,7 +92,7 @@ pub enum Role {
 pub struct Member {
     pub id: u64,
     pub label: String,
-    /// The machine on which it runs, if that is known.
+    /// The index of the machine on which this etcd member runs, if known.
     pub machine: Option<usize>,
     pub is_learner: bool,
     pub has_started: bool,
@@ -105,7 +105,7 @@ pub struct Member {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Votes {
     Count,
-    /// The owner is too new for the chain to tell.
+    /// The owner took over too recently for its votes to be on chain.
     Unproven,
     Lost,
     /// An operator has asked for silence, or no vote could count on any machine.
@@ -269,5 +269,5 @@ impl Step {
     }
 }
 
-/// This is several times the longest plan for three machines and their replacements.
+/// The bound on planning rounds, several times the longest plan for three machines and their replacements.
 const ROUNDS_MAX: usize = 200;

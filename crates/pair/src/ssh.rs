@@ -162,6 +162,6 @@ exec sudo -k -S -p 'tandem-login password
 ' -- sh -c "$shell" 2>&1"#;
 const MACHINE: &str = include_str!("../../../packaging/pair/machine");
 const AGENT: &str = include_str!("../../../packaging/pair/agent.sh");
-/// ssh itself may ask a question at the terminal meanwhile.
+/// The timeout of a login, during which ssh may prompt at the terminal.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(180);
 const LINE_BYTES_MAX: u64 = 32 << 20;

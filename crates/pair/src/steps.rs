@@ -282,5 +282,5 @@ pub fn take_over(remote: &mut Remote) -> Result<(), Failure> {
 const DIAL_TIME_MAX: Duration = Duration::from_secs(4);
 const RETRY_EVERY: Duration = Duration::from_millis(700);
 const RETRY_MAX: Duration = Duration::from_secs(120);
-/// Without a tower, a takeover under Tower BFT waits for 512 slots.
+/// The timeout of a takeover, which waits 512 slots under Tower BFT if no tower is stored.
 const TAKEOVER_TIME_MAX: Duration = Duration::from_secs(900);

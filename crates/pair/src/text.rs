@@ -9,7 +9,6 @@ use {
     },
 };
 
-/// The settings of one file, by name.
 pub type Settings = BTreeMap<String, String>;
 
 /// Returns the variables of a file in the form of systemd's `EnvironmentFile`.

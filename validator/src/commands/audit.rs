@@ -1,4 +1,4 @@
-//! `validator audit`: judges what was released, with the witness's own rules.
+//! `validator audit`: checks sent votes and shreds for conflicts, with the auditor's independent rules.
 
 use {
     super::read_keypair,
@@ -10,6 +10,7 @@ use {
     tandem_witness::{Input, Judge, Verdict},
 };
 
+/// Audits the input files. Fails on a conflict, on unreadable records, or if there is nothing to check.
 pub fn audit(args: &AuditArgs) -> Result<(), Failure> {
     let identities = args.identity.iter().map(|text| identity_of(text).map(|identity| identity.to_bytes()));
     let mut judge = Judge::of_identities(identities.collect::<Result<_, _>>()?).for_several_validators();

@@ -1,4 +1,4 @@
-//! `validator authorized-voter add|remove-all`.
+//! `validator authorized-voter`: changes the vote signing keys of a running validator.
 
 use {
     super::keypair_from,
@@ -10,6 +10,7 @@ use {
     tandem_types::Signer,
 };
 
+/// Adds one authorized voter, or removes all, through the admin socket.
 pub fn authorized_voter(ledger: &Path, command: &AuthorizedVoterCommand) -> Result<(), Failure> {
     match command {
         AuthorizedVoterCommand::Add { keypair } => {
@@ -29,7 +30,7 @@ pub fn authorized_voter(ledger: &Path, command: &AuthorizedVoterCommand) -> Resu
     }
 }
 
-/// An owner without a voter's key is on its way out.
+/// Returns a warning if this node is the owner, because it steps down soon after losing its voter keys.
 fn what_follows(status: &NodeStatus) -> Option<String> {
     let term = status.term?;
     Some(format!(

@@ -1,4 +1,4 @@
-//! `validator ledger check-accounts`: whether what a stopped node has on disk is what its last root had.
+//! `validator ledger check-accounts`: verifies a stopped node's accounts on disk against its last root.
 
 use {
     crate::args::CheckAccountsArgs,
@@ -10,7 +10,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Shows on standard error how far it is, and on standard output what was found.
+/// Verifies the accounts folder. Prints progress to standard error, and the result to standard output.
 pub fn check_accounts(ledger: &Path, args: &CheckAccountsArgs) -> Result<(), Failure> {
     let folder = args.accounts.clone().unwrap_or_else(|| ledger.join("accounts"));
     let started = Instant::now();

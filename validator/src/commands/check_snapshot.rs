@@ -1,4 +1,4 @@
-//! `validator ledger check-snapshot`: whether a validator could start from these archives, found out by doing it.
+//! `validator ledger check-snapshot`: loads snapshot archives to check that a validator could start from them.
 
 use {
     crate::args::CheckSnapshotArgs,
@@ -14,6 +14,7 @@ use {
     tandem_state::{scratch_accounts, scratch_failure},
 };
 
+/// Loads the snapshot and prints its bank's state. Fails if it is damaged or its chain is unsupported.
 pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Failure> {
     let source = source(&args.archives)?;
     let genesis_path = args.genesis.as_deref().unwrap_or(ledger);
@@ -52,7 +53,7 @@ pub fn check_snapshot(ledger: &Path, args: &CheckSnapshotArgs) -> Result<(), Fai
     refusal.map_or(Ok(()), Err)
 }
 
-/// On standard error: loading may take minutes.
+/// Returns a callback that prints the loading progress to standard error every two seconds.
 pub fn say_now_and_then() -> impl FnMut(Progress) {
     let started = Instant::now();
     let mut said = started;
@@ -64,7 +65,7 @@ pub fn say_now_and_then() -> impl FnMut(Progress) {
     }
 }
 
-/// A full archive, with its increment behind it if there is one; or the newest state in a folder.
+/// Resolves the arguments to a full and an optional incremental archive. A folder means its newest snapshot.
 pub fn source(archives: &[PathBuf]) -> Result<Source, Failure> {
     match archives {
         [folder] if folder.is_dir() => {

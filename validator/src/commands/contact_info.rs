@@ -1,4 +1,4 @@
-//! `validator contact-info`.
+//! The command `validator contact-info`.
 
 use {
     crate::args::OutputFormat,
@@ -8,6 +8,7 @@ use {
     tandem_env::exit::Failure,
 };
 
+/// Prints the identity and the addresses that the running validator announces in gossip.
 pub fn contact_info(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
     let contact: Value = AdminClient::connect(ledger)?.call("contactInfo", json!([]))?;
     if format.json() {

@@ -1,4 +1,4 @@
-//! `validator ledger create-snapshot`: an archive that another node can start from.
+//! `validator ledger create-snapshot`: writes a snapshot archive that another node can start from.
 
 use {
     crate::args::CreateSnapshotArgs,
@@ -13,7 +13,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Shows on standard error how far it is, and on standard output what was made.
+/// Creates the snapshot. Prints progress to standard error, and the result to standard output.
 pub fn create_snapshot(ledger: &Path, args: &CreateSnapshotArgs) -> Result<(), Failure> {
     let snapshots = args.snapshots.as_deref().unwrap_or(ledger);
     let changes = RestartChanges {

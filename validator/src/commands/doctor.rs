@@ -1,5 +1,5 @@
-//! `validator doctor`: is everything as a failover needs it? One finding after the other; a thing that is missing is a
-//! finding, never a reason to stop looking. Changes nothing.
+//! `validator doctor`: checks that this machine is ready for failover, and changes nothing.
+//! Anything that is missing becomes a finding, and the remaining checks still run.
 
 mod chain;
 mod disks;
@@ -22,13 +22,14 @@ use {
     tandem_genesis::{ARCHIVE_FILE, GENESIS_FILE},
 };
 
-/// What is looked at.
+/// The ledger folder, flags and RPC node that `doctor` checks.
 struct Patient<'a> {
     ledger: PathBuf,
     run: RunArgs,
     url: Option<&'a str>,
 }
 
+/// Runs all checks and prints the findings. Fails if any check fails.
 pub fn doctor(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
     finding::report(&examine(ledger, args)?, args.format.json())
 }
@@ -50,7 +51,7 @@ pub fn check_starting_pair(ledger: &Path, args: &DoctorArgs) -> Result<(), Failu
     finding::report(&findings, args.format.json())
 }
 
-/// All findings of this machine.
+/// Runs all checks of this machine, and returns the findings.
 pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure> {
     let ledger = std::path::absolute(ledger)
         .map_err(|error| Failure::usage(format!("--ledger {}: {error}", ledger.display())))?;

@@ -1,4 +1,4 @@
-//! `validator exit`: as agave's, it waits for a restart window first unless it is forced.
+//! The command `validator exit`.
 
 use {
     super::wait_for_restart_window,
@@ -9,6 +9,7 @@ use {
     tandem_env::exit::{Failure, Status},
 };
 
+/// Asks the validator to exit. Like agave, it first waits for a restart window unless `--force` is given.
 pub fn exit(ledger: &Path, args: &ExitArgs) -> Result<(), Failure> {
     if !args.force {
         wait_for_restart_window(ledger, &args.window)?;
@@ -27,5 +28,5 @@ pub fn exit(ledger: &Path, args: &ExitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Releasing the identity and ending the stages takes a second or two.
+/// The longest wait for the exit. Releasing the identity and stopping the stages normally takes a second or two.
 const END_TIME_MAX: Duration = Duration::from_secs(60);

@@ -21,6 +21,7 @@ use {
     tandem_types::{Pubkey, Signer, UnixMillis},
 };
 
+/// Runs a subcommand of `validator failover`.
 pub fn failover(ledger: &Path, command: &FailoverCommand) -> Result<(), Failure> {
     match command {
         FailoverCommand::Status(args) => show::status(ledger, args),
@@ -33,13 +34,13 @@ pub fn failover(ledger: &Path, command: &FailoverCommand) -> Result<(), Failure>
     }
 }
 
-/// Whom a command asks.
+/// The source of a failover command's data: the running validator, or etcd directly.
 enum Source {
     Node(AdminClient),
     Store(Desk),
 }
 
-/// The running validator if there is one.
+/// Connects to the running validator, or to etcd if none is running.
 fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
     let no_node = match AdminClient::connect(ledger) {
         Ok(client) => match StartupReport::ask(ledger) {
@@ -79,7 +80,7 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
     Ok(Source::Store(Desk { kv, genesis_hash: genesis.hash, chain: None, whose, vote_account: None, host }))
 }
 
-/// An address, or a keypair file whose public half is meant.
+/// Parses an address, or reads the public key of a keypair file.
 fn address_of(text: &str) -> Result<Pubkey, Failure> {
     match text.parse() {
         Ok(address) => Ok(address),
@@ -96,7 +97,7 @@ fn or_none(slot: Option<u64>) -> String {
     slot.map_or("none".to_owned(), |slot| slot.to_string())
 }
 
-/// As `2026-01-31 12:00:05Z`: days by the civil calendar.
+/// Formats a time in UTC, such as `2026-01-31 12:00:05Z`.
 pub fn date(at: UnixMillis) -> String {
     let seconds = at.0 / 1_000;
     let (days, second) = (seconds / 86_400, seconds % 86_400);

@@ -1,4 +1,4 @@
-//! `validator features`: the feature gates of a cluster, who has their rules, and whether this version can follow it.
+//! `validator features`: lists a cluster's feature gates, and says whether this version supports them.
 
 mod wiki;
 
@@ -14,7 +14,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Prints them all. An error where this version cannot follow.
+/// Prints all feature gates, and fails if this version cannot follow the cluster.
 pub fn features(ledger: &Path, args: &FeaturesArgs) -> Result<(), Failure> {
     let plans = wiki::Plans::read(args.schedule.as_deref(), args.version_floor.as_deref())?;
     let settings = crate::config::features(&args.features)?;
@@ -38,7 +38,7 @@ pub fn features(ledger: &Path, args: &FeaturesArgs) -> Result<(), Failure> {
     verdict.and_then(|()| plans.judge())
 }
 
-/// What is not known to be a gate of the cluster is shown, and decides nothing.
+/// Fails for an unsupported gate. Unknown pending accounts are ignored, because they may not be real gates.
 fn judge(gates: &Gates) -> Result<(), Failure> {
     let is_older = gates.foreign().any(GateAccount::is_of_older_genesis);
     let remedy = if is_older {
@@ -96,7 +96,7 @@ fn to_json(gates: &Gates, failure: Option<&Failure>) -> Value {
     })
 }
 
-/// Who has the rules.
+/// Returns the label that says whether and where this version implements the gate.
 fn who(account: &GateAccount) -> &'static str {
     match account.gate.map(|gate| gate.rules) {
         Some(Rules::Engine) => "known",

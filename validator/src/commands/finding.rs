@@ -1,4 +1,4 @@
-//! What a checking command found: one fact, a verdict, why, and the command that mends it.
+//! The findings of commands such as `doctor`. Each has a fact, a verdict, a reason and a fix.
 
 use {serde::Serialize, serde_json::json, std::fmt::Display, tandem_env::exit::Failure};
 
@@ -12,26 +12,29 @@ pub enum Verdict {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
-    /// What was looked at, as `certificate certs/validator.pem`.
+    /// The thing that was checked, such as `certificate certs/validator.pem`.
     pub subject: String,
     pub verdict: Verdict,
-    /// What is there.
+    /// The state that the check observed.
     pub fact: String,
-    /// Why that is not well.
+    /// The reason why the observed state is a problem.
     pub reason: Option<String>,
-    /// The command or the change that mends it.
+    /// The command or change that fixes the problem.
     pub remedy: Option<String>,
 }
 
 impl Finding {
+    /// Creates the finding of a passed check.
     pub fn ok(subject: impl Display, fact: impl Display) -> Self {
         Self::new(Verdict::Ok, subject, fact)
     }
 
+    /// Creates a warning, which does not change the exit status.
     pub fn warn(subject: impl Display, fact: impl Display, reason: impl Display, remedy: impl Display) -> Self {
         Self::new(Verdict::Warn, subject, fact).because(reason, remedy)
     }
 
+    /// Creates a finding that makes the command fail.
     pub fn fail(subject: impl Display, fact: impl Display, reason: impl Display, remedy: impl Display) -> Self {
         Self::new(Verdict::Fail, subject, fact).because(reason, remedy)
     }
@@ -49,7 +52,7 @@ fn one_line(text: &str) -> String {
     text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
-/// Prints all findings; an error when one of them is a failure.
+/// Prints all findings, and returns an error if any is a failure.
 pub fn report(findings: &[Finding], as_json: bool) -> Result<(), Failure> {
     let count = |verdict| findings.iter().filter(|finding| finding.verdict == verdict).count();
     let (ok, warned, failed) = (count(Verdict::Ok), count(Verdict::Warn), count(Verdict::Fail));

@@ -1,4 +1,4 @@
-//! The feature accounts of a cluster, as a node of it shows them by JSON-RPC.
+//! Reads a cluster's feature accounts over JSON-RPC.
 
 use {
     base64::{Engine, prelude::BASE64_STANDARD},
@@ -9,9 +9,9 @@ use {
 };
 
 pub struct Gates {
-    /// By the slot that activated each; those that wait come last.
+    /// The feature accounts, sorted by activation slot, with the pending ones last.
     pub accounts: Vec<GateAccount>,
-    /// Of the node that was asked.
+    /// The RPC node's confirmed slot.
     pub slot: Slot,
     pub schedule: EpochSchedule,
 }
@@ -30,23 +30,23 @@ impl Gates {
         Ok(Self { accounts, slot, schedule })
     }
 
-    /// In which a gate that waits can begin.
+    /// Returns the next epoch, in which pending gates can activate.
     pub fn next_epoch(&self) -> Epoch {
         self.schedule.get_epoch(self.slot) + 1
     }
 
-    /// Active, and this version lacks their rules.
+    /// Returns the active gates that this version does not implement.
     pub fn foreign(&self) -> impl Iterator<Item = &GateAccount> {
         self.accounts.iter().filter(|gate| gate.activated_at.is_some() && gate.lacks_rules())
     }
 
-    /// With the next epoch begin rules by which this version cannot go on: they, and the slot.
+    /// Returns the next epoch's first slot and the pending gates that will stop this version there, if any.
     pub fn end(&self) -> Option<(Slot, Vec<&GateAccount>)> {
         let gates: Vec<&GateAccount> = self.accounts.iter().filter(|gate| gate.ends_us()).collect();
         (!gates.is_empty()).then(|| (self.schedule.get_first_slot_in_epoch(self.next_epoch()), gates))
     }
 
-    /// What helps, where nothing but the change to Alpenglow stands in the way: no upgrade does.
+    /// Returns advice if the only obstacle is the migration to Alpenglow, which no upgrade solves.
     pub fn remedy_for_alpenglow(&self) -> Option<&'static str> {
         let (_, ending) = self.end()?;
         let is_alone = self.foreign().next().is_none() && ending.iter().all(|gate| gate.is_alpenglow());
@@ -55,13 +55,13 @@ impl Gates {
         )
     }
 
-    /// They wait, and may be no gates of the cluster.
+    /// Returns the unknown pending accounts that are not allowed by a flag. They may not be real gates.
     pub fn unheard_of(&self) -> impl Iterator<Item = &GateAccount> {
         self.accounts.iter().filter(|gate| gate.activated_at.is_none() && gate.gate.is_none() && !gate.is_tolerated)
     }
 }
 
-/// As a sentence lists them.
+/// Lists the first four gates for a message, and counts the rest.
 pub fn names<'a>(gates: impl IntoIterator<Item = &'a GateAccount>) -> String {
     let all: Vec<String> = gates.into_iter().map(ToString::to_string).collect();
     let rest = all.len().saturating_sub(SHOWN);
@@ -69,7 +69,7 @@ pub fn names<'a>(gates: impl IntoIterator<Item = &'a GateAccount>) -> String {
     if rest == 0 { text } else { format!("{text} and {rest} more") }
 }
 
-/// Anybody can give an account to the feature program: what is none of a gate is left out.
+/// Parses a feature account. Anyone can assign an account to the feature program, so other data gives `None`.
 fn read(account: &Value) -> Option<GateAccount> {
     let id: Pubkey = account["pubkey"].as_str()?.parse().ok()?;
     let data = BASE64_STANDARD.decode(account["account"]["data"][0].as_str()?).ok()?;
@@ -88,7 +88,7 @@ pub mod tests {
     pub const ALPENGLOW: Pubkey = Pubkey::from_str_const("A1pengvuM6JEcyNuTnMqepBKhwHE3N6PmUrdATGawhJS");
     pub const UNHEARD_OF: Pubkey = Pubkey::new_from_array([7; 32]);
 
-    /// In epoch 0 of 32 slots.
+    /// Builds a cluster's gates as seen in epoch 0, with 32 slots per epoch.
     pub fn gates(accounts: &[(Pubkey, Option<Slot>)]) -> Gates {
         let account = |(id, activated_at): &(Pubkey, Option<Slot>)| {
             let mut data = vec![u8::from(activated_at.is_some())];

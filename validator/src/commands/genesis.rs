@@ -1,4 +1,4 @@
-//! `validator genesis`: a development genesis, and the keypairs it needs when they are not there yet.
+//! `validator genesis`: creates a development genesis, and any keypair files that are missing.
 
 use {
     super::read_keypair,
@@ -16,6 +16,7 @@ use {
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
+/// Writes a genesis into `ledger`. Refuses to replace an existing one.
 pub fn genesis(ledger: &Path, args: &GenesisArgs) -> Result<(), Failure> {
     let file = ledger.join(GENESIS_FILE);
     if file.exists() {
@@ -63,7 +64,7 @@ fn describe(ledger: &Path, args: &GenesisArgs, keys: &mut KeyFiles) -> Result<De
         let identity = keys.open(identity)?;
         let bls = match &identity {
             Key::Pair(keypair) => Some(bls_pubkey(keypair).map_err(|error| Failure::caused(Status::Failed, &error))?),
-            // Whoever holds the key elsewhere registers the BLS key later.
+            // The key's holder registers the BLS key later.
             Key::Address(_) => None,
         };
         specs.push(ValidatorSpec {
@@ -96,7 +97,7 @@ fn describe(ledger: &Path, args: &GenesisArgs, keys: &mut KeyFiles) -> Result<De
                 .remedy("give the feature's address in base58")
         })?);
     }
-    // What asks for something that only Tower BFT has goes on making such a cluster. An identity given by its address has no BLS key.
+    // Options that only Tower BFT supports imply it. An identity that is given by its address has no BLS key.
     let tower_bft = args.tower_bft
         || genesis.hashes_per_tick.is_some()
         || genesis.deactivated_features.contains(&ALPENGLOW)

@@ -1,4 +1,4 @@
-//! `validator dev` and `validator fault-tests`: the playground, a program of its own, takes this one's place.
+//! `validator dev` and `validator fault-tests`, which the separate program `tandem-lab` implements.
 
 use {
     crate::args::LabArgs,
@@ -6,7 +6,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Returns only when it cannot be started.
+/// Replaces this process with `tandem-lab`, and returns only if that fails.
 pub fn lab(command: &str, args: &LabArgs) -> Result<(), Failure> {
     let own = std::env::current_exe().map_err(|error| Failure::failed(format!("finding this program: {error}")))?;
     let lab = beside(&own);
@@ -20,5 +20,5 @@ fn beside(own: &std::path::Path) -> PathBuf {
     own.with_file_name("tandem-lab")
 }
 
-/// Tells the playground which validator to run (crates/lab/src/program.rs).
+/// The environment variable that names the validator binary for `tandem-lab` (crates/lab/src/program.rs).
 const OWN_PROGRAM: &str = "TANDEM_VALIDATOR";

@@ -1,4 +1,4 @@
-//! `validator ledger`: our banks against agave's, what a snapshot holds, and what a genesis is.
+//! `validator ledger`: offline tools for the blockstore, snapshots and the genesis, like agave-ledger-tool.
 
 use {
     super::{
@@ -17,9 +17,10 @@ use {
 };
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
-/// How far behind the tip a cluster roots.
+/// The distance between the tip and the root while a capture is replayed, as in a real cluster.
 const ROOT_LAG_SLOTS: u64 = 32;
 
+/// Runs a subcommand of `validator ledger`.
 pub fn ledger(ledger: &Path, command: &LedgerCommand) -> Result<(), Failure> {
     match command {
         LedgerCommand::Slots(args) => slots::slots(ledger, args),

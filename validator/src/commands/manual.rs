@@ -1,4 +1,4 @@
-//! What other programs know of this one: shells its words, `man` its help.
+//! Generates shell completions and man pages.
 
 use {
     crate::args::Cli,
@@ -8,12 +8,12 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Prints the script.
+/// Prints the completion script for a shell.
 pub fn completions(shell: Shell) {
     clap_complete::generate(shell, &mut Cli::command(), "validator", &mut io::stdout().lock());
 }
 
-/// Writes `validator.1`, and one for each command.
+/// Writes the man page `validator.1`, and one page for each command.
 pub fn manual(folder: &Path) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::failed(format!("{}: {error}", folder.display()));
     fs::create_dir_all(folder).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! `validator monitor`: a screen for the pair in a terminal; elsewhere one plain line, then one a second.
+//! `validator monitor`: shows the pair on a full screen in a terminal, and otherwise prints one line per second.
 
 mod confirm;
 mod frame;
@@ -25,6 +25,7 @@ use {
     tandem_env::{exit::Failure, out},
 };
 
+/// Shows the running validator's status, once or until interrupted.
 pub fn monitor(ledger: &Path, args: &MonitorArgs) -> Result<(), Failure> {
     let is_once = args.once || args.fail_on_red;
     if !is_once {
@@ -32,7 +33,7 @@ pub fn monitor(ledger: &Path, args: &MonitorArgs) -> Result<(), Failure> {
     }
     let is_watched = io::stdout().is_terminal() && io::stdin().is_terminal();
     let is_screen = is_watched && !is_once && !args.lines && !args.format.json();
-    // A validator of before the screen, as in the middle of an upgrade, is watched as it was.
+    // An older validator, as during an upgrade, lacks the screen's admin method and gets plain lines.
     if is_screen && env::var_os("TERM").is_some_and(|kind| kind != "dumb") && screen::can_show(ledger) {
         return screen::show(ledger);
     }

@@ -1,8 +1,8 @@
-//! `validator monitoring`: what Prometheus and Grafana need, as it fits the figures of this version.
+//! `validator monitoring`: provides the Prometheus and Grafana files that match this version's metrics.
 
 use crate::args::Monitoring;
 
-/// To standard output.
+/// Prints the alert rules or the dashboard to standard output.
 pub fn monitoring(print: Monitoring) {
     let file = match print {
         Monitoring::Alerts => ALERTS,

@@ -1,4 +1,4 @@
-//! What the chain says of a vote account, by JSON-RPC: of a named node, or of the validator that runs here.
+//! Reads vote accounts over JSON-RPC, from the node at `--url` or from the local validator.
 
 use {
     serde_json::{Value, json},
@@ -17,7 +17,7 @@ pub struct OnChain {
     pub last_vote: Option<Slot>,
 }
 
-/// A node to ask: the one named, or the one whose ledger this is.
+/// Returns an RPC client for `url`, or else for the validator that runs in `ledger`.
 pub fn rpc(ledger: &Path, url: Option<&str>) -> Result<RpcClient, Failure> {
     if let Some(url) = url {
         return RpcClient::at(url).map_err(|reason| {
@@ -73,7 +73,7 @@ fn not_staked(what: &str) -> Failure {
     Failure::failed(format!("the cluster has no staked {what}")).remedy("check --vote-account and the node asked")
 }
 
-/// The status of the validator here, if one answers.
+/// Returns the status of the validator in `ledger`, if one answers.
 pub fn running(ledger: &Path) -> Option<NodeStatus> {
     AdminClient::connect_within(ledger, ADMIN_PATIENCE).ok()?.call("tandemStatus", json!([])).ok()
 }

@@ -1,4 +1,4 @@
-//! Where a command finds an identity's promises: the store of the validator's own flags, an identity, a genesis.
+//! Locates and opens an identity's vote store for a command, from the same flags that the validator uses.
 
 use {
     super::read_keypair,
@@ -16,14 +16,14 @@ use {
     tandem_types::{Hash, Pubkey, Signer},
 };
 
-/// An identity's promises in one store.
+/// The location of a vote history: a vote store, a genesis hash and an identity.
 pub struct Place {
     pub genesis_hash: Hash,
     pub identity: Pubkey,
     storage: TowerStorage,
 }
 
-/// Whether the store will be written.
+/// Says whether the vote store is opened read-only or for writing.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     Look,
@@ -31,6 +31,7 @@ pub enum Access {
 }
 
 impl Place {
+    /// Builds the location from a command's flags. Fails without `--identity`.
     pub fn new(ledger: &Path, args: &TowerPlaceArgs) -> Result<Self, Failure> {
         let Some(identity) = args.identity.as_deref() else {
             return Err(Failure::usage("no --identity is given")
@@ -39,18 +40,19 @@ impl Place {
         Self::of(ledger, args, address("--identity", identity)?)
     }
 
-    /// For an identity that is known already.
+    /// Builds the location from a command's flags, for an identity that the caller already knows.
     pub fn of(ledger: &Path, args: &TowerPlaceArgs, identity: Pubkey) -> Result<Self, Failure> {
         let storage = tower_storage(ledger, &args.store)?;
         Ok(Self { genesis_hash: genesis_hash(ledger, args.genesis_hash.as_deref())?, identity, storage })
     }
 
-    /// Those of the identity that a validator is started with.
+    /// Returns the location for the identity that a validator is started with.
     pub fn of_start(config: &Config) -> Result<Self, Failure> {
         let genesis_hash = config.expected_genesis_hash.map_or_else(|| genesis_hash(&config.ledger, None), Ok)?;
         Ok(Self { genesis_hash, identity: config.keys.identity.pubkey(), storage: config.tower_storage.clone() })
     }
 
+    /// Opens the vote store. Fails if etcd is unreachable, or if a file store is locked and `access` is `Write`.
     pub fn open(&self, access: Access, vote_account: Option<Pubkey>) -> Result<PromiseStore, Failure> {
         let (kv, mirror): (Box<dyn Kv>, bool) = match (&self.storage, access) {
             (TowerStorage::File { dir }, Access::Look) => (Box::new(FileLook::new(dir)), false),
@@ -75,7 +77,7 @@ impl Place {
     }
 }
 
-/// A store that does not answer has another status than one that must not be believed.
+/// Converts a store error into a failure. An unreachable and a quarantined store have different exit statuses.
 pub fn store_failure(error: &StoreError) -> Failure {
     let status = match error {
         StoreError::Unavailable { .. } => Status::StoreLost,
@@ -86,7 +88,7 @@ pub fn store_failure(error: &StoreError) -> Failure {
     Failure::caused(status, error)
 }
 
-/// An address, or a keypair file whose public half is meant.
+/// Parses an address, or reads the public key of a keypair file.
 pub fn address(flag: &str, text: &str) -> Result<Pubkey, Failure> {
     if let Ok(address) = text.parse() {
         return Ok(address);
@@ -98,6 +100,7 @@ pub fn address(flag: &str, text: &str) -> Result<Pubkey, Failure> {
     Ok(read_keypair(Path::new(text))?.pubkey())
 }
 
+/// Parses the `given` genesis hash, or else reads it from the genesis in `ledger`.
 pub fn genesis_hash(ledger: &Path, given: Option<&str>) -> Result<Hash, Failure> {
     if let Some(text) = given {
         return text.parse().map_err(|error| {

@@ -1,4 +1,4 @@
-//! `validator ledger replay`: bank hashes, computed again; of a node's own rooted blocks, or of others on top of a snapshot.
+//! `validator ledger replay`: recomputes the bank hashes of a node's rooted blocks, or of shreds on top of a snapshot.
 
 use {
     super::check_snapshot::{say_now_and_then, source},
@@ -17,7 +17,7 @@ use {
     tandem_types::Hash,
 };
 
-/// One line for each block, as it is done.
+/// Replays the blocks, and prints one line as each completes.
 pub fn replay(ledger: &Path, args: &ReplayArgs) -> Result<(), Failure> {
     let mut shown = Shown { json: args.format.json(), started: Instant::now(), last: Instant::now(), blocks: 0 };
     if let Some(shreds) = &args.shreds {
@@ -84,7 +84,7 @@ fn replay_shreds(ledger: &Path, args: &ReplayArgs, shreds: &Path, shown: &mut Sh
     Ok(())
 }
 
-/// What is on standard output so far.
+/// Prints the replayed blocks, and tracks their count and timing.
 struct Shown {
     json: bool,
     started: Instant,
@@ -93,7 +93,7 @@ struct Shown {
 }
 
 impl Shown {
-    /// The bank hash, and what it is the hash of (bank.rs: hash_internal_state).
+    /// Prints the bank hash and its inputs (see `hash_internal_state` in agave's bank.rs).
     fn block(&mut self, bank: &Bank, hash_before: Option<Hash>) {
         let ms = self.took().as_secs_f64() * 1e3;
         self.blocks += 1;

@@ -1,4 +1,4 @@
-//! `validator wait-for-restart-window`: when an identity may hand over or restart without losing leader slots.
+//! `validator wait-for-restart-window`: finds a time to hand over or restart without losing leader slots.
 
 use {
     super::{
@@ -22,6 +22,7 @@ use {
     tandem_types::{Pubkey, Signer, Slot},
 };
 
+/// Blocks until a restart window begins. Fails on a timeout, on the validator's exit, or if none is scheduled.
 pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Failure> {
     let mut client = AdminClient::connect(ledger)?;
     let running = client.running();
@@ -46,7 +47,7 @@ pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Fai
         if verdict.ready {
             return Ok(());
         }
-        // Who said how long to wait means it; a script that did not would hang for a day.
+        // Keep waiting only with an explicit `--timeout`. A script without one would hang for a day.
         if verdict.hopeless && args.timeout.is_none() {
             return Err(Failure::refused(format!("no restart window: {}", verdict.why)).remedy(
                 "ask for a shorter --min-idle-time, or say with --timeout how long to wait for a schedule that has one",
@@ -65,7 +66,7 @@ pub fn wait_for_restart_window(ledger: &Path, args: &WaitArgs) -> Result<(), Fai
     }
 }
 
-/// Whom to watch, and how.
+/// Polls the local validator for a restart window of one identity.
 struct Watch<'a> {
     ledger: &'a Path,
     rpc: RpcClient,
@@ -75,7 +76,7 @@ struct Watch<'a> {
 
 struct Verdict {
     ready: bool,
-    /// As far as the schedule is known, it will not be.
+    /// True if the known leader schedule has no window that is long enough.
     hopeless: bool,
     why: String,
     slot: Option<Slot>,
@@ -127,7 +128,7 @@ impl<'a> Watch<'a> {
         Ok(judge(slot, &leader_slots, known_until, wanted, seconds_per_slot))
     }
 
-    /// The pace the cluster keeps now (agave takes 400 ms, whatever the cluster does).
+    /// Returns the cluster's measured slot time. agave always assumes 400 ms.
     fn seconds_per_slot(&self) -> f64 {
         pace(&self.rpc.call("getRecentPerformanceSamples", json!([1])).unwrap_or(Value::Null))
     }
@@ -142,7 +143,7 @@ impl<'a> Watch<'a> {
         Ok(if total > 0.0 { delinquent * 100.0 / total } else { 0.0 })
     }
 
-    /// Of this epoch and, when its schedule is known already, of the next; and the first slot nothing is known about.
+    /// Returns the identity's leader slots in this epoch and the next, and the first slot with an unknown schedule.
     fn leader_slots(&self, epoch_info: &Value) -> Result<(Vec<Slot>, Slot), RpcError> {
         let slot = epoch_info["absoluteSlot"].as_u64().unwrap_or_default();
         let first = slot.saturating_sub(epoch_info["slotIndex"].as_u64().unwrap_or_default());
@@ -152,7 +153,7 @@ impl<'a> Watch<'a> {
         for first in [first, first.saturating_add(slots_in_epoch)] {
             let params = json!([first, { "identity": self.identity, "commitment": "processed" }]);
             let schedule: Option<HashMap<String, Vec<u64>>> = match self.rpc.call("getLeaderSchedule", params) {
-                // Also an answer: the schedule is known, and has no slot of this identity.
+                // This error means that the schedule is known, and has no slot of this identity.
                 Err(RpcError::Refused { code: NO_LEADER, .. }) => Some(HashMap::new()),
                 schedule => schedule?,
             };
@@ -171,10 +172,10 @@ fn is_caught_up_owner(status: &NodeStatus) -> bool {
     status.caught_up && status.role == "ACTIVE"
 }
 
-/// How agave 4.4 and this version refuse the schedule of an identity that leads no slot; before, it was an empty one.
+/// The RPC error code for an identity without leader slots. Before 4.4, agave returned an empty schedule.
 const NO_LEADER: i64 = -32_022;
 
-/// Seconds a slot takes, by the newest performance sample.
+/// Returns the seconds per slot in the newest performance sample, or 0.4 without one.
 fn pace(samples: &Value) -> f64 {
     match (samples[0]["samplePeriodSecs"].as_f64(), samples[0]["numSlots"].as_f64()) {
         (Some(seconds), Some(slots)) if slots > 0.0 => (seconds / slots).clamp(0.05, 0.8),
@@ -186,7 +187,7 @@ fn slots_of(minutes: f64, seconds_per_slot: f64) -> u64 {
     (minutes * 60.0 / seconds_per_slot).ceil() as u64
 }
 
-/// `leader_slots` are in order; `wanted` idle slots are a window.
+/// Decides whether `wanted` idle slots follow `slot`. `leader_slots` must be sorted.
 fn judge(slot: Slot, leader_slots: &[Slot], known_until: Slot, wanted: u64, seconds_per_slot: f64) -> Verdict {
     let coming = &leader_slots[leader_slots.partition_point(|leader| *leader < slot)..];
     let Some(next) = coming.first().copied() else {
@@ -199,7 +200,7 @@ fn judge(slot: Slot, leader_slots: &[Slot], known_until: Slot, wanted: u64, seco
         return verdict(true, format!("next leader slot is {next}, in {idle} slots"));
     }
     let minutes = |slots: u64| slots as f64 * seconds_per_slot / 60.0;
-    // From one leader slot to the one after it, and from the last to where the schedule ends.
+    // A window ends at the next leader slot, or at the end of the known schedule.
     let ends = coming[1..].iter().copied().chain([known_until]);
     let windows =
         coming.iter().map(|leader| leader + 1).zip(ends).map(|(begin, end)| (begin, end.saturating_sub(begin)));
@@ -248,7 +249,7 @@ impl Verdict {
     }
 }
 
-/// An operator wants to know, at least every five seconds, why it is still waiting.
+/// The interval of progress lines. An operator should see the reason for the wait at least every five seconds.
 const TELL_EVERY: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

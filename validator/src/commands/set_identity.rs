@@ -1,4 +1,4 @@
-//! `validator set-identity`: take over, or step down.
+//! `validator set-identity`: makes a running validator take over the staked identity, or step down.
 
 use {
     super::keypair_from,
@@ -13,6 +13,7 @@ use {
     tandem_types::Signer,
 };
 
+/// Sends the keypair to the validator, waits for the switch, and prints its timings.
 pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure> {
     let keypair = keypair_from(args.identity.as_ref())?;
     let mut client = AdminClient::connect_within(ledger, PATIENCE)?;
@@ -45,11 +46,12 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
     Ok(())
 }
 
-/// With the chain's tower it takes 512 slots, and more while votes turn up that were cast before. The validator has an end for it.
+/// The reply timeout, behind the validator's own. Adopting the chain's tower takes 512 slots, or more if older votes
+/// still turn up.
 const PATIENCE: Duration = Duration::from_secs(1800);
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
-/// Most handovers are over before the first line. Ends with the command.
+/// Prints the role every ten seconds until the command exits. Most handovers finish before the first line.
 fn tell_how_far(ledger: &Path) {
     loop {
         thread::sleep(TELL_EVERY);

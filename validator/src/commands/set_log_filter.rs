@@ -1,4 +1,4 @@
-//! `validator set-log-filter`.
+//! `validator set-log-filter`: changes the log filter of a running validator.
 
 use {
     serde_json::json,

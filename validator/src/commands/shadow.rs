@@ -87,7 +87,7 @@ struct Run<'a> {
     args: &'a ShadowArgs,
     folder: &'a Folder,
     checker: Checker,
-    /// `None` once the thread has ended.
+    /// The node's thread, or `None` once it has ended.
     node: Option<NodeThread>,
     new_findings: Receiver<Finding>,
     findings: Vec<Finding>,

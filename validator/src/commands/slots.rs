@@ -1,4 +1,4 @@
-//! `validator ledger slots|block|shreds|stats|purge`: what a stopped validator's ledger has, and less of it.
+//! `validator ledger slots|block|shreds|stats|purge`: inspects or purges a stopped validator's blockstore.
 
 use {
     crate::args::{OutputFormat, PurgeArgs, SlotArgs, SlotsArgs},
@@ -12,7 +12,7 @@ use {
     tandem_types::Slot,
 };
 
-/// A table, the newest last.
+/// Prints a table of the blockstore's slots, oldest first.
 pub fn slots(ledger: &Path, args: &SlotsArgs) -> Result<(), Failure> {
     let (_lock, reader) = open(ledger)?;
     let all = reader.slots();
@@ -63,7 +63,7 @@ pub fn latest_roots(ledger: &Path, args: &crate::args::LatestSlotsArgs) -> Resul
     Ok(())
 }
 
-/// One block that is whole, with the signatures of its transactions.
+/// Prints one complete block with the signatures of its transactions.
 pub fn block(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
     let (_lock, reader) = open(ledger)?;
     let slot = args.slot;
@@ -103,7 +103,7 @@ pub fn block(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What there is of a block on disk.
+/// Prints which shreds of a slot are stored, missing or damaged.
 pub fn shreds(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
     let (_lock, reader) = open(ledger)?;
     let slot = args.slot;
@@ -138,7 +138,7 @@ pub fn shreds(ledger: &Path, args: &SlotArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reads everything; damage is named, and makes the command fail.
+/// Reads the whole blockstore and prints totals. Fails, naming the file, if anything is damaged.
 pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
     let (read_only, reader) = open(ledger)?;
     let slots = reader.slots();
@@ -202,7 +202,7 @@ pub fn stats(ledger: &Path, format: OutputFormat) -> Result<(), Failure> {
     )))
 }
 
-/// One block, or all before a slot that is not after the root.
+/// Removes one slot, or all slots below a bound that is not after the root.
 pub fn purge(ledger: &Path, args: &PurgeArgs) -> Result<(), Failure> {
     ensure_exists(ledger)?;
     let (mut writer, reader) = Ledger::open(ledger, Options::default()).map_err(failed)?;
@@ -279,7 +279,7 @@ fn state(reader: &LedgerReader, meta: &SlotMeta) -> &'static str {
     }
 }
 
-/// `3 7-12`.
+/// Formats sorted indices as ranges, such as `3 7-12`.
 fn ranges(indices: &[u32]) -> String {
     let runs = indices.chunk_by(|left, right| left + 1 == *right);
     let run = |run: &[u32]| match run {

@@ -1,4 +1,4 @@
-//! `validator vote-history`: what the promise store holds for an identity, in and out of it, checked and compared.
+//! `validator vote-history`: shows, exports, imports, verifies and compares an identity's stored votes.
 
 mod assign;
 mod diff;
@@ -29,6 +29,7 @@ use {
     tandem_wire::tower_file::{self, SavedTowerFile},
 };
 
+/// Runs a subcommand of `validator vote-history`.
 pub fn tower(ledger: &Path, command: &TowerCommand) -> Result<(), Failure> {
     match command {
         TowerCommand::Show(args) => show::show(ledger, args),
@@ -41,17 +42,17 @@ pub fn tower(ledger: &Path, command: &TowerCommand) -> Result<(), Failure> {
     }
 }
 
-/// A tower out of a file, signature and form checked.
+/// A tower that was read from a file, with its signature and structure verified.
 struct FileTower {
     identity: Pubkey,
     tower: StoredTower,
-    /// Only interchange files say these.
+    /// The genesis hash. Only interchange files have this field and the next two.
     genesis_hash: Option<Hash>,
     vote_account: Option<Pubkey>,
     watermark: Option<Slot>,
 }
 
-/// Reads a file of either kind. `identity`: whose it must be; left out, it is whose it says it is.
+/// Reads a tower file or an interchange file. If `identity` is given, the tower must belong to it.
 fn read_file(path: &Path, identity: Option<Pubkey>) -> Result<FileTower, Failure> {
     let path = match identity.filter(|_| path.is_dir()) {
         Some(identity) => path.join(tower_file::file_name(&identity)),
@@ -87,13 +88,13 @@ fn read_file(path: &Path, identity: Option<Pubkey>) -> Result<FileTower, Failure
     Ok(FileTower { identity, tower, genesis_hash: None, vote_account: None, watermark: None })
 }
 
-/// As files look that were copied out of a chat or a page.
+/// Returns stray text before the first `{`, as in a file that was pasted from a chat or a web page.
 fn text_before_json(bytes: &[u8]) -> Option<&str> {
     let (before, _) = std::str::from_utf8(bytes).ok()?.split_once('{')?;
     before.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| !line.is_empty())
 }
 
-/// By what a record is called where it is looked at.
+/// Returns the subject under which `doctor` and `verify` report this kind of record.
 pub fn subject_of(record: Record<'_>) -> &'static str {
     match record {
         Record::Tower(_) => "tower",
@@ -101,7 +102,7 @@ pub fn subject_of(record: Record<'_>) -> &'static str {
     }
 }
 
-/// In one line.
+/// Summarizes a tower or an Alpenglow vote history in one line.
 pub fn describe(record: Record<'_>, signer: Pubkey) -> String {
     match record {
         Record::Tower(tower) => format!(
@@ -122,12 +123,11 @@ fn slot_or_none(slot: Option<Slot>) -> String {
     slot.map_or_else(|| "none".to_owned(), |slot| slot.to_string())
 }
 
-/// The store's record and watermark.
 fn read_store(source: &Source) -> Result<StoreSnapshot, Failure> {
     source.open(Access::Look, None)?.read().map_err(|error| store_failure(&error))
 }
 
-/// The tower that binds the identity.
+/// Returns the stored tower, or an error if there is none or the identity votes under Alpenglow.
 fn tower_of(place: &Place, snapshot: StoreSnapshot) -> Result<StoredTower, Failure> {
     if let Some(Record::Votes(votes)) = snapshot.record() {
         return Err(Failure::new(
@@ -148,12 +148,12 @@ fn no_tower(place: &Place) -> Failure {
         .remedy("check --identity, --genesis-hash and the store's flags; an identity that never voted has none")
 }
 
-/// The identity named by the flags, when one is.
+/// Returns the address of `--identity`, if it is given.
 fn named_identity(place: &TowerPlaceArgs) -> Result<Option<Pubkey>, Failure> {
     place.identity.as_deref().map(|text| super::place::address("--identity", text)).transpose()
 }
 
-/// A tower of 31 votes has 2.6 kB; its interchange file three times that.
+/// The largest accepted file. A tower of 31 votes takes 2.6 kB, and its interchange file three times that.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Commands of agave-validator that have nothing to do here: the reason, and what to do instead.
+//! The commands of agave-validator that Tandem does not support or need.
 
 use {
     std::{fs, path::Path},
@@ -6,14 +6,14 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Always refuses. `command`: as the table of `tandem_admin` has it.
+/// Fails with the reason and the alternative for `command`, which must be in `UNSUPPORTED`.
 pub fn unsupported(command: &str) -> Result<(), Failure> {
     let found = UNSUPPORTED.iter().find(|unsupported| unsupported.command == command);
     let found = found.expect("invariant: who dispatches names a command of the table");
     Err(Failure::refused(format!("{command}: {}", found.reason)).remedy(found.remedy))
 }
 
-/// Makes the ledger folder, and says what is made later.
+/// Creates the ledger folder. Everything else is created or fetched at the first start.
 pub fn init(ledger: &Path) -> Result<(), Failure> {
     fs::create_dir_all(ledger).map_err(|error| {
         Failure::failed(format!("making {}: {error}", ledger.display()))

@@ -1,4 +1,4 @@
-//! What JSON-RPC finds accounts by.
+//! The settings of the secondary account indexes.
 
 use {
     crate::args::{IndexArgs, Indexed},
@@ -8,7 +8,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Without keys all are indexed; a text that is no address is refused by the name of its flag.
+/// Parses the `--account-index` flags. Without included or excluded keys, all keys are indexed.
 pub fn read(args: &IndexArgs) -> Result<AccountIndex, Failure> {
     let by = args.account_index.iter().map(|index| match index {
         Indexed::ProgramId => IndexedBy::Program,

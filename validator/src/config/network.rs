@@ -1,4 +1,4 @@
-//! Addresses and ports.
+//! Resolves and validates the node's addresses and ports.
 
 use {
     crate::args::{PublicArgs, RunArgs},
@@ -12,14 +12,14 @@ use {
     tandem_node::config::{Network, PortRange, Public, PubsubConfig},
 };
 
-/// Where this node listens.
+/// The IP addresses that this node binds to.
 pub struct Addresses {
     pub sockets: IpAddr,
     pub rpc: IpAddr,
     pub metrics: IpAddr,
 }
 
-/// Asks DNS where a name was given.
+/// Returns the bind addresses, resolving host names through DNS.
 pub fn addresses(args: &RunArgs) -> Result<Addresses, Failure> {
     let first = args.bind_address.first().map_or("0.0.0.0", String::as_str);
     let sockets = ipv4("--bind-address", first)?;
@@ -50,7 +50,6 @@ pub fn public_scan_address(args: &RunArgs, bound: IpAddr) -> Option<String> {
 /// Explains the danger of a [`public_scan_address`].
 pub const OPEN_SCANS: &str =
     "anyone who reaches it can call getProgramAccounts and other methods that scan all accounts, which slows the node";
-/// Explains how to close a [`public_scan_address`].
 pub const OPEN_SCANS_REMEDY: &str = "on a voting node, use --minimal-rpc-api without --full-rpc-api, or use \
                                      --private-rpc and bind JSON-RPC to 127.0.0.1";
 
@@ -65,7 +64,7 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
     let announce = match &args.gossip_host {
         Some(text) => Some(ipv4("--gossip-host", text)?),
         None if !bind.is_unspecified() => Some(bind),
-        // The first node of a cluster on this machine: nobody can tell it how it is seen.
+        // The first node of a local cluster has no entrypoint to learn its public address from.
         None if entrypoints.is_empty() => Some(LOCALHOST),
         None => None,
     };
@@ -105,7 +104,7 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
             blocks: args.rpc_pubsub_enable_block_subscription,
             votes: args.rpc_pubsub_enable_vote_subscription,
         },
-        // Who is reached by such an address can only meet others there.
+        // A node with a private address can only have peers with private addresses.
         allow_private_addresses: args.allow_private_addr || is_private_cluster,
         check_ports: !args.no_port_check,
         public: public(&args.public)?,
@@ -114,7 +113,7 @@ pub fn read(args: &RunArgs) -> Result<(Network, Vec<String>), Failure> {
     Ok((network, [warnings, of_limits].concat()))
 }
 
-/// One that is known is enough; while DNS does not answer, none is given up.
+/// Resolves the entrypoints, with a warning for each unknown one. If none resolves, a retryable error is preferred.
 fn entrypoints_once(texts: &[String]) -> Result<(Vec<SocketAddr>, Vec<String>), Unresolved> {
     let (mut found, mut lost) = (Vec::new(), Vec::new());
     for text in texts {
@@ -162,7 +161,7 @@ fn port_range(text: &str) -> Result<PortRange, Failure> {
     Ok(range)
 }
 
-/// Why there is no address for a text.
+/// The reason why a host could not be resolved.
 enum Unresolved {
     /// The text is malformed.
     Wrong(Failure),
@@ -175,7 +174,7 @@ enum Unresolved {
 impl Unresolved {
     fn of(flag: &str, text: &str, error: &io::Error, remedy: &str) -> Self {
         let what = format!("{flag} {text}: {error}");
-        // The C library's words for "ask again later", which is all that the standard library tells.
+        // These are the C libraries' texts for `EAI_AGAIN`. The standard library exposes no error code.
         match error.to_string().contains("Temporary failure") || error.to_string().contains("Try again") {
             true => Self::Late(
                 Failure::failed(what).remedy("bring up this machine's DNS, or give an address in place of the name"),
@@ -191,7 +190,7 @@ impl Unresolved {
     }
 }
 
-/// Asks until DNS answers, or for so long that whoever started this process should hear of it: the failure is one after which it is started again.
+/// Retries while DNS does not answer. After `DNS_WAIT` it fails with a status on which the service is restarted.
 fn patiently<T>(ask: impl Fn() -> Result<T, Unresolved>) -> Result<T, Failure> {
     let started = Instant::now();
     loop {
@@ -208,7 +207,7 @@ fn patiently<T>(ask: impl Fn() -> Result<T, Unresolved>) -> Result<T, Failure> {
     }
 }
 
-/// HOST:PORT, where others can send to.
+/// Resolves `HOST:PORT` to an IPv4 socket address.
 fn socket(flag: &str, text: &str) -> Result<SocketAddr, Failure> {
     patiently(|| socket_once(flag, text))
 }
@@ -235,7 +234,7 @@ fn ipv4(flag: &str, text: &str) -> Result<IpAddr, Failure> {
     Err(Failure::usage(format!("{flag} {address}: gossip supports only IPv4")).remedy("give an IPv4 address"))
 }
 
-/// An address, or a name that DNS or this machine knows.
+/// Parses an IP address, or resolves a host name.
 fn host(flag: &str, text: &str) -> Result<IpAddr, Failure> {
     if let Ok(address) = text.parse() {
         return Ok(address);
@@ -250,7 +249,7 @@ fn host(flag: &str, text: &str) -> Result<IpAddr, Failure> {
     })
 }
 
-/// `more`: how many ports after this one are taken too.
+/// Checks that `port` and the `more` ports after it are valid.
 fn check_port(flag: &str, port: Option<u16>, more: u16) -> Result<(), Failure> {
     match port {
         Some(port) if port == 0 || port.checked_add(more).is_none() => {
@@ -287,7 +286,7 @@ fn is_public(address: IpAddr) -> bool {
 
 const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// Gossip, turbine, repair both ways, three for transactions and votes, and outgoing QUIC, with room for retries.
+/// The smallest port range: gossip, turbine, two for repair, three for the TPU and outgoing QUIC, plus spares.
 const PORTS_MIN: u16 = 16;
 const DNS_WAIT: Duration = Duration::from_secs(20);
 const DNS_EVERY: Duration = Duration::from_secs(1);
@@ -296,7 +295,7 @@ const DNS_EVERY: Duration = Duration::from_secs(1);
 mod tests {
     use {super::*, std::cell::Cell, tandem_env::exit::Status};
 
-    /// After a boot it may come up later than this process.
+    /// DNS may come up later than the validator after a boot.
     #[test]
     fn dns_that_does_not_answer_yet_is_asked_again() {
         let said = |words: &str| {
@@ -310,7 +309,7 @@ mod tests {
             if asked.get() == 1 { Err(said(late)) } else { Ok(asked.get()) }
         });
         assert_eq!(found.unwrap(), 2);
-        // The unit starts it again after the one, and not after the other.
+        // systemd restarts the validator after `Failed`, but not after `Usage`.
         assert_eq!(said(late).failure().status, Status::Failed);
         let unknown = patiently(|| Err::<(), _>(said("Name or service not known")));
         assert_eq!(unknown.unwrap_err().status, Status::Usage);

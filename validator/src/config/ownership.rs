@@ -72,7 +72,6 @@ fn user_name(id: u32) -> String {
     name.map_or(id, str::to_owned)
 }
 
-/// Returns the path as one word of a shell command.
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter));

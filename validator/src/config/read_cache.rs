@@ -25,7 +25,7 @@ pub fn write_cache(args: &RunArgs) -> (u64, Option<String>) {
     size_of("write", given.map(|text| ("--accounts-db-write-cache-limit", text, high_watermark(text, in_bytes))))
 }
 
-/// Takes the flag that was given, its text and its value.
+/// Chooses a cache's size. `given` has the name, text and parsed value of the flag, if any.
 fn size_of(cache: &str, given: Option<(&str, &String, Option<u64>)>) -> (u64, Option<String>) {
     let memory = machine::total_memory();
     let default = default_read_cache_bytes(memory.unwrap_or(0));

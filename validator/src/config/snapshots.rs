@@ -1,4 +1,4 @@
-//! When and how the running node writes snapshots.
+//! The settings for the snapshots that a running node writes.
 
 use {
     crate::args::{ArchiveFormat, SnapshotArgs},
@@ -6,7 +6,7 @@ use {
     tandem_node::config::{Compression, Intervals, Retention, WriteSnapshots},
 };
 
-/// `None`: never.
+/// Validates the snapshot flags. Returns `None` if snapshots are turned off.
 pub fn read(args: &SnapshotArgs) -> Result<Option<WriteSnapshots>, Failure> {
     let full = args.full_snapshot_interval_slots;
     // Start scripts for older versions of agave turn snapshots off with an interval of 0.

@@ -1,9 +1,9 @@
-//! Commands that people start `agave-validator` with, from its documentation and from public guides: they start this node as they are, but for the
-//! program's name. Here the folders are a test's, and names of hosts stand for this machine.
+//! Checks that `agave-validator` command lines from its documentation and from public guides are accepted unchanged.
+//! The test replaces only folders and host names.
 
 use super::tests::Bench;
 
-/// docs.anza.xyz, "Available Clusters", testnet.
+/// The testnet command from "Available Clusters" on docs.anza.xyz.
 const ANZA_TESTNET: &str = "
     --identity validator-keypair.json
     --vote-account vote-account-keypair.json
@@ -20,7 +20,7 @@ const ANZA_TESTNET: &str = "
     --wal-recovery-mode skip_any_corrupted_record
     --limit-ledger-size";
 
-/// docs.anza.xyz, "Validator Guide: Setup Node Failover": both machines begin with a key that has no stake.
+/// The command from "Validator Guide: Setup Node Failover" on docs.anza.xyz. Both machines start with unstaked keys.
 const ANZA_FAILOVER: &str = "
     --identity identity.json
     --authorized-voter validator-keypair.json
@@ -36,7 +36,7 @@ const ANZA_FAILOVER: &str = "
     --limit-ledger-size
     --no-check-vote-account";
 
-/// A guide for a testnet node after a restart of the cluster.
+/// A public guide's command for a testnet node in a cluster restart.
 const CLUSTER_RESTART: &str = "
     --identity identity.json
     --vote-account vote-account-keypair.json
@@ -62,7 +62,7 @@ const CLUSTER_RESTART: &str = "
     --block-verification-method unified-scheduler
     --full-rpc-api";
 
-/// A guide for a node that serves JSON-RPC.
+/// A public guide's command for an RPC node.
 const RPC_NODE: &str = "
     --identity validator-keypair.json
     --no-voting

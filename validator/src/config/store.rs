@@ -1,4 +1,4 @@
-//! Where promises are kept.
+//! The settings of the vote store.
 
 use {
     crate::args::{StoreArgs, TowerStorageKind},
@@ -8,12 +8,12 @@ use {
     tandem_node::config::TowerStorage,
 };
 
-/// Reads and judges the certificate files, connects to nothing.
+/// Validates the vote store's flags and certificate files, without connecting to etcd.
 pub fn tower_storage(ledger: &Path, args: &StoreArgs) -> Result<TowerStorage, Failure> {
     match args.tower_storage {
         TowerStorageKind::File => {
             if let Some(flag) = etcd_flag(args) {
-                // Silently keeping promises in a file when the operator means etcd would leave the pair without a fence.
+                // Silently using a file store when the operator means etcd would leave the pair unfenced.
                 return Err(Failure::usage(format!("{flag} is given, but the vote store is a local folder"))
                     .remedy("add --tower-storage etcd, or leave the --etcd flags out"));
             }
@@ -28,7 +28,7 @@ pub fn tower_storage(ledger: &Path, args: &StoreArgs) -> Result<TowerStorage, Fa
                 leader_follows_owner: args.etcd_leader_follows_owner,
                 ..EtcdOptions::new(args.etcd_endpoint.clone())
             };
-            // Reads and judges the files, connects to nothing; the node opens its own.
+            // This only validates the TLS files. The node opens its own client.
             EtcdKv::open(options.clone()).map_err(|error| Failure::caused(Status::Usage, &error))?;
             Ok(TowerStorage::Etcd { options, mirror_agave_keys: args.etcd_mirror_agave_keys })
         }

@@ -29,7 +29,7 @@ impl Bench {
         fs::write(self.path(name), text).expect("writable");
     }
 
-    /// `@name` stands for a file of this folder.
+    /// Builds the configuration for a command line, in which `@name` is a file in the test's folder.
     pub(super) fn config(&self, line: &str) -> Result<Config, Failure> {
         let prefix = format!("{}/", self.folder.path().display());
         let words = line.split_whitespace().map(|word| word.replace('@', &prefix));
@@ -224,7 +224,7 @@ fn one_entrypoint_that_has_an_address_is_enough() {
     Bench::new().failure(&format!("{line} --entrypoint nowhere"), Status::Usage, &["nowhere", "has no port"]);
 }
 
-/// As agave has it.
+/// The default addresses match agave's.
 #[test]
 fn without_a_word_on_addresses_every_socket_is_bound_and_this_machine_announced() {
     let bench = Bench::new();

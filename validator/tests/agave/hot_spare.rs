@@ -102,7 +102,7 @@ pub fn wait_for_a_moment_to_switch(cluster: &mut Cluster, spare: &str) -> Result
     })
 }
 
-/// Under Tower BFT, agave's votes are transactions in the voter's ledger. They are judged together with Tandem's.
+/// Audits Tandem's votes together with agave's, which under Tower BFT are transactions in the voter's ledger.
 fn audit_the_chain(cluster: &mut Cluster) -> Result<(), Failure> {
     [TANDEM, VOTER].into_iter().try_for_each(|node| cluster.stop(node))?;
     let mut judge = Judge::of_identities(vec![cluster.pair_identity.to_bytes()]);

@@ -73,7 +73,7 @@ const FAULTS: [Fault; 4] = [
     },
 ];
 
-/// This port lies this far above the gossip port in an empty network namespace.
+/// The offset of the transaction port from the gossip port in an empty network namespace.
 const TRANSACTION_PORT: u16 = 6;
 
 #[test]
@@ -103,7 +103,6 @@ fn each_fault_turns_every_surface_red_within_ten_seconds_needs_root() {
 }
 
 impl Pair {
-    /// Applies and repairs a fault.
     fn try_fault(&mut self, fault: &Fault) {
         let tip = |pair: &Self| pair.cluster.status(VOTER_A).unwrap().tip;
         (fault.apply)(self);

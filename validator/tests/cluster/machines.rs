@@ -6,7 +6,7 @@ use {
     tandem_lab::harness::{Hosts, LIMIT, NodeSpec, Slots, active, standing_by},
 };
 
-/// In namespaces, no peer hears that the machine's connections have closed.
+/// Uses network namespaces, so that no peer sees the machine's connections close.
 #[test]
 fn the_standby_replaces_a_machine_that_vanishes_from_the_network_needs_root() -> Result<(), Failure> {
     hand_over_and_lose_power(Hosts::Namespaces)

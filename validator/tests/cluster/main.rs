@@ -57,12 +57,10 @@ fn landed_percent_min(cluster: &Cluster) -> Result<usize, Failure> {
     Ok(if slots.windows(2).all(|pair| pair[1] == pair[0] + 1) { 99 } else { 50 })
 }
 
-/// Returns the text of a problem that a node reports.
 fn problem(status: &NodeStatus, kind: ProblemKind) -> Option<&str> {
     status.problems.iter().find(|problem| problem.kind == kind.name()).map(|problem| problem.what.as_str())
 }
 
-/// Returns a standby's reason for not promoting itself.
 fn outlook(status: &NodeStatus) -> &str {
     status.failover.outlook.as_deref().unwrap_or_default()
 }

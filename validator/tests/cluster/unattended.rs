@@ -15,7 +15,7 @@ use {
     tandem_types::{InstanceId, Term},
 };
 
-/// These are the keys that `pair init` writes.
+/// The failover flags that `pair init` writes.
 const PAIR_FLAGS: &str = "--failback sticky --on-restart resume --on-identity-loss standby --on-store-loss standby";
 
 #[test]

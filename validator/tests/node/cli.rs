@@ -1,4 +1,4 @@
-//! The built binary from outside: exit statuses, one-line errors, the genesis command.
+//! Runs the built binary to test exit statuses, one-line errors and the genesis command.
 
 mod etcd_tls;
 mod remedies;
@@ -61,7 +61,7 @@ fn a_cluster_begins_with_alpenglow_unless_told_otherwise() {
     let both = "genesis -l @g --bootstrap-validator @i.json @v.json @s.json --alpenglow --tower-bft";
     bench.fails(both, USAGE, &["--alpenglow", "--tower-bft"]);
 
-    // Whoever has no BLS key could not vote by Alpenglow.
+    // A validator without a BLS key cannot vote under Alpenglow.
     let [i, v, s] = [1, 2, 3].map(|byte| Pubkey::new_from_array([byte; 32]));
     let addresses = format!("genesis -l @g --bootstrap-validator {i} {v} {s}");
     bench.fails(&format!("{addresses} --alpenglow"), USAGE, &[&i.to_string(), "BLS key", "--tower-bft"]);
@@ -168,7 +168,7 @@ fn the_playground_is_a_program_of_its_own() {
     for part in ["tandem-lab", "No such file", "cargo build"] {
         assert!(error.contains(part), "{error:?} lacks {part:?}");
     }
-    // Gets the flags as they are, and is told whose cluster to run.
+    // The stub must get the flags unchanged, and the validator's path.
     let script = "#!/bin/sh\necho \"$@\" by \"$TANDEM_VALIDATOR\"\nexit 6\n";
     fs::write(here.join("tandem-lab"), script).unwrap();
     fs::set_permissions(here.join("tandem-lab"), fs::Permissions::from_mode(0o755)).unwrap();
@@ -178,7 +178,7 @@ fn the_playground_is_a_program_of_its_own() {
     assert_eq!((output.status.code(), String::from_utf8(output.stdout).unwrap()), (Some(6), said));
 }
 
-/// Archives of agave 4.4.0; what is in them is tested where they lie.
+/// Uses archives written by agave 4.4.0. The snapshot crate tests their contents.
 #[test]
 fn a_snapshot_is_checked_before_a_validator_starts_from_it() {
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/snapshot/testdata").canonicalize().unwrap();
@@ -202,7 +202,7 @@ fn a_snapshot_is_checked_before_a_validator_starts_from_it() {
     bench.fails("-l @l ledger check-snapshot @i.json", 1, &["not the name of a snapshot archive"]);
 }
 
-/// The package is installed on other releases than the one that built it.
+/// The package must run on other OS releases than the one that built it.
 #[test]
 fn it_needs_no_openssl_of_the_machine() {
     let needed = Command::new("ldd").arg(env!("CARGO_BIN_EXE_validator")).output().unwrap();
@@ -210,7 +210,7 @@ fn it_needs_no_openssl_of_the_machine() {
     assert!(needed.contains("libc.so") && !needed.contains("libssl") && !needed.contains("libcrypto"), "{needed}");
 }
 
-/// Data on /mnt, as agave's guide has them.
+/// Operators put the ledger on /mnt, as agave's guide does, and that must override the unit's default.
 #[test]
 fn the_units_ledger_folder_gives_way_to_the_operators() {
     let unit = include_str!("../../../packaging/tandem-validator.service");

@@ -1,4 +1,4 @@
-//! `--enable-rpc-transaction-history`: what a node has answered about its past it answers again after it was killed, as far back as its ledger.
+//! Checks that `--enable-rpc-transaction-history` survives a kill, and reaches as far back as the blockstore.
 
 use {
     serde_json::{Value, json},
@@ -24,12 +24,12 @@ fn under_tower_bft_the_past_has_the_vote_transactions_too() {
 fn check_history(consensus: &str) {
     let (node, has_votes) = (Node::new(consensus), !consensus.is_empty());
     let mut process = node.run("--enable-rpc-transaction-history");
-    // So that votes are in the past, too.
+    // Wait until the history contains votes too.
     process.wait_until("ten blocks", || {
         node.ask("getBlockHeight", json!([{ "commitment": "processed" }])).as_u64() > Some(10)
     });
     let recipient = Keypair::new().pubkey().to_string();
-    // Two alike would be one transaction, if no block is made between them.
+    // Two equal airdrops with the same blockhash would be one transaction.
     let signatures = [1, 2].map(|sol| node.airdrop(&mut process, &recipient, sol));
     let of_recipient = || node.ask("getSignaturesForAddress", json!([recipient]));
     process.wait_until("both are final", || of_recipient().as_array().is_some_and(|found| found.len() == 2));
@@ -74,7 +74,7 @@ fn check_history(consensus: &str) {
         assert!(slots >= skipped.as_u64().expect("a height"), "{slots} blocks up to slot {tip}, height {skipped}");
     }
 
-    // The ledger is made smaller, and the history with it.
+    // Purging the blockstore also purges the history.
     node.stop(process);
     node.bench.text(&format!("-l @ledger ledger purge --below {}", slot + 1));
     let mut process = node.run("--enable-rpc-transaction-history");
@@ -86,7 +86,7 @@ fn check_history(consensus: &str) {
     assert_eq!(node.refused("getBlockTime", json!([slot])), PURGED);
     assert_eq!(node.ask("getTransaction", json!([signatures[0]])), Value::Null);
 
-    // Without the flag it says what agave says of all that memory does not have.
+    // Without the flag, requests for data that is not in memory get agave's error.
     node.stop(process);
     let mut process = node.run("");
     process.wait_until("it answers", || node.rpc.call::<Value>("getSlot", json!([])).is_ok());
@@ -131,7 +131,7 @@ impl Node {
         assert_eq!(process.ends(Duration::from_secs(60)), Some(0));
     }
 
-    /// `null` while it does not answer.
+    /// Calls an RPC method, and returns `null` if the node does not answer.
     fn ask(&self, method: &str, params: Value) -> Value {
         match self.rpc.call(method, params) {
             Ok(answer) => answer,
@@ -147,7 +147,7 @@ impl Node {
         }
     }
 
-    /// Its signature, once it has landed.
+    /// Requests an airdrop, and returns its signature once it has landed.
     fn airdrop(&self, process: &mut Process, account: &str, sol: u64) -> String {
         let mut signature = Value::Null;
         process.wait_until("an airdrop is taken", || {

@@ -1,5 +1,5 @@
-//! The operator's tools, as an operator uses them: certificates of `validator certs` for a real etcd started with the very
-//! command it prints, a validator with the flags it prints, and then tower and doctor around it.
+//! Tests the operator's commands end to end. etcd and a validator start with exactly the flags that `validator certs`
+//! prints, and then `vote-history` and `doctor` run against them.
 
 mod influx;
 mod logrotate;
@@ -28,7 +28,7 @@ fn bench() -> Bench {
     Bench::new(env!("CARGO_BIN_EXE_validator"))
 }
 
-/// The shell block that starts with `start`, continued lines joined, as words.
+/// Returns the words of the shell command that begins with `start`, with continued lines joined.
 fn block(text: &str, start: &str) -> Vec<String> {
     let text = text.replace("\\\n", " ");
     let line =
@@ -111,7 +111,7 @@ fn doctor_finds_what_is_missing_and_says_what_to_do() {
     ] {
         assert!(out.contains(part), "{part:?} is not in:\n{out}");
     }
-    // Nothing at all is given: still a list of findings, not a usage error.
+    // Without any flags, `doctor` still gives findings and no usage error.
     let out = bench.fails("doctor --ledger @nowhere --output json", 1, &[]);
     let report: Value = serde_json::from_str(&out).unwrap();
     assert!(report["fail"].as_u64().unwrap() >= 1 && report["findings"].as_array().unwrap().len() >= 4, "{report}");
@@ -124,7 +124,7 @@ fn the_tools_around_a_validator_under_tower_bft_and_its_etcd() {
     let (client, peer) = (bench.port(0), bench.port(1));
     let told = bench.text("certs init --dir @certs");
     let ours = |words: Vec<String>| -> Vec<String> {
-        // Cut before it is filled in: what was put in is not looked at again (port 23801 holds a 2380).
+        // Split first, so that an inserted port such as 23801 is not replaced again as 2380.
         let peers = |part: &str| part.replace(":2380", &format!(":{peer}"));
         let ports = |word: String| word.split(":2379").map(peers).collect::<Vec<_>>().join(&format!(":{client}"));
         words.into_iter().map(ports).collect()
@@ -197,7 +197,7 @@ fn the_tools_around_a_validator_under_tower_bft_and_its_etcd() {
         assert!(subjects.iter().any(|subject| subject.contains(part)), "{part} is not in {subjects:?}");
     }
 
-    // While it is owned: looked at and exported, never imported.
+    // While the identity is owned, the tower can be shown and exported, but not imported.
     let shown = bench.json("tower show --ledger @ledger -i @i.json +");
     assert_eq!((&shown["owner"]["released"], &shown["owner"]["term"]), (&Value::Bool(false), &Value::from(1)));
     assert!(shown["tower"]["votes"].as_array().unwrap().len() > 5, "{shown}");
@@ -210,7 +210,7 @@ fn the_tools_around_a_validator_under_tower_bft_and_its_etcd() {
     node.wait_until("it votes on", || last_vote(&bench) > exported);
     bench.fails("tower import --ledger @ledger -i @i.json + @early.bin", REFUSED, &["older"]);
 
-    // Renewed certificates: the node goes on, over a new etcd process and so over new connections.
+    // Restarting etcd forces new connections, which use the renewed certificates.
     bench.text("certs renew --dir @certs");
     etcd.kill();
     etcd = start_etcd();
@@ -237,7 +237,7 @@ fn the_tools_around_a_validator_under_tower_bft_and_its_etcd() {
     assert!(out.contains("FAIL  etcd https://127.0.0.1"), "{out}");
 }
 
-/// Into the keys of another cluster, which are empty: what a new store is.
+/// Checks which imports are refused. Another genesis hash gives an empty store to import into.
 fn imports_are_judged(bench: &Bench) {
     let other = "--genesis-hash GfVcyD4kkTrj4bKc7WA9sZCin9JDbdT4Zkd3EittNR1W";
     bench.fails(&format!("tower import {other} + @last.json"), REFUSED, &["is from the cluster with genesis"]);
@@ -291,7 +291,7 @@ fn a_file_store_is_looked_at_without_being_made() {
     bench.fails("tower import --ledger @ledger @x.bin", REFUSED, &["not an interchange file"]);
 }
 
-/// What systemd's own socket would get (sd_notify(3)), and what its unit says of the start.
+/// Checks the sd_notify(3) messages on a stand-in for systemd's socket, and the unit's start settings.
 #[test]
 fn a_service_manager_hears_when_it_is_ready_that_it_lives_and_where_it_stands() {
     let bench = bench();
@@ -356,7 +356,7 @@ fn the_ledger_of_a_stopped_validator_is_looked_at_and_made_smaller() {
 
     let path = bench.path(&format!("ledger/slots/0/{slot}.shreds"));
     let mut bytes = fs::read(&path).unwrap();
-    // In the payload of shred 1.
+    // Flip a bit in the payload of shred 1.
     bytes[64 + 1208 + 300] ^= 1;
     fs::write(&path, bytes).unwrap();
     let damaged = ledger(&format!("shreds {slot}"));

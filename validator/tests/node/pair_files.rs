@@ -1,4 +1,4 @@
-//! A machine of a pair that has nothing gets it from the other one, which serves nobody else.
+//! A machine with an empty ledger bootstraps from the other machine of its pair, which serves nobody else.
 
 use {
     std::{
@@ -66,7 +66,7 @@ fn an_empty_secondary_joins_through_the_primary_alone() -> Result<(), Failure> {
     cluster.finish()
 }
 
-/// What is answered to a request for the newest snapshot; without a certificate in plain text.
+/// Requests the newest snapshot and returns the response. Without `options`, it uses no TLS.
 fn ask(address: SocketAddr, options: Option<&EtcdOptions>) -> io::Result<String> {
     const REQUEST: &[u8] = b"GET /snapshot.tar.bz2 HTTP/1.1\r\nhost: primary\r\n\r\n";
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

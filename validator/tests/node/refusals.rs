@@ -1,5 +1,5 @@
-//! What bad input gets, from outside: one line on standard error that names the file or address, the reason and the remedy, the
-//! exit status that says which kind it is, and all of it within seconds. A node that runs goes on whatever is thrown at it.
+//! Tests the binary with bad input. It must fail within seconds, with the right exit status and one line that names the
+//! file or address, the reason and the remedy. A running node must survive any input.
 
 mod alone;
 mod alpenglow;
@@ -35,9 +35,9 @@ const REFUSED: i32 = 5;
 const CANNOT_FOLLOW: i32 = 11;
 const STORE_LOST: i32 = 8;
 
-/// Everything a start can be refused for is known by then, an etcd that never answers included.
+/// The time within which a bad start must fail, even if etcd never answers.
 const REFUSED_WITHIN: Duration = Duration::from_secs(10);
-/// How long a node may take to end in order.
+/// The time that a node gets for a clean exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
 fn empty_bench() -> Bench {
@@ -56,7 +56,7 @@ fn tower_bft_bench() -> Bench {
     bench
 }
 
-/// The start ends by itself with this status, soon, and says all of `parts` in its only line.
+/// Asserts that the validator soon exits with `status` and one error line that contains all `parts`.
 #[track_caller]
 fn refuses(bench: &Bench, more: &str, status: i32, parts: &[&str]) -> String {
     let command = bench.validator(more);
@@ -77,13 +77,13 @@ fn refuses(bench: &Bench, more: &str, status: i32, parts: &[&str]) -> String {
     error
 }
 
-/// Waits for the end, but not for ever: a start that is not refused would run on.
+/// Runs the command with a timeout, because a validator that wrongly starts would never exit.
 #[track_caller]
 fn ends(command: Command) -> Output {
     process::run(command, 3 * REFUSED_WITHIN).unwrap()
 }
 
-/// The newest slot that the node says is confirmed.
+/// Returns the node's newest confirmed slot.
 fn confirmed(bench: &Bench) -> Option<u64> {
     bench.status().map(|status| status.confirmed)
 }

@@ -1,5 +1,5 @@
-//! A single node with the file store, killed with SIGKILL at random moments, again and again: it goes on voting, releases nothing
-//! that contradicts what it released before, and loses no finalized transfer.
+//! Repeatedly kills a single node with a file store at random moments. It must resume voting, never contradict a vote
+//! or block that it has sent, and lose no finalized transfer.
 
 mod download;
 
@@ -33,7 +33,7 @@ fn twenty_kills_lose_nothing() {
     node.airdrop(&mut process, &recipient);
     let base = node.balance(&recipient, "finalized");
 
-    // Transfers by signature; the amounts are powers apart from each other in no way but that each is one more.
+    // This maps each pending transfer's signature to its amount. The amounts count up, so all are distinct.
     let mut pending: BTreeMap<String, u64> = BTreeMap::new();
     let (mut finalized_total, mut number) = (0u64, 0u64);
     let mut random = Seeded(0x5eed ^ u64::from(std::process::id()));
@@ -53,7 +53,7 @@ fn twenty_kills_lose_nothing() {
         println!("kill {kill}: {} votes, {finalized_total} lamports final", node.votes());
     }
 
-    // A slow machine is killed faster than it roots: the last run goes on until a transfer is final, and is killed then.
+    // A slow machine may never root between kills, so let the last run finalize a transfer first.
     let until = Instant::now() + FINAL_WITHIN;
     while finalized_total == 0 && Instant::now() < until {
         thread::sleep(Duration::from_millis(100));
@@ -97,7 +97,7 @@ fn a_bus_error_names_the_accounts_folder_and_the_next_start_goes_on() {
     node.run().wait_until("it votes again", || node.votes() > votes);
 }
 
-/// The only validator of a cluster of its own, whatever process it is at the moment.
+/// The only validator of a test cluster, across all of its restarts.
 struct Node {
     bench: Bench,
     rpc: RpcClient,
@@ -115,7 +115,7 @@ impl Node {
         self.bench.start(&format!("--faucet-keypair @f.json --release-log @released {ports}"))
     }
 
-    /// After a kill and a start it votes on, and what was final still is.
+    /// Kills and restarts the node, and asserts that it votes again and has kept the finalized transfers.
     fn survives_a_kill(
         &self,
         process: &mut Process,
@@ -144,7 +144,7 @@ impl Node {
         reply.and_then(|reply| reply["value"].as_u64()).unwrap_or_default()
     }
 
-    /// A restarted node's final block comes back with its next roots.
+    /// Waits for the finalized balance to reach `wanted`, which after a restart needs new roots.
     fn wait_for_balance(&self, account: &Pubkey, wanted: u64) -> u64 {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
@@ -171,7 +171,7 @@ impl Node {
         self.call("sendTransaction", json!([encoded, options]))?.as_str().map(str::to_owned)
     }
 
-    /// Lamports of the transfers that have become final.
+    /// Removes the finalized transfers from `pending`, and returns their total lamports.
     fn take_finalized(&self, pending: &mut BTreeMap<String, u64>) -> u64 {
         let signatures: Vec<String> = pending.keys().take(256).cloned().collect();
         let Some(reply) = self.call("getSignatureStatuses", json!([signatures])) else { return 0 };
@@ -184,14 +184,14 @@ impl Node {
             .sum()
     }
 
-    /// Votes released so far, by all runs.
+    /// Returns the number of votes that all runs have sent.
     fn votes(&self) -> usize {
         let records = read_log(&self.bench.path("released")).unwrap_or_default();
         records.iter().filter(|record| record.kind == RecordKind::Ballot).count()
     }
 }
 
-/// A small generator: the moments of the kills, by the printed seed.
+/// A small random number generator that derives the kill times from the printed seed.
 struct Seeded(u64);
 
 impl Seeded {

@@ -1,5 +1,5 @@
-//! A node whose etcd loses its quorum, with `--on-store-loss standby`: it stands by without a vote more, and goes on in the same
-//! process once etcd is back, by itself or at an operator's word.
+//! Tests `--on-store-loss standby`. The node stops voting when etcd loses its quorum. Once etcd is back, the same
+//! process resumes, by itself or after `set-identity`.
 
 use {
     std::{
@@ -38,7 +38,7 @@ fn a_lost_quorum_makes_a_standby_that_goes_on_when_the_store_is_back() {
         let lost = Instant::now();
         node.wait_until("it stands by", || role() == "STANDBY");
         assert!(lost.elapsed() >= WRITE_TIMEOUT / 2, "a moment without etcd is no loss of the store");
-        // No store, no votes: what is out now is all.
+        // No further vote may be sent without the store.
         let before = votes();
         bench.fails("-l @ledger set-identity @i.json", 8, &[]);
         thread::sleep(Duration::from_secs(2));

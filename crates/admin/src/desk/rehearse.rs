@@ -1,5 +1,5 @@
-//! `failover rehearse`: two handovers a round on shadow keys, under a shadow identity, against the real etcd, with the code
-//! of the real thing. The first is asked for and released, the second forced; the deposed owner then tries to write.
+//! `failover rehearse`: runs the real handover code against the real etcd, under a throwaway identity.
+//! Each round has a planned handover and a forced takeover, after which the former owner tries to write.
 
 use {
     super::{
@@ -23,11 +23,12 @@ use {
     tandem_wire::tower_file::SavedTower,
 };
 
+/// Runs `rounds` rounds, and reports each phase's latency and whether fencing always worked.
 pub fn rehearse(desk: &Desk, rounds: u32) -> Result<RehearsalReport, Failure> {
     let mut clock = Laps::default();
     let mut fenced_every_time = true;
     for _ in 0..rounds {
-        // A key of its own each time: what a broken-off rehearsal left behind is in nobody's way.
+        // Each round has a new key, so the leftovers of an interrupted rehearsal do not interfere.
         let shadow = Shadow(Keypair::new());
         let mut ours = open(desk, &shadow)?;
         let fenced = round(&shadow, &mut ours, open(desk, &shadow)?, &mut clock);
@@ -51,7 +52,7 @@ fn open(desk: &Desk, shadow: &Shadow) -> Result<PromiseStore, Failure> {
     Ok(store.rehearsal(shadow.0.pubkey()))
 }
 
-/// Whether the deposed owner was refused.
+/// Runs one round, and returns whether the former owner's write was fenced.
 fn round(
     shadow: &Shadow,
     ours: &mut PromiseStore,
@@ -165,5 +166,5 @@ impl Laps {
     }
 }
 
-/// Of a round's three claims.
+/// The term after the three claims of one round.
 const LAST_TERM: Term = Term(3);

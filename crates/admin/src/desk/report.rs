@@ -1,4 +1,4 @@
-//! What the commands of `validator failover` print, as data: the admin socket carries it, `--output json` shows it.
+//! The reports of `validator failover`. The admin socket carries them, and `--output json` prints them.
 
 use {
     super::terms::SlotCounts,
@@ -15,7 +15,7 @@ use {
     tandem_types::{Pubkey, Slot, UnixMillis},
 };
 
-/// The pair as the store shows it.
+/// The pair's state according to the vote store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoreReport {
     pub store: String,
@@ -25,18 +25,19 @@ pub struct StoreReport {
     pub owner: Option<OwnerRecord>,
     pub last_vote: Option<Slot>,
     pub watermark: Option<Slot>,
-    /// Age of the owner's last beat by the two machines' wall clocks, and where it was.
+    /// The age of the owner's last heartbeat, which depends on both machines' wall clocks.
     pub heartbeat_age_ms: Option<u64>,
     pub heartbeat_tip: Option<Slot>,
     pub held: bool,
     pub hold: Option<HoldRecord>,
-    /// Every machine that has the store open, by its own word of the last seconds.
+    /// The machines that have written a presence record in the last few seconds.
     pub machines: Vec<PresenceRecord>,
-    /// A wish to take over that nobody has answered by another term yet.
+    /// The machine that has asked to take over in the current term, if any.
     pub intent_to: Option<String>,
 }
 
 impl StoreReport {
+    /// Builds the report, without heartbeats and intents from terms that have ended.
     pub fn of(store: String, identity: Pubkey, snapshot: &StoreSnapshot, pulse: &Pulse, now: UnixMillis) -> Self {
         let owner = snapshot.owner.as_ref();
         let current = |term| owner.is_some_and(|owner| owner.term == term && !owner.released);
@@ -70,7 +71,7 @@ pub struct PlanReport {
     pub would_succeed: bool,
     pub steps: Vec<Step>,
     pub refused: Vec<Refusal>,
-    /// It would go through, and be of less use than it should.
+    /// Drawbacks of the handover that would not prevent it.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// Lists the problems of the machine that would take over. They do not stop a handover.
@@ -93,6 +94,7 @@ pub struct Refusal {
 }
 
 impl PlanReport {
+    /// Builds the report from the role machine's handover plan.
     pub fn of(identity: Pubkey, plan: &Plan) -> Self {
         let refused = plan.refused.iter().map(|(kind, reason, remedy)| Refusal {
             status: kind.exit_status().code(),
@@ -110,19 +112,20 @@ impl PlanReport {
         }
     }
 
-    /// Returns true if the machine that would take over has a problem that prevents duty.
+    /// Returns true if the machine that would take over would lose votes or blocks as the owner.
     pub fn is_unfit(&self) -> bool {
         self.problems.iter().any(|problem| problem.prevents_duty)
     }
 }
 
 impl Step {
+    /// Creates a plan step without a time limit.
     pub fn note(what: &str) -> Self {
         Self { what: what.to_owned(), at_most_ms: None }
     }
 }
 
-/// The audit, oldest first.
+/// The failover history: terms and operators' notes, oldest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HistoryReport {
     pub entries: Vec<HistoryEntry>,
@@ -132,10 +135,10 @@ pub struct HistoryReport {
 pub struct HistoryEntry {
     pub at_unix_ms: u64,
     pub host: String,
-    /// Nothing for what is no change of owner.
+    /// The term that began, or `None` if the entry is a note.
     pub term: Option<u64>,
     pub what: String,
-    /// Why the term ended, if it was given back.
+    /// The reason why the owner released the identity, if it did.
     #[serde(default)]
     pub ended: Option<String>,
     pub previous_host: Option<String>,
@@ -151,6 +154,7 @@ pub struct HistoryEntry {
 }
 
 impl HistoryReport {
+    /// Merges the terms and the notes by their timestamps.
     pub fn of(terms: &[LogRecord], notes: &[NoteRecord]) -> Self {
         let terms = terms.iter().map(|log| HistoryEntry {
             at_unix_ms: log.claimed_at.0,
@@ -171,7 +175,7 @@ impl HistoryReport {
             ..HistoryEntry::default()
         });
         let mut entries: Vec<HistoryEntry> = terms.chain(notes).collect();
-        // Stable: terms stay in their order should a clock have been wrong by less than their distance.
+        // The sort is stable, and terms keep their order unless a clock was off by more than the time between them.
         entries.sort_by_key(|entry| entry.at_unix_ms);
         Self { entries }
     }
@@ -180,10 +184,10 @@ impl HistoryReport {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RehearsalReport {
     pub rounds: u32,
-    /// A write of an owner that had been claimed over was refused, every time.
+    /// True if the store refused the former owner's write in every round.
     pub fenced_every_time: bool,
     pub phases_ms: BTreeMap<String, Percentiles>,
-    /// The other machines that have the store open, and what they are.
+    /// The other machines that have the vote store open.
     pub peers: Vec<PresenceRecord>,
 }
 
@@ -194,22 +198,22 @@ pub struct Percentiles {
     pub max: f64,
 }
 
-/// What stands in the way of signing, and where the newest votes are known from.
+/// The report of `failover recover`: why the node may not sign, and the newest vote known to each source.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RecoverReport {
     pub store: String,
-    /// Nothing: the store can be read, and is not older than anything known.
+    /// The reason for a quarantine, or `None` if the store is readable and has every known vote.
     pub quarantined: Option<String>,
-    /// Nothing: the store says what the identity has said last, or the cluster does.
+    /// The reason why a missing vote history blocks voting, or `None` if the store or the cluster has the last vote.
     #[serde(default)]
     pub unrecorded: Option<String>,
     pub store_last_vote: Option<Slot>,
-    /// Whether it has votes, or the word that there are none.
+    /// True if the store has votes, or a record that the identity has never voted.
     #[serde(default)]
     pub store_has_record: bool,
     pub store_watermark: Option<Slot>,
     pub store_revision: Option<u64>,
-    /// Of the running node; nothing of these when none runs.
+    /// The newest vote that the node ever saw in the store. This and the next fields need a running node.
     pub seen_in_store: Option<Slot>,
     pub chain_last_vote: Option<Slot>,
     pub gossip_last_vote: Option<Slot>,
@@ -218,13 +222,14 @@ pub struct RecoverReport {
     /// The newest vote that was cast after this node began to doubt the store.
     #[serde(default)]
     pub voted_since: Option<Slot>,
-    /// Nothing becomes final without this identity, so that it cannot give up slots.
+    /// True if the cluster cannot finalize without this identity, which therefore cannot sit out slots.
     #[serde(default)]
     pub is_indispensable: bool,
     pub advice: Vec<String>,
 }
 
 impl RecoverReport {
+    /// Starts a report from a successful read of the store.
     pub fn of_store(store: String, snapshot: &StoreSnapshot) -> Self {
         Self {
             store,
@@ -236,11 +241,12 @@ impl RecoverReport {
         }
     }
 
+    /// Starts a report for an unreadable store, which counts as quarantined.
     pub fn of_failure(store: String, reason: &str) -> Self {
         Self { store, quarantined: Some(reason.to_owned()), ..Self::default() }
     }
 
-    /// With what the node knew from elsewhere *before* the store was read: an owner that votes meanwhile is no contradiction.
+    /// Adds what the node knew *before* the store was read, so that a vote in between does not look like a rollback.
     pub fn with(mut self, known: &Recovery) -> Self {
         self.seen_in_store = known.seen_in_store;
         self.chain_last_vote = known.chain;
@@ -253,7 +259,7 @@ impl RecoverReport {
         let has_record = self.store_has_record || self.store_last_vote.is_some();
         self.unrecorded = known.unrecorded.filter(|_| !has_record && self.quarantined.is_none()).map(str::to_owned);
         let newest = known.newest_vote();
-        // As the role machine judges: a store that never had a tower is no older than anything.
+        // Like the role machine, do not count a store that never had votes as rolled back.
         let older = |newest: &Slot| match self.store_last_vote {
             Some(vote) => vote < *newest,
             None => known.seen_in_store.is_some(),
@@ -268,6 +274,7 @@ impl RecoverReport {
         self
     }
 
+    /// Fills in `advice` with the recovery steps for the operator.
     pub fn advise(mut self) -> Self {
         self.advice = match (&self.quarantined, self.safe_from) {
             (None, _) if self.unrecorded.is_some() => {
@@ -321,7 +328,7 @@ impl RecoverReport {
     }
 }
 
-/// Where the cluster waits for the identity.
+/// Returns the recovery advice for a cluster that cannot go on without this identity.
 fn last_vote() -> impl Iterator<Item = String> {
     [
         "if the cluster waits for it: find out the last slot it has voted for or skipped (its log, `tandem_last_vote_slot` where metrics are kept, other \

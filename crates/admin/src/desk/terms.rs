@@ -85,7 +85,7 @@ impl Desk {
 
 const COST: &str = "cost";
 const FAILURE: &str = "failure";
-/// The store keeps as many terms in its history.
+/// The number of term reports to keep, which equals the length of the store's history.
 const TERMS_KEPT: u64 = 64;
 const REPORTS_MAX: u32 = 512;
 /// etcd takes 128 operations in one transaction.

@@ -46,7 +46,7 @@ fn has_slot_folder(folder: &Path) -> bool {
     fs::read_dir(folder).into_iter().flatten().flatten().any(is_slot)
 }
 
-/// Symbolic links inside the folder are not followed.
+/// Returns the folder's size in bytes, without following symbolic links inside it.
 fn size(folder: &Path, counted: &mut HashSet<(u64, u64)>) -> u64 {
     let size_of = |entry: fs::DirEntry| match entry.metadata() {
         Ok(found) if found.is_dir() => size(&entry.path(), counted),

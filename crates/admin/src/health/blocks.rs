@@ -10,7 +10,7 @@ use {
     tandem_types::NUM_CONSECUTIVE_LEADER_SLOTS,
 };
 
-/// `voting` is the level of the first check, which has judged whether there is an owner.
+/// Judges block production. `voting` is the level of the voting check, which knows whether there is an owner.
 pub(super) fn check(evidence: &Evidence, voting: Level) -> Check {
     let host = evidence.owner.name();
     match (&evidence.owner, voting) {

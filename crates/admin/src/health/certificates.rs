@@ -12,9 +12,8 @@ use {
 pub struct CertificateExpiry {
     /// The path of a file, or the endpoint of an etcd member.
     pub location: String,
-    /// Is `None` if the file cannot be read.
+    /// The time of expiry, or `None` if the file cannot be read.
     pub expires_unix: Option<i64>,
-    /// Says why the file cannot be read.
     pub error: Option<String>,
 }
 

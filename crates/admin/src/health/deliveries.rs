@@ -11,7 +11,7 @@ use {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Delivery {
-    /// Is the same on all machines that send to the same place, and does not reveal that place.
+    /// The receiver's id. It is equal on all machines with the same destination, and does not reveal it.
     pub receiver: String,
     /// The kind of receiver, such as `slack`.
     pub service: String,

@@ -27,13 +27,10 @@ pub struct Evidence {
     pub(super) leader_slots: Vec<LeaderSlot>,
     pub(super) next_leader_slot: Option<Slot>,
     pub(super) standby: Standby,
-    /// The hold on automatic failover, if one is set.
     pub(super) hold: Option<Problem>,
     /// Says why this machine will not catch up by waiting.
     pub(super) stranded: Option<Problem>,
-    /// Describes a second process that uses the identity's keys.
     pub(super) duplicate: Option<String>,
-    /// Says why this machine does not trust the vote store.
     pub(super) quarantine: Option<String>,
     /// Has no members until the first survey, or if the vote store is a local file.
     pub(super) etcd: EtcdReport,
@@ -113,7 +110,6 @@ pub(super) struct Candidate {
     pub is_automatic: bool,
     /// The problem that would cost it votes or blocks as the owner.
     pub unfit: Option<Problem>,
-    /// Says why the standby could not take over at this moment.
     pub obstacle: Option<Obstacle>,
     /// Is true if it has been ready, or has been the owner, since its process started.
     pub was_ready: bool,

@@ -1,4 +1,4 @@
-//! The checks that each machine makes of itself. It publishes them in etcd, so the verdict of either machine covers both.
+//! The checks that each machine makes of itself. They are shared through etcd, so each verdict covers both machines.
 
 use {
     super::{

@@ -30,11 +30,9 @@ pub struct Observation<'a> {
     /// The presence record that this machine would write now.
     pub here: PresenceRecord,
     pub store: StoreView<'a>,
-    /// Is true if the vote account has stake in this epoch.
     pub has_stake: bool,
     pub votes: &'a VoteLog,
     pub voter_keys: VoterKeys,
-    /// The state of this machine's receivers of notifications.
     pub deliveries: Vec<Delivery>,
 }
 
@@ -326,7 +324,7 @@ const STORE_SILENT: Duration = Duration::from_secs(6);
 const HANDOVER_MAX: Duration = Duration::from_secs(4);
 /// A validator that has caught up claims the identity within this time, if it is going to.
 const FIRST_CLAIM_MAX: Duration = Duration::from_secs(60);
-/// This is five skipped leader windows in a row.
+/// The time without a confirmed block after which the chain counts as stalled: five leader windows.
 const STALLED: Duration = Duration::from_secs(8);
 const CUT_OFF_SLOTS: Slot = 8;
 /// The blocks of a node that is further behind say nothing about the present.

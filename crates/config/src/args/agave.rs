@@ -20,7 +20,7 @@ pub struct Group {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// Accepted, and named in the log.
+    /// The flag is accepted and ignored, with a line in the log.
     Unneeded,
     Refused {
         remedy: &'static str,
@@ -44,12 +44,12 @@ impl Group {
     }
 }
 
-/// Those that were given.
+/// The agave flags on the command line that have no counterpart in Tandem.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct AgaveArgs(Vec<&'static str>);
 
 impl AgaveArgs {
-    /// By group, as they were given.
+    /// Returns the flags that were given, by their group in the compatibility table.
     pub fn given(&self) -> Vec<(&'static Group, Vec<String>)> {
         let of_group = |group: &'static Group| {
             let given = group.flags().filter(|(name, _)| self.0.contains(name)).map(|(name, _)| format!("--{name}"));
@@ -74,7 +74,7 @@ pub fn stand_in_value(word: &str) -> Option<&'static str> {
     is_ignored.then_some("0").or(is_size.then_some(AUTO))
 }
 
-/// A flag for a size takes this in place of a number.
+/// The value that a size flag accepts in place of a number.
 pub const AUTO: &str = "auto";
 
 impl clap::Args for AgaveArgs {

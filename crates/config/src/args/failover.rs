@@ -185,7 +185,7 @@ pub struct RecoverArgs {
     pub format: OutputFormat,
 }
 
-/// Slot 0 is the genesis, which nobody votes for.
+/// Parses `--last-vote`. `none` becomes slot 0, because nobody votes for the genesis.
 fn last_vote(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),

@@ -1,4 +1,4 @@
-//! Flags about finding accounts for JSON-RPC. Names and meanings are agave's.
+//! Flags of the secondary account indexes for JSON-RPC. Names and meanings are agave's.
 
 use clap::{Args, ValueEnum};
 

@@ -9,7 +9,6 @@ use {
     std::path::PathBuf,
 };
 
-/// The group of the flags that name known validators.
 pub(super) const KNOWN_VALIDATORS: &str = "known_validators";
 
 // These are the headings of `--help`.

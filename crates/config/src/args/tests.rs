@@ -18,7 +18,7 @@ fn the_definition_is_sound() {
     Cli::command().debug_assert();
 }
 
-/// Solana's failover guide, word for word.
+/// Uses the exact flags of Solana's failover guide.
 #[test]
 fn the_guides_flags_mean_what_the_guide_says() {
     let store = "--tower-storage etcd --etcd-cacert-file certs/etcd-ca.pem --etcd-cert-file certs/validator.pem \
@@ -153,7 +153,7 @@ fn what_the_book_shows_can_be_typed() {
     let mut seen = 0;
     for line in pages.iter().flat_map(|page| shell_lines(page)) {
         for command in line.split("&&").filter_map(|command| command.trim().strip_prefix("validator ")) {
-            // What the shell would take away.
+            // Drop redirections, comments and pipes.
             let words = command.split(['<', '#', '|']).next().unwrap_or_default();
             parse(words).unwrap_or_else(|error| panic!("{command}: {error}"));
             seen += 1;
@@ -162,13 +162,13 @@ fn what_the_book_shows_can_be_typed() {
     assert!(seen >= 12, "only {seen} command lines were found");
 }
 
-/// Lines of fenced shell blocks, with continued lines joined.
+/// Returns the lines of fenced shell blocks, with continued lines joined.
 fn shell_lines(page: &str) -> Vec<String> {
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     blocks.flat_map(|block| block.replace("\\\n", " ").lines().map(str::to_owned).collect::<Vec<_>>()).collect()
 }
 
-/// Whoever reads a remedy types it.
+/// Operators type the commands that error messages suggest, so those must parse.
 #[test]
 fn what_messages_name_can_be_typed() {
     let tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -188,7 +188,7 @@ fn what_messages_name_can_be_typed() {
         let lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
         for quoted in lines.flat_map(|line| line.split('`').skip(1)) {
             let line = quoted.strip_prefix("validator ").unwrap_or(quoted);
-            // What a person fills in.
+            // Stop at the first placeholder.
             let line = line.split(['{', '<', '[', '|', '…', '\\', '"']).next().unwrap_or_default();
             if !line.split_once(' ').is_some_and(|(name, _)| names.contains(&name)) {
                 continue;

@@ -21,7 +21,7 @@ use {
 const WORDS_MAX: usize = 4_096;
 pub const FAULTS_MAX: usize = 50;
 
-/// The top-level command, whose flags are those of a start.
+/// clap's top-level command, which has the flags for running the validator.
 pub static PROGRAM: LazyLock<Command> = LazyLock::new(|| {
     let mut program = Cli::command();
     program.build();

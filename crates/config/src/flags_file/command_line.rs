@@ -29,7 +29,7 @@ const STANDALONE: [&str; 13] = [
 ];
 
 pub(super) struct CommandLine {
-    /// The top-level command, whose flags are those of a start.
+    /// clap's top-level command, which has the flags for running the validator.
     pub program: Command,
     /// The innermost subcommand, or the program if there is none.
     pub command: Command,

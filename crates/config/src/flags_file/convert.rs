@@ -51,7 +51,7 @@ impl Conversion {
         Self::of_file(file, text).or_else(|failure| Self::read(file, text, access).map_err(|_| failure))
     }
 
-    /// `open` reads the files that this one names.
+    /// Converts a file's text, and uses `open` to read the other files that it names.
     pub fn of_file_with(file: &Path, text: &str, open: Open) -> Result<Self, Failure> {
         Self::read(file, text, Access { open, answers_here: false })
     }

@@ -53,7 +53,7 @@ const VALUES: [(&str, &str); 39] = [
     ("ledger.account_index_include_keys", "account-index-include-key"),
 ];
 
-/// Each key gives a switch if it has this value.
+/// Firedancer's boolean keys, each with the value that turns on a flag, and that flag.
 const SWITCHES: [(&str, bool, &str); 13] = [
     ("consensus.snapshot_fetch", false, "no-snapshot-fetch"),
     ("consensus.genesis_fetch", false, "no-genesis-fetch"),

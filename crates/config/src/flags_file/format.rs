@@ -10,13 +10,13 @@ pub enum Format<'a> {
     Unit,
     /// An environment file of systemd, with the name of the variable that holds the flags.
     Environment(&'a str),
-    /// Nothing but flags.
+    /// A file that contains only flags.
     Flags,
     /// Neither valid TOML, nor anything that could start a validator.
     Unclear,
 }
 
-/// `text` has no byte order mark.
+/// Detects a configuration file's format. `text` must have no byte order mark.
 pub fn format_of(text: &str) -> Format<'_> {
     let lines: Vec<&str> =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', ';'])).collect();

@@ -19,7 +19,6 @@ const CONFIG_VARIABLE: &str = "TANDEM_CONFIG";
 
 /// Everything outside the command line that decides which files a command uses.
 pub(super) struct Machine {
-    /// The current user's home folder.
     pub home: Option<String>,
     /// The folder that relative paths start from. It is empty for the process's own working folder.
     pub working_folder: PathBuf,
@@ -120,7 +119,7 @@ pub(super) fn takes_path(arg: &Arg) -> bool {
     ["DIR", "FILE", "KEYPAIR"].contains(&kind) || arg.get_long() == Some("vote-account")
 }
 
-/// An address is no path, and `-` stands for a standard stream.
+/// Returns whether a flag's value is a relative path, and not an address or `-`.
 pub(super) fn is_relative_path(value: &str) -> bool {
     value != "-" && value.parse::<Pubkey>().is_err() && Path::new(value).is_relative()
 }

@@ -1,4 +1,4 @@
-//! Where each flag of a start comes from.
+//! Finds out whether each flag comes from the command line, a file, the environment or its default.
 
 use {
     super::{Machine, expand_on, innermost},
@@ -17,7 +17,7 @@ use {
 #[derive(Serialize, PartialEq, Debug)]
 pub struct Given {
     pub flag: String,
-    /// Empty for a switch.
+    /// The flag's values, of which a switch has none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<String>,
     #[serde(flatten)]
@@ -33,7 +33,7 @@ pub enum Origin {
     Default,
 }
 
-/// All flags that a program started with `words` has, in the order of its help.
+/// Returns the effective flags of the command line `words` with their origins, in the order of `--help`.
 pub fn provenance(words: Vec<OsString>) -> Result<Vec<Given>, Failure> {
     let expansion = expand_on(&Machine::current(env::var("HOME").ok().as_deref()), words)?;
     let matches =

@@ -47,7 +47,6 @@ pub struct Shell {
     pub start: Start,
     access: Access,
     script: Rc<Script>,
-    /// The line of the current command.
     place: Place,
     functions: BTreeMap<String, Rc<Function>>,
     frame: Frame,
@@ -73,7 +72,7 @@ struct Frame {
 }
 
 impl Shell {
-    /// `others` is the value of each variable that nothing sets.
+    /// Creates the script reader. `others` is the value of each variable that nothing sets.
     pub fn new(place: &Place, others: Value, access: Access) -> Self {
         Self {
             state: State::new(others, place),

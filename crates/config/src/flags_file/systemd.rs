@@ -12,7 +12,7 @@ use {
 const FILE: &str = "/etc/tandem/flags";
 const UNIT: &str = "/tandem-validator.service";
 
-/// To be called before anything is started. Nothing to do where this process is not the packaged unit's validator.
+/// Fails if systemd has dropped or misread flags. Call it first. It only checks the packaged unit's validator.
 pub fn check_environment_file() -> Result<(), Failure> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let is_other_command = || Cli::try_parse().is_ok_and(|cli| matches!(cli.run_args(), Ok(None)));
@@ -20,11 +20,11 @@ pub fn check_environment_file() -> Result<(), Failure> {
         return Ok(());
     }
     check(Path::new(FILE), &env::var("FLAGS").unwrap_or_default())?;
-    // The words as they have come: a unit that somebody has changed may go through a shell.
+    // Check the actual arguments, because an edited unit may pass them through a shell.
     needs_no_shell(Path::new(FILE), env::args_os().filter_map(|word| word.into_string().ok()))
 }
 
-/// `taken`: what systemd has made of the file.
+/// Compares the flags in `file` with `taken`, the value of `FLAGS` that systemd has read from it.
 pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
     let text = tandem_limits::read_text(file).unwrap_or_else(|error| {
         if error.kind() == ErrorKind::PermissionDenied {
@@ -51,7 +51,7 @@ pub(super) fn check_text(file: &Path, text: &str, taken: &str) -> Result<(), Fai
     ))
 }
 
-/// A folder named `~` or `$HOME` would be made. Where there is one it is in use, and stays so.
+/// Refuses unexpanded words such as `~` or `$HOME`, which would become folders. An existing path stays usable.
 pub(super) fn needs_no_shell(file: &Path, mut words: impl Iterator<Item = String>) -> Result<(), Failure> {
     let is_for_shell = |part: &str| part.starts_with(['~', '$', '#']) && !Path::new(part).exists();
     let Some(word) = words.find(|word| word.split('=').any(is_for_shell)) else { return Ok(()) };
@@ -59,7 +59,7 @@ pub(super) fn needs_no_shell(file: &Path, mut words: impl Iterator<Item = String
         .remedy("write paths and values out, and comments in lines of their own"))
 }
 
-/// From the first flag on.
+/// Splits `text` into words, starting at the first flag.
 fn words_of(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|letter: char| letter.is_whitespace() || ['"', '\'', '=', '\\'].contains(&letter));
     words.filter(|word| !word.is_empty()).skip_while(|word| !word.starts_with('-'))
@@ -68,7 +68,7 @@ fn words_of(text: &str) -> impl Iterator<Item = &str> {
 struct Doubtful {
     number: usize,
     text: String,
-    /// Why systemd drops it, if it does: inside quotes, a line may stand by itself.
+    /// The reason why systemd may drop the line. It keeps such a line if it is inside quotes.
     why: &'static str,
 }
 
@@ -79,7 +79,7 @@ fn doubtful_lines(text: &str) -> Vec<Doubtful> {
     while let Some((number, line)) = lines.next() {
         let is_comment = |line: &str| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(['#', ';']);
         let (mut whole, mut has_only_comments) = (line.to_owned(), is_comment(line));
-        // As systemd has it: what follows a backslash at the end belongs to the same line, in a comment too.
+        // systemd continues a line after a trailing backslash, even in a comment.
         while whole.ends_with('\\') {
             let Some((_, next)) = lines.next() else { break };
             whole.pop();
@@ -96,7 +96,7 @@ fn doubtful_lines(text: &str) -> Vec<Doubtful> {
                 doubtful.extend(flags.replace(Doubtful { number, text, why }));
                 continue;
             }
-            // Another variable, for a unit that somebody has changed.
+            // An edited unit may use other variables.
             Some((name, _)) if name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_') => continue,
             Some((name, _)) if name.contains("FLAGS") => "the name before the = is not FLAGS alone",
             _other if text.starts_with(['#', ';']) => continue,

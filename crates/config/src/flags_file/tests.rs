@@ -7,7 +7,7 @@ use {
     tempfile::TempDir,
 };
 
-/// The command line `validator --config FILE <more>`, read for good.
+/// Expands and parses `validator --config FILE <more>`, where the file contains `text`.
 fn parsed(text: &str, more: &str) -> Result<Cli, Failure> {
     let (_folder, file) = written(text);
     let words = ["validator", "--config"].map(OsString::from).into_iter().chain([file.into()]);
@@ -54,12 +54,12 @@ fn a_file_says_what_a_command_line_would() {
         assert_eq!(cli.ledger, Path::new(&home).join("ledger"));
         assert_eq!(cli.run.accounts, [PathBuf::from("/a"), Path::new(&home).join("b")]);
     }
-    // As Windows saves it.
+    // Windows editors add a byte order mark and CRLF.
     let saved = format!("\u{feff}{}", PAIR.replace('\n', "\r\n"));
     assert_eq!(flags_of(&parsed(&saved, "").unwrap()), flags_of(&same));
 }
 
-/// All flags but `--config` itself.
+/// Returns all flags except `--config` itself.
 fn flags_of(cli: &Cli) -> RunArgs {
     RunArgs { config: None, ..cli.run_args().unwrap().unwrap().clone() }
 }
@@ -105,7 +105,7 @@ fn what_is_wrong_is_named_with_its_line() {
     assert!(missing.what.contains("/no/such/file"), "{missing}");
 }
 
-/// All forms that people have tried, with what systemd makes of them.
+/// Covers the forms of the flags file that operators have tried, each with the value that systemd reads.
 #[test]
 fn what_systemd_would_drop_is_named() {
     let check = |text: &str, taken: &str| {
@@ -162,7 +162,7 @@ fn a_start_says_where_each_flag_comes_from() {
     assert!(shown.iter().all(|given| given.flag != "no-voting"));
 }
 
-/// What is made is read again, and says the same.
+/// The converted TOML file must give the same flags as the script.
 #[test]
 fn start_scripts_become_a_file() {
     let same = "--identity /k/id.json --vote-account /k/v.json --authorized-voter one --authorized-voter two \
@@ -233,7 +233,7 @@ fn what_has_no_meaning_here_becomes_a_comment() {
     assert!(to_toml(vec!["--idennity".to_owned()]).unwrap_err().what.contains("--identity"));
 }
 
-/// The examples of the book, as they stand there.
+/// Parses the book's example files unchanged.
 #[test]
 fn the_books_files_are_taken() {
     let page = include_str!("../../../../docs/book/src/service.md");
@@ -243,7 +243,7 @@ fn the_books_files_are_taken() {
         let flags = flags_of(&parsed(example, "").unwrap());
         assert!(flags.identity.is_some(), "{example}");
     }
-    // The second one changes the first.
+    // Only the first example is complete. The second lists changes to it.
     let pair = flags_of(&parsed(examples[0], "").unwrap()).store;
     assert!(pair.tower_storage == TowerStorageKind::Etcd && pair.etcd_key_file.is_some(), "{pair:?}");
 }

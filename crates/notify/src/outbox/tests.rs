@@ -11,7 +11,6 @@ struct Pair {
     outboxes: [Outbox; 2],
     published: [Option<(Duration, Delivery)>; 2],
     runs: [bool; 2],
-    /// The error that each machine gets from the receiver.
     errors: [Option<SendError>; 2],
     etcd_answers: bool,
     check: Check,

@@ -1,4 +1,4 @@
-//! `validator certs init`.
+//! `validator certs init`: creates a certificate authority, and certificates for etcd and the validators.
 
 use {
     super::{AUTHORITY, files, write, write_pair},
@@ -15,13 +15,13 @@ pub fn init(args: &CertsInitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Only the validators' certificates have this name, so etcd can refuse its members' certificates as clients.
+/// A name that only the validators' certificates have, so that etcd can refuse its members' certificates as clients.
 pub const CLIENT_NAME: &str = "validator.tandem.invalid";
 
-/// A name, and the hosts that its certificate is for.
+/// An etcd member's name, and the hosts that its certificate is valid for.
 type Member = (String, Vec<String>);
 
-/// Answers what there are certificates for: etcd's members, and the validators' machines.
+/// Writes the authority and all certificates. Returns the etcd members and validator machines that got one.
 pub fn make(args: &CertsInitArgs) -> Result<(Vec<Member>, Vec<String>), Failure> {
     let members = members(args)?;
     let machines = machines(args, &members)?;
@@ -52,7 +52,7 @@ pub fn make(args: &CertsInitArgs) -> Result<(Vec<Member>, Vec<String>), Failure>
     Ok((members, machines))
 }
 
-/// File name and hosts of each member. Every member is also reached on its own machine.
+/// Returns each etcd member's file name and hosts, which always include localhost.
 fn members(args: &CertsInitArgs) -> Result<Vec<Member>, Failure> {
     let several = args.members.len() > 1;
     let named = args.members.iter().enumerate().map(|(index, hosts)| {
@@ -96,7 +96,7 @@ fn is_host(host: &str) -> bool {
         || (!host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-' || c == '*'))
 }
 
-/// Where a member listens. An IPv6 address needs its brackets.
+/// Formats an HTTPS URL, with brackets around an IPv6 address.
 pub fn https(host: &str, port: u16) -> String {
     match host.contains(':') {
         true => format!("https://[{host}]:{port}"),
@@ -114,7 +114,7 @@ fn tell(args: &CertsInitArgs, members: &[Member], machines: &[String]) {
     for (name, hosts) in members {
         let [certificate, key] = shown(name);
         let (client, peer) = (https(&hosts[0], 2379), https(&hosts[0], 2380));
-        // It listens on addresses, never on names.
+        // etcd listens only on IP addresses, and not on host names.
         let address = hosts.iter().find(|host| host.parse::<IpAddr>().is_ok_and(|address| !address.is_loopback()));
         let everywhere = "0.0.0.0".to_owned();
         let listen = address.unwrap_or(if hosts[0].parse::<IpAddr>().is_ok() { &hosts[0] } else { &everywhere });

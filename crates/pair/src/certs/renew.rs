@@ -1,4 +1,4 @@
-//! `validator certs renew`.
+//! `validator certs renew`: issues new certificates for the same names.
 
 use {
     super::{AUTHORITY, files, write_pair},
@@ -47,7 +47,7 @@ pub fn renew(args: &CertsRenewArgs) -> Result<(), Failure> {
         return Err(Failure::failed(format!("{} holds no certificate of {}", args.dir.display(), facts.subject))
             .remedy("make them with `validator certs init`"));
     }
-    // All are read before the first is replaced.
+    // Read all certificates before replacing any.
     let leaves: Vec<(String, Certificate)> = names
         .into_iter()
         .map(|name| {
@@ -102,7 +102,7 @@ fn leaf(path: &Path) -> Result<Certificate, Failure> {
     found.into_iter().next().ok_or_else(|| Failure::usage(format!("{} holds no certificate", path.display())))
 }
 
-/// Names of all pairs in the folder that the authority signed, in order.
+/// Returns the sorted names of the certificates in `dir` that `authority` issued and that have a key file.
 fn signed_here(dir: &Path, authority: &Certificate) -> Result<Vec<String>, Failure> {
     let entries = fs::read_dir(dir).map_err(|error| Failure::usage(format!("{}: {error}", dir.display())))?;
     let mut names: Vec<String> = entries

@@ -1,4 +1,4 @@
-//! `validator certs show`.
+//! `validator certs show`: prints the contents of certificate files.
 
 use {
     serde_json::json,
@@ -61,7 +61,7 @@ pub fn show(args: &CertsShowArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Alone in its file.
+/// Returns whether the file holds a private key and no certificate.
 fn is_key(file: &Path) -> bool {
     let text = tandem_limits::read_text(file).unwrap_or_default();
     text.contains("PRIVATE KEY-----") && !text.contains("-----BEGIN CERTIFICATE")

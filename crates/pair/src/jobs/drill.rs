@@ -97,7 +97,7 @@ fn await_takeover(standby: &mut Remote) -> Option<u64> {
     None
 }
 
-/// Waits until the killed validator stands by again, and each receiver has been told of the new term.
+/// Waits until the killed validator stands by again, and each receiver has been notified of the new term.
 fn await_recovery(
     machines: &mut Machines,
     (old, name): (usize, &str),

@@ -41,7 +41,7 @@ pub fn replace(name: &str, with: &str, args: &ChangeArgs, out: &mut Output) -> R
     Change::begin(folder, &[], Scope::Apply, out)?.run(args.dry_run)
 }
 
-/// In a second run, the folder names the new machine already. A blank machine at the old address counts as new.
+/// Returns whether the folder still needs the new machine entered. A blank machine at the old address counts as new.
 fn needs_edit(folder: &Folder, old: &Machine, place: &str, host: &str) -> Result<bool, Failure> {
     if old.place != place || old.host() != host || old.is_lost {
         return Ok(true);

@@ -2,7 +2,7 @@
 //!
 //! The survivor gets a new etcd cluster with new certificates, so its validator cannot connect until the end. The keys
 //! are read from a copy of the old member's data, and that data itself is never changed. Nothing can fence the other
-//! two machines, so the chain must show that the identity is silent, and the operator must promise to wipe them.
+//! two machines, so the chain must show that the identity is silent, and the operator must agree to wipe them.
 
 use {
     crate::{
@@ -226,7 +226,7 @@ fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> R
     Ok(closed)
 }
 
-/// The keys name the genesis. An etcd that has outlived a cluster has several, of which the newest counts.
+/// Finds the identity's keys in etcd. If they exist under several genesis hashes, the newest counts.
 fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<Opening, Failure> {
     let address = |text: &Option<String>| text.as_ref()?.parse::<Pubkey>().ok();
     let identity = address(&node.pair_identity).ok_or_else(not_following)?;
@@ -298,5 +298,5 @@ const SILENT_SLOTS: Slot = 32;
 const KEYS_MAX: u32 = 100_000;
 const RETRY_EVERY: Duration = Duration::from_millis(300);
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// Under Tower BFT the lockouts of lost votes are waited for twice, for 512 slots each time.
+/// The timeout under Tower BFT, where a rescue twice waits 512 slots for the lockouts of lost votes.
 const TOWER_WAIT_MAX: Duration = Duration::from_secs(900);

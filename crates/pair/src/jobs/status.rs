@@ -19,7 +19,6 @@ use {
 struct Row {
     name: String,
     host: String,
-    /// Says why the machine could not be asked.
     error: Option<String>,
     role: Option<String>,
     slots_behind: Option<u64>,
@@ -27,7 +26,6 @@ struct Row {
     version: Option<String>,
     /// The days until the first of its installed certificates expires.
     certificate_days: Option<i64>,
-    /// Lists the files that differ from the folder's.
     changed_files: Vec<String>,
     /// Lists what takes effect only at a restart or a reload.
     pending: Vec<String>,

@@ -109,7 +109,7 @@ impl State {
         self.members.iter().flatten().find(|member| member.machine == Some(index) && !self.is_obsolete(member))
     }
 
-    /// A member that has lost its data has forgotten what it promised the others, so it must join as a new one.
+    /// Returns whether a member was replaced or wiped. Without its Raft state, it must join as a new member.
     fn is_obsolete(&self, member: &Member) -> bool {
         let is_wiped = |(index, etcd): (usize, &Etcd)| member.machine == Some(index) && !etcd.has_data;
         member.is_replaced || member.has_started && self.own_etcds().any(is_wiped)

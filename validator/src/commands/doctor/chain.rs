@@ -1,4 +1,4 @@
-//! What the cluster says: whose the vote account is, who may vote for it, how fresh the tower is, what time it is.
+//! Checks the vote account's identity and voter, the vote history and the clock against the cluster.
 
 use {
     super::{Finding, Patient, etcd, features, files::KeysFound, running::Running},
@@ -31,7 +31,7 @@ pub fn read_vote_account(patient: &Patient<'_>, keys: &KeysFound) -> Option<Resu
     })
 }
 
-/// The identity of the vote account: by the running node, by the cluster, or, of a node that insists to be it, its own.
+/// Returns the vote account's identity, from the running node, the chain or the local keys, in that order.
 pub fn pair_identity(
     patient: &Patient<'_>,
     node: Option<&Running>,
@@ -55,6 +55,7 @@ pub fn pair_identity(
     found
 }
 
+/// Checks the failover hold, and compares the clock, feature gates, keys and stored votes with the chain.
 pub fn look(
     patient: &Patient<'_>,
     keys: &KeysFound,
@@ -130,7 +131,7 @@ fn owner_of(patient: &Patient<'_>, keys: &KeysFound, state: &OnChain) -> Finding
     }
 }
 
-/// Votes are signed by the authorized voter of the epoch: that key must be here, or a takeover would be mute.
+/// Checks that this machine has the authorized voter's key, without which it could not vote after a takeover.
 fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -> Finding {
     let subject = "authorized voter";
     let fact = format!("{voter} on chain");
@@ -161,8 +162,9 @@ fn authorized_voter(voter: Pubkey, keys: &KeysFound, identity: Option<Pubkey>) -
     }
 }
 
-/// Under Alpenglow votes are signed with a key that is derived from the authorized voter's. `solana create-vote-account` takes the identity's
-/// instead, also where it names another voter (solana-cli 4.4.0 vote.rs): the cluster would refuse every vote. Nothing is said where it cannot be known.
+/// Checks that the vote account's BLS key is derived from the authorized voter. Returns `None` if a key is unknown.
+/// `solana create-vote-account` derives it from the identity even if it names another voter (solana-cli 4.4.0,
+/// vote.rs), and the cluster would then reject every Alpenglow vote.
 fn bls_key(voter: &Voter, vote_account: Pubkey, keys: &KeysFound) -> Option<Finding> {
     let (on_chain, ours) = (voter.bls_key.as_ref()?, keys.bls_keys.get(&voter.key)?);
     let subject = "key for votes of Alpenglow";
@@ -180,10 +182,10 @@ fn bls_key(voter: &Voter, vote_account: Pubkey, keys: &KeysFound) -> Option<Find
     })
 }
 
-/// Who may vote for an account.
+/// A vote account's authorized voter.
 struct Voter {
     key: Pubkey,
-    /// In base58. None: the account was made before there was such a key.
+    /// The BLS public key in base58, or `None` if the account predates BLS keys.
     bls_key: Option<String>,
 }
 
@@ -195,7 +197,7 @@ fn voter_of(rpc: &RpcClient, vote_account: Pubkey) -> Option<Voter> {
     Some(Voter { key, bls_key: state["blsPubkeyCompressed"].as_str().map(str::to_owned) })
 }
 
-/// The cluster's own time, in whole seconds, is a median of what voters say.
+/// Compares the local clock with the latest confirmed block's time, which has whole seconds.
 fn clock(patient: &Patient<'_>, rpc: &RpcClient) -> Finding {
     // This is asked first, so that an old block is not blamed on the clock when the node catches up in between.
     let is_caught_up = match patient.url {
@@ -235,7 +237,8 @@ fn judge_clock(apart: i64, is_caught_up: bool) -> Finding {
     Finding::ok("clock", fact)
 }
 
-/// As gossip (crds_gossip_pull.rs: CRDS_GOSSIP_PULL_CRDS_TIMEOUT_MS). A block is a second or two old.
+/// The tolerated clock offset, from gossip's `CRDS_GOSSIP_PULL_CRDS_TIMEOUT_MS`. A block's own age adds a second or
+/// two.
 const CLOCK_APART_MAX_S: i64 = 15;
 
 #[cfg(test)]

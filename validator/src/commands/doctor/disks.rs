@@ -16,7 +16,7 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// `reported` is what the running validator has measured. Only it knows how fast the disks fill.
+/// Checks the disks' free space. `reported` comes from the running validator, which alone knows their growth.
 pub fn look(patient: &Patient<'_>, reported: &[DiskUsage], findings: &mut Vec<Finding>) {
     let folders = folders(patient, reported);
     let now_seconds = unix_nanos() / 1_000_000_000;
@@ -96,7 +96,6 @@ fn judge(subject: String, fact: String, usage: &DiskUsage) -> Finding {
     }
 }
 
-/// Describes the free share, and when it will be used up.
 fn outlook(usage: &DiskUsage, now_seconds: u64) -> String {
     let forecast = match usage.full_in_seconds {
         Some(seconds) => {

@@ -1,4 +1,4 @@
-//! Each etcd endpoint, and the cluster they make.
+//! Checks each etcd endpoint, and the etcd cluster as a whole.
 
 pub mod hold;
 mod pre_vote;
@@ -11,6 +11,7 @@ use {
     tandem_node::config::TowerStorage,
 };
 
+/// Checks etcd's members, quorum and latency, or warns that the vote store is a local folder.
 pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
     if patient.run.store.tower_storage == TowerStorageKind::File {
         findings.push(Finding::warn(
@@ -38,7 +39,7 @@ pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) {
     }
 }
 
-/// As this machine would ask.
+/// Returns the etcdctl flags for this machine's TLS files.
 fn etcdctl_flags(options: &EtcdOptions) -> String {
     let flags = [("--cacert", &options.cacert_file), ("--cert", &options.cert_file), ("--key", &options.key_file)];
     flags.iter().filter_map(|(flag, path)| Some(format!(" {flag} {}", path.as_ref()?.display()))).collect()
@@ -146,8 +147,8 @@ fn member(subject: &str, facts: &MemberFacts, findings: &mut Vec<Finding>) {
     });
 }
 
-/// Names the known faults of etcd's versions. 3.5.0 to 3.5.2 can lose data in a crash. The stale reads of other versions
-/// are no fault here, because Tandem confirms such a read through etcd's log.
+/// Names the known faults of etcd's versions. 3.5.0 to 3.5.2 can lose data in a crash. The stale reads of other
+/// versions are no fault here, because Tandem confirms such a read through etcd's log.
 fn version(subject: &str, version: &str) -> Option<Finding> {
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
     let (major, minor, patch) = (numbers.next()??, numbers.next()??, numbers.next()??);

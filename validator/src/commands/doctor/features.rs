@@ -1,4 +1,4 @@
-//! Whether this version has the rules that the cluster has activated, or is about to: before the epoch that would part them.
+//! Checks that this version supports the cluster's active and pending feature gates, before it would diverge.
 
 use {
     super::Finding,
@@ -6,6 +6,7 @@ use {
     tandem_admin::rpc_client::RpcClient,
 };
 
+/// Reads the cluster's feature accounts, and reports the gates that this version lacks.
 pub fn look(rpc: &RpcClient, settings: &tandem_types::FeatureSettings) -> Finding {
     match Gates::ask(rpc, settings) {
         Ok(gates) if gates.accounts.is_empty() => {

@@ -1,4 +1,4 @@
-//! Keypairs and certificates.
+//! Checks the keypair files and the TLS certificates.
 
 use {
     super::{Finding, Patient},
@@ -13,7 +13,7 @@ use {
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
-/// The keys that could be read.
+/// The public keys that `doctor` could read from the validator's flags.
 #[derive(Default)]
 pub struct KeysFound {
     pub identity: Option<Pubkey>,
@@ -21,7 +21,7 @@ pub struct KeysFound {
     pub vote_account: Option<Pubkey>,
     /// Is true if the identity or an authorized voter comes from a pipe, and so was not read.
     pub has_unread_key: bool,
-    /// What votes of Alpenglow would be signed with by each of these keys, as vote accounts show it.
+    /// The Alpenglow BLS public key that is derived from each keypair, in base58.
     pub bls_keys: HashMap<Pubkey, String>,
 }
 
@@ -33,6 +33,7 @@ impl KeysFound {
     }
 }
 
+/// Checks the key and certificate files, and returns the public keys that could be read.
 pub fn look(patient: &Patient<'_>, findings: &mut Vec<Finding>) -> KeysFound {
     let run = &patient.run;
     let has_unread_key = run.identity.iter().chain(&run.authorized_voter).any(|path| tandem_identity::is_stream(path));

@@ -16,6 +16,7 @@ use {
     },
 };
 
+/// Checks the socket buffers and the ports. `runs` says whether a validator is running.
 pub fn look(patient: &Patient<'_>, runs: bool, findings: &mut Vec<Finding>) {
     findings.push(socket_buffers());
     if runs {
@@ -139,7 +140,7 @@ fn port_state(flag: &str, address: SocketAddr, runs: bool, udp_too: bool) -> Fin
     }
 }
 
-/// Enough for a few thousand connections and the ledger's files.
+/// The lowest open-file limit that fits a few thousand connections and the blockstore's files.
 const OPEN_FILES_MIN: u64 = 8_192;
 /// The validator checks its ports every minute, and a round with silent probers can take a few minutes.
 const PORT_CHECK_AGE_MAX: Duration = Duration::from_secs(600);

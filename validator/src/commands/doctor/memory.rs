@@ -13,7 +13,7 @@ pub fn look(patient: &Patient<'_>) -> Option<Finding> {
     Some(judge(total_memory()?, index_bytes, read_cache::read(&patient.run).0))
 }
 
-/// The other half of the memory is for compiled programs, unrooted blocks and the page cache.
+/// Warns if index and cache take over half of the memory. Programs, unrooted blocks and the page cache need the rest.
 fn judge(memory: u64, index: u64, read_cache: u64) -> Finding {
     let [memory_size, index_size, cache_size] = [memory, index, read_cache].map(format_size);
     let fact = format!("{memory_size}, for an accounts index of {index_size} and a read cache of {cache_size}");

@@ -1,4 +1,4 @@
-//! What the store holds for the pair's identity.
+//! Checks the vote store's records of the pair's identity.
 
 use {
     super::{Finding, Patient},
@@ -14,7 +14,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// What is on record, if there is anything, and it can be trusted.
+/// Checks the stored owner and votes, and returns the store's snapshot if it has a usable record.
 pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>) -> Option<StoreSnapshot> {
     let run = &patient.run.with_cluster_defaults();
     let mut store = run.store.clone();
@@ -23,7 +23,7 @@ pub fn look(patient: &Patient<'_>, identity: Pubkey, findings: &mut Vec<Finding>
     }
     let genesis_hash = run.expected_genesis_hash.clone();
     let args = TowerPlaceArgs { identity: None, genesis_hash, chain: Default::default(), store };
-    // What is wrong with the flag is said where the keys are looked at.
+    // The check of the key files reports an invalid `--vote-account`.
     let account = run.vote_account.as_deref().filter(|text| !tandem_identity::is_stream(text.as_ref()));
     let account = account.and_then(|text| address("--vote-account", text).ok());
     let opened = Place::of(&patient.ledger, &args, identity)

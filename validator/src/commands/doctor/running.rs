@@ -1,4 +1,4 @@
-//! The validator that runs with this ledger, if one does.
+//! Checks the validator that is running in the ledger folder, if there is one.
 
 use {
     super::Finding,
@@ -48,6 +48,7 @@ pub fn bam_round_trip(subject: String, micros: u64) -> Finding {
     )
 }
 
+/// Checks the admin socket and the validator's status. Returns `None` if no validator answers.
 pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
     let path = socket_path(ledger);
     let subject = format!("admin socket {}", path.display());
@@ -138,13 +139,12 @@ pub fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
     }
 }
 
-/// The running validator's own flags, when none were given here: out of its command line, with its working folder as ours
-/// so that its relative paths mean the same.
+/// Returns the running validator's flags, unless `given` has an identity. Changes to its working folder.
 pub fn flags(node: Option<&Running>, given: &RunArgs) -> Option<RunArgs> {
     of_process(node.filter(|_| given.identity.is_none())?.pid)
 }
 
-/// The keypair file of the pair's identity, among those that the running validator was started with.
+/// Finds the keypair file of the pair's identity among the running validator's flags.
 pub fn keypair_of_pair(client: &mut AdminClient) -> Option<PathBuf> {
     let status: NodeStatus = client.call("tandemStatus", json!([])).ok()?;
     let run = of_process(client.call("pid", json!([])).ok()?)?;
@@ -157,7 +157,7 @@ pub fn keypair_of_pair(client: &mut AdminClient) -> Option<PathBuf> {
     files.find(is_it)?.canonicalize().ok()
 }
 
-/// The same for any validator on this machine. Its working folder is ours from then on.
+/// Returns the flags of the validator `pid`, and changes to its working folder so that relative paths resolve.
 pub fn of_process(pid: u32) -> Option<RunArgs> {
     let cli = Cli::try_parse_from(command_line_of(pid).ok()?).ok()?;
     Some(cli.run_args().ok()??.clone())
@@ -170,7 +170,7 @@ pub fn command_line_of(pid: u32) -> Result<Vec<OsString>, Failure> {
     let words = words.strip_suffix(b"\0").unwrap_or(&words).split(|byte| *byte == 0);
     let words = words.map(|word| OsString::from_vec(word.to_vec())).collect();
     std::env::set_current_dir(format!("/proc/{pid}/cwd")).map_err(hidden)?;
-    // Whoever asks is often root, and the validator is not.
+    // Use the validator's home folder, because this command often runs as root.
     let variables = fs::read_to_string(format!("/proc/{pid}/environ")).unwrap_or_default();
     let home = variables.split('\0').find_map(|variable| variable.strip_prefix("HOME="));
     flags_file::expand_at(words, home)
@@ -200,7 +200,6 @@ pub fn problem_subject(kind: &str) -> String {
     kind.replace('_', " ")
 }
 
-/// Shows one check of the node's health verdict.
 fn health_check(check: &Check) -> Finding {
     let (Check { name, level, text, remedy, .. }, reason) = (check, check.consequence());
     let subject = problem_subject(name);
@@ -238,7 +237,7 @@ fn arrival(recent: VoteFates) -> Option<Finding> {
     }
 }
 
-/// `vote-update-validator` has landed, and the stakes of this epoch were taken before.
+/// Warns that a `vote-update-validator` has landed, and takes effect in a later epoch.
 fn rotation(next: &NextIdentity) -> Finding {
     Finding::warn(
         "identity",
@@ -248,7 +247,7 @@ fn rotation(next: &NextIdentity) -> Finding {
     )
 }
 
-/// Under Alpenglow a vote account can be left out of an epoch, and its validator goes on as if nothing were.
+/// Checks the vote account's admission under Alpenglow. A validator that is left out of an epoch still keeps running.
 fn standing(standing: &StandingReport) -> Finding {
     let subject = "votes count";
     let (Some(from), Some(reason), Some(remedy)) = (standing.uncounted_from, &standing.reason, &standing.remedy) else {

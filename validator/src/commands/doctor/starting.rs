@@ -1,4 +1,4 @@
-//! Recognizes a validator that is still starting. It has locked its ledger, and its admin socket at most reports progress.
+//! Recognizes a starting validator, which has locked its ledger and at most reports progress on its admin socket.
 
 use {
     super::Finding,
@@ -31,7 +31,7 @@ pub fn process(ledger: &Path) -> Option<u32> {
     pids.filter(holds_lock).find(|pid| is_a_start(*pid))
 }
 
-/// Commands such as `ledger replay` lock the ledger too.
+/// Returns whether the process is a validator, because commands such as `ledger replay` lock the ledger too.
 fn is_a_start(pid: u32) -> bool {
     let Ok(words) = fs::read(format!("/proc/{pid}/cmdline")) else { return false };
     let words = words.strip_suffix(b"\0").unwrap_or(&words).split(|byte| *byte == 0).map(OsStr::from_bytes);

@@ -1,4 +1,4 @@
-//! `failover hold`.
+//! The command `validator failover hold`.
 
 use {
     super::{Source, date, print_json, source},
@@ -9,6 +9,7 @@ use {
     tandem_fence::hints::HoldRecord,
 };
 
+/// Sets, ends or shows the hold on automatic failover.
 pub fn hold(ledger: &Path, args: &HoldArgs) -> Result<(), Failure> {
     let on = match args.wish {
         HoldWish::On => Some(true),

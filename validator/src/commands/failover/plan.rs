@@ -1,4 +1,4 @@
-//! `failover plan`.
+//! The command `validator failover plan`.
 
 use {
     super::{address_of, print_json},
@@ -9,6 +9,7 @@ use {
     tandem_env::exit::{Failure, Status},
 };
 
+/// Prints the steps of a handover to this node, and fails if the handover would be refused.
 pub fn plan(ledger: &Path, args: &PlanArgs) -> Result<(), Failure> {
     let ledger = &absolute(ledger).map_err(|error| Failure::usage(format!("--ledger: {error}")))?;
     let identity = args.identity.as_deref().map(address_of).transpose()?.map(|identity| identity.to_string());

@@ -1,4 +1,4 @@
-//! `failover rehearse`.
+//! The command `validator failover rehearse`.
 
 use {
     super::{Source, print_json, source},
@@ -9,7 +9,7 @@ use {
     tandem_env::exit::{Failure, Status},
 };
 
-/// Plays handovers on shadow keys, and prints how long each phase took.
+/// Rehearses handovers under a throwaway identity, and prints how long each phase took.
 pub fn rehearse(ledger: &Path, args: &RehearseArgs) -> Result<(), Failure> {
     let target = source(ledger, &args.target)?;
     if !args.format.json() {

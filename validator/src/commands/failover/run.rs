@@ -1,4 +1,4 @@
-//! `failover run`: the two commands of a planned handover in one.
+//! `validator failover run`: combines `wait-for-restart-window` and `set-identity` into one planned handover.
 
 use {
     crate::{
@@ -11,6 +11,7 @@ use {
     tandem_types::Signer,
 };
 
+/// Waits for a restart window unless `--no-wait` is given, and then takes the identity over.
 pub fn run(ledger: &Path, args: &RunHandoverArgs) -> Result<(), Failure> {
     let ledger = &absolute(ledger).map_err(|error| Failure::usage(format!("--ledger: {error}")))?;
     let of_node = || keypair_of_pair(&mut AdminClient::connect(ledger).ok()?);
@@ -18,7 +19,7 @@ pub fn run(ledger: &Path, args: &RunHandoverArgs) -> Result<(), Failure> {
         Failure::usage("the running validator was not started with the keypair of the identity to take over")
             .remedy("give --identity KEYPAIR")
     })?;
-    // The wrong file is found before a long wait, not after it.
+    // Read the keypair first, so that a wrong file fails before the long wait.
     let identity = keypair_from(Some(&file))?.pubkey();
     if !args.no_wait {
         let window = WaitArgs { identity: Some(identity.to_string()), ..args.window.clone() };

@@ -1,4 +1,4 @@
-//! `failover status`, `history`, `recover`: they look and change nothing.
+//! The commands `failover status`, `history` and `recover`. Only the override flags of `recover` change anything.
 
 use {
     super::{Source, date, or_none, print_json, source},
@@ -16,6 +16,7 @@ use {
     tandem_types::UnixMillis,
 };
 
+/// Prints the pair's state and this node's status. Fails if the vote store cannot be read.
 pub fn status(ledger: &Path, args: &StatusArgs) -> Result<(), Failure> {
     let (node, store) = match source(ledger, &args.target)? {
         Source::Node(mut client) => {
@@ -119,6 +120,7 @@ fn print_node(node: &NodeStatus) {
     }
 }
 
+/// Prints the past terms and the operators' notes, oldest first.
 pub fn history(ledger: &Path, args: &HistoryArgs) -> Result<(), Failure> {
     let report: HistoryReport = match source(ledger, &args.target)? {
         Source::Node(mut client) => client.call("tandemFailoverHistory", json!([]))?,
@@ -154,6 +156,7 @@ pub fn history(ledger: &Path, args: &HistoryArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Applies the operator's override, or reports whether and how the vote store must be recovered.
 pub fn recover(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     if let Some(slot) = args.accept_slot {
         return accept(ledger, args, slot);
@@ -202,7 +205,7 @@ pub fn recover(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     }
 }
 
-/// Only with a running node: it knows whether the cluster stands still, and what it has seen of the identity's votes.
+/// Applies `--last-vote`. It needs a running node, which knows the votes seen and whether the cluster has stalled.
 fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused(
@@ -220,7 +223,7 @@ fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure
     Ok(())
 }
 
-/// Only with a running node: it knows what was ever seen in the store.
+/// Applies `--accept-store`. It needs a running node, which knows what the store held before.
 fn accept_store(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused(
@@ -238,7 +241,7 @@ fn accept_store(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Only with a running node: the chain is what makes it safe.
+/// Applies `--accept-slot`. It needs a running node, because it is safe only once the chain has passed the slot.
 fn accept(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused("no validator runs at this ledger, and only one that follows the chain can tell whether the slot has passed")

@@ -89,7 +89,6 @@ fn remedy<'a>(report: &PairReport, check: &'a Check) -> Option<&'a str> {
     Some(if can_press && remedy.contains("set-identity") { "Press h to take over here." } else { remedy })
 }
 
-/// Shows the machines side by side.
 fn machines(machines: &[MachineLine], width: usize) -> Vec<String> {
     let column = width / machines.len().clamp(1, 3);
     let blocks: Vec<[String; 4]> = machines.iter().take(3).map(machine).collect();

@@ -1,4 +1,4 @@
-//! The screen: looks once a second, and does what a key asks for. It stays when a machine dies, and says so.
+//! The interactive screen of `monitor`. It refreshes every second, and stays open to report that a machine has died.
 
 use {
     super::{
@@ -23,15 +23,15 @@ use {
     tandem_fence::hints::HoldRecord,
 };
 
-/// Whether the validator at this ledger knows what the screen asks for.
+/// Returns whether the validator answers `tandemPair`, the admin method that the screen needs.
 pub fn can_show(ledger: &Path) -> bool {
     look(ledger).is_ok()
 }
 
-/// Until its user has seen enough.
+/// Runs the screen until the user quits.
 pub fn show(ledger: &Path) -> Result<(), Failure> {
     let ledger = absolute(ledger).map_err(|error| Failure::usage(format!("--ledger: {error}")))?;
-    // Before the screen: who names no running validator wants to read that.
+    // Connect before switching screens, so that a connection error stays visible.
     let report = look(&ledger)?;
     let mut view = View { ledger, report, looked_at: Instant::now(), notice: Vec::new() };
     let mut terminal = Terminal::take()?;
@@ -75,7 +75,7 @@ fn plan_lines(plan: PlanReport) -> Vec<String> {
     refused.chain(problems).chain(warnings).chain([title]).chain(steps).collect()
 }
 
-/// What a key may change, once the operator has confirmed it.
+/// An action that a key press requests, and that the operator must confirm.
 enum Action {
     /// Holds the file of the identity's keypair.
     TakeOver(PathBuf),
@@ -90,7 +90,7 @@ struct View {
     ledger: PathBuf,
     report: PairReport,
     looked_at: Instant,
-    /// What the last key has brought.
+    /// The lines to show in response to the last key press.
     notice: Vec<String>,
 }
 
@@ -177,7 +177,7 @@ impl View {
         Ok(Action::TakeOver(keypair))
     }
 
-    /// The command that its user could have typed, and its own words.
+    /// Runs `validator set-identity` as a child process, and shows its output.
     fn take_over(&mut self, keypair: &Path) {
         let program = std::env::current_exe().unwrap_or_else(|_| "validator".into());
         let ended = Command::new(program).arg("--ledger").arg(&self.ledger).arg("set-identity").arg(keypair).output();

@@ -1,4 +1,4 @@
-//! The terminal while a screen is shown: another page of it, keys as they are pressed, and everything as before at the end.
+//! Switches the terminal to its alternate screen with unbuffered input, and restores it afterwards.
 
 use {
     std::{
@@ -9,30 +9,30 @@ use {
 };
 
 pub struct Terminal {
-    /// As `stty` wants it back.
+    /// The original terminal settings, from `stty -g`.
     before: String,
-    /// What stands on the screen, so that only what has changed is sent.
+    /// The lines that are on the screen, kept so that only changes are redrawn.
     shown: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Key {
     Letter(char),
-    /// Nobody has pressed anything for a second.
+    /// No key was pressed for a second.
     None,
 }
 
 impl Terminal {
-    /// From now on the terminal is a screen; dropped, it is what it was.
+    /// Enters full-screen mode. Dropping the value restores the terminal.
     pub fn take() -> Result<Self, Failure> {
         let before = stty(&["-g"])?.trim().to_owned();
-        // A read waits for a key, and for a second at most. Ctrl-C is a key, so that the terminal is given back.
+        // Reads time out after a second. Ctrl-C arrives as a key, so that the terminal is still restored.
         stty(&["-icanon", "-echo", "-isig", "min", "0", "time", "10"])?;
         print!("\x1b[?1049h\x1b[?25l");
         Ok(Self { before, shown: Vec::new() })
     }
 
-    /// Columns and lines.
+    /// Returns the number of columns and rows, or 80 by 24 if they are unknown.
     pub fn size(&self) -> (usize, usize) {
         let size = stty(&["size"]).unwrap_or_default();
         let mut numbers = size.split_whitespace().filter_map(|number| number.parse().ok()).filter(|number| *number > 0);
@@ -40,7 +40,7 @@ impl Terminal {
         (numbers.next().unwrap_or(80), lines)
     }
 
-    /// Sends what has changed: a slow line has time for that.
+    /// Redraws only the lines that have changed, so that a slow connection keeps up.
     pub fn show(&mut self, lines: Vec<String>) -> Result<(), Failure> {
         let mut text = String::new();
         for (number, line) in lines.iter().enumerate() {
@@ -56,13 +56,13 @@ impl Terminal {
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(Failure::failed)
     }
 
-    /// All is sent anew: the window has another size.
+    /// Clears the screen after a resize, so that the next `show` redraws everything.
     pub fn forget(&mut self) {
         self.shown.clear();
         print!("\x1b[2J");
     }
 
-    /// Waits for one, and for a second at most.
+    /// Waits up to one second for a key press.
     pub fn key(&self) -> Result<Key, Failure> {
         let mut byte = [0];
         Ok(match io::stdin().lock().read(&mut byte).map_err(Failure::failed)? {
@@ -82,7 +82,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Every system that has terminals has it.
+/// Runs `stty`, which every system with terminals has, and returns its output.
 fn stty(words: &[&str]) -> Result<String, Failure> {
     let ended = Command::new("stty").args(words).stdin(Stdio::inherit()).stderr(Stdio::null()).output();
     match ended {

@@ -31,7 +31,7 @@ fn in_gossip(ledger: &Path, client: &mut AdminClient, other: &PresenceRecord) ->
     Some((own["gossip"].as_str()?.to_owned(), node["gossip"].as_str()?.to_owned()))
 }
 
-/// `known` holds pairs of this machine's address and the other's.
+/// Checks that the machines announce different addresses. `known` pairs this machine's with the other's.
 fn judge(host: &str, known: &[(String, String)]) -> Finding {
     let subject = format!("address of {host}");
     match (known.iter().find(|(own, other)| own == other), known.first()) {

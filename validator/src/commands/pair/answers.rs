@@ -29,7 +29,6 @@ pub struct Answers {
     pub user: String,
     pub etcd: Etcd,
     pub identity: PathBuf,
-    /// The identity's public key.
     pub address: Pubkey,
     pub secondary_identity: Option<PathBuf>,
     pub vote_account: Pubkey,
@@ -39,7 +38,7 @@ pub struct Answers {
     pub missing_voters: Vec<String>,
     pub cluster: Cluster,
     pub old_validator: OldValidator,
-    /// `None` if the operator has not chosen.
+    /// The failover mode, or `None` if the operator has not chosen one.
     pub failover: Option<FailoverMode>,
     pub disks: Disks,
     /// Lists the files that the old flags name and that both validators get, by their name in /etc/tandem.
@@ -55,7 +54,7 @@ pub enum Etcd {
     Existing { endpoints: Vec<String>, authority: PathBuf, certificate: PathBuf, key: PathBuf },
 }
 
-/// Where `pair/migrate` looks for the identity's vote history.
+/// The location of the previous validator, from which `pair/migrate` takes the vote history.
 pub struct OldValidator {
     /// `None` if the operator has not said that the identity has voted before.
     pub host: Option<String>,
@@ -306,7 +305,6 @@ fn old_validator(
     Ok(found)
 }
 
-/// Accepts a host that is none of `others`.
 fn host(text: &str, others: &[&str]) -> Result<String, Failure> {
     if !is_host(text) || text.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified() || address.is_multicast())
     {

@@ -10,7 +10,6 @@ pub struct Asker {
     /// `None` without a terminal, and after the end of its input.
     input: Option<Box<dyn BufRead>>,
     has_waiting_input: fn() -> bool,
-    /// A line that was read but not used yet.
     unused: Option<String>,
     has_asked: bool,
 }

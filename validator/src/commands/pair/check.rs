@@ -1,4 +1,4 @@
-//! `validator pair check`: what `doctor` looks at, and then the pair as this machine sees it.
+//! `validator pair check`: runs the checks of `doctor`, and then checks the pair as this machine sees it.
 
 use {
     super::addresses,
@@ -23,7 +23,7 @@ use {
     tandem_fence::hints::PresenceRecord,
 };
 
-/// Changes nothing; fails when something is wrong.
+/// Prints the findings for this machine and the pair, and fails if a check fails. It changes nothing.
 pub fn check(ledger: &Path, args: &DoctorArgs) -> Result<(), Failure> {
     let mut findings = doctor::examine(ledger, args)?;
     match look(ledger, &mut findings) {
@@ -42,7 +42,7 @@ fn look(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
     let mut client = AdminClient::connect(ledger)?;
     let status: NodeStatus = client.call("tandemStatus", json!([]))?;
     let (mut others, mut here) = (BTreeMap::new(), None);
-    // Each machine says once a second that it is there, and when by its own clock.
+    // Each machine writes a presence record every second, with the time of its own clock.
     for _ in 0..SAMPLES {
         let asked_at = wall_clock();
         let store: StoreReport = client.call("tandemFailoverStore", json!([]))?;
@@ -166,7 +166,7 @@ fn takeover(client: &mut AdminClient) -> Result<Finding, Failure> {
 const SAMPLES: u32 = 6;
 const SAMPLE_EVERY: Duration = Duration::from_millis(400);
 const SAID_EVERY_MS: i64 = 1_000;
-/// What a busy machine and a slow store account for.
+/// The apparent clock offset that a busy machine and a slow store can explain.
 const CLOCK_MS: i64 = 500;
 
 #[cfg(test)]

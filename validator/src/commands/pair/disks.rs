@@ -1,5 +1,5 @@
-//! Collects the folders and the dashboard's port for `pair init`. These questions come after all others, so that answers
-//! which were prepared for an earlier version keep their meaning.
+//! Collects the folders and the dashboard's port for `pair init`. These questions come after all others, so that
+//! answers which were prepared for an earlier version keep their meaning.
 
 use {
     super::{asker::Asker, old_flags::OldFlags},
@@ -7,7 +7,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Each value is `None` or empty if the operator has not chosen one.
+/// The folders and the dashboard port for `pair init`. A value that the operator has not chosen is `None` or empty.
 pub struct Disks {
     pub ledger: Option<String>,
     pub accounts: Vec<String>,

@@ -19,7 +19,7 @@ pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str, timing: &T
     let settings = [
         ("NAME", name.to_owned()),
         ("DATA_DIR", "/var/lib/etcd/tandem".to_owned()),
-        // A machine may not have the address by which others reach it. Whoever shows no certificate gets nothing.
+        // A machine's public address may not be on any of its interfaces. etcd refuses clients without a certificate.
         ("LISTEN_CLIENT_URLS", "https://0.0.0.0:2379".to_owned()),
         ("LISTEN_PEER_URLS", "https://0.0.0.0:2380".to_owned()),
         ("ADVERTISE_CLIENT_URLS", https(own, 2379)),

@@ -22,7 +22,6 @@ pub struct OldFlags {
     pub table: Table,
     /// True if the old validator served no JSON-RPC. The port that the pair needs then gets only the minimal methods.
     pub had_no_rpc: bool,
-    /// Says what the conversion has left out.
     pub notes: Vec<String>,
 }
 

@@ -20,7 +20,6 @@ pub struct Settings {
     pub network: Table,
     /// The old flags that this machine keeps, possibly with another value.
     pub kept: Table,
-    /// Reports each change to the operator.
     pub notes: Vec<String>,
 }
 
@@ -124,7 +123,7 @@ impl Settings {
         let cluster = &answers.cluster;
         self.network.insert("entrypoint".to_owned(), cluster.entrypoints.clone().into());
         self.network.extend(cluster.genesis_hash.clone().map(|hash| ("expected-genesis-hash".to_owned(), hash.into())));
-        // A validator cannot vouch for its own snapshots.
+        // A validator cannot be its own known validator.
         let own = answers.address.to_string();
         let known: Vec<String> = cluster.known_validators.iter().filter(|known| **known != own).cloned().collect();
         if known.len() < cluster.known_validators.len() {
@@ -241,7 +240,7 @@ fn why_dropped(name: &str, value: &Value, answers: &Answers, machine: &Machine<'
     }
 }
 
-/// `Answers` has taken these flags over.
+/// The old flags that are not copied, because `Answers` already holds their values.
 const ANSWERED: [&str; 7] = [
     "identity",
     "vote-account",

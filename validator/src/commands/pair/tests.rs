@@ -23,7 +23,7 @@ impl Desk {
         self.folder.path().join(name)
     }
 
-    /// `@` is the folder.
+    /// Parses flags of `pair init`, in which `@` stands for the test's folder.
     fn args(&self, line: &str) -> PairInitArgs {
         let line = line.replace('@', &self.folder.path().display().to_string());
         let words = ["validator", "pair", "init"].into_iter().chain(line.split_whitespace());
@@ -90,7 +90,7 @@ fn each_machine_gets_what_it_needs_and_no_more() {
     assert!(secondary.contains("no-check-vote-account = true") && !primary.contains("no-check-vote-account"));
     assert!(read("third/etcd/default").contains("ETCD_NAME=third\n"));
     assert!(read("third/etcd/default").contains("ETCD_PRE_VOTE=true\n"));
-    // Through the links.
+    // These files are read through symbolic links.
     for file in ["primary/tandem/validator-key.pem", "secondary/etcd/member-key.pem", "third/etcd/etcd-ca.pem"] {
         assert!(read(file).contains("-----BEGIN"), "{file}");
     }
@@ -138,7 +138,7 @@ fn what_cannot_be_is_refused_before_anything_is_written() {
         let refused = desk.init(&wrong, "").expect_err(why);
         assert!(refused.to_string().contains(why), "{refused}");
     }
-    // Over several lines, and in a table of its own.
+    // The value spans several lines, and is inside a TOML table.
     fs::write(desk.path("own.toml"), "[net]\nentrypoint = [\n  \"x:1\",\n]\nrpc-port = 9\n").unwrap();
     let args = desk.args(&format!("{} --flags @/own.toml", ALL.replace("@/pair", "@/other")));
     init::init(&args, None).unwrap();

@@ -96,7 +96,7 @@ fn millis(span: Duration) -> u64 {
 const BASE_MS: u64 = 400;
 /// etcd's own guidance for a disk is a synced write within this time.
 const FAST_SYNC_MS: u64 = 10;
-/// This suits machines that are up to 320 ms apart.
+/// The election timeout without a measurement. It suits machines that are up to 320 ms apart.
 const UNMEASURED_MS: u64 = 1_200;
 /// etcd waits up to twice this long, which must fit into the validator's --etcd-write-timeout of 5 s.
 const ELECTION_MAX_MS: u64 = 2_000;

@@ -63,7 +63,6 @@ impl Folder {
     }
 }
 
-/// Returns why the folder must not be used.
 fn refusal(path: &Path) -> io::Result<Option<String>> {
     let existing = path.ancestors().find(|folder| folder.exists()).unwrap_or(path).canonicalize()?;
     let is_ledger = |folder: &&Path| LEDGER_FILES.iter().any(|name| folder.join(name).exists());

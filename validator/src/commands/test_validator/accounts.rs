@@ -73,7 +73,7 @@ fn address_of(text: &str) -> Result<Pubkey, Failure> {
     text.parse().or_else(|_| read_keypair(text.as_ref()).map(|keypair| keypair.pubkey()))
 }
 
-/// Without `--mint` and without a keypair of the Solana CLI, nobody owns the mint's SOL.
+/// Returns the address of `--mint` or of the Solana CLI's keypair. Without either, nobody owns the mint's SOL.
 fn mint(args: &TestValidatorArgs) -> Result<Pubkey, Failure> {
     #[derive(Deserialize)]
     struct CliConfig {

@@ -21,7 +21,7 @@ pub fn assign(ledger: &Path, args: &TowerPlaceArgs, take_from_owner: bool) -> Re
         return Err(Failure::usage("no chain is named")
             .remedy("give --hard-fork SLOT --shred-version VERSION, or --hard-fork none"));
     };
-    // The operator vouches that no other restart at this slot has votes in the history.
+    // The operator asserts that no other restart at this slot has votes in the history.
     source.chain = Chain::Named(ChainFork { is_repeated: false, ..chain });
     let flags = chain_flags(chain.last, chain.shred_version);
     // Opening a file store for writing would create it.

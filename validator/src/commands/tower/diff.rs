@@ -10,10 +10,11 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
+/// Compares two towers, each from a file or the store, and fails if they differ.
 pub fn diff(ledger: &Path, args: &TowerDiffArgs) -> Result<(), Failure> {
     let names = [&args.first, &args.second];
     let mut identity = named_identity(&args.place)?;
-    // Files first: they say whose tower the store is asked for.
+    // Read the files first, because they name the identity to look up in the store.
     let mut towers: [Option<StoredTower>; 2] = [None, None];
     for (name, tower) in names.iter().zip(&mut towers).filter(|(name, _)| !is_store(name)) {
         let file = read_file(name, identity)?;

@@ -123,7 +123,7 @@ fn is_replaceable(path: &Path, own: &Path, store: &mut PromiseStore, snapshot: &
     file.is_some_and(|file| matches!(store.compare(snapshot, &file), Ok(Comparison::Same | Comparison::Older)))
 }
 
-/// A file of this name with another identity's signature would be refused wherever it is brought.
+/// Fails if another identity signed the stored tower, because every validator would reject the exported file.
 fn signed_by(snapshot: &StoreSnapshot, identity: Pubkey) -> Result<(), Failure> {
     let Some(signer) = snapshot.signed_by.filter(|signer| *signer != identity) else { return Ok(()) };
     Err(Failure::refused(format!(

@@ -18,10 +18,10 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The vote history in this file, or in this folder. `None`: it is something else.
+/// Reads agave's vote history from a file or folder. Returns `None` if the path holds no vote history.
 pub fn read(path: &Path, identity: Option<Pubkey>) -> Result<Option<VoteHistory>, Failure> {
     let path = path_in(path, identity);
-    // What is wrong with the file itself is said by whoever takes it for a tower.
+    // The caller next tries the file as a tower, and reports I/O errors there.
     let Ok(size) = fs::metadata(&path).map(|file| file.len()) else { return Ok(None) };
     if size > BYTES_MAX {
         return Err(Failure::refused(format!("{}: {size} bytes are too many for a vote history", path.display())));
@@ -122,7 +122,7 @@ pub(super) fn contradiction(file: &Path, why: &str) -> Failure {
     )
 }
 
-/// Under a claim of its own, whose term it returns.
+/// Claims the identity, merges the history and releases the identity. Returns the claim's term.
 pub(super) fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, history: &VoteHistory) -> Result<u64, Failure> {
     let reason = format!("import of a vote history whose last vote is {}", slot_or_none(history.newest()));
     let claim = super::import::claim(store, snapshot, history.newest().unwrap_or(0), reason)?;
@@ -132,5 +132,5 @@ pub(super) fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, history:
     released.map(|()| claim.term.0).map_err(|error| store_failure(&error))
 }
 
-/// Agave's grows with the square of the slots of a standstill; a thousand slots without a final one are some 20 MB.
+/// The largest accepted file. agave's grows quadratically in a standstill, to about 20 MB after 1,000 slots.
 const BYTES_MAX: u64 = 64 << 20;

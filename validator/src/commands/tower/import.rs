@@ -1,4 +1,4 @@
-//! `validator vote-history import`: a claim, a record under its fence, a release. Never a plain write.
+//! `validator vote-history import`: claims the identity, writes the votes under that term, and releases it.
 
 use {
     super::{FileTower, Source, history, named_identity, read_file, slot_or_none},
@@ -21,6 +21,7 @@ use {
     tandem_types::{Slot, Term},
 };
 
+/// Imports a vote history or tower file. Refuses one that is older than the stored votes, or contradicts them.
 pub fn import(ledger: &Path, args: &TowerImportArgs) -> Result<(), Failure> {
     let identity = named_identity(&args.place)?;
     if let Some(history) = history::read(&args.file, identity)? {
@@ -76,7 +77,7 @@ pub(super) fn through_validator(ledger: &Path, bytes: &[u8], watermark: Option<S
 /// A request on the admin socket has at most 128 KiB, and a byte takes up to four characters.
 const SENT_BYTES_MAX: usize = 32_000;
 
-/// Under Alpenglow a tower binds nobody, and a store that has one would look as if somebody had voted by it.
+/// Refuses a tower under Alpenglow, where it restricts no vote and would falsely suggest Tower BFT votes.
 fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &TowerImportArgs) -> Result<(), Failure> {
     let genesis = Genesis::load(ledger).ok().filter(|genesis| genesis.hash == place.genesis_hash);
     let why = if matches!(snapshot.record(), Some(Record::Votes(_))) {
@@ -90,8 +91,8 @@ fn takes_towers(ledger: &Path, place: &Place, snapshot: &StoreSnapshot, args: &T
         .remedy("nothing needs to be imported; `validator vote-history show` shows the stored votes"))
 }
 
-/// The watermark is the one thing in a file that nobody has signed, and it never goes down again: one that is far off would end the identity's
-/// blocks for as long as that.
+/// Refuses a watermark far beyond the last vote. It is unsigned and can never be lowered, so a wrong one would stop the
+/// identity's block production until that slot.
 fn believable(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
     let newest = file.tower.last_slot().unwrap_or(0);
     let limit = newest.saturating_add(WATERMARK_AHEAD_MAX);
@@ -107,7 +108,7 @@ fn believable(file: &FileTower, args: &TowerImportArgs) -> Result<(), Failure> {
     ))
 }
 
-/// Whether the store has this tower. Refused, if it has one that the file may not replace.
+/// Returns whether the store already has this tower. Fails if the stored tower is newer or contradicts it.
 fn is_there(stored: Option<&StoredTower>, file: &FileTower, args: &TowerImportArgs) -> Result<bool, Failure> {
     let Some(stored) = stored else { return Ok(false) };
     let name = args.file.display();
@@ -155,7 +156,7 @@ fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, file: &FileTower) -
     let last_vote = file.tower.last_slot();
     let reason = format!("import of a tower whose last vote is {}", slot_or_none(last_vote));
     let claim = claim(store, snapshot, last_vote.unwrap_or(0), reason)?;
-    // What the claim found is what counts: between the look and the claim somebody may have voted.
+    // Compare again with the claim's tower, because a validator may have voted since the first read.
     let found = claim.tower.as_ref().map(|stored| relation(stored.tower(), file.tower.tower()));
     let imported = match found {
         None | Some(Relation::Newer) => store.import(file.tower.clone()),
@@ -176,7 +177,7 @@ fn write(store: &mut PromiseStore, snapshot: &StoreSnapshot, file: &FileTower) -
     }
 }
 
-/// A leader slot is claimed when it is due, by a node that votes: an hour of slots is far more than ever lies between the two.
+/// The most slots by which a watermark may exceed the last vote. Leaders also vote, so an hour is ample.
 const WATERMARK_AHEAD_MAX: u64 = 9_000;
 
 pub(super) fn claim_failure(error: ClaimError) -> Failure {

@@ -28,7 +28,7 @@ pub fn inherit_vote_history(config: &Config) -> Result<(), Failure> {
     let account = config.vote_account.filter(|_| config.voting && config.check_vote_account && has_file);
     let Some(account) = account else { return Ok(()) };
     refuse_beside_agave(&config.ledger)?;
-    // With that flag the operator says that there is nothing to go by but the chain.
+    // With `--adopt-chain-tower`, the operator has chosen to rely on the chain alone.
     if config.roles.adopt_chain_tower || !file.exists() { Ok(()) } else { check(config, account, &file) }
 }
 
@@ -108,7 +108,7 @@ fn chain_of(config: &Config, history: &VoteHistory) -> Result<Chain, Failure> {
     Ok(Chain::Running(chain))
 }
 
-/// Agave holds this lock for as long as it runs, and so for as long as it may vote.
+/// Fails if agave holds `ledger.lock`, which it does for as long as it runs and may vote.
 fn refuse_beside_agave(ledger: &Path) -> Result<(), Failure> {
     match File::open(ledger.join("ledger.lock")).map(|lock| lock.try_lock()) {
         Ok(Err(TryLockError::WouldBlock)) => {

@@ -1,5 +1,5 @@
-//! The interchange file: a tower as people and other programs can read it, with the signed bytes in it, so that it
-//! proves itself. Readable fields that do not say what the signed bytes say make the file unusable.
+//! The interchange file, which holds a tower as readable JSON together with its signed bytes.
+//! A file is rejected if its votes or root differ from the signed ones.
 
 use {
     super::FileTower,
@@ -20,11 +20,11 @@ pub struct Interchange {
     vote_account: Option<String>,
     votes: Vec<Vote>,
     root: Option<Slot>,
-    /// Highest leader slot ever claimed for the identity: below and at it no block may be signed again.
+    /// The highest leader slot ever claimed for the identity. No block may be signed at or below it.
     #[serde(default)]
     watermark: Option<Slot>,
     last_vote_hash: Option<String>,
-    /// Agave's `tower-1_9-<identity>.bin`, base64.
+    /// The content of agave's `tower-1_9-<identity>.bin`, in base64.
     signed_tower: String,
 }
 
@@ -36,6 +36,7 @@ struct Vote {
 }
 
 impl Interchange {
+    /// Builds the interchange file for a stored tower.
     pub fn of(
         tower: &StoredTower,
         genesis_hash: &Hash,
@@ -57,13 +58,14 @@ impl Interchange {
         }
     }
 
+    /// Returns the file as indented JSON.
     pub fn encode(&self) -> Vec<u8> {
         let mut text = serde_json::to_vec_pretty(self).expect("invariant: plain fields with string keys always encode");
         text.push(b'\n');
         text
     }
 
-    /// Reads and checks a file. `Err`: why it cannot be used.
+    /// Parses and verifies a file, or says why it is unusable.
     pub fn read(bytes: &[u8], expected: Option<Pubkey>) -> Result<FileTower, String> {
         let file: Self = serde_json::from_slice(bytes).map_err(|error| format!("not an interchange file: {error}"))?;
         if file.format != FORMAT || file.version != VERSION {

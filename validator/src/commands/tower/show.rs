@@ -13,6 +13,7 @@ use {
     tandem_types::Slot,
 };
 
+/// Prints the identity's owner, votes and watermark from the vote store.
 pub fn show(ledger: &Path, args: &TowerShowArgs) -> Result<(), Failure> {
     let source = Source::find(ledger, &args.place, Place::new(ledger, &args.place)?)?;
     let mut store = source.open(Access::Look, None)?;
@@ -98,13 +99,13 @@ fn describe(place: &Place, snapshot: &StoreSnapshot) -> Value {
     })
 }
 
-/// The vote forbids other forks up to and including `until`.
+/// Describes one lockout as JSON. It forbids other forks up to and including `lockedUntil`.
 fn lockout((slot, confirmations): (Slot, u32)) -> Value {
     let until = slot.saturating_add(1u64.checked_shl(confirmations).unwrap_or(u64::MAX));
     json!({ "slot": slot, "confirmations": confirmations, "lockedUntil": until })
 }
 
-/// By the timestamp the vote carried, which is the voter's clock in whole seconds.
+/// Returns the last vote's age from its timestamp, which is the voter's clock in whole seconds.
 fn vote_age_s(tower: &StoredTower, now_ms: u64) -> Option<u64> {
     let (slot, at) = tower.last_timestamp()?;
     let at = u64::try_from(at).ok()?;

@@ -21,14 +21,14 @@ pub struct Source {
     pub is_in_use: bool,
 }
 
-/// What a command knows about the chain, from the most reliable source to the least.
+/// The chain (hard fork) that a command uses, by its source, from the most reliable to the least.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Chain {
-    /// `--hard-fork` names it.
+    /// The chain that `--hard-fork` names.
     Named(ChainFork),
-    /// The validator that runs in the ledger folder is in it.
+    /// The chain of the validator that runs in the ledger folder.
     Running(ChainFork),
-    /// A validator last ran in it here. The cluster may have restarted since, so the store decides.
+    /// The chain of the last run in this folder. The cluster may have restarted since, so the store decides.
     Remembered(ChainFork),
     Unknown,
 }
@@ -39,7 +39,7 @@ impl Source {
         Self::resolve(ledger, args, place, Err)
     }
 
-    /// Like [`Self::find`], but only warns if the validator uses another store: an import prepares the move to this one.
+    /// Works like [`Self::find`], but only warns if the validator uses another store: an import prepares a move.
     pub fn find_for_import(ledger: &Path, args: &TowerPlaceArgs, place: Place) -> Result<Self, Failure> {
         Self::resolve(ledger, args, place, |other: Failure| {
             let folder = ledger.join(DEFAULT_STORE);

@@ -16,12 +16,13 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
+/// Verifies a tower file or the stored votes, and compares the last vote with the chain.
 pub fn verify(ledger: &Path, args: &TowerVerifyArgs) -> Result<(), Failure> {
     let vote_account = args.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
     // The chain is read first, because the validator may go on voting during this command.
     let accounts = on_chain::rpc(ledger, args.url.as_deref()).and_then(|rpc| VoteAccounts::read(&rpc));
     let mut findings = Vec::new();
-    // Decoding is the check of signature, identity, form and lockouts.
+    // Decoding verifies the signature, identity, structure and lockouts.
     let found = match &args.file {
         Some(path) => match read_file(path, named_identity(&args.place)?) {
             Ok(FileTower { identity, tower, .. }) => {
@@ -44,7 +45,7 @@ pub fn verify(ledger: &Path, args: &TowerVerifyArgs) -> Result<(), Failure> {
     finding::report(&findings, args.format.json())
 }
 
-/// Whose record it is, and its last vote.
+/// Verifies the stored record, and returns its signer and its last vote.
 fn stored(
     ledger: &Path,
     args: &TowerVerifyArgs,
@@ -76,7 +77,7 @@ fn stored(
     Ok(None)
 }
 
-/// None: nobody was named to ask, and no validator runs here.
+/// Compares the last vote with the chain. Returns `None` if the chain is unavailable and no flag asked for it.
 fn against_the_chain(
     ledger: &Path,
     args: &TowerVerifyArgs,
@@ -104,7 +105,7 @@ fn against_the_chain(
     }
 }
 
-/// A record that ends before what the chain has seen of it was lost, restored, or is not the one that voted.
+/// Checks that the record has the last on-chain vote. If not, it was lost, rolled back, or is not the one in use.
 pub fn freshness(state: &OnChain, recorded: Option<Slot>) -> Finding {
     let (chain, ours) = (slot_or_none(state.last_vote), slot_or_none(recorded));
     let fact = format!("vote account {} last voted in slot {chain} on chain, {ours} on record", state.vote_account);

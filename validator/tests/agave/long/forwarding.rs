@@ -15,7 +15,7 @@ fn beside_agave() -> ClusterSpec {
     spec().epoch_slots(8_192).inactive_gates(&[agave_feature_set::alpenglow_fast_leader_handover::ID])
 }
 
-/// Sends through agave's JSON-RPC while `meanwhile` runs. Returns the share of the offered fees that the pair has earned.
+/// Sends through agave's JSON-RPC while `meanwhile` runs. Returns the pair's share of the offered fees.
 fn earned_share(
     cluster: &mut Cluster,
     meanwhile: impl FnOnce(&mut Cluster) -> Result<(), Failure>,

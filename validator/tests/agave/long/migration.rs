@@ -1,5 +1,5 @@
-//! An agave cluster goes over from Tower BFT to Alpenglow, as the public ones did. Tandem starts from a snapshot of
-//! after the change and follows it over the end of an epoch. Then Tandem takes the identity and leads, and agave follows.
+//! An agave cluster migrates from Tower BFT to Alpenglow, as the public ones did. Tandem starts from a later snapshot
+//! and follows across an epoch boundary. Then Tandem takes the identity and leads, and agave follows.
 
 use {
     super::copy_snapshots,

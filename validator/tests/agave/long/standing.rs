@@ -21,7 +21,7 @@ const PAIRS: [(&str, &str, &str); 4] = [
 ];
 const KEYLESS: &str = PAIRS[1].0;
 const EPOCH_SLOTS: u64 = 128;
-/// Without this gate, the CLI creates a vote account that has no BLS key.
+/// The feature gate without which the CLI creates vote accounts that have no BLS key.
 const INITIALIZE_V2: Pubkey = Pubkey::from_str_const("VoteAccount1nitia1izeV211111111111111111111");
 
 #[test]
@@ -123,7 +123,6 @@ fn start_prometheus(cluster: &Cluster) -> Result<Process, Failure> {
     Process::spawn("prometheus", command, &cluster.dir.join("prometheus.log"))
 }
 
-/// Returns the number of machines for which the alert fires.
 fn firing(cluster: &Cluster) -> usize {
     let page = http_get(([127, 0, 0, 1], cluster.spare_port(0)).into(), "/api/v1/alerts").unwrap_or_default();
     let page: Value = serde_json::from_str(&page).unwrap_or_default();

@@ -28,7 +28,7 @@ pub struct Leader<const N: usize> {
     pub peer: Peer<N>,
     /// The first slot that the lab validator has not decided.
     pub slot: Slot,
-    /// The newest block for which it votes.
+    /// The newest block that the lab validator votes for.
     pub head: Arc<Replayed>,
     /// The number of transactions in the finalized blocks of each client.
     pub transactions: [usize; N],

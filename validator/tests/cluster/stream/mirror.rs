@@ -32,7 +32,7 @@ pub struct Seen {
     /// Holds the finalized blocks.
     pub blocks: BTreeMap<Slot, MirroredBlock>,
     pub cleared_banks: usize,
-    /// Counts the frozen banks whose slot has got another one.
+    /// The number of frozen banks that another bank of the same slot has replaced.
     pub replaced_banks: usize,
     /// Holds the gRPC client's pauses, each from its last update before a disconnect to the next finalized block.
     pub pauses: Vec<Duration>,

@@ -1,4 +1,4 @@
-//! `SOLANA_METRICS_CONFIG`, with a server at its other end.
+//! Checks that the node sends metrics to the server that `SOLANA_METRICS_CONFIG` names.
 
 use {
     super::*,

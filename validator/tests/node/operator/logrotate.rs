@@ -1,4 +1,4 @@
-//! The book's recipe for logrotate, which is agave's, with the real logrotate and a node that votes under a supervisor.
+//! Runs the real logrotate with the book's configuration, which is agave's, against a supervised voting node.
 
 use {
     super::*,
@@ -8,7 +8,7 @@ use {
     tandem_witness::{RecordKind, notarized_slot, read_log},
 };
 
-/// Blocks of ours without a vote in a row. One rotation must not cost a single one; on a busy machine the voter passes over some by itself.
+/// The most consecutive blocks without our vote. Rotation must cost none, but a busy machine misses a few anyway.
 const UNVOTED_MAX: usize = 4;
 
 #[test]
@@ -20,7 +20,7 @@ fn logrotate_takes_the_log_away_and_no_vote_is_missed() {
     let voted = || bench.status().and_then(|status| status.last_vote);
     wait_until("it votes", || voted() > Some(2));
 
-    // No service manager runs here: its command sends the main process this signal.
+    // There is no systemd here, so send the signal that `systemctl kill` would send.
     let book = include_str!("../../../../docs/book/src/service.md");
     let recipe = book.split("```text\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let (log, signal) = (bench.path("validator.log"), format!("kill -s USR1 {}", node.pid().unwrap()));
@@ -49,7 +49,7 @@ fn logrotate_takes_the_log_away_and_no_vote_is_missed() {
         assert!(bench.path(&format!("validator.log.{rotation}")).exists(), "the older ones are kept");
     }
     assert_eq!(node.starts(), 1, "it was never ended");
-    // What the manager is there for: it comes back, and goes on where it was.
+    // The supervisor restarts a killed node, which resumes voting.
     let before = voted();
     node.signal(Signal::KILL);
     wait_until("it votes again after a crash", || voted() > before.map(|slot| slot + 4));

@@ -1,4 +1,4 @@
-//! What `validator monitoring` prints, in the hands of a real Prometheus that reads a running node.
+//! Tests the output of `validator monitoring` with a real Prometheus that scrapes a running node.
 
 use {super::*, tandem_lab::harness::etcd::Etcd};
 
@@ -35,7 +35,7 @@ fn each_panel_of_the_dashboard_shows_something_of_a_running_node() {
     let panels = dashboard["panels"].as_array().unwrap();
     let targets = panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap());
     let drawn = targets.map(|target| target["expr"].as_str().unwrap().replace("$instance", ".*"));
-    // What dashboards for solana-exporter draw, and what explains a slot, with something in it.
+    // The metrics of solana-exporter's dashboards and the slot timings must have data.
     let told = [
         "tandem_vote_seconds_count{stage='record'} > 2",
         "tandem_vote_seconds_count{stage='send'} > 2",

@@ -1,4 +1,4 @@
-//! What an identity has promised under Alpenglow: each tool that knows towers knows it too.
+//! Checks that the commands that handle towers also handle an Alpenglow vote history.
 
 mod chains;
 
@@ -18,7 +18,7 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     let mut node = bench.start(&format!("+ --private-rpc --rpc-port {}", bench.port(42)));
     node.wait_until("it votes", || last_vote() > 12);
 
-    // Nothing is wrong with it, and every tool says so.
+    // Every command reports a healthy vote history.
     let report = bench.json("doctor -l @ledger");
     let findings = report["findings"].as_array().unwrap();
     let verdict_on =
@@ -38,7 +38,7 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     bench.text("exit -f --wait-for-exit -l @ledger");
     let ended_at = last_vote();
 
-    // For agave, in a folder that is not there yet.
+    // Export agave's file into a folder that does not exist yet.
     bench.fails(&format!("promises export -l @ledger + -i {} @backup/", identity(&bench)), 2, &["keypair file"]);
     bench.text("promises export -l @ledger + -i @i.json @backup/");
     let file = bench.path("backup").join(history_file_name(&identity(&bench)));
@@ -53,7 +53,7 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     }
     assert!(!bench.path("ledger/tower-store").exists() && !bench.path("back").exists());
 
-    // As agave leaves it, into a store that knows nothing.
+    // Import agave's file into an empty store.
     let other = "-l @ledger --tower @other";
     bench.fails(&format!("promises import {other} -i @i.json @backup"), 2, &["--vote-account"]);
     bench.text(&format!("promises import {other} -i @i.json --vote-account @v.json @backup"));
@@ -61,7 +61,7 @@ fn votes_of_alpenglow_are_shown_required_exported_and_brought() {
     assert_eq!(brought["ballots"]["lastVote"], ended_at);
     assert_eq!(brought["watermark"], (ended_at + 1) | 3, "what the window's leader may have made is not made again");
 
-    // Whoever wants a record before he votes has one.
+    // An Alpenglow vote history satisfies `--require-tower`.
     let mut node = bench.start("+ --require-tower");
     node.wait_until("it votes on", || last_vote() > ended_at);
     let history = bench.json("failover history -l @ledger");
@@ -94,7 +94,7 @@ fn a_start_takes_up_the_vote_history_in_its_ledger_folder_once() {
     let bytes = fs::read(&file).unwrap();
     let newest_in_file = || VoteHistory::read(&fs::read(&file).unwrap(), &identity(&bench)).unwrap().newest().unwrap();
     let newest = newest_in_file();
-    // Agave leaves no memory of a store.
+    // A ledger folder from agave has no last-seen file.
     let forget_store = || fs::remove_file(bench.path(&format!("ledger/seen-{}.json", identity(&bench)))).unwrap();
     forget_store();
     let refused = |why: &str| {
@@ -115,7 +115,7 @@ fn a_start_takes_up_the_vote_history_in_its_ledger_folder_once() {
     assert!(log.contains(&format!("is on record: last vote {newest}")), "{log}");
     assert!(newest_in_file() > newest + 24, "the stop has written the current vote history");
 
-    // Out of date by now: beside a record it is passed over, and in place of one it is not believed.
+    // The file is now outdated. It is ignored if the store has votes, and causes a quarantine if the store is empty.
     fs::write(&file, &bytes).unwrap();
     let log = vote_past("--tower @second", newest + 32);
     assert!(!log.contains("is on record: last vote") && newest_in_file() > newest + 32, "{log}");

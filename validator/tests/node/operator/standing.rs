@@ -1,4 +1,4 @@
-//! Who is left out of an epoch of Alpenglow is told before, while it can be mended.
+//! Checks that a validator is warned in time if its vote account will not be admitted to an Alpenglow epoch.
 
 use {
     super::*,
@@ -12,7 +12,7 @@ use {
 const SLOTS_PER_EPOCH: u64 = 64;
 /// One and a half admission tickets, at their price without the gates that shorten slots.
 const TICKET_AND_A_HALF: u64 = 2_400_000_000;
-/// In a vote account of the fourth layout: behind its version, four addresses, two commissions and a sum.
+/// The BLS key's offset in a V4 vote account, after the version, four addresses, two commissions and an amount.
 const BLS_KEY_AT: usize = 4 + 4 * 32 + 2 * 2 + 8;
 
 #[test]
@@ -58,7 +58,7 @@ fn an_account_without_a_bls_key_is_told_how_it_gets_one() -> Result<(), Failure>
     cluster.finish()
 }
 
-/// In the development genesis.
+/// Returns the rent-exempt balance for `bytes` of data in the development genesis.
 fn rent_of(bytes: usize) -> u64 {
     (128 + bytes as u64) * 6_960
 }

@@ -1,8 +1,8 @@
-//! Commands that wait for a validator, and the validator ends.
+//! Tests commands that are waiting for a validator when it exits.
 
 use super::*;
 
-/// A service manager starts the next one at once: that is not the one they wait for, and nothing is asked of it.
+/// A service manager restarts the validator at once. Waiting commands must fail, and leave the new process alone.
 #[test]
 fn whoever_waits_for_a_validator_hears_that_it_has_ended() {
     let bench = bench();
@@ -10,7 +10,7 @@ fn whoever_waits_for_a_validator_hears_that_it_has_ended() {
     let start = || bench.start(&format!("--rpc-port {}", bench.port(40)));
     let mut node = start();
     node.wait_until("it confirms blocks", || bench.status().is_some_and(|status| status.confirmed > 1));
-    // The only identity leads always: there is no window, and `--timeout` says to wait for one all the same.
+    // The only validator leads every slot, so there is no window. `--timeout` makes the commands wait anyway.
     let mut waits = [
         ("exit", "exit --timeout 600", "leader in", "has ended; no more waiting for a restart window"),
         (

@@ -1,4 +1,4 @@
-//! The only leader of a cluster: whatever interrupts it, nobody else would get the chain going again.
+//! Interrupts the only leader of a cluster, which must get the chain going again by itself.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn under_tower_bft_a_lone_leader_that_was_stopped_makes_its_next_slots() {
     bench.make_genesis("ledger", "--tower-bft --slots-per-epoch 32");
     let mut node = bench.start("");
     node.wait_until("it makes blocks", || tip(&bench) > Some(5));
-    // Longer than a step may take; then over the end of an epoch, where a run of leader slots is cut off.
+    // The first pause exceeds a step's time limit. The second crosses an epoch boundary, which ends a leader run.
     for seconds in [3, 7] {
         node.signal(Signal::STOP);
         thread::sleep(Duration::from_secs(seconds));
@@ -28,7 +28,7 @@ fn under_tower_bft_a_lone_leader_that_was_stopped_makes_its_next_slots() {
     assert!(node.log().contains("claimed leader slots are given up"), "it was noticed:\n{}", node.log());
     let voted = last_vote(&bench);
     node.kill();
-    // The blocks made behind slots that were given up are good: replayed from the ledger, they are what is voted on.
+    // The blocks after the abandoned slots must be valid, so the restarted node replays them and votes.
     let mut node = bench.start("");
     node.wait_until("it votes again", || last_vote(&bench) > voted);
     goes_on(&bench, &mut node, 6);

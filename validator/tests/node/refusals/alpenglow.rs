@@ -1,5 +1,5 @@
-//! A cluster whose next epoch brings what this version lacks, or cannot go over to: told before, and left at the first block of that epoch. And one that
-//! has Alpenglow: voted in.
+//! A node must warn before an epoch that activates an unsupported gate or migrates to Alpenglow, and exit at its first
+//! block. In a cluster that already runs Alpenglow, it must vote.
 
 use {
     super::*,
@@ -12,7 +12,7 @@ use {
     tandem_witness::{Judge, RecordKind, Vote, read_log},
 };
 
-/// As a message says it.
+/// The wire tag of a Notarize vote.
 const NOTARIZE: u8 = 1;
 const SLOTS_PER_EPOCH: u64 = 64;
 
@@ -41,7 +41,8 @@ fn a_node_ends_where_rules_begin_that_this_version_lacks() {
     }
 }
 
-/// The last line of the log of a node whose cluster has a gate that waits. It warned, made nothing of the next epoch, and gave its identity back.
+/// Runs a node while `gate` is pending, and returns its last log line.
+/// Asserts that it warned, signed no block of the next epoch, and released the identity.
 fn ended_with_the_epoch(consensus: &str, gate: Pubkey, told: &str, status: i32) -> String {
     let etcd = Etcd::alone(1).unwrap();
     let mut bench = empty_bench();
@@ -62,13 +63,13 @@ fn ended_with_the_epoch(consensus: &str, gate: Pubkey, told: &str, status: i32) 
         RecordKind::Vote => Vote::from_transaction(&record.bytes).map(|vote| vote.slot),
         RecordKind::Ballot if record.bytes[1] == NOTARIZE => slot_at(&record.bytes, 2),
         RecordKind::Ballot => None,
-        // A signature and a byte before it.
+        // The slot follows the signature and the variant byte.
         RecordKind::Shred => slot_at(&record.bytes, 65),
     });
     let slots: Vec<u64> = slots.collect();
     assert!(slots.len() > 20 && slots.iter().all(|slot| *slot < SLOTS_PER_EPOCH), "{slots:?}");
 
-    // The other machine of a pair need not wait for it.
+    // The identity is released, so the other machine of a pair need not wait.
     let store = bench.store[2..].join(" ");
     let owner = bench.text(&format!("-l @ledger failover status {store} --identity @i.json"));
     assert!(owner.contains("given back: anybody may claim"), "{owner}");
@@ -79,7 +80,7 @@ fn slot_at(bytes: &[u8], offset: usize) -> Option<u64> {
     bytes[offset..].first_chunk().map(|slot| u64::from_le_bytes(*slot))
 }
 
-/// It makes every block, and its own votes are enough to make them final.
+/// The validator produces every block, and its own votes finalize them.
 #[test]
 fn one_validator_alone_makes_a_chain_of_alpenglow_and_goes_on_after_a_kill() {
     let bench = empty_bench();
@@ -106,7 +107,7 @@ fn node_log(bench: &Bench) -> String {
     fs::read_to_string(bench.path("log")).unwrap_or_default()
 }
 
-/// Whoever began so would go on with the blocks that all have agreed to drop.
+/// Such a restart must be refused, because the node would keep blocks that the cluster has agreed to drop.
 #[test]
 fn a_restart_of_the_cluster_without_a_hard_fork() {
     let bench = empty_bench();

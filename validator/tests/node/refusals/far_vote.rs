@@ -1,4 +1,4 @@
-//! One voter's word about where the cluster is. It is signed and genuine, and says what it likes.
+//! Checks that one validly signed vote for a far slot does not move the node's estimate of the cluster's tip.
 
 use {
     super::*,
@@ -35,7 +35,7 @@ fn one_signed_vote_for_a_far_slot_changes_nothing() {
     // The node sends its own votes to that port too.
     node.wait_until("the vote has reached its port", || received("vote_port_received") > received("votes_released"));
 
-    // The node looks at the cluster many times a second.
+    // The node updates the cluster's tip many times per second.
     for _ in 0..10 {
         let status = bench.status().unwrap();
         let (tip, cluster) = (status.tip, status.cluster_tip);

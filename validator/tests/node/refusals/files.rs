@@ -1,4 +1,4 @@
-//! A process that may open few files, and strangers that would take them all.
+//! Tests a node with a low open-file limit against clients that try to exhaust it.
 
 use {
     super::*,
@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// What the process may have open: now, and as far as it may raise that itself.
+/// Sets the soft and hard open-file limits for the command.
 fn limited(mut command: Command, soft: u64, hard: u64) -> Command {
     let limit = libc::rlimit { rlim_cur: soft, rlim_max: hard };
     // SAFETY: setrlimit is async-signal-safe, and changes the child only.
@@ -40,15 +40,15 @@ fn three_hundred_idle_connections_take_no_file_that_the_node_needs() {
         let connect = |number: usize| TcpStream::connect(("127.0.0.1", ports[number % 2]));
         let mut idle: Vec<TcpStream> = (0..300).filter_map(|number| connect(number).ok()).collect();
         assert!(idle.len() > 200, "{} connections", idle.len());
-        // Some have begun to speak.
+        // Some connections send part of a request.
         idle.iter_mut().step_by(3).for_each(|stream| _ = stream.write_all(b"POST / HTTP/1.1\r\nHost: x\r\n"));
-        // Longer than any file of the node stays open, and through new slot files.
+        // Run long enough that the node must reopen its files and create new slot files.
         let before = confirmed(&bench).unwrap();
         node.wait_until("it confirms twenty blocks more", || confirmed(&bench) > Some(before + 20));
         assert_eq!(role(&bench).as_deref(), Some("ACTIVE"));
         assert!(!node.log().contains("Too many open files"), "{}", node.log());
 
-        // There is room for one more, also while they stay.
+        // A new client is served while the idle ones stay connected.
         node.wait_until("JSON-RPC answers", || {
             let Ok(mut stream) = TcpStream::connect(("127.0.0.1", ports[0])) else { return false };
             stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();

@@ -1,8 +1,8 @@
-//! A disk that is full, and has room again: a small one is mounted for it.
+//! Fills a small mounted file system under a running node, and then frees the space.
 
 use super::*;
 
-/// A file system of its own, as long as this lives.
+/// A small file system that is unmounted on drop.
 struct SmallDisk<'a> {
     bench: &'a Bench,
 }
@@ -19,7 +19,7 @@ impl<'a> SmallDisk<'a> {
 
     fn fill(&self) {
         let mut file = fs::File::create(self.bench.path("disk/filler")).unwrap();
-        // It ends with an error, and that is what it is for.
+        // The copy is meant to fail when the disk is full.
         let _full = std::io::copy(&mut std::io::repeat(1), &mut file);
     }
 
@@ -34,7 +34,7 @@ impl Drop for SmallDisk<'_> {
     }
 }
 
-/// The ledger and the promises have a disk of their own: the node votes on, and what it could not write it writes later.
+/// The blockstore and the vote store are on another disk, so the node keeps voting and flushes the accounts later.
 #[test]
 fn accounts_wait_in_memory_while_their_disk_is_full_needs_root() {
     let bench = bench();
@@ -66,7 +66,7 @@ fn accounts_wait_in_memory_while_their_disk_is_full_needs_root() {
     assert_eq!(bench.run("audit @released").status.code(), Some(0));
 }
 
-/// Nothing can be kept, promises included: the node ends, and says why. With room it goes on where it was.
+/// The node cannot even record votes, so it exits with the reason. It resumes once there is space.
 #[test]
 fn a_node_whose_whole_disk_is_full_ends_and_comes_back_needs_root() {
     let bench = bench();

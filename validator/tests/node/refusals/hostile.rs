@@ -1,4 +1,4 @@
-//! A running node, and what strangers and confused scripts may send it.
+//! Sends malformed and oversized input to a running node.
 
 use {
     super::*,
@@ -84,7 +84,7 @@ fn the_admin_socket_outlives_whatever_is_written_to_it() {
         }
     }
 
-    // Half a request is waited for, by nobody else.
+    // A partial request does not block other clients.
     let mut half = node.socket();
     half.write_all(br#"{"jsonrpc":"2.0","id":1,"meth"#).unwrap();
     let cut = node.socket();
@@ -95,7 +95,7 @@ fn the_admin_socket_outlives_whatever_is_written_to_it() {
     half.write_all(br#"od":"pid","params":[]}"#).unwrap();
     assert_eq!(line(half)["result"], json!(node.process.pid()));
 
-    // Without end: told so, closed, and the memory given back.
+    // An endless request gets an error, its connection is closed, and its memory is freed.
     let huge = |opening: &[u8], filling: u8| {
         let mut stream = node.socket();
         stream.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
@@ -107,7 +107,7 @@ fn the_admin_socket_outlives_whatever_is_written_to_it() {
         {
             written += more;
         }
-        // Nothing but space is no request yet, and takes no memory.
+        // Whitespace alone starts no request, and takes no memory.
         assert!(written < 2 << 20 || filling == b' ', "{written} bytes were taken");
     };
     let all_kinds = || {
@@ -118,16 +118,16 @@ fn the_admin_socket_outlives_whatever_is_written_to_it() {
             huge(b"", b' ');
         }
     };
-    // The first ones fill the allocator's own stock.
+    // The first round warms up the allocator's caches.
     all_kinds();
     let before = node.rss_kb();
     (0..10).for_each(|_| all_kinds());
     let grown = node.rss_kb().saturating_sub(before);
     println!("RSS {before} kB and {grown} kB more");
-    // One that was kept would be a megabyte; what the allocator holds back depends on how busy the machine is.
+    // Retaining requests would cost up to a megabyte each. The allocator's own overhead depends on the machine's load.
     assert!(grown < 48_000, "{grown} kB more after 160 endless requests");
 
-    // More connections than it serves, each in the middle of a request: there is room for one more.
+    // A new client is served even if partial requests exceed the connection limit.
     let half_open = || {
         let mut stream = node.socket();
         stream.write_all(br#"{"jsonrpc":"2.0","id":1,"meth"#).unwrap();
@@ -163,7 +163,7 @@ fn datagrams_of_strangers_are_counted_and_dropped() {
                 1 => vec![0; 1232],
                 2 => vec![0xff; 1232],
                 3 => vec![0x5a; 9_000],
-                // Tags that mean something, and nonsense behind them.
+                // These have valid tags followed by random bytes.
                 4 => [&[(random.next() % 6) as u8, 0, 0, 0][..], &random.bytes(200)].concat(),
                 5 => [&[1; 64][..], &[0xa5], &random.bytes(1_100)].concat(),
                 6 => [&[1][..], &random.bytes(300)].concat(),
@@ -194,13 +194,13 @@ fn datagrams_of_strangers_are_counted_and_dropped() {
     let grown = node.rss_kb().saturating_sub(rss);
     println!("RSS {rss} kB and {grown} kB more");
     assert!(grown < 20_000, "{grown} kB more after 72,000 datagrams");
-    // They are still there for those who mean it: the node votes, over its own vote port, and leads.
+    // The ports still serve real traffic: the node votes through its own vote port, and leads.
     let votes = after["votes_released"];
     node.process.wait_until("it votes", || counter(&node.bench, "votes_released") > Some(votes));
     assert_eq!(role(&node.bench).as_deref(), Some("ACTIVE"));
 }
 
-/// A small generator, the same each time.
+/// A small deterministic random number generator.
 struct Noise(u64);
 
 impl Noise {

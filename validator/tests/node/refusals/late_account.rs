@@ -1,4 +1,4 @@
-//! A vote account that is made, and later given to another identity, by real transactions while the primary runs.
+//! Creates a vote account and later changes its identity, with real transactions while the primary runs.
 
 use {
     super::*,
@@ -34,7 +34,7 @@ fn a_vote_account_made_after_the_start_has_a_primary_and_one_given_away_has_none
         bench.port(59)
     );
     let mut late = bench.spawn("late-log", bench.command(&line));
-    // Nothing before it answers.
+    // The status is null until the node answers.
     let ask = || -> Value {
         serde_json::from_slice(&bench.run("-l @late monitor --once --output json").stdout).unwrap_or_default()
     };
@@ -71,11 +71,11 @@ fn a_vote_account_made_after_the_start_has_a_primary_and_one_given_away_has_none
         let found: Value = rpc.call("getAccountInfo", asked).unwrap();
         found["value"]["data"]["parsed"]["info"]["votes"].as_array().is_some_and(|votes| !votes.is_empty())
     });
-    // Said once, however many roots went by; and taken back.
+    // The warning was logged only once, and the objection is now cleared.
     assert_eq!(late.log().matches("this node cannot vote").count(), 1, "{}", late.log());
     assert_eq!(ask()["objection"], Value::Null);
 
-    // vote-update-validator.
+    // Change the identity, as `solana vote-update-validator` does.
     let change = update_validator_identity(&account.pubkey(), &payer.pubkey(), &next.pubkey());
     send(&rpc, |hash| {
         Transaction::new_signed_with_payer(std::slice::from_ref(&change), Some(&payer.pubkey()), &[&payer, &next], hash)

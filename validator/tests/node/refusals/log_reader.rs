@@ -1,11 +1,11 @@
-//! Whoever reads what the program writes, and stops, or goes away.
+//! Tests the binary when the reader of its output stalls or closes the pipe.
 
 use {super::*, std::os::fd::OwnedFd};
 
 #[test]
 fn a_log_reader_that_stops_reading_holds_nothing_up() {
     let bench = bench();
-    // Standard error is a pipe that nobody reads: after 64 kB whoever writes to it waits for ever.
+    // Standard error is a pipe that nobody reads, so writes block after 64 kB.
     let mut command = bench.validator("");
     command.env("RUST_LOG", "trace").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut node = Process::spawn_without_log("the validator", command).unwrap();
@@ -14,7 +14,7 @@ fn a_log_reader_that_stops_reading_holds_nothing_up() {
     let gossip: SocketAddr = contact["gossip"].as_str().unwrap().parse().unwrap();
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     node.wait_until("more is logged than the queue holds", || {
-        // Each is a line of the log.
+        // Each packet causes a log line.
         (0..2_000).for_each(|_| _ = socket.send_to(&[0xff; 40], gossip));
         counter(&bench, "log_lines_dropped") > Some(1_000)
     });
@@ -26,7 +26,7 @@ fn a_log_reader_that_stops_reading_holds_nothing_up() {
     assert_eq!(node.ends(Duration::from_secs(15)), Some(0));
 }
 
-/// Its exit status, with a pipe whose reader has gone.
+/// Runs the command with its output going to a closed pipe, and returns its exit status.
 fn into_nothing(mut command: Command) -> Option<i32> {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
@@ -46,14 +46,14 @@ fn a_closed_pipe_ends_no_command() {
     let mut node = bench.start(&format!("--rpc-port {}", bench.port(50)));
     node.wait_until("it leads", || role(&bench).as_deref() == Some("ACTIVE"));
     let code = |line: &str| into_nothing(bench.command(line));
-    // The identity moves away and back, each time by a command nobody listens to.
+    // `set-identity` works in both directions although its output is closed.
     for (key, now) in [("other", "STANDBY"), ("i", "ACTIVE")] {
         assert_eq!(code(&format!("-l @ledger set-identity @{key}.json")), Some(0));
         assert_eq!(role(&bench).as_deref(), Some(now), "{key}");
     }
     for line in [
         "-l @ledger monitor --once",
-        // Endless, and nothing but output.
+        // This command would otherwise print for ever.
         "-l @ledger monitor",
         "-l @ledger contact-info",
         "-l @ledger tower show -i @i.json",
@@ -67,7 +67,7 @@ fn a_closed_pipe_ends_no_command() {
         let ended = code(line);
         assert!(ended == Some(0) || (ended == Some(6) && line.contains("wait-for")), "{line}: {ended:?}");
     }
-    // A refusal has its status, though nobody can be told why.
+    // A failure keeps its exit status although its message cannot be printed.
     assert_eq!(code(genesis), Some(REFUSED));
     assert_eq!(code("-l @nowhere monitor"), Some(FAILED));
     assert_eq!(code("-l @ledger exit --force"), Some(0));

@@ -1,17 +1,17 @@
-//! Signals that scripts, shells, terminals and init systems send.
+//! Tests how the node handles signals from scripts, terminals and init systems.
 
 use super::*;
 
 const OWNER_RELEASED: &str = "released";
 
-/// Any of them, those for real time too.
+/// Sends any signal to the node, including real-time signals.
 fn signal(node: &Process, signal: libc::c_int) {
     let pid = i32::try_from(node.pid()).unwrap();
     // SAFETY: kill has no memory effects; the process is our child and not reaped yet.
     assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
 }
 
-/// Whoever may claim next: true when the identity was given back.
+/// Returns whether the vote store shows the identity as released.
 fn is_released(bench: &Bench) -> bool {
     let shown = bench.json("-l @ledger tower show -i @i.json");
     shown["owner"][OWNER_RELEASED].as_bool().unwrap_or_else(|| panic!("{shown}"))
@@ -22,7 +22,7 @@ fn usr1_and_hup_reopen_the_log_and_the_rest_is_nothing_to_a_node() {
     let bench = bench();
     let mut node = bench.start("--log @node.log");
     node.wait_until("it confirms blocks", || confirmed(&bench) > Some(1));
-    // logrotate: moved away, then the signal of `postrotate`.
+    // Like logrotate, rename the log and then send the signal.
     for (number, (name, rotate)) in [("USR1", libc::SIGUSR1), ("HUP", libc::SIGHUP)].into_iter().enumerate() {
         let old = bench.path(&format!("node.log.{number}"));
         fs::rename(bench.path("node.log"), &old).unwrap();
@@ -80,7 +80,7 @@ fn under_tower_bft_too() {
     ends_in_order_and_begins_again(&tower_bft_bench());
 }
 
-/// One that ends between its first block and its first vote has said nothing yet: the next start begins the cluster all the same.
+/// Stops a starting node at many moments. Even after a stop between its first block and vote, it must start again.
 #[track_caller]
 fn ends_in_order_and_begins_again(bench: &Bench) {
     for ms in [0, 3, 10, 30, 60, 100, 150, 200, 300, 400, 500, 700] {
@@ -93,7 +93,7 @@ fn ends_in_order_and_begins_again(bench: &Bench) {
             assert_eq!(node.ends(ENDS_WITHIN), Some(0), "signal {sent} after {ms} ms");
         }
     }
-    // And one that has just begun is not ended by those that mean something else.
+    // SIGUSR1 and SIGHUP must not kill a node that has only just started.
     let mut node = bench.start("");
     let pid = node.pid();
     node.wait_until("main begins", || is_held(pid, libc::SIGTERM));
@@ -103,7 +103,7 @@ fn ends_in_order_and_begins_again(bench: &Bench) {
     node.wait_until("it confirms blocks", || confirmed(bench) > Some(1));
 }
 
-/// From the first instruction of `main` on; what comes before it is the loader's.
+/// Returns whether the process blocks `signal`, which it does from the start of `main`.
 fn is_held(pid: u32, signal: libc::c_int) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).unwrap_or("0");

@@ -1,4 +1,4 @@
-//! Starts from snapshot archives.
+//! Tests starting a node from valid and damaged snapshot archives.
 
 use {
     super::*,
@@ -9,7 +9,7 @@ use {
 
 const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/snapshot/testdata");
 
-/// Of the archives' cluster, with the command line of a node that only looks.
+/// Returns a test folder with the archives' genesis, and the command line of a non-voting node.
 fn onlooker() -> (Bench, String) {
     let bench = empty_bench();
     tandem_identity::write_keypair_file(&Keypair::new(), &bench.path("i.json")).unwrap();
@@ -19,7 +19,7 @@ fn onlooker() -> (Bench, String) {
     (bench, format!("-l @ledger -i @i.json --no-voting {range}"))
 }
 
-/// The tip and the root that a node begins with, and its log.
+/// Starts a node, and returns its initial tip and root, and its log.
 fn begins_at(bench: &Bench, line: &str) -> ((u64, u64), String) {
     let mut node = bench.spawn("log", bench.command(line));
     let mut seen = None;
@@ -31,7 +31,7 @@ fn begins_at(bench: &Bench, line: &str) -> ((u64, u64), String) {
     (seen.unwrap(), node.log())
 }
 
-/// The name and the content of the archive that begins so.
+/// Returns the name and the content of the archive whose name starts with `prefix`.
 fn archive(prefix: &str) -> (String, Vec<u8>) {
     let mut files = fs::read_dir(ARCHIVES).unwrap().map(|entry| entry.unwrap().path());
     let path = files.find(|path| path.file_name().unwrap().to_string_lossy().starts_with(prefix)).unwrap();
@@ -41,13 +41,13 @@ fn archive(prefix: &str) -> (String, Vec<u8>) {
 #[test]
 fn from_a_snapshot_whose_blocks_nobody_has() {
     let (bench, line) = onlooker();
-    // The full one of slot 200 with what goes on top of it; then the last run's root, which needs no archive; or the genesis.
+    // Start from the full and incremental archives, then from the last run's root, and then from the genesis.
     let never = "--use-snapshot-archives-at-startup never";
     for (more, slot) in [("", 300), (never, 300), (&format!("{never} --accounts @other"), 0)] {
         let (seen, log) = begins_at(&bench, &format!("{line} --snapshots {ARCHIVES} {more}"));
         assert_eq!(seen, (slot, slot), "{log}");
     }
-    // One that was cut off while it was copied: named, and left where it is.
+    // A truncated archive is named in the error, and is not deleted.
     let (name, bytes) = archive("snapshot-");
     fs::create_dir_all(bench.path("broken")).unwrap();
     fs::write(bench.path("broken").join(&name), &bytes[..bytes.len() / 2]).unwrap();
@@ -59,7 +59,7 @@ fn from_a_snapshot_whose_blocks_nobody_has() {
     assert!(bench.path("broken").join(&name).exists());
 }
 
-/// The last run's root stays what the node goes on from.
+/// The node must fall back to the last run's root.
 #[test]
 fn a_newer_snapshot_that_is_damaged_costs_nothing_of_what_is_here() {
     let (bench, line) = onlooker();
@@ -71,26 +71,26 @@ fn a_newer_snapshot_that_is_damaged_costs_nothing_of_what_is_here() {
 
     let newer_path = bench.path("archives").join(&newer);
     let mut flipped = good.clone();
-    // One alone could be in a place that no hash covers, such as the time in a header.
+    // A single flipped byte could miss everything that is hashed, as in a header's timestamp.
     flipped[good.len() / 2..][..100].iter_mut().for_each(|byte| *byte ^= 0x10);
     for damaged in [&good[..good.len() / 2], &flipped] {
         fs::write(&newer_path, damaged).unwrap();
         let (seen, log) = begins_at(&bench, &line);
         assert_eq!(seen, (200, 200), "{log}");
         assert!(log.contains("going on from the last run's root") && log.contains(&newer), "{log}");
-        // Who asks for archives begins from the good one.
+        // With `always`, the node starts from the intact archive.
         let always = format!("{line} --use-snapshot-archives-at-startup always");
         let (seen, log) = begins_at(&bench, &always);
         assert_eq!(seen, (200, 200), "{log}");
         assert!(log.contains(&format!("trying {}", bench.path("archives").join(&full).display())), "{log}");
-        // And without one gets an error, and loses as little.
+        // Without an intact archive it fails, and still keeps its state.
         fs::write(bench.path("archives").join(&full), &full_bytes[..full_bytes.len() / 2]).unwrap();
         bench.fails(&always, REFUSED, &[&newer, "remove that archive"]);
         fs::write(bench.path("archives").join(&full), &full_bytes).unwrap();
     }
-    // A name says nothing of the content.
+    // An empty file with a higher slot in its name must be skipped.
     fs::write(bench.path("archives").join(full.replace("-200-", "-999999-")), "").unwrap();
-    // Nor does one of two for the same slot, whichever is tried first.
+    // So must empty files for the same slot, in whichever order they are tried.
     for byte in [0, 255] {
         let twin = format!("snapshot-200-{}.tar.zst", Hash::new_from_array([byte; 32]));
         fs::write(bench.path("archives").join(twin), "").unwrap();

@@ -1,4 +1,4 @@
-//! Starts that are refused.
+//! Tests the configurations with which the validator refuses to start.
 
 use {
     super::*,
@@ -54,7 +54,7 @@ fn a_ledger_whose_path_no_socket_can_have() {
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(USAGE), "{error}");
     assert!(parts.iter().all(|part| error.contains(part)), "{error}");
-    // The remedy.
+    // The suggested symbolic link works.
     std::os::unix::fs::symlink(bench.path(&long), bench.path("l")).unwrap();
     let mut node = bench.start("-l @l");
     node.wait_until("it answers", || bench.command("-l @l monitor --once").output().unwrap().status.success());
@@ -69,7 +69,7 @@ fn a_genesis_from_which_nobody_can_lead() {
         tandem_identity::write_keypair_file(&Keypair::new(), &bench.path(&format!("{key}.json"))).unwrap();
     }
     refuses(&bench, "", REFUSED, &["nobody can lead", "bootstrap validator", "--vote-account"]);
-    // It can be looked at: hash, shred version, slot 0.
+    // A non-voting node can still start from this genesis.
     let line = format!(
         "-l @ledger -i @i.json --no-voting --dynamic-port-range {}-{} --expected-genesis-hash {} --expected-shred-version {}",
         bench.port(1),
@@ -84,7 +84,7 @@ fn a_genesis_from_which_nobody_can_lead() {
     node.still_runs();
 }
 
-/// As `validator genesis` makes one, but for the stake accounts.
+/// Returns a development genesis with its stake accounts removed.
 fn genesis_without_stake() -> Genesis {
     let bench = bench();
     let mut config = genesis(&bench, "ledger").config;
@@ -118,7 +118,7 @@ fn a_cluster_whose_rules_this_version_does_not_have() {
     let bench = bench();
     let feature = tandem_types::Pubkey::new_from_array([7; 32]);
     let mut genesis = genesis(&bench, "ledger");
-    // What the feature program keeps of an activation: some(slot).
+    // An active feature's account holds `Some(slot)`.
     let account = solana_account::Account {
         lamports: 1_000_000,
         data: vec![1, 0, 0, 0, 0, 0, 0, 0, 0],
@@ -154,7 +154,7 @@ fn a_corrupt_tower_store() {
         refuses(&bench, "--tower @towers", FAILED, &[&name(&file), reason, "Restore it"]);
         assert_eq!(fs::read(&file).unwrap(), content, "it is left as it is");
     }
-    // Whole, but what it holds of this identity is no tower.
+    // The store file is intact, but this identity's value is not a valid tower.
     fs::write(&file, &good).unwrap();
     refuses(&bench, "--tower @towers", REFUSED, &[&name(&bench.path("towers")), "tower", "failover recover"]);
 }
@@ -199,7 +199,7 @@ fn a_busy_ledger_folder() {
 fn vote_accounts_that_are_not_ours() {
     let bench = bench();
     let other = Keypair::new_from_array([8; 32]).pubkey().to_string();
-    // It may still be made. A mistaken operator hears of it at once, and again from whatever they ask.
+    // The account may be created later, so the node waits, and reports that in its log and status.
     let mut node = bench.start(&format!("--vote-account {other}"));
     let reason = || bench.status().and_then(|status| status.objection).unwrap_or_default();
     node.wait_until("it says what it waits for", || reason().contains(&format!("{other} does not exist at root")));
@@ -208,7 +208,7 @@ fn vote_accounts_that_are_not_ours() {
     node.kill();
     tandem_identity::write_keypair_file(&Keypair::new_from_array([9; 32]), &bench.path("second.json")).unwrap();
     let (identity, second) = (pubkey(&bench, "i.json"), pubkey(&bench, "second.json"));
-    // By the current root, which takes a node that runs: the genesis may have been overtaken.
+    // A running node checks the identity at its root, because it may have changed since the genesis.
     let output = ends(bench.validator("-i @second.json"));
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(REFUSED), "{error}");
@@ -281,11 +281,11 @@ fn an_etcd_that_is_not_there() {
     let start = |address: &str| etcd_flags(address, &pki.ca, &pki.client);
 
     refuses(&bench, &start("127.0.0.1:1"), STORE_LOST, &["https://127.0.0.1:1", "refused", "is etcd running there"]);
-    // It takes connections and never says a word.
+    // This server accepts connections and never answers.
     let mute = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = mute.local_addr().unwrap().to_string();
     refuses(&bench, &start(&address), STORE_LOST, &[&address, " ms", "firewall"]);
-    // Nothing comes back at all: a queue that is full drops what asks for a connection.
+    // This server's accept queue is full, so connection attempts get no reply.
     let full = Dropping::new();
     refuses(&bench, &start(&full.address), STORE_LOST, &[&full.address, " ms", "firewall"]);
     // Something else than etcd listens there.
@@ -331,10 +331,10 @@ fn an_etcd_that_does_not_trust_us_or_is_not_to_be_trusted() {
     let none = bench.path("none.pem");
     refuses(&bench, &start(&none, &pki.client), USAGE, &[&name(&none), "--etcd-cacert-file"]);
 
-    // What etcd holds of this identity is no tower of it.
+    // etcd's value for this identity is not a valid tower.
     let keys = Keys::new(&genesis(&bench, "ledger").hash, &read_keypair_file(&bench.path("i.json")).unwrap().pubkey());
     cluster.ctl(None, &["put", &keys.tower(), "nothing"]).unwrap();
-    // (With the log elsewhere: that one endpoint is too few is a warning there.)
+    // Log to a file, to keep the warning about a single endpoint off standard error.
     let start = format!("{} -o @log", start(&pki.ca, &pki.client));
     refuses(&bench, &start, REFUSED, &[endpoint, "tower", "failover recover"]);
 }
@@ -346,7 +346,7 @@ fn etcd_flags(endpoint: &str, ca: &Path, pair: &Pair) -> String {
     )
 }
 
-/// Another cluster's, whose keys begin with `other-`.
+/// Creates another cluster's genesis, with key files named `other-*`.
 fn other_genesis(bench: &Bench) {
     bench.text("genesis -l @other --bootstrap-validator @other-i.json @other-v.json @other-s.json");
 }
@@ -359,7 +359,7 @@ fn pubkey(bench: &Bench, file: &str) -> String {
     read_keypair_file(&bench.path(file)).unwrap().pubkey().to_string()
 }
 
-/// A tower store in `towers` that holds this as the tower of `identity` on the ledger's cluster.
+/// Writes `tower` for `identity` into a file store in the folder `towers`.
 fn write_tower(bench: &Bench, identity: &tandem_types::Pubkey, tower: &[u8]) {
     let keys = Keys::new(&genesis(bench, "ledger").hash, identity);
     let put = Op::Put { key: keys.tower(), value: tower.to_vec() };
@@ -367,7 +367,7 @@ fn write_tower(bench: &Bench, identity: &tandem_types::Pubkey, tower: &[u8]) {
     store.txn(&Txn { then: vec![put], ..Txn::default() }, Duration::from_secs(1)).unwrap();
 }
 
-/// A listening socket whose queue is full: what asks for a connection is dropped without a word, as a firewall does it.
+/// A listener with a full accept queue, which silently drops connection attempts like a firewall.
 struct Dropping {
     address: String,
     _socket: Socket,
@@ -384,7 +384,7 @@ impl Dropping {
         let waiting: Vec<Socket> = (0..4).map(|_| tcp()).collect();
         for client in &waiting {
             client.set_nonblocking(true).unwrap();
-            // In progress, and never more than that once the queue is full.
+            // The connection stays in progress once the queue is full.
             let _ = client.connect(&address);
         }
         let probe = tcp().connect_timeout(&address, Duration::from_millis(300));

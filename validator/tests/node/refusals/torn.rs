@@ -1,4 +1,4 @@
-//! What a process killed in the middle of a write leaves behind.
+//! Tests recovery from writes that a kill or a power loss has interrupted.
 
 use {super::*, tandem_lab::harness::status, tandem_types::Keypair};
 
@@ -15,7 +15,7 @@ fn a_release_log_torn_by_a_kill_is_audited_whole() {
         if run > 0 {
             assert!(node.log().contains("half-written record"), "it is said:\n{}", node.log());
         }
-        // SIGKILL, in the middle of the last write.
+        // Simulate a SIGKILL in the middle of the last write.
         node.kill();
         let length = fs::metadata(&log).unwrap().len();
         fs::OpenOptions::new().write(true).open(&log).unwrap().set_len(length - 5).unwrap();
@@ -27,7 +27,7 @@ fn a_release_log_torn_by_a_kill_is_audited_whole() {
     assert!(read > 100, "{read} records of three runs");
 }
 
-/// What a machine forgets that loses power: nothing waited for the ledger's disk. What the promise store holds is durable.
+/// A power loss drops unsynced blockstore writes, but the vote store's watermark is durable.
 #[test]
 fn a_machine_that_lost_power_makes_no_slot_twice() {
     let bench = bench();
@@ -42,7 +42,7 @@ fn a_machine_that_lost_power_makes_no_slot_twice() {
         let shown = bench.json("-l @ledger tower show -i @i.json");
         shown["lastVote"].as_u64().unwrap()
     };
-    // In the middle of a slot, as most moments are.
+    // Retry until the kill hits the middle of a slot.
     let last = (0..10)
         .find_map(|_| {
             let mut node = bench.start("--release-log @released");
@@ -52,7 +52,7 @@ fn a_machine_that_lost_power_makes_no_slot_twice() {
         })
         .expect("a kill in the middle of a slot");
     let before = tandem_witness::read_log(&log).unwrap().len();
-    // The machine's memory of the block in production goes. (What it had voted for, others would have; here nobody has.)
+    // Delete only the blocks after the last vote, because no peer here could repair earlier ones.
     fs::remove_file(bench.path("ledger/facts")).unwrap();
     for slot in voted() + 1..=last {
         let _never_made = fs::remove_file(bench.path(&format!("ledger/slots/0/{slot}.shreds")));
@@ -66,7 +66,7 @@ fn a_machine_that_lost_power_makes_no_slot_twice() {
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
-/// The accounts are durable up to a root of half a minute before, the ledger's marks go further, and some shreds of the blocks between are gone.
+/// The durable accounts are half a minute behind the blockstore's roots, and some shreds in between are lost.
 #[test]
 fn a_follower_that_lost_power_fetches_what_its_ledger_lost() {
     let bench = bench();

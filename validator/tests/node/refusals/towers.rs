@@ -1,4 +1,4 @@
-//! Tower files as agave leaves them.
+//! Tests the handling of tower files in agave's format.
 
 use {
     super::*,
@@ -39,7 +39,7 @@ fn a_cluster_of_alpenglow_takes_no_tower() {
     assert!(bench.json("-l @ledger promises show -i @i.json")["owner"].is_null(), "nothing was claimed for it");
 }
 
-/// `@tower.bin`, signed by `@i.json`.
+/// Writes `tower.bin`, signed by the keypair in `i.json`.
 fn write_tower(bench: &Bench, votes: &[(u64, u32)], root: u64) {
     let key = read_keypair_file(&bench.path("i.json")).unwrap();
     let update = LastUpdate { lockouts: votes.to_vec(), root: Some(root), hash: Hash::default(), timestamp: None };

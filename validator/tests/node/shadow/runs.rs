@@ -26,7 +26,6 @@ pub enum Fault {
 
 pub struct Runs {
     pub cluster: Cluster,
-    /// The shadow node has this bench's folder and ports.
     bench: Bench,
     faucet: Keypair,
 }

@@ -1,8 +1,8 @@
-//! What becomes of each flag of `agave-validator run` that has no counterpart here. The book's page is made from it.
+//! Lists the flags of `agave-validator run` that Tandem ignores or refuses. The book's page is generated from this.
 
 use super::{Fate, Group};
 
-/// A name with `=` takes a value, one with `=+` several.
+/// The flags, grouped by reason. A name that ends in `=` takes one value, and one in `=+` takes several.
 pub const GROUPS: &[Group] = &[
     Group {
         fate: Fate::Unneeded,

@@ -1,4 +1,4 @@
-//! Every flag of agave-validator is taken, and the book says what becomes of it.
+//! Checks that every flag of agave-validator parses, and that the book says how it is handled.
 
 use {
     super::{Fate, Group, table::GROUPS},
@@ -10,7 +10,7 @@ use {
 const FLAGS: &str = include_str!("flags.txt");
 const PAGE: &str = "../../docs/book/src/agave-flags.md";
 
-/// A line of flags.txt.
+/// One agave flag, from a line of flags.txt.
 struct Known {
     name: &'static str,
     values: &'static str,
@@ -44,7 +44,7 @@ fn every_flag_of_agave_validator_parses() {
         };
         match Cli::try_parse_from(&line) {
             Ok(_) => {}
-            // Of another flag that goes with it.
+            // The flag requires another flag.
             Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {}
             Err(error) => panic!("{line:?}: {error}"),
         }
@@ -93,7 +93,7 @@ fn the_table_has_no_flag_that_agave_never_had() {
     }
 }
 
-/// Where a flag of the same name does something else, or less.
+/// The flags that have agave's name but behave differently, each with the difference.
 const DIFFERENT: &[(&str, &str)] = &[
     ("accounts-db-read-cache-limit", "only the high watermark counts; default: a sixteenth of the memory"),
     ("accounts-db-read-cache-limit-mb", "the same in MiB"),

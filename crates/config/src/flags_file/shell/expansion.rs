@@ -217,7 +217,7 @@ impl Shell {
         Ok(())
     }
 
-    /// `has_default` says that the script itself expects the parameter to be missing.
+    /// Looks up a shell parameter. `has_default` says that the script expects it to be missing.
     fn lookup(&mut self, raw: &str, parameter: &Parameter, has_default: bool) -> Result<Lookup, Unknown> {
         let (name, index) = match parameter {
             Parameter::Named(name) => (name.as_str(), 0),

@@ -77,7 +77,7 @@ impl Value {
 pub struct Variable {
     pub value: Value,
     pub is_exported: bool,
-    /// The line that has set it.
+    /// The script line that set the variable.
     pub place: Place,
 }
 

@@ -33,7 +33,7 @@ pub struct Unit {
     name: String,
     /// Says whether the unit is a systemd user unit. It is `None` if the file does not show that.
     is_of_user: Option<bool>,
-    /// The home folder of that user.
+    /// The home folder of the user that the unit runs as.
     pub user_home: PathBuf,
 }
 

@@ -59,7 +59,7 @@ impl Resources {
         Vec::from_iter(FIGURES.iter().zip(sample).map(|((name, _), value)| format!("{name} {value}"))).join(", ")
     }
 
-    /// Prints the medians of each third of the run, and returns the figures that grew too much in the last one.
+    /// Prints the medians of each third of the run, and returns the metrics that grew too much in the last one.
     pub fn report_growth(&self) -> Vec<String> {
         let mut grown = Vec::new();
         println!("| median of the secondary | first third | second | last |");

@@ -195,7 +195,6 @@ fn flag_first_shred(set: &Shredded, leader: &Keypair) -> (Vec<Vec<u8>>, Hash) {
     (payloads, root)
 }
 
-/// Returns the UpdateParent marker that names `parent`.
 fn write_marker(parent: Block) -> Vec<u8> {
     [&MARKER_START[..], &parent.slot.to_le_bytes(), parent.id.0.as_ref()].concat()
 }

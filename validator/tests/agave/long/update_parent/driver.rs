@@ -40,7 +40,6 @@ pub struct Driver {
     /// The blocks that have a notarization certificate, in order. Each is the parent of the next.
     pub notarized: Vec<Arc<Replayed>>,
     pub attempts: Vec<Attempt>,
-    /// The cases that are still to be sent.
     pub cases: VecDeque<Case>,
     /// The lab validator ends its windows with two versions of a block, of which agave's wins.
     pub sends_duplicates: bool,
@@ -103,7 +102,7 @@ impl Driver {
         Ok(has_voted && self.notarized.len() > 1)
     }
 
-    /// `provoke` says whether to make the next leader send a marker, if that is another client.
+    /// Runs one leader window. `provoke` makes the next leader send UpdateParent, if that is another client.
     pub fn run_window(&mut self, first: Slot, provoke: bool) -> Result<(), Failure> {
         let lab = Some(self.peer.identity.pubkey());
         let (leader, next_leader) = (self.peer.chain.leader(first), self.peer.chain.leader(first + WINDOW));

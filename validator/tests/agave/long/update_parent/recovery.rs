@@ -1,4 +1,4 @@
-//! Each client fetches a block with an UpdateParent marker from the other one by its id, and replays it after a restart.
+//! Each client fetches a block with an UpdateParent marker from the other by its id, and replays it after a restart.
 
 use {
     super::{
