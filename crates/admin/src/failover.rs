@@ -141,7 +141,7 @@ async fn at_desk<T: Send + 'static>(
     call: impl FnOnce(&Desk) -> Result<T, Failure> + Send + 'static,
 ) -> Reply<T> {
     let Some(desk) = context.failover.as_ref().map(Arc::clone) else {
-        let failure = Failure::new(Status::Refused, "this node shares no promise store with another machine")
+        let failure = Failure::new(Status::Refused, "this node shares no vote store with another machine")
             .remedy("failover needs --tower-storage etcd and a --vote-account of this cluster");
         return Err(refusal(failure));
     };

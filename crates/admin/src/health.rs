@@ -101,7 +101,7 @@ impl Check {
             CERTIFICATES => "after the expiry, the next restart of etcd or of a validator stops the votes",
             VOTER_KEY => "a machine cannot vote in an epoch whose key it lacks",
             DISKS => "a validator exits when its disk is full, and etcd refuses all writes at its quota",
-            NOTIFY => "nobody may be told of the next failure",
+            NOTIFY => "the next failure may go unreported",
             FEATURE_SETTINGS => "one machine stops when the feature gate activates",
             BLOCK_RULES => "the identity votes Skip for blocks that the cluster accepts",
             FEATURES => "both machines stop at the first feature gate that this version lacks",

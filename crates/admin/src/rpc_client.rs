@@ -36,7 +36,7 @@ impl RpcClient {
         let config = match (parsed.scheme_str(), parsed.host()) {
             (Some("http"), Some(_)) => config,
             (Some("https"), Some(_)) => config.tls_config(system_tls()?),
-            (Some(_), _) => return Err("only http:// and https:// are spoken here".to_owned()),
+            (Some(_), _) => return Err("only http:// and https:// are supported".to_owned()),
             (None, _) => return Err("it has no scheme and host".to_owned()),
         };
         Ok(Self { url: url.to_owned(), agent: config.build().into() })

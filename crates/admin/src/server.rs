@@ -112,7 +112,7 @@ async fn accept(listener: UnixListener, places: Arc<Places>, service: Arc<Servic
             continue;
         }
         let Some(place) = places.take() else {
-            warn!("admin socket: every connection it has room for is being answered, another is refused");
+            warn!("admin socket: refused a connection, because all others are busy");
             continue;
         };
         let service = service.clone();
@@ -123,7 +123,7 @@ async fn accept(listener: UnixListener, places: Arc<Places>, service: Arc<Servic
                         debug!("admin connection: {error}");
                     }
                 }
-                () = place.asked_to_leave() => debug!("a quiet admin connection is closed: another wants in"),
+                () = place.asked_to_leave() => debug!("closed an idle admin connection to admit a new one"),
             }
         });
     }

@@ -26,7 +26,7 @@ pub const UNSUPPORTED: &[Unsupported] = &[
         methods: &["setRepairWhitelist"],
         command: "repair-whitelist",
         reason: "repair prefers no peer",
-        remedy: "nothing to do: whoever answers is asked again",
+        remedy: "nothing to do: peers that answer are asked again",
     },
     Unsupported {
         methods: &["repairShredFromPeer"],
@@ -37,7 +37,7 @@ pub const UNSUPPORTED: &[Unsupported] = &[
     Unsupported {
         methods: &["setPublicTpuAddress", "setPublicTpuForwardsAddress", "setPublicTvuAddress"],
         command: "set-public-address",
-        reason: "announced addresses are those of the start",
+        reason: "announced addresses are fixed at startup",
         remedy: "start with --public-tpu-address, --public-tpu-forwards-address or --public-tvu-address; a pair restarts without a missed vote",
     },
     Unsupported {

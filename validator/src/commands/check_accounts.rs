@@ -39,7 +39,7 @@ pub fn check_accounts(ledger: &Path, args: &CheckAccountsArgs) -> Result<(), Fai
         );
     } else if let Ok(found) = &checked {
         println!("slot {}: {} accounts with {} lamports", found.slot, found.accounts, found.lamports);
-        println!("lattice hash {}, as the root has it; read and added up in {seconds:.1} s", found.lattice);
+        println!("lattice hash {}, equal to the root's; computed in {seconds:.1} s", found.lattice);
         if let Some(entries) = found.index_entries {
             println!("the account indexes have the right {entries} entries");
         }

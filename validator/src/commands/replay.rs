@@ -35,7 +35,7 @@ pub fn replay(ledger: &Path, args: &ReplayArgs) -> Result<(), Failure> {
             shown.block(&replayed.bank, replayed.hash_before);
         },
     )?;
-    shown.end("all as the node had them");
+    shown.end("all bank hashes match the stored ones");
     Ok(())
 }
 

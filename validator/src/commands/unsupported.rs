@@ -9,7 +9,7 @@ use {
 /// Fails with the reason and the alternative for `command`, which must be in `UNSUPPORTED`.
 pub fn unsupported(command: &str) -> Result<(), Failure> {
     let found = UNSUPPORTED.iter().find(|unsupported| unsupported.command == command);
-    let found = found.expect("invariant: who dispatches names a command of the table");
+    let found = found.expect("invariant: the caller names a command of the table");
     Err(Failure::refused(format!("{command}: {}", found.reason)).remedy(found.remedy))
 }
 

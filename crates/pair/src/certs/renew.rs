@@ -54,7 +54,7 @@ pub fn renew(args: &CertsRenewArgs) -> Result<(), Failure> {
             let [certificate, _] = files(&args.dir, &name);
             let found = leaf(&certificate)?;
             if name == AUTHORITY || found.issuer != facts.subject {
-                return Err(Failure::refused(format!("{} is not of {}", certificate.display(), facts.subject))
+                return Err(Failure::refused(format!("{} was not issued by {}", certificate.display(), facts.subject))
                     .remedy("renew it with the authority that issued it"));
             }
             Ok((name, found))

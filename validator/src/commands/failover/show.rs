@@ -209,7 +209,7 @@ pub fn recover(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
 fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused(
-            "no validator runs at this ledger, and only one that does sees whether the cluster waits",
+            "no validator runs at this ledger, and only a running one sees whether the cluster has stalled",
         )
         .remedy("start this node, and ask again"));
     };
@@ -218,7 +218,7 @@ fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure
         return print_json(&json!({ "lastVote": slot }));
     }
     println!(
-        "the identity's record begins anew behind slot {slot}; now make one machine active: `validator set-identity`"
+        "the identity's vote history restarts after slot {slot}; now make one machine active: `validator set-identity`"
     );
     Ok(())
 }
@@ -227,7 +227,7 @@ fn last_vote(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure
 fn accept_store(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
     let Source::Node(mut client) = source(ledger, &args.target)? else {
         return Err(Failure::refused(
-            "no validator runs at this ledger, and only one that does knows what it has seen in the store",
+            "no validator runs at this ledger, and only a running one knows what the store held before",
         )
         .remedy("start this node, and ask again"));
     };
@@ -236,7 +236,7 @@ fn accept_store(ledger: &Path, args: &RecoverArgs) -> Result<(), Failure> {
         return print_json(&json!({ "acceptedStore": true }));
     }
     println!(
-        "the store has everything this machine has ever seen in it, and is believed again; do the same on the other machine"
+        "the store has everything this machine has ever seen in it, and is trusted again; do the same on the other machine"
     );
     Ok(())
 }
@@ -253,13 +253,13 @@ fn accept(ledger: &Path, args: &RecoverArgs, slot: u64) -> Result<(), Failure> {
     }
     if tower_stays {
         println!(
-            "another machine has owned the identity since: its votes in the store stay, and this machine believes the store again"
+            "another machine has owned the identity since: its votes in the store stay, and this machine trusts the store again"
         );
         return Ok(());
     }
     println!(
-        "the store's old tower is forgotten; do the same on the other machine, then make one of them active: `validator set-identity`"
+        "the store's old tower is discarded; do the same on the other machine, then make one of them active: `validator set-identity`"
     );
-    println!("whoever claims takes the tower from the chain and waits {CHAIN_TOWER_HOLD_SLOTS} slots before it votes");
+    println!("the next owner adopts the chain's tower and waits {CHAIN_TOWER_HOLD_SLOTS} slots before it votes");
     Ok(())
 }

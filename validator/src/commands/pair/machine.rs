@@ -48,7 +48,7 @@ pub fn etcd_defaults(name: &str, hosts: &[(&str, &str)], token: &str, timing: &T
     ];
     let mut text = "# Written by `validator pair init`: one of three members, with mutual TLS.\n".to_owned();
     for (name, value) in settings {
-        writeln!(text, "ETCD_{name}={value}").expect("invariant: a text takes all that is written to it");
+        writeln!(text, "ETCD_{name}={value}").expect("invariant: writing to a string cannot fail");
     }
     text
 }

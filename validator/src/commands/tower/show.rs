@@ -143,7 +143,7 @@ fn print(value: &Value) {
     }
     if !value["voteAccountSpeaksThrough"].is_null() {
         println!(
-            "Moved:      the vote account speaks through identity {} now",
+            "Moved:      the vote account belongs to identity {} now",
             text(&value["voteAccountSpeaksThrough"])
         );
     }

@@ -33,7 +33,7 @@ pub struct Unit {
     name: String,
     /// Says whether the unit is a systemd user unit. It is `None` if the file does not show that.
     is_of_user: Option<bool>,
-    /// The home folder of the user that the unit runs as.
+    /// The home folder of the user who owns the unit, if it is a user unit.
     pub user_home: PathBuf,
 }
 
