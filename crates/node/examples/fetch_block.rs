@@ -1,4 +1,4 @@
-//! Asks a real node for a block of Alpenglow by its id, and holds it against the one in a ledger of ours, whose node has ended:
+//! Fetches an Alpenglow block by its id from a real node, and compares it with the copy in a stopped node's blockstore:
 //! `cargo run -p tandem-node --example fetch_block -- SERVE_REPAIR_ADDRESS IDENTITY LEDGER_FOLDER SLOT`
 
 use {
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     socket.set_read_timeout(Some(Duration::from_millis(5)))?;
     let start = Instant::now();
     let now = || Tick(u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX));
-    // The client answers the pings for both.
+    // The repair client also answers pings on behalf of the fetcher.
     let (key, mut client, mut fetcher) = (Key(Keypair::new()), RepairClient::new([7; 32]), BlockFetcher::new([8; 32]));
     fetcher.set_peers(vec![RepairPeer { pubkey: pubkey.parse()?, addr, stake: 1, lowest_slot: 0 }]);
     fetcher.want(now(), slot, id);

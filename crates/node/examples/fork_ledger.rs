@@ -1,5 +1,5 @@
-//! Puts a block that nobody else has behind the last one of a ledger whose node has ended, signed by its leader: as if that had made two for its slot.
-//! `cargo run -p tandem-node --example fork_ledger -- LEDGER_FOLDER LEADER_KEYPAIR`. Prints the slot.
+//! Appends a leader-signed block that no other node has to a stopped node's blockstore, to simulate a duplicate block.
+//! `cargo run -p tandem-node --example fork_ledger -- LEDGER_FOLDER LEADER_KEYPAIR` prints the block's slot.
 
 use {
     std::{convert::Infallible, error::Error, path::Path},
@@ -31,7 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let shredder = Shredder::new(slot, parent, version, 0)?;
     let header = Header { parent, parent_id: tree.id() }.to_component();
     let begun = shredder.make(sign, Cursor::start(BlockId(last_root)), &header, false)?;
-    // Whoever executes it finds that it has no footer.
+    // Replay will find that the block has no footer.
     let rest = shredder.make(sign, begun.next, &[0; 64], true)?;
     let report = ledger.insert([begun.data, rest.data].concat(), Source::Turbine, wall_clock())?;
     if !reader.is_complete(slot) {

@@ -1,4 +1,4 @@
-//! How to run a node, as plain data: whoever makes a `Config` has checked it, and everything here trusts it.
+//! The node's configuration as plain data. The code that builds a `Config` validates it, and this crate trusts it.
 
 pub use {
     crate::{leading::EngineChoice, stages::replay::snapshots::Intervals},
@@ -24,13 +24,12 @@ use {
     tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
 };
 
-/// Sets the sizes of the thread pools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threads {
     pub replay: usize,
-    /// These execute the transactions of our own blocks.
+    /// The number of threads that execute the transactions of our own blocks.
     pub block_production: usize,
-    /// These verify the signatures of transactions that are sent to us.
+    /// The number of threads that verify the signatures of incoming transactions.
     pub sigverify: usize,
     pub retransmit: usize,
     pub rpc: usize,
@@ -46,7 +45,7 @@ impl Default for Threads {
     }
 }
 
-/// How to run the validator.
+/// The validator's settings, after validation.
 #[derive(Debug)]
 pub struct Config {
     /// The commit that this program was built from, or `None` if it was built without git.
@@ -55,41 +54,38 @@ pub struct Config {
     pub flags: tandem_admin::reload::FlagValues,
     /// The folder of the incremental snapshot archives, if the operator has named one.
     pub incremental_archives: Option<PathBuf>,
-    /// Absolute.
+    /// The absolute path of the ledger folder.
     pub ledger: PathBuf,
-    /// Where snapshot archives are; `None`: the node starts from its genesis.
+    /// The folder of snapshot archives to start from, or `None` to load no archive.
     pub snapshots: Option<PathBuf>,
-    /// Where this node's own archives go, and those that it offers to others are.
+    /// The folder in which this node writes snapshot archives, and from which it serves them.
     pub archives: PathBuf,
-    /// `None`: it writes none.
+    /// The settings for writing snapshots, or `None` to write none.
     pub write_snapshots: Option<WriteSnapshots>,
-    /// Start from an archive also where the last run's state is newer.
+    /// Whether to start from a snapshot archive even if the last run's state is newer.
     pub always_from_archives: bool,
-    /// Folder of the rooted accounts.
     pub accounts: PathBuf,
     /// The accounts' log is spread over these folders too.
     pub other_accounts: Vec<PathBuf>,
-    /// The size of the accounts read cache.
     pub read_cache_bytes: u64,
-    /// The size of the accounts write cache.
     pub write_cache_bytes: u64,
     pub threads: Threads,
-    /// What JSON-RPC finds accounts by.
+    /// The secondary account indexes for JSON-RPC (`--account-index`).
     pub account_index: AccountIndex,
-    /// Data shreds of rooted slots that the ledger keeps; `None`: all.
+    /// The number of rooted data shreds that the blockstore keeps, or `None` for no limit.
     pub ledger_shreds_max: Option<u64>,
-    /// Blocks and their transactions are kept on disk, as far back as the ledger, and answered.
+    /// Whether to store the transaction history for JSON-RPC on disk, as far back as the blockstore reaches.
     pub transaction_history: bool,
     pub fetch: Fetch,
     pub keys: Keys,
-    /// Without one this node never votes and never leads.
+    /// The vote account. A node without one never votes or leads.
     pub vote_account: Option<Pubkey>,
-    /// Refuse to start unless `keys.identity` is the identity of the vote account.
+    /// Whether `keys.identity` is expected to be the vote account's identity, which makes this node a primary.
     pub check_vote_account: bool,
-    /// False: follow the cluster, never vote.
+    /// Whether the node may vote. If false, it only follows the cluster.
     pub voting: bool,
     pub network: Network,
-    /// Is `None` on a node without the Yellowstone gRPC stream.
+    /// The settings of the Yellowstone gRPC server, if it is enabled.
     pub grpc: Option<Grpc>,
     pub leading: Leading,
     pub tpu: Tpu,
@@ -97,13 +93,13 @@ pub struct Config {
     pub expected_shred_version: Option<u16>,
     /// The slot that the whole cluster was restarted at, and its bank hash.
     pub restarted_at: Option<(Slot, Option<Hash>)>,
-    /// Made when everything has started.
+    /// A file to create once start-up is complete.
     pub init_complete_file: Option<PathBuf>,
     pub tower_storage: TowerStorage,
-    /// Go from etcd to a file store, in a ledger folder that knows of the etcd.
+    /// Whether a ledger folder that was last used with etcd may switch to a file vote store (`--leave-etcd`).
     pub leave_etcd: bool,
     pub roles: Roles,
-    /// `--failover auto`, with its priority.
+    /// This machine's priority, if `--failover auto` is set.
     pub auto: Option<u8>,
     /// Use the portable implementations of all cryptography instead of the hand-written SIMD code.
     pub portable_crypto: bool,
@@ -113,11 +109,10 @@ pub struct Config {
     pub features: tandem_types::FeatureSettings,
     pub log: Option<PathBuf>,
     pub release_log: Option<PathBuf>,
-    /// Where points go, as agave's do.
+    /// The InfluxDB that receives agave-compatible metrics, if any.
     pub influx: Option<Target>,
-    /// The receivers of notifications.
     pub notify: Vec<Receiver>,
-    /// What to tell the operator once there is a log.
+    /// Warnings about the configuration, to be logged once logging is set up.
     pub warnings: Vec<String>,
 }
 
@@ -130,7 +125,6 @@ pub struct Grpc {
     pub settings: tandem_grpc::Settings,
 }
 
-/// Holds the settings of block production.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Leading {
     /// An engine and BAM are set only together with `tips`.
@@ -142,7 +136,7 @@ pub struct Leading {
     pub builder_percent_max: u64,
     pub own_shred_receivers: Vec<SocketAddr>,
     pub retransmit_shred_receivers: Vec<SocketAddr>,
-    /// `None` lets the block's own time decide, and zero turns pacing off.
+    /// The time over which a block is filled. `None` derives it from the block's time, and zero turns pacing off.
     pub pacing_fill_time: Option<Duration>,
     /// The transaction ports treat these nodes as if they had this stake.
     pub stake_overrides: HashMap<Pubkey, u64>,
@@ -159,29 +153,28 @@ pub struct Tpu {
     pub sends_to_leaders: bool,
 }
 
-/// When and how the running node writes snapshots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriteSnapshots {
     pub intervals: Intervals,
     pub retention: Retention,
     pub compression: Compression,
-    /// Of their writer, on top of what it has anyway.
+    /// The amount added to the niceness of the snapshot thread.
     pub niceness: i8,
     /// The owner of a pair leaves most snapshots to a standby that has caught up.
     pub on_standby: bool,
 }
 
-/// Every secret that was given. Shown as public keys only.
+/// The keypairs that the operator has supplied. `Debug` prints only their public keys.
 pub struct Keys {
     pub identity: Keypair,
     pub authorized_voters: Vec<Keypair>,
     pub faucet: Option<Keypair>,
 }
 
-/// What an operator decides about roles.
+/// The operator's failover settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Roles {
-    /// Name of this node in the store: two nodes on one computer differ, two runs of one node do not.
+    /// This node's name in the vote store. It is stable across restarts, and differs between nodes on one computer.
     pub host: String,
     pub failback: tandem_role::Failback,
     pub on_restart: tandem_role::OnRestart,
@@ -192,7 +185,7 @@ pub struct Roles {
     /// `--do-not-require-vote-history`. Unlike `adopt_chain_tower`, it still uses a file in the ledger folder.
     pub is_history_optional: bool,
     pub intent_deadline: Duration,
-    /// How long a record is retried before the store counts as lost.
+    /// The time for which a write is retried before the vote store counts as lost.
     pub write_timeout: Duration,
 }
 
@@ -209,23 +202,21 @@ impl fmt::Debug for Keys {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Network {
-    /// Sockets are bound to it.
     pub bind: IpAddr,
-    /// Announced in gossip. `None`: ask an entrypoint how it sees us (there is one then).
+    /// The IP address to announce in gossip. If `None`, an entrypoint is configured and is asked for it.
     pub announce: Option<IpAddr>,
-    /// `None`: the first free one of `ports`.
+    /// The gossip port, or `None` for the first free one of `ports`.
     pub gossip_port: Option<u16>,
     pub ports: PortRange,
     pub entrypoints: Vec<SocketAddr>,
-    /// JSON-RPC; WebSocket is on the next port.
+    /// The JSON-RPC address. WebSocket uses the next port.
     pub rpc: Option<SocketAddr>,
     /// Is true if JSON-RPC has only agave's minimal set of methods, and no WebSocket.
     pub minimal_rpc_api: bool,
     /// The address that serves only /metrics and /health.
     pub metrics: Option<SocketAddr>,
-    /// The pair in a browser.
     pub dashboard: Option<SocketAddr>,
-    /// Whether gossip tells others where JSON-RPC is.
+    /// Whether the JSON-RPC address is announced in gossip.
     pub announce_rpc: bool,
     pub pubsub: PubsubConfig,
     pub rpc_limits: Limits,
@@ -233,7 +224,7 @@ pub struct Network {
     /// Is true if the node asks other nodes to probe its ports.
     pub check_ports: bool,
     pub public: Public,
-    /// Where the other machine of the pair reaches this one for files; the port is listened on. `None`: a free one of `ports`, at the announced address.
+    /// The address at which the pair's other machine reaches this one. `None` means a free port at the announced IP.
     pub pair: Option<SocketAddr>,
 }
 
@@ -244,28 +235,28 @@ impl Network {
     }
 }
 
-/// With the minimal API, this file of the ledger folder holds the URL path under which JSON-RPC has every method.
-/// Like the admin socket, it is open only to the validator's user.
+/// The file in the ledger folder with the URL path that offers every JSON-RPC method despite the minimal API. Like the
+/// admin socket, it is open only to the validator's user.
 pub const OPERATOR_RPC_PATH_FILE: &str = "operator-rpc-path";
 
-/// What gossip says instead of the sockets' own addresses.
+/// The addresses to announce in gossip instead of the sockets' local ones.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Public {
-    /// JSON-RPC and WebSocket both.
+    /// The public address of both JSON-RPC and WebSocket.
     pub rpc: Option<SocketAddr>,
     pub tpu: Option<SocketAddr>,
     pub tpu_forwards: Option<SocketAddr>,
     pub tvu: Option<SocketAddr>,
 }
 
-/// Both ends belong to it.
+/// An inclusive range of ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PortRange {
     pub first: u16,
     pub last: u16,
 }
 
-/// Where promises are kept.
+/// The backend of the vote store.
 #[derive(Clone, Debug)]
 pub enum TowerStorage {
     File {
@@ -273,7 +264,7 @@ pub enum TowerStorage {
     },
     Etcd {
         options: EtcdOptions,
-        /// Keep agave 2.3's flat keys in step too.
+        /// Whether to also maintain the etcd keys of agave 2.3's tower storage.
         mirror_agave_keys: bool,
     },
 }

@@ -33,7 +33,7 @@ pub struct LeadingState {
     stake_overrides: ArcSwap<HashMap<Pubkey, u64>>,
     /// The producer stage publishes for whom it leads. The permit stops being valid by itself.
     pub owner: ArcSwapOption<(Pubkey, Permit)>,
-    /// After a planned handover, the previous owner makes the blocks up to this slot.
+    /// The last slot that the previous owner still produces after a planned handover.
     pub leads_after: AtomicU64,
     /// The store stage publishes its newest successful write.
     pub newest_write: ArcSwapOption<AcceptedWrite>,
@@ -63,7 +63,6 @@ pub struct EngineChoice {
     pub chooses_region: bool,
 }
 
-/// Holds what the block engine stage publishes.
 #[derive(Clone, Default)]
 pub struct SessionFacts {
     /// This is the region that has answered last.

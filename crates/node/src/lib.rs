@@ -1,8 +1,8 @@
-//! The running node: stages, the links between them, and what they publish.
-//! Owns: wiring, threads, the shells around the machines.   Never knows: the command line, protocol decisions.
-//! In: a `Config`.  Out: why it ended.
-//! Read first: `topology.rs` (every link), then `wiring.rs` (start and stop), then a stage.
-//! Stages and links are public for `examples/crowd`, which measures them by themselves.
+//! Runs the validator node from a `Config`: starts its stages as threads, and connects them with bounded links.
+//!
+//! Stages perform I/O and leave protocol decisions to state machines. They never wait for each other in a cycle. Read
+//! `topology.rs` first (every link), then `wiring.rs` (start and stop), then a stage. Stages and links are public so
+//! that `examples/crowd` can measure them in isolation.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -15,7 +15,7 @@ use {
 pub struct Groups {
     /// This group gets the shreds of our own blocks.
     pub own: Option<SocketAddr>,
-    /// This group gets the shreds of whose Turbine tree we are the root.
+    /// The group that gets the shreds for which this node is the root of the Turbine tree.
     pub root: Option<SocketAddr>,
 }
 

@@ -1,4 +1,4 @@
-//! The end of a node that cannot follow its cluster any further: it gives its identity back, and the exit status says why.
+//! Chooses the message and exit status of a node that can no longer follow its cluster and releases its identity.
 
 use {
     std::{fmt::Display, sync::atomic::Ordering::Relaxed},
@@ -7,17 +7,17 @@ use {
     tandem_views::Views,
 };
 
-/// For the role stage: `what` cannot be done, because rules begin there that this version lacks.
+/// Returns the exit reason for a chain that is unsupported, and records whether an upgrade is needed.
 pub fn because(views: &Views, what: impl Display, beyond: &BeyondUs) -> String {
     match beyond {
-        // This version has the rules, and can start by them.
+        // This version supports Alpenglow, and can start from a snapshot taken after the migration.
         BeyondUs::Alpenglow { .. } => {}
         BeyondUs::Features(_) | BeyondUs::Older(_) | BeyondUs::Begins(_) => views.lacks_rules.store(true, Relaxed),
     }
     format!("{what}: {beyond}")
 }
 
-/// The role machine ends a node that cannot follow as one that was refused.
+/// Changes the role machine's exit status `Refused` to `CannotFollow` if this version lacks the cluster's rules.
 pub fn ended(views: &Views, reason: Failure) -> Failure {
     match reason.status {
         Status::Refused if views.lacks_rules.load(Relaxed) => Failure { status: Status::CannotFollow, ..reason },

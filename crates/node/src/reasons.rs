@@ -1,8 +1,8 @@
-//! Why there was no vote, and why no block: what the machines give as a reason, as the label `reason` of the figures.
+//! Maps the causes of missed votes and lost leader slots to values of the metric label `reason`.
 
 use {tandem_producer::Why, tandem_tower_storage::RecordError, tandem_types::Slot, tandem_vote::Hold};
 
-/// As the label `reason` of a leader slot without a block.
+/// Returns the `reason` label for a leader slot without a block.
 pub fn of_slot(why: Why) -> &'static str {
     match why {
         Why::Halted => "halted",
@@ -16,7 +16,7 @@ pub fn of_slot(why: Why) -> &'static str {
     }
 }
 
-/// The label `reason`, and the block that is not voted for.
+/// Returns the `reason` label for a withheld Tower vote, and the slot that was not voted for.
 pub fn of_hold(hold: &Hold) -> (&'static str, Slot) {
     match *hold {
         Hold::LockedOut { slot, .. } => ("locked_out", slot),
@@ -28,7 +28,7 @@ pub fn of_hold(hold: &Hold) -> (&'static str, Slot) {
     }
 }
 
-/// As the label `reason` of a vote that was decided and is not in the store.
+/// Returns the `reason` label for a vote that the vote store did not record.
 pub fn of_refusal(error: &RecordError) -> &'static str {
     match error {
         RecordError::NotOwner { .. } => "not_owner",
@@ -50,7 +50,7 @@ mod tests {
         tandem_views::Figures,
     };
 
-    /// A reason that the tally does not know would not be counted.
+    /// A `reason` label that its metric does not list would not be counted.
     #[test]
     fn each_reason_has_its_count() {
         let figures = Figures::default();

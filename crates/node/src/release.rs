@@ -1,4 +1,4 @@
-//! What is written before anything is sent: the release log of this node (`--release-log`), and, at its first vote, that its cluster has begun.
+//! Logs each vote and own shred before it is sent (`--release-log`). The first vote also clears the new-cluster marker.
 
 use {
     std::{
@@ -15,12 +15,13 @@ use {
 };
 
 pub struct ReleaseRecorder {
-    /// Where a file was asked for.
+    /// The release log, if `--release-log` is set.
     log: Option<Mutex<ReleaseLog>>,
     beginning: Mutex<Beginning>,
 }
 
 impl ReleaseRecorder {
+    /// Opens the release log at `path` for appending, if one is given. A half-written last record is cut off.
     pub fn open(path: Option<&Path>, beginning: Beginning) -> Result<Self, Failure> {
         let beginning = Mutex::new(beginning);
         match path {
@@ -40,28 +41,30 @@ impl ReleaseRecorder {
         }
     }
 
+    /// Logs a Tower vote transaction. The caller must not send it if this fails.
     pub fn tower_vote(&self, at: PromisedAt, transaction: &[u8]) -> Result<(), Failure> {
         self.speak()?;
         self.write(RecordKind::Vote, at, transaction)
     }
 
-    /// A vote of Alpenglow, as other voters get it.
+    /// Logs an Alpenglow vote in its wire format. The caller must not send it if this fails.
     pub fn vote(&self, at: PromisedAt, message: &[u8]) -> Result<(), Failure> {
         self.speak()?;
         self.write(RecordKind::Ballot, at, message)
     }
 
+    /// Logs a shred of our own block. The caller must not send it if this fails.
     pub fn shred(&self, at: PromisedAt, payload: &[u8]) -> Result<(), Failure> {
         self.write(RecordKind::Shred, at, payload)
     }
 
-    /// A voter that has spoken does not begin its cluster again, whatever it loses.
+    /// Clears the new-cluster marker, so that a node that has voted never bootstraps its cluster again after data loss.
     fn speak(&self) -> Result<(), Failure> {
         let mut beginning = self.beginning.lock().unwrap_or_else(PoisonError::into_inner);
         beginning.end().map_err(|error| Failure::caused(Status::Failed, &error))
     }
 
-    /// A release that cannot be logged must not happen: the audit would miss it.
+    /// Appends a record. A message that cannot be logged must not be sent, because the audit would miss it.
     fn write(&self, kind: RecordKind, at: PromisedAt, bytes: &[u8]) -> Result<(), Failure> {
         let Some(log) = &self.log else { return Ok(()) };
         let promise = witness::PromisedAt { store: at.store_id, term: at.term.0, revision: at.revision };

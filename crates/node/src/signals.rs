@@ -1,17 +1,17 @@
-//! Signals, from the program's first instruction on. None of them ends the validator with the identity still claimed:
+//! Handles signals from the start of the process. No signal stops the validator with the identity still claimed.
 //!
-//! | signal | what happens |
+//! | signal | response |
 //! |---|---|
-//! | TERM, INT, QUIT, PWR, XCPU | release the identity, then end; during the start, where nothing is claimed yet, end at once |
-//! | USR1 | open the log file anew (`postrotate` of agave's logrotate guide) |
-//! | HUP | the same, and read the etcd certificate files again |
-//! | USR2, ALRM and whatever else ends a process by default | nothing |
+//! | TERM, INT, QUIT, PWR, XCPU | release the identity, then exit; during start-up, exit at once |
+//! | USR1 | reopen the log file (`postrotate` of agave's logrotate guide) |
+//! | HUP | reopen the log file, and reload the etcd certificates |
+//! | USR2, ALRM and others that terminate a process by default | none |
 //!
 //! INT and QUIT come from a person at a terminal, so they count as an operator's decision, like `validator exit`. After
 //! TERM, PWR and XCPU a standby with `--failover auto` takes over, because a host that shuts down sends TERM too.
 //!
-//! Signals are held back from all threads, and one thread waits for them: no handler runs in the middle of anything. Those
-//! that a fault raises (SEGV, BUS, ILL, FPE, ABRT, TRAP, SYS) keep their meaning, and BUS is explained first.
+//! All threads block signals and one thread waits for them, so no handler interrupts other code. Signals raised by
+//! faults (SEGV, BUS, ILL, FPE, ABRT, TRAP, SYS) keep their default action, and BUS prints an explanation first.
 
 use {
     crate::topology::RoleInput,
@@ -53,25 +53,25 @@ const IGNORED: [libc::c_int; 8] = [
     libc::SIGPIPE,
 ];
 
-/// Where the wish to end goes once there is somebody to release the identity.
+/// The link that carries exit requests to the role stage. It is set before the identity can be claimed.
 static ROLE: OnceLock<Waits<RoleInput>> = OnceLock::new();
 /// Replaces the usual response to a signal that ends the process.
 static ON_END: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
 static IS_ASKED_TO_END: AtomicBool = AtomicBool::new(false);
-/// Reads the etcd certificates again.
+/// The callback that reloads the etcd certificates on SIGHUP.
 static RELOAD: Mutex<Option<Box<dyn Fn() + Send>>> = Mutex::new(None);
 
-/// Holds the signals back: to be called first in `main`, before there is another thread.
+/// Blocks the handled signals. `main` must call this before it starts any thread.
 pub fn hold() {
     mask(libc::SIG_BLOCK);
 }
 
-/// For the commands: signals mean what they mean to any program.
+/// Unblocks the signals, so that they have their default action in subcommands.
 pub fn let_go() {
     mask(libc::SIG_UNBLOCK);
 }
 
-/// For the validator: from here on signals are answered.
+/// Starts the validator's signal thread, and ignores the other signals that would terminate the process.
 pub fn answer() -> Result<(), Failure> {
     for signal in IGNORED.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX()) {
         // SAFETY: ignoring a signal installs no handler.
@@ -111,7 +111,7 @@ pub(crate) fn explain_bus_errors(accounts: &Path) {
     unsafe { libc::signal(libc::SIGBUS, explain as *const () as libc::sighandler_t) };
 }
 
-/// From now on the wish to end is the role stage's: it may have claimed.
+/// Routes exit signals to the role stage from now on, because it may have to release the identity.
 pub fn forward(role: Waits<RoleInput>) {
     let _set_before_by_nobody = ROLE.set(role);
 }
@@ -127,6 +127,7 @@ pub fn on_end(handler: Box<dyn Fn() + Send + Sync>) {
     let _the_first_handler_stays = ON_END.set(handler);
 }
 
+/// Sets the callback that runs on SIGHUP.
 pub fn on_reload(reload: Box<dyn Fn() + Send>) {
     *RELOAD.lock().unwrap_or_else(PoisonError::into_inner) = Some(reload);
 }
@@ -163,7 +164,7 @@ fn end(signal: libc::c_int) {
                 return;
             }
             let (reply, _) = oneshot::channel();
-            // If the role stage has gone, the node is ending already.
+            // If the role stage has stopped, the node is already exiting.
             let _ = role.send(RoleInput::Request(RoleRequest::Exit { reply }));
         }
         None => {

@@ -1,4 +1,4 @@
-//! What a stage is: a shell around machines, stepped until idle, then parked on its doorbell or its deadline.
+//! Runs stages. A stage is a thread that steps until it is idle, and then waits for its doorbell or its deadline.
 
 use {
     std::{
@@ -14,24 +14,24 @@ use {
     tandem_types::Tick,
 };
 
-/// What a step did.
+/// The result of one step of a stage, which says when to step again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Progress {
-    /// There may be more to do at once.
+    /// The stage may have more work, and is stepped again at once.
     Busy,
-    /// Nothing to do before this moment, unless the doorbell rings.
+    /// The stage has no work until this deadline, if any, or until its doorbell rings.
     Idle(Option<Tick>),
 }
 
-/// Owns its ends of links; performs effects; decides nothing.
+/// A part of the node's pipeline that reads links, feeds state machines and performs their effects.
 pub trait Stage: Send {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure>;
 
-    /// Called once when the node stops, after the last step.
+    /// Cleans up after the last step when the node stops.
     fn stop(&mut self) {}
 }
 
-/// How the node's end is asked for and waited for. The first reason counts.
+/// A shared latch through which any thread can ask the node to exit. The first reason wins.
 #[derive(Clone, Default)]
 pub struct ExitLatch(Arc<Latch>);
 
@@ -43,6 +43,7 @@ struct Latch {
 }
 
 impl ExitLatch {
+    /// Asks the node to exit. `reason` is dropped if an earlier one is pending.
     pub fn request(&self, reason: Failure) {
         let mut first = self.0.reason.lock().unwrap_or_else(PoisonError::into_inner);
         if first.is_none() {
@@ -51,7 +52,7 @@ impl ExitLatch {
         self.0.changed.notify_all();
     }
 
-    /// Waits until the end is asked for, `limit` at most.
+    /// Waits at most `limit` for an exit request, and takes its reason.
     pub fn wait(&self, limit: Duration) -> Option<Failure> {
         let reason = self.0.reason.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut reason, _) = self
@@ -62,27 +63,28 @@ impl ExitLatch {
         reason.take()
     }
 
-    /// Stages end after their current step.
+    /// Tells all stages to stop after their current step.
     pub fn stop_stages(&self) {
         self.0.stopping.store(true, Ordering::Release);
     }
 
+    /// Returns whether `stop_stages` has been called.
     pub fn stopping(&self) -> bool {
         self.0.stopping.load(Ordering::Acquire)
     }
 }
 
-/// A running stage.
 pub struct StageThread {
     pub name: &'static str,
     bell: Doorbell,
     thread: JoinHandle<()>,
 }
 
-/// No stage sleeps longer, so that the end of the node is seen even by one that nobody wakes.
+/// The longest time that a stage sleeps, so that it notices a shutdown even if nothing wakes it.
 const PARK_MAX: Duration = Duration::from_millis(200);
 
 impl StageThread {
+    /// Runs `stage` on a new thread. An error or a panic in the stage makes the node exit.
     pub fn spawn(
         name: &'static str,
         mut stage: Box<dyn Stage>,
@@ -111,13 +113,14 @@ impl StageThread {
                 stage.stop();
             }));
             if ended.is_err() {
-                // A bug is an assert that failed: the panic hook has said where. The node must not go on without the stage.
+                // The panic hook has logged the location. The node must not run on without the stage.
                 exit.request(Failure::failed(format!("the {name} stage panicked; see the log")));
             }
         })?;
         Ok(Self { name, bell: own_bell, thread })
     }
 
+    /// Wakes the stage and waits for its thread. Call `ExitLatch::stop_stages` first.
     pub fn join(self) {
         tracing::debug!(stage = self.name, "ending");
         self.bell.ring();

@@ -1,4 +1,4 @@
-//! The shells: each owns its ends of links and the machines or stores behind them.
+//! The node's stages. Each owns its ends of the links, and the state machines or stores that it drives.
 
 pub(crate) mod account_index;
 pub(crate) mod accounts;

@@ -1,10 +1,10 @@
-//! Every link between stages: what goes over it, how much it holds, who writes to it, and what a writer does when it is full.
+//! Declares every link between stages: its items, its capacity, its writers, and what each writer does when it is full.
 //!
-//! What may be lost is dropped and counted (packets and hints: the network or the next look makes up for it). Orders wait for room. Answers
-//! never wait, and have room of their own: whoever asked may be waiting for the one who answers. `cargo xtask tidy` reads the tables below and
-//! fails when stages that wait for room could wait for each other in a circle.
+//! Packets and hints are dropped and counted, because the network or the next poll repeats them. Commands wait for
+//! room. Replies never wait and have their own room, because the requester may be waiting for the replier. `cargo xtask
+//! tidy` reads the tables below, and fails if stages could wait for each other in a cycle.
 //!
-//! `GET /metrics` shows for each link what waits in it, how often a sender had to wait for room, and what was dropped.
+//! `GET /metrics` shows each link's queue length, how often a sender had to wait, and how many items were dropped.
 
 mod inputs;
 
@@ -28,7 +28,7 @@ use {
     tandem_views::{Views, metrics::LinkState},
 };
 
-/// The bells of the stages, each rung by every link into it.
+/// The doorbell of each stage. Every link into a stage rings it to wake the stage.
 #[derive(Default)]
 pub struct Bells {
     pub gossip: Doorbell,
@@ -36,9 +36,9 @@ pub struct Bells {
     pub repair: Doorbell,
     pub replay: Doorbell,
     pub roots: Doorbell,
-    /// Under Alpenglow the follow stage's.
+    /// The doorbell of the Tower stage, or of the follow stage under Alpenglow.
     pub vote: Doorbell,
-    /// Is the bell of whichever stage votes. See [`Bells::new`].
+    /// The doorbell of the stage that votes under this consensus. See [`Bells::new`].
     pub voter: Doorbell,
     pub promise: Doorbell,
     pub store: Doorbell,
@@ -48,7 +48,7 @@ pub struct Bells {
     pub ballots: Doorbell,
     pub courier: Doorbell,
     pub forwarding: Doorbell,
-    /// Nothing rings it but the node's end.
+    /// The accounts stage's doorbell, which rings only at shutdown.
     pub accounts: Doorbell,
     /// This stage polls for blocks to write. The durable point rings when it waits for one of them.
     pub history: Doorbell,
@@ -74,12 +74,12 @@ impl Bells {
 
 macro_rules! links {
     ($($(#[$doc:meta])* $name:ident: $item:ty, $capacity:expr, $label:literal => $reader:ident;)*) => {
-        /// The writing ends, whole, for the wiring.
+        /// The sending ends of all links, from which each stage takes its own.
         #[derive(Clone)]
         pub struct Writers { $($(#[$doc])* pub $name: Tx<$item>,)* }
 
         impl Writers {
-            /// How each link stands now.
+            /// Returns the current metrics of each link.
             pub fn links(&self) -> Vec<LinkState> {
                 vec![$(LinkState {
                     name: self.$name.name(),
@@ -90,9 +90,10 @@ macro_rules! links {
             }
         }
 
-        /// The reading ends, each moved into its one reader.
+        /// The receiving ends of all links. Each moves into the one stage that reads it.
         pub struct Readers { $($(#[$doc])* pub $name: Rx<$item>,)* }
 
+        /// Creates all links, each ringing the doorbell of its reader.
         pub fn build(bells: &Bells) -> (Writers, Readers) {
             $(let $name = link::<$item>($label, $capacity, &bells.$reader);)*
             (Writers { $($name: $name.0,)* }, Readers { $($name: $name.1,)* })
@@ -103,10 +104,11 @@ macro_rules! links {
 macro_rules! outs {
     ($($stage:ident writes $ends:ident { $($(#[$doc:meta])* $field:ident: $end:ident<$item:ty> => $link:ident,)* })*) => {
         $(
-            /// What this stage may write to.
+            /// The sending ends of the links that one stage may write to.
             pub struct $ends { $($(#[$doc])* pub $field: $end<$item>,)* }
 
             impl $ends {
+                /// Takes this stage's sending ends from `writers`.
                 pub fn of(writers: &Writers) -> Self {
                     Self { $($field: outs!(@ $end writers.$link),)* }
                 }
@@ -118,25 +120,24 @@ macro_rules! outs {
     (@ Owes $link:expr) => { $link.owes() };
 }
 
-// name: item, capacity => who reads it.
-// The string in each row is the value of the metric label `link`, which must never change.
+// Each row reads `name: item, capacity, label => reader`. The string is the value of the metric label `link`, which
+// must never change.
 links! {
-    /// From the network.
     gossip_packets: Packet, 4_096, "gossip_packets" => gossip;
     gossip: GossipCommand, 1_024, "gossip" => gossip;
-    /// From the network: turbine.
+    /// Shreds from Turbine.
     tvu_packets: Packet, 8_192, "tvu_packets" => shreds;
     shreds: ShredInput, 8_192, "shreds" => shreds;
-    /// From the network: answers to our requests.
+    /// Responses to our repair requests.
     repair_packets: Packet, 4_096, "repair_packets" => repair;
-    /// From the network: requests of others.
+    /// Repair requests from other nodes.
     serve_repair_packets: Packet, 4_096, "serve_repair_packets" => repair;
     repair: RepairInput, 1_024, "repair" => repair;
     replay: ReplayInput, 16_384, "replay" => replay;
-    /// To be written; one at a time.
+    /// The new root whose accounts are to be written, one at a time.
     roots: Arc<Bank>, 1, "roots" => roots;
     vote: ChainInput, 8_192, "vote" => vote;
-    /// Is read by the Votor stage or by the Tower stage. Neither ever waits for room in another link.
+    /// Commands for the Votor stage or the Tower stage. Neither ever waits for room in another link.
     voter: VoterInput, 1_024, "voter" => voter;
     promise: PromiseInput, 256, "promise" => promise;
     /// Holds the one request that is in flight.
@@ -144,26 +145,26 @@ links! {
     producer: ProducerInput, 1_024, "producer" => producer;
     transactions: VerifiedTransaction, 16_384, "transactions" => producer;
     bundles: Supplied, 2_048, "bundles" => producer;
-    /// Also from people (admin socket, signals), the store's watch, and the errands to the store: each a thread that nobody waits for.
+    /// Inputs from stages, and from threads that no stage waits for: admin, signals, etcd watch, background requests.
     role: RoleInput, 1_024, "role" => role;
-    /// From the network: QUIC.
+    /// Transactions that arrive over QUIC at the TPU port.
     tpu_packets: tandem_net::TpuPacket, 16_384, "tpu_packets" => tpu;
     /// Transactions that arrive over QUIC at the TPU forwards port.
     tpu_forwards_packets: tandem_net::TpuPacket, 16_384, "tpu_forwards_packets" => tpu;
     /// Transactions that the other machine of the pair has accepted.
     relayed_transactions: tandem_net::TpuPacket, 32_768, "relayed_transactions" => tpu;
     forwards: Forward, 16_384, "forwards" => forwarding;
-    /// From the network: votes over UDP.
+    /// Tower vote transactions from the UDP vote port.
     vote_packets: Packet, 8_192, "vote_packets" => tpu;
-    /// From the network: votes and certificates of Alpenglow. Six a slot of each voter.
+    /// Alpenglow votes and certificates from the network, six per slot from each voter.
     ballot_packets: PeerDatagram, 16_384, "ballot_packets" => ballots;
     ballots: VotorInput, 1_024, "ballots" => ballots;
     /// Votes and certificates from the other machine of the pair.
     relayed: RelayedMessage, 16_384, "relayed" => ballots;
-    /// From JSON-RPC, which tells the client when it is full.
+    /// Transactions from JSON-RPC, which returns an error to the client when the link is full.
     courier: Submission, 8_192, "courier" => courier;
     earnings: EarningsMessage, 1_024, "earnings" => earnings;
-    /// One more than is being written.
+    /// Snapshot requests. One can wait while another is being written.
     snapshots: SnapshotOrder, 1, "snapshots" => snapshots;
     /// Events for gRPC subscribers. Nobody may wait for this link.
     stream: StreamEvent, 2_048, "stream" => stream;
@@ -172,23 +173,23 @@ links! {
 // stage writes { field: what it does when the link is full <item> => link }
 outs! {
     gossip writes GossipOut {
-        /// Votes of others.
+        /// Other validators' Tower votes from gossip.
         votes: Drops<ChainInput> => vote,
         duplicates: Waits<ChainInput> => vote,
-        /// Our identity elsewhere is told of again as long as it lives.
+        /// Reports of our identity at another address. They repeat as long as that node is alive.
         role: Drops<RoleInput> => role,
     }
     shreds writes ShredsOut {
         gossip: Waits<GossipCommand> => gossip,
         vote: Waits<ChainInput> => vote,
-        /// What is not taken is kept, and offered again.
+        /// Slot progress for replay. The shred stage keeps an update that does not fit, and retries.
         progress: Drops<ReplayInput> => replay,
-        /// Our own block was refused.
+        /// Notices that the blockstore refused our own block.
         producer: Owes<ProducerInput> => producer,
     }
     repair writes RepairOut {
         shreds: Waits<ShredInput> => shreds,
-        /// Fetched again as long as it is wanted.
+        /// Blocks fetched by id. A dropped one is fetched again while it is needed.
         versions: Drops<ReplayInput> => replay,
         /// Tells Votor of a fetched block. Repair offers the block again if the link is full.
         votor: Drops<VotorInput> => ballots,
@@ -196,17 +197,17 @@ outs! {
     replay writes ReplayOut {
         shreds: Waits<ShredInput> => shreds,
         vote: Waits<ChainInput> => vote,
-        /// Asked for again as long as it is missing.
+        /// Slots to repair. A request is repeated while the slot is missing.
         repair: Drops<RepairInput> => repair,
-        /// A twin votes again with the next slot.
+        /// Reports of a twin's votes. A dropped one is harmless, because a twin votes again in the next slot.
         role: Drops<RoleInput> => role,
         ballots: Waits<VotorInput> => ballots,
         certificates: Drops<VotorInput> => ballots,
-        /// Each block once.
+        /// Frozen banks to build on, one message for each block.
         producer: Owes<ProducerInput> => producer,
-        /// There will be others.
+        /// Snapshot requests. A dropped one only skips that snapshot.
         snapshots: Drops<SnapshotOrder> => snapshots,
-        /// The next one when this is answered.
+        /// Roots to write. The next is sent only after the root stage has replied.
         roots: Owes<Arc<Bank>> => roots,
     }
     roots writes RootsOut {
@@ -216,12 +217,12 @@ outs! {
         gossip: Waits<GossipCommand> => gossip,
     }
     vote writes VoteOut {
-        /// One decision is out at a time.
+        /// Tower votes to record, with one in flight at a time.
         promise: Owes<PromiseInput> => promise,
         role: Owes<RoleInput> => role,
-        /// At most one for each block that replay has told of.
+        /// Resets of the producer's parent bank, at most one for each block that replay has reported.
         producer: Owes<ProducerInput> => producer,
-        /// Roots and confirmations of blocks that replay has told of.
+        /// Roots and confirmations of blocks that replay has reported.
         replay: Owes<ReplayInput> => replay,
     }
     promise writes PromiseOut {
@@ -256,16 +257,16 @@ outs! {
         role: Drops<RoleInput> => role,
     }
     ballots writes VotorOut {
-        /// The next one will say more.
+        /// Finalization and `ParentReady` events. A later event supersedes a dropped one.
         follower: Drops<ChainInput> => vote,
-        /// A few for each slot.
+        /// Votes to record, a few for each slot.
         promise: Owes<PromiseInput> => promise,
         role: Owes<RoleInput> => role,
-        /// Some for each window, and one for each block of ours.
+        /// A few `ParentReady` events for each leader window, and one footer for each block of ours.
         producer: Owes<ProducerInput> => producer,
-        /// A twin votes again with the next slot.
+        /// Reports of a twin's votes. A dropped one is harmless, because a twin votes again in the next slot.
         twins: Drops<RoleInput> => role,
-        /// Asked for again as long as it is missing.
+        /// Blocks to fetch. A request is repeated while the block is missing.
         repair: Drops<RepairInput> => repair,
     }
     relay writes RelayOut {
@@ -288,7 +289,7 @@ outs! {
     }
 }
 
-/// What most stages read besides their links.
+/// The state and services that most stages use besides their links.
 #[derive(Clone)]
 pub struct Shared {
     pub views: Arc<Views>,

@@ -1,4 +1,4 @@
-//! All wiring: what is started, in which order, what ends the node, and in which order it stops.
+//! Starts the node's parts in order, waits for a reason to exit, and stops them in order.
 
 mod announce;
 mod chain;
@@ -71,12 +71,12 @@ use {
     tokio::sync::broadcast,
 };
 
-/// Finished transactions kept for `getTransaction` and `getBlock`.
+/// The memory for recent transactions that `getTransaction` and `getBlock` serve.
 const HISTORY_BYTES_MAX: usize = 128 << 20;
-/// Events a slow subscriber may be behind before it loses some.
+/// The number of events by which a subscriber may lag before it loses some.
 const EVENTS_BEHIND_MAX: usize = 1_024;
 
-/// Runs until the node is asked to end, or must. `Ok` when it was asked.
+/// Runs the node until it exits. Returns `Ok` if the exit was requested, and the failure otherwise.
 pub fn run(config: Config) -> Result<(), Failure> {
     run_with_probe(config, Probe::default())
 }
@@ -95,12 +95,12 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let runtime = runtime::start()?;
     let quic_runtimes = QuicRuntimes::start()?;
 
-    // What can refuse comes first: nothing is announced and nothing claimed before all of it is good.
+    // Run every check that can refuse the start before anything is announced or claimed.
     let files = files::make_room()?;
     tandem_admin::usable_socket_path(&config.ledger)?;
     let (mut ledger, reader) = chain::open_ledger(&config, files.ledger)?;
     let instance = random_instance_id();
-    // The ledger is locked: whoever recorded itself there before has ended.
+    // We hold the ledger's lock, so every process recorded there earlier has exited.
     let runs = runs::record(&config.ledger, &config.roles.host, instance)?;
     let startup = Startup::default();
     startup.begin("opening the accounts");
@@ -209,7 +209,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     influx::start(config.influx.clone(), genesis.config.cluster_type, start, &views, &runtime)?;
     disks::watch(&config, &kv, &views)?;
     etcd_survey::start(&kv, &views.figures.health_inputs)?;
-    // JSON-RPC first: its port may be taken, and then nothing must have been claimed. Until the stages run it says so.
+    // Bind JSON-RPC before any claim, as its port may be taken. It reports the node as starting until the stages run.
     let (rpc_files, grpc_files) = if config.grpc.is_some() { files.with_grpc() } else { (files.rpc, 0) };
     let rpc = rpc::start(&config, rpc_files, &clients, &views, &writers, &kv)?;
     let stream_log = config.grpc.as_ref().map(|grpc| Arc::new(grpc.settings.new_log(root.slot())));
@@ -222,7 +222,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     page.record_epoch(&config, &views, &kv, desk.clone(), &clients);
     page.pair.get_or_init(|| pair_view.clone());
 
-    // From here on the identity may be claimed, and whoever ends the node must have it released.
+    // From here on the identity may be claimed, so every exit must release it.
     signals::forward(writers.role.waits());
     if let store::Store::Etcd { kv: etcd, .. } = &kv {
         tandem_admin::etcd_leader::follow_owner(etcd, &views.status)?;
@@ -232,7 +232,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
 
     let stranded = stranded::Watch::new(config.clone(), kv.clone(), &views, (role.configured, writers.role.waits()));
 
-    // Stages, from the wire inwards. A stage may be fed before its reader runs: links hold.
+    // Start the stages from the network inwards. Links buffer their input until the reader runs.
     let parts = Parts {
         config: &config,
         shared: shared.clone(),
@@ -262,7 +262,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     start::store_early_shreds(early_shreds, &views, writers.shreds.waits())?;
     stranded.start()?;
 
-    // The outside, once there is something behind it.
+    // Accept network traffic only now that the stages run.
     let receivers = ports.receive(&writers, &views)?;
     let quic = ports.serve_quic(quic_runtimes.transactions.handle(), &tls, &shared, &writers, &config.tpu)?;
     let ballots = ports.serve_votor(quic_runtimes.votes_in.handle(), &tls, &views, &writers)?;
@@ -296,7 +296,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     let service = service::Service::ready(views.status.clone(), config.init_complete_file.as_deref());
     let reason = parting::ended(&views, service.run(&exit, &views.is_restarting));
 
-    // Stop order: no new orders from people and clients; no packets; the stages; what they wrote to.
+    // Stop admin and client requests first, then packets, then the stages, and finally their storage.
     tracing::info!("stopping: {reason}");
     drop(admin);
     drop(rpc);

@@ -1,4 +1,4 @@
-//! Threads that do a stage's heavy work, while it goes on deciding: it gives them jobs as long as there is room, and its bell rings when one is done.
+//! Worker threads for a stage's heavy work. The stage submits jobs without blocking, and each result wakes it.
 
 use {
     crossbeam_channel::{Receiver, Sender, bounded},
@@ -13,7 +13,7 @@ use {
     tandem_env::Doorbell,
 };
 
-/// The threads end when this is dropped.
+/// A pool of worker threads with a bounded job queue. Dropping it ends the threads.
 pub struct Workers<Job, Done> {
     jobs: Sender<Job>,
     done: Receiver<thread::Result<Done>>,
@@ -21,7 +21,7 @@ pub struct Workers<Job, Done> {
     room: usize,
 }
 
-/// How many there are, and how many jobs may be out.
+/// A worker pool's thread name, number of threads, and limit of jobs in flight.
 #[derive(Clone, Copy)]
 pub struct Crew {
     pub name: &'static str,
@@ -30,7 +30,7 @@ pub struct Crew {
 }
 
 impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
-    /// `work` has dropped its job by the time the stage hears of it.
+    /// Starts threads that run `work` on each job and then ring `bell`. A job is dropped before its result is sent.
     pub fn start(crew: Crew, bell: &Doorbell, work: fn(Job) -> Done) -> io::Result<Self> {
         let ((jobs, waiting), (finished, done)) = (bounded(crew.room), bounded(crew.room));
         for number in 0..crew.threads {
@@ -46,28 +46,28 @@ impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
         Ok(Self { jobs, done, out: 0, room: crew.room })
     }
 
-    /// Jobs that were given and not taken back.
+    /// Returns the number of submitted jobs whose results have not been taken.
     pub fn out(&self) -> usize {
         self.out
     }
 
-    /// For one more.
+    /// Returns whether another job can be submitted.
     pub fn has_room(&self) -> bool {
         self.out < self.room
     }
 
-    /// Never waits.
+    /// Submits a job without blocking. Panics unless `has_room` is true.
     pub fn give(&mut self, job: Job) {
         assert!(self.has_room() && self.jobs.try_send(job).is_ok(), "a job is given when there is room");
         self.out += 1;
     }
 
-    /// One that is done, in any order.
+    /// Returns the result of any finished job, without blocking.
     pub fn take(&mut self) -> Option<Done> {
         self.done.try_recv().ok().map(|done| self.back(done))
     }
 
-    /// The same, and `None` only when none is out.
+    /// Waits for the next result. Returns `None` if no job is in flight.
     pub fn wait(&mut self) -> Option<Done> {
         (self.out > 0).then(|| self.done.recv().ok()).flatten().map(|done| self.back(done))
     }
@@ -77,21 +77,21 @@ impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
         (self.out > 0).then(|| self.done.recv_deadline(deadline).ok()).flatten().map(|done| self.back(done))
     }
 
-    /// An assertion that failed in a job ends the stage, and the node with it.
+    /// Unwraps a job's result. A panic in the job is resumed on the stage's thread, which stops the node.
     fn back(&mut self, done: thread::Result<Done>) -> Done {
         self.out -= 1;
         done.unwrap_or_else(|panic| resume_unwind(panic))
     }
 }
 
-/// Returns the place of the calling thread among its workers.
+/// Returns the index of the calling thread in its worker pool.
 pub fn worker_number() -> usize {
     NUMBER.get()
 }
 
 thread_local!(static NUMBER: Cell<usize> = const { Cell::new(0) });
 
-/// That this process may use.
+/// Returns the number of cores that this process may use.
 pub fn cores() -> usize {
     available_parallelism().map_or(1, NonZero::get)
 }

@@ -1,4 +1,4 @@
-//! What became of our vote account's votes under Alpenglow, slot by slot, as certificates and the rooted chain have it: whichever machine cast them.
+//! Tracks whether our vote account's Alpenglow votes were included in certificates, whichever machine cast them.
 
 use {
     std::{
@@ -11,16 +11,16 @@ use {
 };
 
 pub struct Fates {
-    /// `certificate`: it helped to decide. `reward`: others were enough, and it is paid. `none`: nobody counted it.
+    /// Slots counted by where our vote was included: a consensus `certificate`, only the `reward` one, or `none`.
     pub all: Tally<3>,
     seen: Mutex<Seen>,
 }
 
 #[derive(Default)]
 struct Seen {
-    /// Slots of which some certificate has our vote, and that are not paid for yet.
+    /// The slots in which a certificate includes our vote, and whose rewards are not settled yet.
     certified: BTreeSet<Slot>,
-    /// The last ones that were.
+    /// The outcomes of the most recently settled slots.
     recent: VecDeque<&'static str>,
 }
 
@@ -31,7 +31,7 @@ impl Default for Fates {
 }
 
 impl Fates {
-    /// A certificate of that slot has our vote.
+    /// Records that a certificate for `slot` includes our vote.
     pub fn certified(&self, slot: Slot) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.certified.insert(slot);
@@ -40,7 +40,7 @@ impl Fates {
         }
     }
 
-    /// A final block has paid the votes of that slot, ours among them or not. What comes later is not counted any more.
+    /// Counts the outcome of `slot` once a finalized block has paid its vote rewards. Later certificates do not count.
     pub fn settled(&self, slot: Slot, is_paid: bool) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let fate = match (seen.certified.contains(&slot), is_paid) {
@@ -56,7 +56,7 @@ impl Fates {
         self.all.add(fate);
     }
 
-    /// Of the last hundred slots.
+    /// Returns the outcomes of our votes in the last hundred settled slots.
     pub fn recent(&self) -> VoteFates {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let count = |fate| seen.recent.iter().filter(|other| **other == fate).count();
@@ -67,7 +67,7 @@ impl Fates {
 const CERTIFICATE: &str = "certificate";
 const REWARD: &str = "reward";
 const NONE: &str = "none";
-/// A vote is paid eight slots later.
+/// The most unsettled slots that are remembered. Rewards normally settle after eight slots.
 const OPEN_MAX: usize = 1_024;
 const RECENT: usize = 100;
 

@@ -1,5 +1,5 @@
-//! What explains a missed slot: how long each stage of a block and of a vote took, and why there was none. The stages write it as they go,
-//! without locks and without allocation; `GET /metrics` reads it.
+//! The metrics that explain a missed slot: the timings of blocks and votes, and the reasons for missing ones. Stages
+//! update the histograms and tallies without locks or allocation, and `GET /metrics` reads them.
 
 use {
     crate::{
@@ -17,43 +17,41 @@ use {
 };
 
 pub struct Figures {
-    /// From a block's first shred to its last.
+    /// The time from a block's first shred to its last.
     pub shreds: Histogram,
-    /// From its last shred until it was frozen.
+    /// The time from a block's last shred until its bank is frozen.
     pub replay: Histogram,
     /// Measures the parts of a block's replay, in the order of `ReplayTimings::named`.
     pub replay_parts: [Histogram; 8],
-    /// From a frozen block until a vote for it was handed to the store.
+    /// The time from freezing a bank until the vote for it is handed to the vote store.
     pub decide: Histogram,
-    /// The store's commit.
+    /// The time that the vote store takes to commit a vote.
     pub record: Histogram,
-    /// From there until it was signed and sent.
+    /// The time from a vote's commit until it is signed and sent.
     pub send: Histogram,
-    /// From the beginning of a block of ours until it was frozen.
+    /// The time from beginning a block of ours until its bank is frozen.
     pub build: Histogram,
-    /// Slots between a vote and the block it landed in, as the rooted chain has it: whichever machine cast it.
+    /// The slots between a vote and the rooted block it landed in, whichever machine cast it.
     pub vote_latency: Histogram,
     pub leader_slots_lost: Tally<10>,
     /// Explains the leader slots that have no finalized block.
     pub leader_slots: LeaderSlots,
     pub votes_missed: Tally<14>,
-    /// Under Alpenglow.
     pub fates: Fates,
-    /// Of Alpenglow, what other nodes sent: votes, and what certificates prove.
+    /// The Alpenglow votes and certificates received from other nodes, by kind.
     pub alpenglow_received: Tally<10>,
     pub alpenglow_refused: Tally<12>,
     /// Measures the time from the arrival of another voter's vote until the pool counts it.
     pub vote_intake: Histogram,
     pub strip: Strip,
-    /// Written by the replay stage with each root.
+    /// The block production counts, which the replay stage updates with each root.
     pub production: ArcSwap<Production>,
     /// Holds the lasting conditions that an operator should fix.
     pub problems: Problems,
-    /// Holds the latest measurement of the disks.
     pub disks: ArcSwap<Vec<DiskUsage>>,
     /// The newest root that survives a power cut.
     pub durable_slot: AtomicU64,
-    /// The stream stage writes these three.
+    /// The number of open gRPC subscriptions. The stream stage writes all `stream_` fields.
     pub stream_subscribers: AtomicU64,
     pub stream_log_bytes: AtomicU64,
     pub stream_first_slot: AtomicU64,
@@ -145,7 +143,7 @@ impl Default for Figures {
     }
 }
 
-/// What became of leader slots, by the rooted chain, since this process started: those with a block, and those without.
+/// The numbers of leader slots with and without a rooted block since this process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Slots {
     pub valid: u64,
@@ -157,9 +155,9 @@ pub struct Production {
     /// The identity of our vote account.
     pub node: Option<Pubkey>,
     pub epoch: Epoch,
-    /// Of that identity.
+    /// The leader slots of our identity since this process started.
     pub own: Slots,
     pub own_in_epoch: Slots,
-    /// Of everybody.
+    /// The leader slots of all validators in `epoch`.
     pub all_in_epoch: Slots,
 }

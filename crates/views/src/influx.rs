@@ -1,5 +1,5 @@
-//! What becomes of blocks and votes, told to an InfluxDB under agave's names: the points that dashboards made for agave draw. It listens to
-//! what subscribers of JSON-RPC are told; no stage knows of it.
+//! Reports blocks and votes to InfluxDB under agave's datapoint names, so that dashboards made for agave work. It reads
+//! the same events as JSON-RPC subscribers, and no stage depends on it.
 
 use {
     crate::views::Views,
@@ -15,7 +15,7 @@ use {
     tokio::sync::broadcast::{Receiver, error::RecvError},
 };
 
-/// Sends the node's points for as long as `runtime` lives, if the operator named a database.
+/// Sends the node's datapoints to InfluxDB for as long as `runtime` lives, if `target` is set.
 pub fn start(
     target: Option<Target>,
     cluster: ClusterType,
@@ -24,7 +24,7 @@ pub fn start(
     runtime: &tokio::runtime::Runtime,
 ) -> Result<(), Failure> {
     let Some(target) = target else { return Ok(()) };
-    // The public databases have the clusters' names (agave metrics/src/metrics.rs: metrics_config_sanity_check, v4.4.0).
+    // Public databases are named after clusters (agave 4.4.0, metrics/src/metrics.rs: metrics_config_sanity_check).
     let wanted = match target.db() {
         "mainnet-beta" => Some(ClusterType::MainnetBeta),
         "tds" => Some(ClusterType::Testnet),

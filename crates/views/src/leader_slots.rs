@@ -18,7 +18,7 @@ use {
 #[derive(Default)]
 pub struct LeaderSlots(Mutex<State>);
 
-/// What this machine is doing when a new root arrives.
+/// This machine's role and progress at the time of a new root.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Machine {
     /// The term in which it votes and leads, or `None` while it stands by.
@@ -28,7 +28,6 @@ pub(crate) struct Machine {
     pub tip: Slot,
 }
 
-/// One slot of the finalized chain.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FinalizedSlot {
     pub slot: Slot,

@@ -1,7 +1,7 @@
-//! What a running node shows: values its stages publish for everybody, the figures they count, and both as an operator's tools read them.
-//! Owns: the views, the metrics page, the points for InfluxDB.   Never knows: stages, links, who decides what.
-//! In: what the stages write.  Out: text for Prometheus, points, values for JSON-RPC and the admin socket.
-//! Read first: `views.rs`, then `figures.rs`.
+//! Holds the state and metrics that a running node's stages publish, and exports them to Prometheus and InfluxDB.
+//!
+//! JSON-RPC and the admin socket read the same values. This crate knows no stage or link, and makes no protocol
+//! decision. Read `views.rs` first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,4 +1,4 @@
-//! The figures an operator watches, as `GET /metrics` shows them.
+//! Renders the node's metrics for `GET /metrics`.
 
 mod caches;
 mod earnings;
@@ -18,21 +18,21 @@ use {
     tandem_telemetry::{Histogram, Page},
 };
 
-/// The states of failover.md, and the time before the role machine runs.
+/// The values of the `role` metric: the states of failover.md, and `STARTING` before the role machine runs.
 const ROLES: [&str; 9] =
     ["STARTING", "STANDBY", "ACQUIRED", "RECOVERED", "CAUGHT_UP", "ACTIVE", "HALT_LEAD", "HALT_VOTE", "LOCKED"];
 
-/// One link between stages, at one moment.
+/// The current metrics of one link between stages.
 pub struct LinkState {
     pub name: &'static str,
-    /// Items that wait for the reader.
+    /// The number of items queued for the reader.
     pub waiting: usize,
-    /// How often a sender had to wait for room, and how many items were dropped, since the start.
+    /// The number of times since start-up that a sender had to wait for room.
     pub waited: u64,
     pub dropped: u64,
 }
 
-/// The whole page, in Prometheus' text format. `endpoints`: of the store, where it is etcd.
+/// Returns all metrics in Prometheus' text format. `endpoints` is empty unless the vote store is etcd.
 pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>]) -> String {
     let status = views.status.load();
     let mut page = Page::new("tandem");
@@ -77,7 +77,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     Page::text(&[page, solana::page(views, &status)])
 }
 
-/// No rule fires by a figure that is not there, and no curve shows a 0 that nobody knows of.
+/// Returns the slots behind the cluster, or NaN if unknown, so that alerts and charts do not see a false 0.
 fn behind(status: &NodeStatus) -> f64 {
     status.slots_behind.map_or(f64::NAN, |slots| slots as f64)
 }
@@ -128,7 +128,7 @@ fn problems(page: &mut Page, present: &[Problem]) {
     page.gauges_by("problem", "1 while the node has this problem; `validator doctor` describes it", "kind", &series);
 }
 
-/// Why a slot was missed, or late.
+/// Adds the metrics that explain why a block or a vote was late or missed.
 fn slots(page: &mut Page, figures: &Figures) {
     let block = [("shreds", &figures.shreds), ("replay", &figures.replay), ("build", &figures.build)];
     let block_help = "Blocks by stage: from the first shred to the last, from there until frozen; our own until frozen";
@@ -149,7 +149,7 @@ fn slots(page: &mut Page, figures: &Figures) {
     page.counters_by("votes_counted", fates_help, "in", &figures.fates.all.all());
 }
 
-/// What the cluster's voters send to this node.
+/// Adds the metrics of Alpenglow's connections and of the votes and certificates received.
 fn alpenglow(page: &mut Page, views: &Views) {
     let (figures, open) = (&views.figures, views.counters.alpenglow.open.load(Relaxed));
     page.gauge("alpenglow_connections", "Connections by which voters send to this node", open as i64);
@@ -170,7 +170,7 @@ fn store(page: &mut Page, endpoints: &[EndpointFigures<'_>]) {
     page.counters_by("etcd_failures", "Calls that an etcd endpoint did not answer", "endpoint", &failures);
 }
 
-/// Where the node waits for itself: a full link is the first sign of a stage that does not keep up.
+/// Adds the metrics of the links. A full link is the first sign of a stage that does not keep up.
 fn show_links(page: &mut Page, links: &[LinkState]) {
     let by_name =
         |of: fn(&LinkState) -> u64| -> Vec<(&str, u64)> { links.iter().map(|link| (link.name, of(link))).collect() };

@@ -1,5 +1,5 @@
-//! Which votes of our vote account are ours: the last ones this process released, by signature. Any other that is rightly signed was
-//! cast by somebody else with our keys (a twin), or by an owner before us; the role machine knows the difference.
+//! Remembers the signatures of the Tower votes that this process sent recently. Any other valid vote of our vote
+//! account is from a twin or a previous owner, and the role machine decides which.
 
 use {
     std::{
@@ -15,7 +15,7 @@ pub struct OwnTowerVotes {
 }
 
 impl OwnTowerVotes {
-    /// To be called before the vote goes anywhere, so that it is never met before it is known.
+    /// Remembers a vote as ours. Call this before sending it, so that its echo is never taken for a twin's.
     pub fn releases(&self, slot: Slot, signature: Signature) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.len() >= KEPT_MAX {
@@ -24,7 +24,7 @@ impl OwnTowerVotes {
         released.push_back((slot, signature));
     }
 
-    /// A vote of our vote account that this process did not release. What is older than all we remember is not judged.
+    /// Returns whether this process did not send this vote of our account. Votes too old to remember return false.
     pub fn is_foreign(&self, slot: Slot, signature: &Signature) -> bool {
         let released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         let is_forgotten = released.len() >= KEPT_MAX && released.front().is_some_and(|(oldest, _)| slot <= *oldest);
@@ -32,7 +32,7 @@ impl OwnTowerVotes {
     }
 }
 
-/// Minutes of votes; what comes later than that comes from nowhere.
+/// The number of votes remembered, which covers several minutes.
 const KEPT_MAX: usize = 1_024;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Which votes of our vote account are ours, under Alpenglow: the last ones this process released. What others show of any other was cast by somebody
-//! else with our keys (a twin), or by an owner before us; the role machine knows the difference.
+//! Remembers the Alpenglow votes that this process sent recently. Any other valid vote of our vote account is from a
+//! twin or a previous owner, and the role machine decides which.
 
 use {
     std::{
@@ -12,18 +12,18 @@ use {
 
 #[derive(Default)]
 pub struct OwnVotes {
-    /// The cluster began anew after this slot: whatever was cast before says nothing.
+    /// The slot of the cluster restart, or 0. Votes up to this slot are never foreign.
     begins_after: Slot,
     released: Mutex<VecDeque<Vote>>,
 }
 
 impl OwnVotes {
-    /// Of a cluster that was restarted after this slot.
+    /// Creates an empty record for a cluster that was restarted at `begins_after`, which is 0 without a restart.
     pub fn after(begins_after: Slot) -> Self {
         Self { begins_after, ..Self::default() }
     }
 
-    /// To be called before the vote goes anywhere, so that it is never met before it is known. What is sent again is known already.
+    /// Remembers a vote as ours, once. Call this before sending it, so that its echo is never taken for a twin's.
     pub fn releases(&self, vote: Vote) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.contains(&vote) {
@@ -35,8 +35,7 @@ impl OwnVotes {
         released.push_back(vote);
     }
 
-    /// Our vote account has cast a vote in this slot that `may_be` describes. True: this process has released none like it. What is older than all we
-    /// remember is not judged.
+    /// Returns whether this process sent no vote for `slot` that matches `may_be`. Forgotten slots return false.
     pub fn is_foreign(&self, slot: Slot, may_be: impl Fn(&Vote) -> bool) -> bool {
         let released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         let is_forgotten = released.len() >= KEPT_MAX && released.front().is_some_and(|oldest| slot <= oldest.slot());
@@ -45,7 +44,7 @@ impl OwnVotes {
     }
 }
 
-/// Two are cast in a slot: minutes.
+/// The number of votes remembered, which covers several minutes at two votes per slot.
 const KEPT_MAX: usize = 4_096;
 
 #[cfg(test)]

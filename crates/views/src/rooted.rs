@@ -1,4 +1,4 @@
-//! What the rooted chain says of leader slots and of our votes, whichever machine of the pair made and cast them.
+//! Derives the metrics of leader slots and of our votes from the rooted chain, for both machines of the pair.
 
 use {
     crate::{
@@ -33,7 +33,7 @@ pub fn note_rooted(views: &Views, old_root: Slot, chain: &[Arc<Bank>]) {
             finalized.push(FinalizedSlot { slot, is_own, has_block });
         }
         let votes = ours.iter().flat_map(|account| &account.state().votes);
-        // The latency tells which of them landed in this very block; 0 is an older layout, which does not know.
+        // The latency shows which votes landed in this block. It is 0 in older vote state layouts.
         let landed = votes.filter(|vote| vote.latency > 0 && vote.slot + u64::from(vote.latency) == bank.slot());
         landed.for_each(|vote| {
             figures.vote_latency.add(vote.latency.into());
@@ -56,7 +56,7 @@ fn machine_of(status: &NodeStatus, root: Slot) -> Machine {
     }
 }
 
-/// Of Alpenglow.
+/// Records whether the finalization and reward certificates of an Alpenglow block include our vote.
 fn note_votes(figures: &Figures, vote_account: &Pubkey, bank: &Bank) {
     if let Some(finalized) = bank.finalizing_votes().filter(|finalized| finalized.voters.contains(vote_account)) {
         figures.fates.certified(finalized.slot);
@@ -71,7 +71,7 @@ fn note_votes(figures: &Figures, vote_account: &Pubkey, bank: &Bank) {
 }
 
 impl Production {
-    /// `bank`: the first block at `slot` or above it. Answers whether the slot is the identity's own.
+    /// Counts `slot` as produced or skipped, and returns whether we led it. `bank` is the first block at or above it.
     fn count(&mut self, bank: &Bank, slot: Slot) -> bool {
         let epoch = bank.epoch_schedule().get_epoch(slot);
         if epoch != self.epoch {

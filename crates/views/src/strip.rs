@@ -1,4 +1,4 @@
-//! The newest final slots, one by one, for people who look at the pair.
+//! Keeps the outcome of each recently finalized slot for the pair's status displays.
 
 use {
     std::{
@@ -13,7 +13,7 @@ use {
 pub struct Strip(Mutex<VecDeque<SlotLine>>);
 
 impl Strip {
-    /// A slot has become final, with a block or without; each once, in their order.
+    /// Appends a finalized or skipped slot. Each slot must be added once, in ascending order.
     pub fn add(&self, slot: Slot, leads: bool, has_block: bool) {
         let mut lines = self.lines();
         if lines.len() >= LENGTH {
@@ -22,7 +22,7 @@ impl Strip {
         lines.push_back(SlotLine { slot, owner: None, leads, has_block, vote: None });
     }
 
-    /// Later news of the same vote are the better ones.
+    /// Sets the outcome of our vote for `slot`, unless it is already `Counted`.
     pub fn voted(&self, slot: Slot, fate: VoteFate) {
         let mut lines = self.lines();
         if let Some(line) = lines.iter_mut().rev().find(|line| line.slot == slot)
@@ -32,7 +32,7 @@ impl Strip {
         }
     }
 
-    /// The newest last.
+    /// Returns the recent slots, oldest first.
     pub fn newest(&self) -> Vec<SlotLine> {
         self.lines().iter().cloned().collect()
     }
@@ -42,7 +42,7 @@ impl Strip {
     }
 }
 
-/// Half a minute and a little.
+/// The number of slots kept, which is about half a minute.
 const LENGTH: usize = 96;
 
 #[cfg(test)]

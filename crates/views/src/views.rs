@@ -1,4 +1,4 @@
-//! What the stages publish for everybody: immutable values, replaced whole by their one writer.
+//! The state that stages publish to each other and to clients. Most values have one writer, which replaces them whole.
 
 use {
     crate::{
@@ -25,65 +25,64 @@ use {
 };
 
 pub struct Views {
-    /// Written by the vote stage.
+    /// The processed, confirmed and finalized banks, written by the follow stage or the Tower stage.
     pub chain: Arc<ArcSwap<ChainView>>,
-    /// Our root and the heaviest tip, by slot; written by the vote stage.
+    /// This node's root slot, written by the follow stage or the Tower stage.
     pub root: AtomicU64,
-    /// How far the cluster is: what voters with a third of the stake have reached. Written by whoever sees votes.
+    /// The slot that voters with a third of the stake have reached. Any stage that sees votes updates it.
     pub cluster_tip: AtomicU64,
-    /// The same without our own vote account.
+    /// The cluster's tip, computed without our own vote account.
     pub others_tip: AtomicU64,
     pub reach: Mutex<Reach>,
-    /// Newest vote of our vote account that came from elsewhere: in gossip, on the vote port, in a certificate. Written by whoever sees one.
+    /// The newest slot for which our vote account's vote was seen in gossip, on the vote port or in a certificate.
     pub own_vote_seen: AtomicU64,
-    /// Votes this process released; written by the promise stage.
+    /// The Tower votes that this process has sent, written by the voting stage.
     pub own_tower_votes: OwnTowerVotes,
-    /// The same under Alpenglow.
+    /// The Alpenglow votes that this process has sent, written by the voting stage.
     pub own_votes: OwnVotes,
-    /// Others with a third of the stake have heard what this node asks for; written by the repair stage.
+    /// Whether our repair requests have reached a third of the stake; written by the repair stage.
     pub others_asked: AtomicBool,
-    /// A true certificate of Alpenglow has come; written by the Votor stage.
+    /// Whether a valid Alpenglow certificate has arrived; written by the Votor stage.
     pub has_certificate: AtomicBool,
-    /// The other nodes; written by the gossip stage.
+    /// The contact info of the other nodes, written by the gossip stage.
     pub peers: ArcSwap<PubkeyMap<ContactInfo>>,
-    /// In a restart of the cluster, as long as too little is there.
+    /// The progress of `--wait-for-supermajority`, while the node is waiting.
     pub awaited_stake: ArcSwapOption<AwaitedStake>,
-    /// Ourselves as we announce it; written by the gossip stage.
+    /// This node's announced contact info, written by the gossip stage.
     pub contact: Arc<ArcSwap<ContactInfo>>,
     /// The node identity in use; written by the role stage.
     pub identity: Arc<ArcSwap<Pubkey>>,
-    /// Written by the role stage.
+    /// The status that the admin socket reports, written by the role stage.
     pub status: Arc<ArcSwap<NodeStatus>>,
     pub ledger: LedgerReader,
     pub history: Arc<History>,
-    /// For subscribers. Each kind has its own: many of one must not push out another.
+    /// Slot events for subscribers. Each kind of event has its own channel, so that one cannot crowd out another.
     pub events: broadcast::Sender<ChainEvent>,
     pub arrivals: broadcast::Sender<Arc<Arrived>>,
     pub votes: VoteNews,
-    /// Who this node is to others.
+    /// The handle on the key that this node currently uses in gossip and repair.
     pub speaker: Speaker,
     pub genesis_hash: Hash,
     pub shred_version: u16,
     pub vote_account: Option<Pubkey>,
     pub counters: Counters,
-    /// Set by who orders a snapshot, taken back by the snapshot stage when it has nothing left to write.
+    /// Whether a snapshot is pending. Replay sets it, and the snapshot stage clears it when idle.
     pub is_writing_snapshot: Arc<AtomicBool>,
-    /// Beats as long as this process runs.
+    /// The detector of pauses of the whole process.
     pub pulse: Pulse,
-    /// Written by the promise stage.
+    /// The latencies of recording and sending votes, written by the voting stage.
     pub vote_path: VotePath,
-    /// Written by many.
     pub figures: Figures,
     /// Whether our votes count, as far ahead as can be told; written by the replay stage, under Alpenglow.
     pub standing: ArcSwapOption<StandingReport>,
-    /// The cluster has rules that this version lacks: how the process ends says so.
+    /// Whether the cluster has rules that this version lacks. It determines the exit status.
     pub lacks_rules: AtomicBool,
     /// Is true if the node stops only to start again from a newer snapshot; written by the role stage.
     pub is_restarting: AtomicBool,
 }
 
 impl Views {
-    /// Votes that were seen on their way, their signatures and authorized voters checked.
+    /// Updates the cluster's tip from votes whose signatures and authorized voters have been verified.
     pub fn saw_votes(&self, now: Tick, bank: &Bank, votes: &[(Pubkey, BlockKey)]) {
         let Some(stakes) = bank.epoch_stakes(bank.epoch()).filter(|_| !votes.is_empty()) else { return };
         let mut reach = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
@@ -94,12 +93,12 @@ impl Views {
         let tip = reach.slot(stake_of, stakes.total_stake());
         self.others_tip
             .store(reach.slot_of_others(self.vote_account.as_ref(), stake_of, stakes.total_stake()), Relaxed);
-        // Under the lock: what was computed later is written later.
+        // Store under the lock, so that an older result never overwrites a newer one.
         self.cluster_tip.store(tip, Relaxed);
     }
 
-    /// These vote accounts have cast one of these votes each, all for `slot`: a certificate says so. True: ours is among them, and an owner that is not this
-    /// process spoke for it. Nobody sends votes to a node without a stake, so this is how a second machine hears of the first.
+    /// Notes a certificate for `slot`, whose `signers` each cast one of `votes`. Returns whether it has a vote of our
+    /// account that this process did not send. An unstaked standby receives no votes, and sees the owner's this way.
     pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
         let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
         if has_ours {
@@ -112,7 +111,7 @@ impl Views {
         is_foreign
     }
 
-    /// What `node` last told of itself; `None` when it was not heard of lately.
+    /// Returns the contact info of `node`, or `None` if it has not been seen in gossip recently.
     pub fn peer(&self, node: &Pubkey) -> Option<ContactInfo> {
         self.peers.load().get(node).cloned()
     }

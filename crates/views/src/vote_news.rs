@@ -1,4 +1,4 @@
-//! Votes that others cast, for `voteSubscribe`: each voter's newest, once, however often it is seen.
+//! Publishes votes for `voteSubscribe`. Each voter's newest vote is published once, however often it is seen.
 
 use {
     std::{
@@ -17,12 +17,12 @@ pub struct VoteNews {
 }
 
 impl VoteNews {
-    /// A subscriber may be `behind_max` votes behind before it loses some.
+    /// Creates the channel. A subscriber that lags by more than `behind_max` votes loses some.
     pub fn new(behind_max: usize) -> Self {
         Self { subscribers: broadcast::Sender::new(behind_max), latest: Mutex::default() }
     }
 
-    /// `transaction`: its signatures and its authorized voter were checked. There are only so many of those.
+    /// Publishes a vote if it is its account's newest. The caller verifies its authorized voter, which bounds memory.
     pub fn tell(&self, transaction: &VersionedTransaction) {
         if self.subscribers.receiver_count() == 0 {
             return;
@@ -34,7 +34,7 @@ impl VoteNews {
             return;
         }
         latest.insert(vote.vote_account, slot);
-        // Under the lock: a voter's votes are told in their order.
+        // Send under the lock, so that each voter's votes stay in order.
         let _nobody_listens = self.subscribers.send(Arc::new(VoteSeen {
             vote_account: vote.vote_account,
             slots: vote.lockouts.iter().map(|(slot, _)| *slot).collect(),
@@ -65,7 +65,7 @@ mod tests {
         };
         news.tell(&vote(3));
         let mut told = news.subscribers.subscribe();
-        // By gossip, by the vote port, and one that was overtaken.
+        // The same vote arrives by gossip and by the vote port, followed by an outdated one.
         [5, 5, 4, 6].map(vote).iter().for_each(|vote| news.tell(vote));
         let slots: Vec<_> = std::iter::from_fn(|| told.try_recv().ok()).map(|vote| vote.slots.clone()).collect();
         assert_eq!(slots, [[4, 5], [5, 6]]);

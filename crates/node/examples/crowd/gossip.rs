@@ -1,6 +1,6 @@
-//! Gossip as it comes to one node: every other says each second which slots it has, and every fifth where it is; each word is pushed twice, by different
-//! ways. All begin at once, as they do for a node that starts. Each has an address and a socket, and answers pings. Some pull, and lack a tenth of what
-//! was said.
+//! Measures the gossip stage. Each other node publishes its EpochSlots every second and its contact info every fifth,
+//! and each value is pushed twice by different routes. All nodes begin at once, as they seem to for a starting node.
+//! Each has its own address and answers pings. Some send pull requests, and lack a tenth of the values.
 
 use {
     crate::{Cluster, Outcome, numbered, processor_time, world::port},
@@ -93,7 +93,7 @@ struct Node {
 
 impl Node {
     fn new(key: Keypair, number: u32, version: u16) -> Outcome<Self> {
-        // What a pull may cost is counted by address.
+        // The budget for pull requests is per IP address.
         let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
         let socket =
             UdpSocket::bind((address, 0)).map_err(|error| format!("a socket for each node (ulimit -n): {error}"))?;
@@ -112,7 +112,7 @@ impl Node {
         said.map(|data| Arc::new(CrdsValue::signed(data, |message| self.key.sign_message(message))))
     }
 
-    /// For one part of the hashes, by `number`.
+    /// Builds a pull request for the partition of the hash space that `number` selects.
     fn pull(&self, number: u64, said: &VecDeque<Hash>) -> Option<Packet> {
         let mut contact = self.contact.clone();
         contact.wallclock = wall_clock();
@@ -145,11 +145,11 @@ impl Node {
 }
 
 const PHASE_S: u64 = 12;
-/// In which a second's words come.
+/// The number of batches in which one second's gossip values are sent.
 const STEPS: u32 = 100;
-/// A node sends 8 to 16 a second, most of them to those with stake: this is many times the share of one of 2,000.
+/// Pull requests per step. A node sends 8 to 16 a second, so this is many times what one of 2,000 validators receives.
 const PULLS_A_STEP: usize = 2;
 const LACKED_OF_256: u8 = 26;
-/// Longer than it takes all to say everything anew.
+/// Seconds for which a pushed value is remembered. Every node republishes all its values sooner.
 const REMEMBERED_S: usize = 7;
 const CALLER_BYTES: usize = 200;

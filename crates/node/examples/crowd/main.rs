@@ -1,4 +1,4 @@
-//! The stages for shreds, votes and gossip in a cluster of 2,000 voters and 2,500 more nodes, each on its threads, fed through its link:
+//! Benchmarks the shred, Votor and gossip stages in a cluster of 2,000 voters and 2,500 more nodes:
 //! `cargo run --release --ignore-rust-version -p tandem-node --example crowd [VOTERS [NODES [PART...]]]`
 //!
 //! The n-th voter has an n-th of the first one's stake. The parts are shreds, votes, quic and gossip.
@@ -58,9 +58,9 @@ struct Cluster {
     world: World,
     readers: Readers,
     ledger: Ledger,
-    /// By stake.
+    /// The voters' identity keys, in descending order of stake.
     voters: Vec<Keypair>,
-    /// Ours among them.
+    /// The index of the measured node in `voters`.
     place: usize,
 }
 
@@ -91,7 +91,7 @@ fn numbered(kind: u8, number: usize) -> [u8; 32] {
     bytes
 }
 
-/// In another order, the same for the same `seed`.
+/// Shuffles `items` deterministically from `seed`.
 fn shuffle<T>(items: &mut [T], mut seed: u64) {
     for last in (1..items.len()).rev() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -99,7 +99,7 @@ fn shuffle<T>(items: &mut [T], mut seed: u64) {
     }
 }
 
-/// Of all threads but this one, which plays the network. Linux counts it in hundredths of a second.
+/// Returns the CPU time of all threads except this one, which simulates the network. The resolution is 10 ms.
 fn processor_time() -> Outcome<Duration> {
     let ticks = |whose: &str| -> Outcome<u64> {
         let stat = std::fs::read_to_string(format!("/proc/{whose}/stat"))?;

@@ -74,7 +74,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
 
     let (mut sent, began, worked) = (packets.len(), Instant::now(), processor_time()?);
     for packet in packets {
-        // No more than a few milliseconds' worth: a long queue would hide what small batches cost.
+        // Keep only a few milliseconds of work queued, because a long queue would hide the cost of small batches.
         while link.waiting() >= WAITING_MAX {
             sleep(Duration::from_micros(500));
         }
@@ -112,7 +112,7 @@ pub fn measure(cluster: Cluster, nodes: usize) -> Outcome {
     Ok(())
 }
 
-/// Of the slots that others lead.
+/// Builds the shred packets of the slots that other validators lead.
 fn blocks(cluster: &Cluster, from: SocketAddr) -> Outcome<Vec<Packet>> {
     let (world, mut packets) = (&cluster.world, Vec::new());
     let others = || cluster.voters.iter().enumerate().filter(|(at, _)| *at != cluster.place).map(|(_, key)| key);
@@ -133,13 +133,13 @@ fn blocks(cluster: &Cluster, from: SocketAddr) -> Outcome<Vec<Packet>> {
     Ok(packets)
 }
 
-/// Of the second epoch, in which the tree is drawn by the cipher that public clusters have.
+/// The measured slots. They are in the second epoch, where Turbine uses the same cipher as on public clusters.
 const SLOTS: Range<u64> = SLOTS_AN_EPOCH..SLOTS_AN_EPOCH + 48;
 const SET: usize = 2 * DATA_SHREDS_PER_SET;
 const FULL_RATE: u32 = 7_000;
-/// Of a block: 1.1 MB.
+/// FEC sets per block, which makes 1.1 MB.
 const SETS: usize = 40;
-/// What fits the last set too, which has less room.
+/// The payload of each FEC set. It also fits a block's last set, which holds less.
 const SET_BYTES: usize = 28_000;
 const WAITING_MAX: usize = 64;
 const SINKS: usize = 16;

@@ -1,5 +1,5 @@
-//! Slots of 200 ms: in the first half every voter notarizes, in any order, and in the second it finalizes. Nobody sends certificates, which would spare
-//! us votes; then one comes behind as many votes as a slot has.
+//! Measures the Votor stage. In each 200 ms slot, all voters send Notarize in random order and then Finalize. They send
+//! no certificates, which would save verification. Finally one certificate is queued behind a slot's worth of votes.
 
 use {
     crate::{
@@ -130,5 +130,5 @@ impl Others {
 const BLOCK: BlockId = BlockId(Hash::new_from_array([7; 32]));
 const SLOTS: Slot = 10;
 pub const SLOT: Duration = Duration::from_millis(200);
-/// In which a slot's votes come.
+/// The number of batches in which a slot's votes are sent.
 const STEPS: usize = 200;

@@ -64,7 +64,7 @@ pub struct Difference {
     /// `None` if the blockstore rejected the block's shreds, so that replay never executed it.
     pub local: Option<LocalBlock>,
     pub details: Option<BankDetails>,
-    /// Only the beginning if the block was marked dead before all of it had arrived.
+    /// The block's components. The list is partial if the block was marked dead before all of it had arrived.
     pub components: Vec<BlockComponent>,
     /// The feature gates on chain that this version lacks. They are the most likely cause.
     pub unsupported_gates: Vec<String>,

@@ -23,7 +23,7 @@ pub(super) struct Votes {
     results: BTreeMap<Slot, ClusterBlock>,
 }
 
-/// Only the first vote of each vote account counts, which also bounds the memory.
+/// The votes for one slot. Only the first vote of each vote account counts, which also bounds the memory.
 #[derive(Default)]
 struct SlotVotes {
     voters: HashSet<Pubkey>,

@@ -18,7 +18,7 @@ pub(crate) struct AccountsStage {
     durable: Arc<DurablePoint>,
     exit: ExitLatch,
     advanced_at: Option<Tick>,
-    /// A quiet node advances after this time, which doubles from the start on. A short run then keeps most of its roots.
+    /// The interval between durable points on a quiet node. It starts short and doubles, so short runs keep most roots.
     quiet_interval: Duration,
     is_disk_full: bool,
 }
@@ -63,7 +63,7 @@ impl Stage for AccountsStage {
         }
         match store.tend() {
             Err(error) if !error.is_full() => return Err(Failure::caused(Status::Failed, &error)),
-            // Garbage can wait until there is room again.
+            // Compaction can wait until the disk has space again.
             Err(error) => tracing::warn!("{error}"),
             Ok(()) => {}
         }

@@ -1,5 +1,5 @@
-//! The block engine stage logs in to BAM and to the block engine while this machine owns the identity, as
-//! `BlockSources` decides, and publishes who supplies our blocks. It never waits for a server, and no stage waits for it.
+//! The block engine stage logs in to BAM and the block engine while this machine owns the identity, as `BlockSources`
+//! decides, and publishes who supplies our blocks. It never waits for a server, and no stage waits for it.
 
 mod authority;
 mod intake;
@@ -44,7 +44,6 @@ pub struct BlockEngineStage {
     next_route_check: Tick,
 }
 
-/// Holds the connection to one service.
 #[derive(Default)]
 struct Line {
     client: Option<(Arc<EngineChoice>, Client)>,

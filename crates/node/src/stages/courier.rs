@@ -1,4 +1,4 @@
-//! The courier stage: brings the transactions of our clients to the leaders, until they land or are too old.
+//! The send-transaction stage sends JSON-RPC clients' transactions to the leaders until they land or expire.
 
 use {
     super::tpu::open_transaction,
@@ -31,10 +31,10 @@ pub struct CourierStage {
     settings: Tpu,
 }
 
-/// Sent, and to be looked at again.
+/// The transactions that were sent and wait for a retry.
 #[derive(Default)]
 struct Waiting {
-    /// The times ascend, since every parcel waits equally long.
+    /// The transactions with their retry times, which ascend because the interval is fixed.
     queue: VecDeque<(Tick, Submission)>,
     names: HashSet<(Signature, Hash)>,
 }
@@ -44,7 +44,7 @@ impl Waiting {
         self.names.contains(&name(parcel))
     }
 
-    /// False: there is no room.
+    /// Schedules a retry. Returns false if the queue is full.
     fn put(&mut self, now: Tick, parcel: Submission) -> bool {
         let has_room = self.queue.len() < WAITING_MAX;
         if has_room {
@@ -69,15 +69,16 @@ fn name(parcel: &Submission) -> (Signature, Hash) {
     (parcel.signature, parcel.message_hash)
 }
 
-/// Where the next leaders take transactions.
+/// The TPU addresses to which transactions are currently sent.
 #[derive(Default, PartialEq, Eq, Debug)]
 struct Route {
     addresses: Vec<SocketAddr>,
-    /// One of them is this node.
+    /// Whether this node is one of the upcoming leaders.
     to_us: bool,
 }
 
 impl CourierStage {
+    /// Creates the stage with an empty retry queue.
     pub fn new(shared: Shared, out: CourierOut, inbox: Rx<Submission>, sender: TpuSender, settings: Tpu) -> Self {
         Self { shared, out, inbox, sender, waiting: Waiting::default(), settings }
     }
@@ -114,9 +115,10 @@ impl CourierStage {
         route
     }
 
-    /// What a client gave us.
+    /// Sends a newly submitted transaction, and schedules its retries.
     fn take(&mut self, now: Tick, route: &Route, parcel: Submission) {
-        // It is sent again and again anyway. Who asks us not to do that does it alone, and each time counts (as for agave, send_transaction_service.rs).
+        // A queued transaction is retried anyway. With `maxRetries` 0 it is never queued, so each submission is sent,
+        // as in agave's send_transaction_service.rs.
         if self.waiting.has(&parcel) {
             self.shared.views.counters.add("courier_known", 1);
             return;
@@ -158,7 +160,7 @@ impl Stage for CourierStage {
                 self.shared.views.counters.add("courier_expired", 1);
                 continue;
             }
-            // In a block that is not confirmed: it may have to be sent again, but not now.
+            // A transaction in an unconfirmed block stays queued, but is not sent now.
             if outcome(&view.processed).is_none() {
                 if !may_repeat(&mut parcel) {
                     self.shared.views.counters.add("courier_given_up", 1);
@@ -169,14 +171,14 @@ impl Stage for CourierStage {
             self.wait(now, parcel);
         }
         if self.inbox.is_empty() {
-            // What comes meanwhile is handled together: to be woken for each costs more than the work.
+            // Let submissions accumulate, because waking up for each costs more than handling it.
             thread::sleep(GATHER);
         }
         Ok(Progress::Busy)
     }
 }
 
-/// Clients may say how often.
+/// Uses up one of the retries that the client allowed (`maxRetries`). Returns false if none is left.
 fn may_repeat(parcel: &mut Submission) -> bool {
     match &mut parcel.repeats_max {
         None => true,
@@ -206,12 +208,12 @@ fn route_to(
     route
 }
 
-/// The leader of the tip may still be at it; those after it begin within two seconds.
+/// The slots past the tip whose leaders get each transaction. The tip's leader may still be producing.
 const SLOTS_AHEAD: [u64; 5] = [0, 1, 2, 4, 8];
 const SEND_EVERY: Duration = Duration::from_secs(2);
 const WAITING_MAX: usize = 16_384;
 const PARCELS_A_STEP: usize = 256;
-/// As agave (DEFAULT_BATCH_SEND_RATE_MS).
+/// The pause in which submissions are batched (agave's `DEFAULT_BATCH_SEND_RATE_MS`).
 const GATHER: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
@@ -237,7 +239,7 @@ mod tests {
         }
     }
 
-    /// Else who copies the signature of another's transaction would keep that one from being sent.
+    /// A client that copies the signature of another transaction must not keep that transaction from being sent.
     #[test]
     fn what_waits_is_known_by_its_signature_and_its_message() {
         let (now, mut waiting) = (Tick::default(), Waiting::default());

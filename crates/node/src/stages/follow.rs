@@ -1,5 +1,5 @@
-//! The follow stage, under Alpenglow: a thread for the follower (`crates/follow`), which says what is published of the chain. Under Tower BFT the voter
-//! has the last word on that, and the vote stage takes this one's place and its link.
+//! The follow stage tracks commitment levels under Alpenglow with the follower (`crates/follow`), and publishes them.
+//! Under Tower BFT the voter determines them, so the Tower stage replaces this stage and reads its link.
 
 mod publisher;
 
@@ -24,12 +24,12 @@ pub struct FollowStage {
     out: VoteOut,
     follower: Follower,
     publisher: Publisher,
-    /// From the root on.
+    /// The slot and bank hash of each frozen block from the root on.
     keys: BTreeMap<Block, BlockKey>,
 }
 
 impl FollowStage {
-    /// `root` is frozen, and final.
+    /// Creates the stage. `root` must be frozen and finalized.
     pub fn new(shared: Shared, out: VoteOut, inbox: Rx<ChainInput>, root: Arc<Bank>) -> Self {
         let (follower, keys) = (Follower::new(block_of(&root)), BTreeMap::from([(block_of(&root), key_of(&root))]));
         Self { inbox, out, follower, publisher: Publisher::new(&shared, root), keys }

@@ -1,5 +1,5 @@
-//! The gossip stage: the shell of `tandem_gossip::Gossip`. Packets and our own records come in; packets, contacts and the votes of
-//! others go out.
+//! The gossip stage drives `tandem_gossip::Gossip`. It takes packets and our own CRDS values, sends packets, and passes
+//! on contacts and other validators' votes.
 
 mod contacts;
 mod leaders;
@@ -46,21 +46,21 @@ pub struct GossipStage {
     effects: Vec<Effect>,
     next_look: Tick,
     looks: u64,
-    /// The stakes the machine knows are those of this epoch.
+    /// The epoch whose stakes were last given to `gossip`.
     epoch: Option<Epoch>,
-    /// Complete slots up to this one were published.
+    /// The highest slot that was published in EpochSlots.
     published: Slot,
-    /// There are entrypoints.
+    /// Whether entrypoints are configured, so that having no peers deserves a warning.
     expects_others: bool,
     silence: Trouble,
     clock: Trouble,
     partition: PartitionWatch,
-    /// These are announced unless BAM takes our transactions.
+    /// Our TPU and TPU forwards addresses, which are announced unless BAM takes our transactions.
     own_tpu: Option<[SocketAddr; 2]>,
 }
 
 impl GossipStage {
-    /// `expects_others`: it was given somebody to ask for them.
+    /// Creates the stage. `expects_others` says whether entrypoints are configured.
     pub fn new(
         shared: Shared,
         out: GossipOut,
@@ -98,7 +98,7 @@ impl GossipStage {
     fn command(&mut self, now: Tick, wall: UnixMillis, command: GossipCommand) {
         let event = match command {
             GossipCommand::SetIdentity(contact) => {
-                // The new name has published nothing yet.
+                // The new identity has published nothing yet.
                 self.published = 0;
                 // The key may have changed since this step began.
                 self.signer = NodeSigner::of(&self.shared.views.speaker);
@@ -112,7 +112,7 @@ impl GossipStage {
         self.handle(now, wall, event);
     }
 
-    /// Once a second: what the machine has to know of the chain, and what of the machine others want to know.
+    /// Runs once a second: gives gossip the stakes and our completed slots, and publishes the peers' activity.
     fn look(&mut self, now: Tick, wall: UnixMillis) {
         let bank = self.shared.views.chain.load().processed.clone();
         if self.epoch != Some(bank.epoch())
@@ -150,7 +150,7 @@ impl GossipStage {
         self.partition.update(now, views.root.load(Relaxed), unreachable_percent, &views.figures.problems);
     }
 
-    /// Only under Alpenglow: voters of Tower BFT are believed an epoch longer, and vote where all can hear it.
+    /// Estimates the cluster's tip from gossip under Alpenglow. Under Tower BFT, the votes in gossip already show it.
     fn look_for_distance(&self, now: Tick) {
         let bank = self.shared.views.chain.load().processed.clone();
         if bank.is_alpenglow() {
@@ -158,7 +158,7 @@ impl GossipStage {
         }
     }
 
-    /// Either way the node stands still, or soon will, and nothing else in its log tells why.
+    /// Warns of clock skew or of having no peers. Either stalls the node without any other log message.
     fn say_what_is_wrong(&mut self, now: Tick) {
         let apart = self.gossip.clock_apart(now);
         if self.clock.is_to_be_told(now, apart.is_none())
@@ -292,8 +292,8 @@ fn tpu_of(gossip: &Gossip) -> Option<[SocketAddr; 2]> {
     Some([gossip.me().socket(SocketTag::TpuQuic)?, gossip.me().socket(SocketTag::TpuForwardsQuic)?])
 }
 
-/// Whether two shreds prove that the leader made two blocks (solana-gossip-4.4.0/src/duplicate_shred.rs: into_shreds, check_shreds).
-/// `want_full_proofs`: shreds that nobody takes off the network anyway (SIMD-0317) prove nothing.
+/// Returns whether two shreds prove a duplicate block (solana-gossip-4.4.0/src/duplicate_shred.rs: into_shreds,
+/// check_shreds). With `want_full_proofs`, shreds that SIMD-0317 rejects anyway prove nothing.
 pub(super) fn proves(
     proof: &DuplicateProof,
     slot: Slot,
@@ -336,9 +336,9 @@ fn is_usable_under_strict_rules(proof: &DuplicateProof) -> bool {
 
 const PACKETS_A_STEP: usize = 256;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Looks.
+/// The number of one-second polls between estimates of the cluster's tip.
 const DISTANCE_EVERY: u64 = 4;
-/// Complete slots published in one go; older ones are of no use to anybody's repair.
+/// The most slots published in one EpochSlots update. Older ones are of no use for repair.
 const SLOTS_A_TIME: usize = 4_096;
 
 #[cfg(test)]

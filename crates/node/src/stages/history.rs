@@ -19,23 +19,23 @@ pub struct HistoryStage {
     shared: Shared,
     writer: DiskWriter,
     next_tending: Tick,
-    /// The disk did not take something: not before this moment is it tried again.
+    /// The time of the next attempt after a disk error.
     again: Option<Tick>,
     lost: u64,
 }
 
 impl HistoryStage {
-    /// `writer`: of the chain that the node goes on with.
+    /// Creates the stage. `writer` must have been opened at the root that the node starts from.
     pub fn new(shared: Shared, writer: DiskWriter) -> Self {
         Self { shared, writer, next_tending: Tick::default(), again: None, lost: 0 }
     }
 
-    /// One piece of work. False: there is none.
+    /// Writes or finalizes one block of the transaction history. Returns false if none is pending.
     fn work(&mut self, now: Tick) -> Result<bool, DiskError> {
         let views = &self.shared.views;
         if now >= self.next_tending {
             self.next_tending = now + TEND_EVERY;
-            // As far back as the ledger.
+            // The history reaches as far back as the blockstore.
             self.writer.purge_below(views.ledger.purged_below())?;
             let mut samples = views.history.samples(usize::MAX);
             samples.reverse();
@@ -59,7 +59,7 @@ impl HistoryStage {
         Ok(true)
     }
 
-    /// A node can do without its history: it goes on, and says what is missing.
+    /// Logs a disk error and schedules a retry. The node keeps running, because it does not need the history.
     fn complain(&mut self, now: Tick, error: &DiskError) {
         if self.again.is_none() {
             let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
@@ -99,7 +99,7 @@ impl Stage for HistoryStage {
         }
     }
 
-    /// What was frozen until now; what was not final yet is replayed by the next start.
+    /// Writes all pending blocks. The next start replays those that were not finalized.
     fn stop(&mut self) {
         while let Ok(is_busy) = self.work(Tick::default()).inspect_err(|error| tracing::warn!("{error}")) {
             if !is_busy {

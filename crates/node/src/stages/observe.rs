@@ -1,4 +1,4 @@
-//! What the voter is told of blocks and of other voters: the votes a frozen bank holds, and votes seen on their way.
+//! Extracts the Tower voter's inputs: the votes that have landed in a frozen bank, and those seen on the network.
 
 use {
     crate::topology::RoleInput,
@@ -16,18 +16,19 @@ use {
     tandem_wire::vote_tx::ParsedVote,
 };
 
-/// Makes the voter's picture of frozen banks. Blocks share the towers that did not change between them.
+/// A converter from frozen banks to the Tower voter's `FrozenBlock`. Blocks share the towers that did not change.
 pub struct Observer {
     vote_account: Option<Pubkey>,
     towers: HashMap<Pubkey, (VoteAccount, Arc<TowerState>)>,
 }
 
 impl Observer {
+    /// Creates an observer for a node with the given vote account.
     pub fn new(vote_account: Option<Pubkey>) -> Self {
         Self { vote_account, towers: HashMap::new() }
     }
 
-    /// `bank` is frozen. A bank without block id (a root from before ids were known) shows zeros.
+    /// Summarizes a frozen bank for the Tower voter. A root without a block id gets an id of zeros.
     pub fn block(&mut self, bank: &Bank) -> FrozenBlock {
         let accounts = bank.vote_accounts();
         let stakes = bank.epoch_stakes(bank.epoch());
@@ -76,13 +77,13 @@ impl Observer {
     }
 }
 
-/// The vote a transaction casts, if the one who may vote for the account in that epoch signed it. The signatures were
-/// verified (cluster_info_vote_listener.rs: verify_vote_transaction_signature and what follows it, v4.4.0).
+/// Returns the vote account and the voted block, if the epoch's authorized voter is a signer. The caller verifies the
+/// signatures (agave 4.4.0, cluster_info_vote_listener.rs: verify_vote_transaction_signature and what follows it).
 pub fn seen_vote(bank: &Bank, transaction: &VersionedTransaction) -> Option<(Pubkey, BlockKey)> {
     let vote = ParsedVote::of(transaction).ok()?;
     let slot = vote.last_slot()?;
-    // Who was away for longer than an epoch knows the voters of the next one at most. Most of them vote still, and nothing else says that the cluster has gone on: the shreds
-    // of leaders that are not known yet cannot be verified.
+    // A node that is epochs behind uses the newest voters it knows, most of whom still vote. Nothing else shows it that
+    // the cluster has moved on, because it cannot verify the shreds of unknown leaders.
     let epoch = bank.epoch_schedule().get_epoch(slot).min(bank.epoch().saturating_add(1));
     let stakes = bank.epoch_stakes(epoch)?;
     let voter = stakes.authorized_voter(&vote.vote_account)?;
@@ -91,8 +92,8 @@ pub fn seen_vote(bank: &Bank, transaction: &VersionedTransaction) -> Option<(Pub
     (signed && vote.authorized_voter == *voter).then_some((vote.vote_account, BlockKey::new(slot, vote.hash)))
 }
 
-/// Voters whose nodes have blocks of epochs that `bank` cannot know the voters of, each with the last of these, as if it had voted for it. Who was away for that long can check neither
-/// votes nor certificates, nor the shreds of leaders it does not know: nothing else says that the cluster has gone on. `newest` is what gossip has of a node.
+/// Returns a pseudo-vote for each staked node whose `newest` slot in gossip is more than one epoch ahead of `bank`. A
+/// node that far behind can verify no vote, certificate or shred, so only this shows that the cluster has moved on.
 pub fn far_ahead(bank: &Bank, newest: impl Fn(&Pubkey) -> Option<Slot>) -> Vec<(Pubkey, BlockKey)> {
     let stakes = bank.epoch_stakes(bank.epoch());
     let staked = stakes.iter().flat_map(|stakes| stakes.vote_accounts().iter()).filter(|(_, stake, _)| *stake > 0);
@@ -104,8 +105,8 @@ pub fn far_ahead(bank: &Bank, newest: impl Fn(&Pubkey) -> Option<Slot>) -> Vec<(
     far.collect()
 }
 
-/// Tells the role stage, while we own the identity, of a vote of our vote account that this process did not release.
-/// `vote`: as [`seen_vote`] gave it.
+/// Reports to the role stage, while we own the identity, a vote of our vote account that this process did not send.
+/// `vote` is the result of [`seen_vote`].
 pub fn note_own_vote(
     views: &Views,
     role: &Drops<RoleInput>,
@@ -116,13 +117,13 @@ pub fn note_own_vote(
     let Some(signature) = transaction.signatures.first().filter(|_| views.vote_account == Some(account)) else {
         return;
     };
-    // An owner only: a standby sees the owner's votes, and whoever replays its ledger its own of before.
+    // Only an owner checks. A standby sees the owner's votes, and a restarted node replays its own earlier ones.
     if views.speaker.is_owner()
         && !views.status.load().is_stepping_down()
         && views.own_tower_votes.is_foreign(slot, signature)
     {
         views.counters.add("own_votes_elsewhere", 1);
-        // A twin votes again with the next slot.
+        // The report may be dropped, because a twin votes again in the next slot.
         role.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
     }
 }
@@ -133,7 +134,7 @@ fn tower_of(state: &VoteState) -> TowerState {
     TowerState { votes: state.votes.iter().map(lockout).collect::<VecDeque<_>>(), root: state.root }
 }
 
-/// Towers kept of accounts that have no stake any more.
+/// The number of extra cached towers, of accounts without stake, that is tolerated before the cache is pruned.
 const TOWERS_EXTRA: usize = 64;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The producer stage makes the blocks of this identity. The lead shell (`crates/failover`) chooses and claims the
+//! The producer stage makes the blocks of this identity. The leader driver (`crates/failover`) chooses and claims the
 //! slots. The builder fills them from the transaction pool, with workers that execute.
 
 mod builder;
@@ -28,7 +28,6 @@ use {
     tandem_types::Tick,
 };
 
-/// Holds the links that the producer stage reads.
 pub struct ProducerLinks {
     pub inbox: Rx<ProducerInput>,
     pub transactions: Rx<VerifiedTransaction>,
@@ -39,17 +38,17 @@ pub struct ProducerStage {
     links: ProducerLinks,
     lead: LeadShell,
     builder: BlockBuilder,
-    /// Pauses of the process that were acted on.
+    /// The pauses of the whole process that this stage has already handled.
     slept: Seen,
 }
 
-/// Under Tower BFT a slot is claimed so long before its start: an etcd transaction with room for a retry.
+/// How early a leader slot is claimed under Tower BFT. This allows for one etcd transaction and a retry.
 const CLAIM_LEAD: Duration = Duration::from_millis(150);
 /// The stage takes this many transactions, and as many bundles, before it looks at the clock again.
 const ARRIVALS_PER_STEP: usize = 64;
 
 impl ProducerStage {
-    /// `root` is frozen: the next block may stand on it. `bell` is this stage's own, for its workers.
+    /// Creates the stage, which can build on the frozen bank `root`. Its workers wake it with `bell`.
     pub fn new(
         shared: Shared,
         out: ProducerOut,
@@ -95,7 +94,7 @@ impl ProducerStage {
         }
     }
 
-    /// What became of blocks, ours and others'.
+    /// Passes the builder's queued block events to the leader driver.
     fn tell(&mut self, now: Tick) -> Result<(), Failure> {
         while !self.builder.news.is_empty() {
             for event in std::mem::take(&mut self.builder.news) {
@@ -109,8 +108,8 @@ impl ProducerStage {
 impl Stage for ProducerStage {
     fn step(&mut self, now: Tick) -> Result<Progress, Failure> {
         let mut busy = false;
-        // Before anything is signed: the role stage may hear only later that another machine has taken over. A stage that only
-        // waited, for a disk or a full link, goes on: which slot may still be made is a matter of that slot's time.
+        // Check for a pause of the process before signing, because the role stage may learn of a takeover only later. A
+        // stage that only waited for a disk or a full link continues, subject to each slot's deadline.
         let shared = &self.builder.shared;
         if shared.views.pulse.slept(shared.clock.now(), &mut self.slept) {
             tracing::warn!("this process did not run for a while: claimed leader slots are given up");

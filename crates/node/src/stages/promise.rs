@@ -1,5 +1,5 @@
-//! The promise stage runs the promise shell (`crates/failover`), which signs and sends the votes that the store stage
-//! has recorded. This file is the shell's port: the links, the sockets, the release log and the tip's bank.
+//! The voting stage runs the voting driver (`crates/failover`), which signs and sends the votes that the store stage
+//! has recorded. This file is the driver's I/O: the links, the sockets, the release log and the tip's bank.
 
 mod slow_store;
 #[cfg(test)]
@@ -33,7 +33,6 @@ pub struct PromiseStage {
     next_latency_check: Tick,
 }
 
-/// The sockets that votes leave by.
 pub struct VoteSenders {
     /// Sends Tower votes to the leaders.
     pub tower: UdpPort,
@@ -53,6 +52,7 @@ const LEADER_SLOTS: u64 = 3;
 const LATENCY_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl PromiseStage {
+    /// Creates the stage, which signs nothing until the role stage gives it a permit.
     pub fn new(shared: Shared, out: PromiseOut, inbox: Rx<PromiseInput>, senders: VoteSenders, keys: VoteKeys) -> Self {
         let views = shared.views.clone();
         let setup = PromiseSetup { keys, vote_account: views.vote_account, shred_version: views.shred_version };

@@ -1,9 +1,9 @@
 //! The relay between the two machines of a pair, under Alpenglow.
 //!
-//! Other validators keep sending to the old owner for a while after a handover (docs/protocol.md, 7.10). The machine
-//! that receives their certificates, votes and shreds therefore forwards them to the other machine, which verifies
-//! them like anything else from the network. Senders of transactions keep an address for minutes, so a machine that
-//! is not the owner relays their transactions without a time limit.
+//! Other validators keep sending to the old owner for a while after a handover. The machine that receives their
+//! certificates, votes and shreds therefore forwards them to the other machine, which verifies them like anything else
+//! from the network. Senders of transactions keep an address for minutes, so a machine that is not the owner relays
+//! their transactions without a time limit.
 //!
 //! The stages hand data to a [`Relay`] and never wait for it. `policy.rs` decides what is forwarded, `frame.rs` is the
 //! wire format, `link.rs` runs one connection, and `drain.rs` keeps forwarding after this node has lost the identity.
@@ -52,7 +52,7 @@ struct State {
     /// Whether all votes and shreds are forwarded at the moment.
     everything: AtomicBool,
     draining: AtomicBool,
-    /// The certificates that have crossed the link in either direction. Only the vote stage locks this.
+    /// The certificates that have crossed the link in either direction. Only the Votor stage locks this.
     exchanged: Mutex<HashSet<Certified>>,
 }
 

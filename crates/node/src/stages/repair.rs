@@ -1,5 +1,5 @@
-//! The repair stage: the shell of both repair machines. It looks at the ledger for what is missing, asks, takes the answers to the
-//! shred stage, and answers others from the ledger.
+//! The repair stage drives the repair client and server. It requests the shreds that the blockstore lacks, passes the
+//! responses to the shred stage, and serves other nodes' requests from the blockstore.
 
 mod candidates;
 mod plan;
@@ -43,38 +43,37 @@ pub struct RepairStage {
     answers: Rx<Packet>,
     requests: Rx<Packet>,
     inbox: Rx<RepairInput>,
-    /// Our requests leave here, and their answers come back here.
+    /// The socket that sends our repair requests and receives their responses.
     client_port: UdpPort,
-    /// The announced socket: requests of others.
+    /// The serve-repair socket that is announced in gossip.
     server_port: UdpPort,
     client: RepairClient,
     signing: Signing,
-    /// For blocks of Alpenglow of which there are two.
+    /// The client that fetches an Alpenglow block by its id when a slot has several versions.
     fetcher: BlockFetcher,
     versions: Versions,
     candidates: Candidates,
     server: RepairServer,
     asked: Vec<Effect>,
     answered: Vec<Effect>,
-    /// Slots replay waits for.
+    /// The slots that replay or Votor is waiting for.
     wanted: BTreeSet<Slot>,
-    /// Complete slots: what is known of them does not change.
+    /// A cache of the metadata of complete slots, which no longer changes.
     complete: BTreeMap<Slot, Whole>,
-    /// Since when the cluster's tip has been above all the ledger has shreds of.
+    /// The time since which the cluster's tip has been ahead of the blockstore's shreds.
     behind_since: Option<Tick>,
-    /// The newest slot that the ledger has shreds of, and since when.
+    /// The highest slot in the blockstore, and the time when it became the highest.
     newest: (Slot, Tick),
     next_plan: Tick,
     next_peers: Tick,
-    /// How many there were at the last look.
+    /// The number of gossip peers at the last update.
     peers: usize,
-    /// What the machines were told: stakes of this epoch, this leader.
+    /// The epoch whose stakes were last given to the repair server.
     epoch: Option<Epoch>,
     leader: Option<Pubkey>,
     ownership: Ownership,
 }
 
-/// The links into the stage.
 pub struct RepairLinks {
     pub answers: Rx<Packet>,
     pub requests: Rx<Packet>,
@@ -134,7 +133,7 @@ impl RepairStage {
         self.server.handle(now, wall, event, &mut source, signer, &mut self.answered);
     }
 
-    /// Who can be asked, and who may be answered first.
+    /// Updates the peers that the clients may ask, and the stakes by which the server ranks requests.
     fn look_at_peers(&mut self, now: Tick, wall: UnixMillis, bank: &Bank, signer: &NodeSigner) {
         let stakes = bank.epoch_stakes(bank.epoch());
         let stake = |node| stakes.as_ref().and_then(|stakes| stakes.staked_nodes().get(node).copied()).unwrap_or(0);
@@ -143,7 +142,7 @@ impl RepairStage {
         self.peers = peers.len();
         let peers = peers.values().filter_map(|peer| {
             let addr = peer.socket(SocketTag::ServeRepair)?;
-            // Whoever leads now answers a tenth of what it answers at other times.
+            // Avoid the current leader, which serves only a tenth of its usual budget.
             let stake = if Some(peer.pubkey) == leader { 0 } else { stake(&peer.pubkey) };
             Some(RepairPeer { pubkey: peer.pubkey, addr, stake, lowest_slot: 0 })
         });
@@ -171,7 +170,7 @@ impl RepairStage {
         self.next_plan = now + if is_eager { EAGER_PLAN_EVERY } else { PLAN_EVERY };
         let tip = bank.slot().max(views.cluster_tip.load(Relaxed));
         let leader = bank.leader_at(tip.saturating_add(1)).map(|leader| leader.identity);
-        // Who has only begun to hear of others cannot wait for the next look: there is nobody to ask yet.
+        // A node with few peers uses each new one at once, because it may have nobody else to ask.
         let few = self.peers < PEERS_FEW && views.peers.load().len() != self.peers;
         if now >= self.next_peers || few || leader != self.leader {
             self.next_peers = now + PEERS_EVERY;
@@ -181,7 +180,7 @@ impl RepairStage {
         self.plan(now, wall, &bank, signer);
     }
 
-    /// What is missing now.
+    /// Works out which shreds and blocks are missing, and passes them to the repair clients.
     fn plan(&mut self, now: Tick, wall: UnixMillis, bank: &Bank, signer: &NodeSigner) {
         let views = &self.shared.views;
         let root = views.root.load(Relaxed).max(views.ledger.settled());
@@ -207,7 +206,7 @@ impl RepairStage {
             self.newest = (newest, now);
         }
         let quiet_for = if self.peers > 0 { now.since(self.newest.1) } else { Duration::ZERO };
-        // Nobody answers that there is nothing. But a ping says that the question came.
+        // Repair has no negative response, but a peer's ping proves that our request arrived.
         if !views.others_asked.load(Relaxed) && is_third(bank, self.client.reached()) {
             views.others_asked.store(true, Relaxed);
         }
@@ -316,7 +315,7 @@ impl Stage for RepairStage {
         let bank = self.shared.views.chain.load().processed.clone();
         let is_signed =
             |shred: &Shred| bank.leader_at(shred.slot()).is_some_and(|leader| shred.verify(&leader.identity));
-        // All that are here: what has been answered must not be asked again below.
+        // Take all queued responses, so that the code below does not request them again.
         for _ in 0..self.answers.len() {
             let Some(Packet { from, bytes }) = self.answers.pop() else { break };
             let packet = tandem_repair::Packet { from, bytes };
@@ -359,7 +358,7 @@ impl Stage for RepairStage {
     }
 }
 
-/// Whether these nodes have a third of the stake.
+/// Returns whether these nodes together hold at least a third of the stake.
 fn is_third<'a>(bank: &Bank, nodes: impl Iterator<Item = &'a Pubkey>) -> bool {
     let Some(stakes) = bank.epoch_stakes(bank.epoch()) else { return false };
     let stake: u128 = nodes.filter_map(|node| stakes.staked_nodes().get(node)).map(|stake| u128::from(*stake)).sum();

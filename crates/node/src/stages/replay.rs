@@ -1,5 +1,5 @@
-//! The replay stage: the shell of `tandem_replay::Replay`. It holds the banks above the root, executes what the machine says, and
-//! tells what was frozen.
+//! The replay stage drives `tandem_replay::Replay`. It holds the unrooted banks, executes blocks as that state machine
+//! directs, and reports frozen banks to the other stages.
 
 mod certificates;
 mod confirmed;
@@ -56,19 +56,19 @@ pub struct ReplayStage {
     machine: Replay,
     todo: VecDeque<Effect>,
     forks: Arc<Forks>,
-    /// The root's bank and those above it.
+    /// The frozen banks from the root on.
     frozen: BTreeMap<Slot, Arc<Bank>>,
     building: BTreeMap<Slot, Building>,
-    /// Of blocks of Alpenglow, until ours has made room, or the root has passed one that never did.
+    /// The shreds of certified Alpenglow blocks, held until our version of the slot is purged or the root passes it.
     versions: BTreeMap<Slot, Vec<Shred>>,
-    /// Under Alpenglow, the finalized blocks that replay has not begun yet.
+    /// The ids of finalized Alpenglow blocks that replay has not begun yet.
     finalized: BTreeMap<Slot, BlockId>,
-    /// Under Tower BFT, the slots above the root that the cluster has confirmed, with their bank hashes.
+    /// The bank hashes of the duplicate-confirmed slots above the root, under Tower BFT.
     confirmed: BTreeMap<Slot, Hash>,
     dead: DeadBlocks,
-    /// `None`: no snapshots are written.
+    /// The snapshot intervals, or `None` if no snapshots are written.
     snapshots: Option<Intervals>,
-    /// Up to here an earlier life of this node had rooted its ledger.
+    /// The highest slot that an earlier run rooted in the blockstore.
     rooted_before: Slot,
     roots: Roots,
     pace: Pace,
@@ -78,7 +78,7 @@ pub struct ReplayStage {
 }
 
 impl ReplayStage {
-    /// `root` is frozen and has its block id. Slots the ledger holds above it are replayed first.
+    /// Creates the stage, and queues the blockstore's slots above `root`, which must be frozen and have its block id.
     pub fn new(
         shared: Shared,
         out: ReplayOut,
@@ -111,7 +111,7 @@ impl ReplayStage {
         stage
     }
 
-    /// Reports what the ledger has.
+    /// Reports the blockstore's slots above the root to the replay state machine.
     fn scan(&mut self) {
         let ledger = self.shared.views.ledger.clone();
         let root = self.machine.root();
@@ -159,12 +159,12 @@ impl ReplayStage {
     }
 
     fn take_progress(&mut self, progress: tandem_ledger::Progress) {
-        // A message from before the ledger found an UpdateParent marker counts components that are discarded.
+        // A message from before the blockstore found an UpdateParent marker counts components that are discarded.
         let current =
             self.follow_update_parent(progress.slot).then(|| self.shared.views.ledger.progress(progress.slot));
         let tandem_ledger::Progress { slot, parent, components, complete } = current.flatten().unwrap_or(progress);
         self.handle(Event::Seen { slot, parent });
-        // Found dead in an earlier life, or by what its shreds alone show.
+        // An earlier run marked the slot dead, or its shreds alone show that it is invalid.
         if self.shared.views.ledger.is_dead(slot) && !self.has_waiver(slot) {
             self.handle(Event::Condemned { slot, reason: "it is marked dead in the ledger".into() });
         }
@@ -226,7 +226,7 @@ impl ReplayStage {
     }
 
     fn begin(&mut self, slot: Slot, parent: Slot) {
-        // A parent that was dropped after this was said: so was the slot.
+        // If the parent was dropped after this effect was queued, the slot was dropped too.
         let Some(parent) = self.frozen.get(&parent).cloned() else { return };
         if !self.follows(&parent, slot) {
             return;
@@ -269,7 +269,7 @@ impl ReplayStage {
 
     fn finish(&mut self, slot: Slot) -> Result<Finished, Dead> {
         let finished = self.building.get_mut(&slot).ok_or(Dead::Gone)?.finish(&self.shared.views.ledger)?;
-        // A dead one stays until it is given up, and its bank with it.
+        // A dead block returns above, and keeps its bank until `Effect::Drop`.
         self.building.remove(&slot);
         Ok(finished)
     }
@@ -293,7 +293,7 @@ impl ReplayStage {
         if !bank.is_alpenglow() && self.forks.feature_settings().follows_any {
             self.note_boundary(&bank);
         }
-        // Published before the machine speaks of it: a dump has to come after.
+        // Publish before the state machine handles the event, so that a resulting dump comes afterwards.
         let (slot, transactions) = (bank.slot(), records.len());
         self.publish(bank, records, capture)?;
         self.report_timings(slot, transactions, &timings);
@@ -309,14 +309,14 @@ impl ReplayStage {
         }
     }
 
-    /// A block is frozen: the ledger keeps its hash, readers see it, the voter decides about it.
+    /// Announces a frozen bank to the voter, the blockstore, the transaction history and subscribers.
     fn publish(
         &mut self,
         bank: Arc<Bank>,
         mut records: Vec<TransactionRecord>,
         mut capture: BlockCapture,
     ) -> Result<(), Failure> {
-        // Of accounts that could not be read nothing right can be computed: nobody may vote for it.
+        // A failed account read makes the bank hash wrong, so the block must not get a vote.
         self.forks.accounts().check().map_err(|error| Failure::caused(Status::Failed, error))?;
         let views = self.shared.views.clone();
         let (slot, at) = (bank.slot(), self.shared.clock.now());
@@ -324,12 +324,12 @@ impl ReplayStage {
         views.counters.add("transactions_replayed", records.len() as u64);
         self.pace.slots += 1;
         self.frozen.insert(slot, bank.clone());
-        // Before anybody else: each thread that wakes up first takes time from the vote.
+        // Notify Votor first, because each thread that wakes earlier delays the vote.
         if let Some(parent) = bank.parent().filter(|_| bank.is_alpenglow()) {
             self.out.ballots.send(VotorInput::Frozen { block: block_of(&bank), parent: block_of(&parent), at })?;
         }
         let last_run = capture.take(&mut records);
-        // Whoever hears of the block from the voter looks for it here.
+        // Add the block to the history before its commitment is published, because clients then ask for it.
         let (kept, _nobody_asks) =
             if self.forks.records_transactions() { (records, Vec::new()) } else { (Vec::new(), records) };
         views.history.add(BlockRecord::new(&bank, kept));
@@ -343,8 +343,8 @@ impl ReplayStage {
         Ok(())
     }
 
-    /// Votes of ours that are in a block of another leader, refused ones too: a twin's shows here even where nobody told us of it
-    /// before. What is in a block of our own came through our own ports.
+    /// Checks our vote account's votes in another leader's block, failed ones included, for a twin's. The votes in our
+    /// own blocks were checked when they arrived.
     fn note_own_votes(&self, bank: &Bank, own_tower_votes: &[VersionedTransaction]) {
         for transaction in own_tower_votes {
             if let Some(seen) = seen_vote(bank, transaction) {
@@ -376,7 +376,7 @@ impl Stage for ReplayStage {
             self.take(input)?;
             taken += 1;
         }
-        // One piece of work, then a look at the links: roots must not wait until a long catch-up is over.
+        // Perform one effect per step, so that new roots do not wait for the end of a long catch-up.
         let effect = self.todo.pop_front_if(|_| !self.roots.is_far_behind(self.forks.accounts()));
         let is_busy = taken > 0 || effect.is_some();
         if let Some(effect) = effect {
@@ -388,7 +388,7 @@ impl Stage for ReplayStage {
 }
 
 const INPUTS_A_STEP: usize = 64;
-/// Blocks whose execution has begun; a block that waits for shreds must not hold up the others.
+/// The most blocks in execution at once. A block that waits for shreds must not hold up the others.
 const EXECUTING_MAX: usize = 4;
 const UNROOTED_MAX: usize = 4_096;
 const AHEAD_MAX: u64 = 1 << 16;

@@ -1,5 +1,5 @@
-//! The role stage: a thread for the role shell (`crates/failover`). It tells the shell where the chain is, answers the admin socket, and
-//! publishes the node's status.
+//! The role stage runs the role driver (`crates/failover`). It reports the chain's state to the driver, answers admin
+//! requests, and publishes the node's status.
 
 mod chain;
 mod errands;
@@ -62,32 +62,31 @@ pub struct RoleStage {
     health: HealthSampler,
     commit: Option<&'static str>,
     started_at: UnixMillis,
-    /// Is present if the store stage keeps a file for agave.
+    /// The pending `set-identity` requests, if the store stage keeps a vote history or tower file for agave.
     step_downs: Option<StepDowns>,
 }
 
-/// How often the machine hears of the chain, and how often the status is published.
+/// The interval at which the chain's state is polled for the role machine.
 const CHAIN_EVERY: Duration = Duration::from_millis(20);
 const STATUS_EVERY: Duration = Duration::from_millis(100);
 
-/// What the stage starts with.
 pub struct RoleSetup {
     pub machine: Machine,
     pub consensus: Consensus,
     pub vault: Arc<Vault>,
-    /// Where the thread that goes to the store tells what it heard.
+    /// The link on which background requests to etcd return their results.
     pub heard: Waits<RoleInput>,
     pub tls: TpuIdentity,
     pub chain: ChainWatch,
     pub store_name: String,
-    /// Only with a store that several machines share.
+    /// The etcd connection for the current identity, or `None` with a file vote store.
     pub met: Option<Met>,
     pub meet: Meet,
-    /// The commit that this binary was built from.
     pub commit: Option<&'static str>,
 }
 
 impl RoleStage {
+    /// Creates the stage. With etcd it also starts the threads for heartbeats and other background requests.
     pub fn new(shared: Shared, out: RoleOut, inbox: Rx<RoleInput>, exit: ExitLatch, setup: RoleSetup) -> Self {
         let RoleSetup { machine, consensus, vault, heard, tls, chain, store_name, met, meet, commit } = setup;
         let setup = wires::Setup { vault: vault.clone(), heard, tls, store_name, meet };
@@ -155,7 +154,7 @@ impl RoleStage {
 
     fn set_identity(&mut self, now: Tick, request: Request) -> Result<(), Failure> {
         let Request { keypair, flags, reply } = request;
-        // One that joins a takeover under way is told the times of that takeover.
+        // A request that joins a running takeover reports that takeover's timings.
         if !self.shell.is_asked() {
             self.wires.stopwatch.begin();
         }

@@ -13,7 +13,6 @@ use {
     tandem_types::Tick,
 };
 
-/// Answers each root that replay sends it.
 pub(crate) struct RootStage {
     pub orders: Rx<Arc<Bank>>,
     pub out: RootsOut,

@@ -1,5 +1,6 @@
-//! The shred stage, the ledger's one writer: what turbine, repair and our own producer bring is verified, kept, sent on, and told
-//! to replay. Our own shreds are kept and logged before anyone sees them.
+//! The shred stage is the blockstore's only writer. It verifies, stores and retransmits shreds, and notifies replay.
+//! They come from Turbine, repair and our producer. Our own shreds are stored and logged before they are sent.
+//! At most two versions of a shred are retransmitted, which is enough to reveal a duplicate block.
 
 mod admission;
 mod ahead;
@@ -45,19 +46,19 @@ pub struct ShredStage {
     admission: Admission,
     deduper: Deduper,
     turbine: Turbine,
-    /// Slots whose block is made here.
+    /// The state of each slot that this node produces.
     own: BTreeMap<Slot, Own>,
-    /// Of these slots above the root subscribers know that a shred came, and that all are here; since when.
+    /// The arrival time of the first shred of each slot above the root.
     begun: BTreeMap<Slot, Tick>,
     complete: BTreeMap<Slot, Tick>,
-    /// What replay was not told yet: only the newest word of a slot counts, so this waits here and not in the link.
+    /// The progress not yet sent to replay. It waits here because only each slot's newest value matters.
     progress: BTreeMap<Slot, tandem_ledger::Progress>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Own {
     Open,
-    /// The ledger knows another version: nothing more of ours is sent.
+    /// The blockstore has another version of the slot, so no more of our shreds are sent.
     Refused,
 }
 
@@ -73,7 +74,7 @@ impl ShredStage {
         mut ledger: Ledger,
         rule: AddressRule,
     ) -> io::Result<Self> {
-        // What has come in a burst is checked and recovered there, while the stage waits: not behind replay's work, nor the door's.
+        // Bursts are verified and recovered on a separate pool, so that they never queue behind replay or the TPU.
         let pool = ThreadPoolBuilder::new().num_threads(cores().min(POOL_MAX));
         let pool = Arc::new(pool.thread_name(|number| format!("shreds-{number}")).build().map_err(io::Error::other)?);
         ledger.recover_on(pool.clone());
@@ -103,7 +104,7 @@ impl ShredStage {
         let mut shreds = self.admission.admit(&views, bank, packets);
         shreds.retain(|shred| self.deduper.admit(shred));
         self.note_first_shreds(&shreds);
-        // Others wait for them.
+        // Retransmit before storing, because other nodes wait for these shreds.
         self.turbine.retransmit(&views, bank, &shreds);
         self.turbine.copy_retransmitted(&views, &self.shared.leading, bank, &shreds);
         self.shared.relay.turbine_shreds(&shreds);
@@ -142,7 +143,7 @@ impl ShredStage {
         self.insert(genuine, Source::Repair).map(|_recovered| ())
     }
 
-    /// Returns what was recovered.
+    /// Inserts shreds into the blockstore, and returns those that erasure recovery produced.
     fn insert(&mut self, shreds: Vec<Shred>, source: Source) -> Result<Vec<Shred>, Failure> {
         let report = self.ledger.insert(shreds, source, wall_clock()).map_err(broken)?;
         if source == Source::Repair {
@@ -165,7 +166,7 @@ impl ShredStage {
         for progress in report.slots.iter().filter(|progress| progress.complete.is_some()) {
             if let Entry::Vacant(slot) = self.complete.entry(progress.slot) {
                 let now = *slot.insert(self.shared.clock.now());
-                // Of our own blocks nothing comes in.
+                // Our own blocks have no arrival time.
                 if let Some(begun) = self.begun.get(&progress.slot) {
                     self.shared.views.figures.shreds.took(now.since(*begun));
                 }
@@ -251,7 +252,7 @@ impl ShredStage {
                 return Err(broken(error));
             }
         }
-        // Logged before the first of them is sent: what was not logged was not sent.
+        // Log all shreds before sending any, so that the release log covers everything that was sent.
         shreds.iter().try_for_each(|shred| self.shared.release.shred(at, shred.payload()))?;
         self.turbine.broadcast(&self.shared.views, &self.shared.leading, bank, &shreds);
         if shreds.iter().any(Shred::last_in_slot) {
@@ -261,9 +262,8 @@ impl ShredStage {
         Ok(())
     }
 
-    /// Nothing waits for the disk here. What makes sure that this slot is never made a second time, also after the machine's
-    /// sudden end, is the watermark in the promise store, which was durable before the slot was begun; what the ledger would
-    /// lose then, other nodes have.
+    /// Stores our own shreds without syncing. After a crash, the vote store's durable watermark keeps the slot from
+    /// being produced twice, and other nodes have the shreds that the blockstore lost.
     fn keep_own(&mut self, slot: Slot, is_first: bool, shreds: Vec<Shred>) -> Result<InsertReport, LedgerError> {
         if is_first {
             self.ledger.begin_own_slot(slot)?;
@@ -300,14 +300,14 @@ impl ShredStage {
                     self.take_own(bank, slot, at, shreds)?;
                 }
                 ShredInput::Frozen { key, at } => {
-                    // Our own blocks are frozen where they are made.
+                    // Our own blocks are not replayed, so they have no replay time.
                     let complete = self.complete.get(&key.slot).filter(|_| !self.own.contains_key(&key.slot));
                     complete.into_iter().for_each(|then| self.shared.views.figures.replay.took(at.since(*then)));
                     self.ledger.set_bank_hash(key.slot, key.hash).map_err(broken)?;
                 }
                 ShredInput::Root(slot) => self.take_root(slot)?,
                 ShredInput::Dead(slot) => self.ledger.mark_dead(slot).map_err(broken)?,
-                // What came before is of the version that goes.
+                // The shreds queued so far belong to the version that is purged.
                 ShredInput::Dump(slot) => {
                     relayed.retain(|shred| shred.slot() != slot);
                     self.take_repaired(bank, std::mem::take(&mut repaired))?;
@@ -368,11 +368,11 @@ fn broken(error: LedgerError) -> Failure {
 }
 
 const PACKETS_A_STEP: usize = 256;
-/// A step's packets are four sets.
+/// The most threads that verify and recover shreds. One step's packets make four FEC sets.
 const POOL_MAX: usize = 4;
 const INPUTS_A_STEP: usize = 256;
-/// Shreds of about thirty full blocks.
+/// The deduper's capacity, which is the shreds of about thirty full blocks.
 const DEDUP_MAX: usize = 1 << 16;
-/// Writing goes into the system's memory, unless that is full of what the disk has yet to take.
+/// The write time above which the disk is reported as slow. Writes block only if the page cache is full of dirty data.
 const WRITE_USUAL_MAX: Duration = Duration::from_millis(100);
 const TELL_AGAIN_AFTER: Duration = Duration::from_millis(5);

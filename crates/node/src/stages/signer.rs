@@ -1,4 +1,4 @@
-//! The node's key, as the gossip and repair machines want it.
+//! Adapts the node's identity key to the `Signer` traits of gossip and repair.
 
 use {
     tandem_identity::{NodeKey, Speaker},
@@ -6,15 +6,17 @@ use {
     tandem_wire::NodeMessage,
 };
 
-/// Taken anew for each step: the identity may have changed since the last one.
+/// The key that signs gossip and repair messages. Stages fetch it in each step, because the identity can change.
 #[derive(Clone)]
 pub struct NodeSigner(NodeKey);
 
 impl NodeSigner {
+    /// Returns a signer for the identity that the node currently uses in gossip.
     pub fn of(speaker: &Speaker) -> Self {
         Self(speaker.key())
     }
 
+    /// Returns the identity that this signer signs for.
     pub fn pubkey(&self) -> Pubkey {
         self.0.pubkey()
     }

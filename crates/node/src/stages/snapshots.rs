@@ -1,4 +1,4 @@
-//! Writes snapshots of the roots that replay hands over, beside everything else, and tells the cluster which ones this node has.
+//! Writes snapshots of the roots that replay requests, in the background, and announces their hashes in gossip.
 
 #[cfg(test)]
 mod tests;
@@ -37,7 +37,7 @@ pub struct SnapshotStage {
     forks: Arc<Forks>,
     folder: PathBuf,
     how: WriteSnapshots,
-    /// `None`: there is no full one yet.
+    /// The archives to announce, or `None` before the first full snapshot.
     vouched: Option<Vouched>,
     told: Option<(Pubkey, Vouched)>,
     is_ready: bool,
@@ -46,8 +46,8 @@ pub struct SnapshotStage {
     pub(crate) durable: Option<Arc<DurablePoint>>,
 }
 
-/// The archives that this node has made or started from, and so can vouch for: the newest full one, and the newest on top of it. What else lies in
-/// the folder may be anybody's. Kept beside the accounts, so that a restart goes on with them.
+/// The newest full and incremental archives that this node has written or started from. Other files in the folder are
+/// unverified. The names are saved in the accounts store, so that they survive a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Vouched {
     pub full: ArchiveName,
@@ -55,7 +55,7 @@ pub struct Vouched {
 }
 
 impl Vouched {
-    /// If the files are still there.
+    /// Reads the saved archive names, and keeps those whose files still exist.
     fn read(store: &dyn RootedStore, folder: &Path) -> Result<Option<Self>, StoreError> {
         let text = store.note(NOTE)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         let mut names = text.lines().map(|name| ArchiveName::of(&folder.join(name)).ok());
@@ -78,7 +78,7 @@ impl Vouched {
 }
 
 impl SnapshotStage {
-    /// `began_with`: the archives that this process started from.
+    /// Creates the stage. `began_with` names the archives that this process started from, if any.
     pub fn new(
         shared: Shared,
         (out, inbox): (SnapshotsOut, Rx<SnapshotOrder>),
@@ -92,7 +92,7 @@ impl SnapshotStage {
         Self { shared, out, inbox, exit, forks, folder, how, vouched, told, is_ready, has_ready_standby, durable: None }
     }
 
-    /// On the thread of the stage.
+    /// Lowers the stage thread's priority, removes unfinished archives, and loads or saves the trusted archives' names.
     fn make_ready(&mut self) -> Result<(), Failure> {
         step_back(NICENESS.saturating_add(self.how.niceness), "the snapshot writer");
         if self.folder.is_dir()
@@ -110,7 +110,7 @@ impl SnapshotStage {
         Ok(())
     }
 
-    /// Whoever we are now, the cluster hears what we have.
+    /// Publishes our snapshot hashes in gossip if they or our identity have changed.
     fn tell(&mut self) -> Result<(), Failure> {
         let Some(vouched) = self.vouched else { return Ok(()) };
         let now = (**self.shared.views.identity.load(), vouched);
@@ -163,7 +163,7 @@ impl SnapshotStage {
         self.how.on_standby && !(due == Due::Full && needs_full) && (self.has_ready_standby)()
     }
 
-    /// What an increment up to `slot` stands on.
+    /// Returns the base for an incremental snapshot of `slot`, or `None` if there is no usable full snapshot.
     fn base(&self, slot: u64) -> Result<Option<Base>, Failure> {
         let Some(full) = self.vouched.map(|vouched| vouched.full.slot).filter(|full| *full < slot) else {
             return Ok(None);
@@ -206,7 +206,7 @@ impl SnapshotStage {
         Ok(())
     }
 
-    /// What a full disk does not let us note is noted with the next snapshot.
+    /// Tolerates a full disk, since the next snapshot repeats the write. Any other store error is fatal.
     fn keep(&self, kept: Result<(), StoreError>) -> Result<(), Failure> {
         match kept {
             Err(error) if !error.is_full() => Err(Failure::caused(Status::Failed, &error)),
@@ -235,7 +235,7 @@ impl Stage for SnapshotStage {
     }
 }
 
-/// With --snapshots-on-standby, the owner writes one of so many full snapshots.
+/// The number of full snapshot intervals after which the owner writes one despite `--snapshots-on-standby`.
 const OWNER_WRITES_EVERY: u64 = 4;
 const NOTE: &str = "archives";
 const TELL_EVERY: Duration = Duration::from_secs(1);

@@ -1,5 +1,4 @@
-//! The store stage is the thread of the store worker (`crates/failover`). It is the only stage that waits for the
-//! promise store.
+//! The store stage runs the store worker (`crates/failover`). It is the only stage that waits for the vote store.
 
 mod judge;
 mod vote_file;

@@ -24,7 +24,6 @@ use {
 
 pub type Input = tandem_stream::Input<TransactionRecord, BlockRecord>;
 
-/// Holds an event on its way through the link.
 pub struct StreamEvent {
     input: Input,
     unix_nanos: u64,

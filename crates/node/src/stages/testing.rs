@@ -1,4 +1,4 @@
-//! One leader's small chain, for the tests of the stages.
+//! Test helpers for the stages, built on a small chain with one leader.
 
 pub mod store;
 mod world;
@@ -21,35 +21,38 @@ use {
     world::TICKS,
 };
 
-/// The ledger goes to the shred stage, or is filled by the test; of the links a stage takes its own.
+/// Creates a test cluster with the default genesis, the readers of all links, and an empty blockstore.
 pub fn world() -> (World, Readers, Ledger) {
     world_of(|_| {})
 }
 
 impl World {
+    /// Returns the path of the release log.
     pub fn release_log(&self) -> PathBuf {
         self.folder.path().join("released")
     }
 
+    /// Returns the value of the counter `name`.
     pub fn count(&self, name: &str) -> u64 {
         self.shared.views.counters.all().get(name).copied().unwrap_or(0)
     }
 
-    /// Blocks without a vote of ours, by reason.
+    /// Returns the nonzero counts of missed votes, by reason.
     pub fn votes_missed(&self) -> Vec<(&'static str, u64)> {
         self.shared.views.figures.votes_missed.all().into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
-    /// Leader slots without a block, by reason.
+    /// Returns the nonzero counts of lost leader slots, by reason.
     pub fn slots_lost(&self) -> Vec<(&'static str, u64)> {
         self.shared.views.figures.leader_slots_lost.all().into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
+    /// Returns the block id of slot 0.
     pub fn root_id(&self) -> BlockId {
         self.root.block_id().expect("slot 0 has one")
     }
 
-    /// All ticks of a block on `parent`, as the protocol wants them.
+    /// Returns the ticks of a valid empty block for `slot` on `parent`.
     pub fn entries(&self, parent: &Bank, slot: Slot) -> Vec<Entry> {
         create_ticks((slot - parent.slot()) * TICKS, 0, parent.last_blockhash())
     }
@@ -65,10 +68,12 @@ impl World {
         bank
     }
 
+    /// Shreds `entries` and signs them as the leader. `last` ends the slot.
     pub fn shred(&self, slot: Slot, parent: Slot, chained: BlockId, entries: &[Entry], last: bool) -> Shredded {
         self.shred_as(&leader(), slot, parent, chained, entries, last)
     }
 
+    /// Shreds `entries` and signs them with `key`. `last` ends the slot.
     pub fn shred_as(
         &self,
         key: &Keypair,
@@ -83,13 +88,13 @@ impl World {
         shredder.make_entries(sign, Cursor::start(chained), entries, last).expect("a small block")
     }
 
-    /// A good block on slot 0.
+    /// Returns the shreds of a valid empty block whose parent is slot 0.
     pub fn block(&self, slot: Slot) -> Shredded {
         self.shred(slot, 0, self.root_id(), &self.entries(&self.root, slot), true)
     }
 }
 
-/// Steps until there is nothing to do.
+/// Steps the stage until it is idle.
 pub fn settle(stage: &mut impl Stage) {
     for _ in 0..10_000 {
         match stage.step(Tick::from_millis(1_000)).expect("no failure") {
@@ -100,7 +105,7 @@ pub fn settle(stage: &mut impl Stage) {
     panic!("the stage does not come to rest");
 }
 
-/// How many datagrams wait at the port.
+/// Drains the socket, and returns the number of datagrams that it held.
 pub fn received(port: &UdpPort) -> usize {
     let socket = port.socket().expect("a handle");
     socket.set_nonblocking(true).expect("a mode");

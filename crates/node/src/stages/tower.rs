@@ -1,4 +1,4 @@
-//! The vote stage, under Tower BFT: a thread for the vote shell (`crates/failover`), and the shell's port.
+//! The Tower stage votes under Tower BFT. It runs the Tower driver (`crates/failover`) and implements its I/O.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +30,6 @@ pub struct TowerStage {
     wires: Wires,
 }
 
-/// The links that the Tower stage reads.
 pub struct TowerLinks {
     pub chain: Rx<ChainInput>,
     pub voter: Rx<VoterInput>,
@@ -40,14 +39,14 @@ struct Wires {
     shared: Shared,
     out: VoteOut,
     publisher: Publisher,
-    /// The producer is told once a decision, if there is one, is on its way to the store: whoever wakes up before takes time from the vote.
+    /// Resets for the producer, held until the vote is on its way to the store so that waking it does not delay that.
     resets: Vec<ProducerInput>,
-    /// The last block that was not voted for, and why.
+    /// The reason and slot of the last withheld vote.
     held: Option<(&'static str, Slot)>,
 }
 
 impl TowerStage {
-    /// `root` is frozen: the genesis block, or the ledger's root.
+    /// Creates the stage from the frozen bank `root` that the node starts with.
     pub fn new(shared: Shared, out: VoteOut, links: TowerLinks, config: tandem_vote::Config, root: Arc<Bank>) -> Self {
         let mut observer = Observer::new(shared.views.vote_account);
         let shell = TowerShell::new(config, observer.block(&root), shared.views.vote_account);
@@ -147,7 +146,7 @@ impl TowerPort for Wires {
     fn held(&mut self, hold: &Hold) {
         tracing::debug!(?hold, "vote held");
         self.shared.views.counters.add("votes_held", 1);
-        // It is said again when the stake has changed that is in the way.
+        // The voter repeats a hold whenever the blocking stake changes, so count it only once.
         let why = reasons::of_hold(hold);
         if self.held.replace(why) != Some(why) {
             self.shared.views.figures.votes_missed.add(why.0);

@@ -39,7 +39,6 @@ pub struct TpuStage {
     verifiers: ThreadPool,
 }
 
-/// Says how a transaction has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Port {
     Tpu,
@@ -188,7 +187,7 @@ fn read_ahead(bank: &Bank, transaction: &VersionedTransaction) {
     }
 }
 
-/// From wire bytes to a transaction that is well formed and signed.
+/// Parses and verifies one serialized transaction. Returns `None` if it is malformed or wrongly signed.
 pub fn open_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
     verify_each(&[bytes], |_, _| true).pop().flatten()
 }
@@ -213,7 +212,8 @@ pub fn verify_each(
     verified
 }
 
-/// One or two signatures, a legacy message, one instruction, of the vote program (perf/src/sigverify.rs, v4.4.0).
+/// Returns whether this is a legacy transaction with at most two signatures and a single instruction, which is for the
+/// vote program (agave 4.4.0, perf/src/sigverify.rs).
 pub fn is_simple_vote(transaction: &VersionedTransaction) -> bool {
     let message = &transaction.message;
     let is_legacy = transaction.version() == TransactionVersion::LEGACY;
@@ -222,8 +222,8 @@ pub fn is_simple_vote(transaction: &VersionedTransaction) -> bool {
     is_legacy && transaction.signatures.len() <= 2 && program == Some(&solana_vote_interface::program::ID)
 }
 
-/// Which packets came before, by a hash that nobody outside can foresee. Bounded: the older half is forgotten when the newer
-/// is full, or old: who sends a transaction again does so because it was lost, for want of room or with a block that was given up.
+/// A bounded packet deduper with a secret hash key. It forgets its older half when the newer one is full or old,
+/// because a client resends a transaction that was lost to a full queue or an abandoned block.
 struct Seen {
     hasher: RandomState,
     newer: HashSet<u64>,
@@ -251,7 +251,7 @@ impl Seen {
         }
     }
 
-    /// Whole packets are compared: the same signature under other bytes must not keep a good transaction out.
+    /// Returns whether the packet is new. All bytes count, so that a copied signature cannot block a valid transaction.
     fn is_new(&mut self, bytes: &[u8]) -> bool {
         let hash = self.hasher.hash_one(bytes);
         if self.older.contains(&hash) || self.newer.contains(&hash) {
@@ -268,7 +268,7 @@ const BATCH_MAX: usize = 512;
 const PRODUCER_FILL_PERCENT_MAX: usize = 40;
 const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);
 const SEEN_MAX: usize = 1 << 18;
-/// Clients send again every two seconds.
+/// The time for which a packet is remembered. It is shorter than the two seconds after which clients resend.
 const SEEN_FOR: Duration = Duration::from_millis(1_200);
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
-//! The Votor stage: a thread for the Votor shell (`crates/failover`), which votes under Alpenglow, and follows where it may not.
+//! The Votor stage runs the Votor driver (`crates/failover`), which votes under Alpenglow or only follows on a standby.
 //!
-//! `intake.rs` reads the other voters' messages, and `sigverify.rs` verifies their votes. `wires.rs` is the shell's
-//! port, and `voters.rs` lists the voters.
+//! `intake.rs` reads the other voters' messages, `sigverify.rs` verifies their votes, and `voters.rs` lists the voters.
 
 mod footer;
 mod handover;
@@ -44,27 +43,26 @@ pub struct VotorStage {
     pay: Pay<AggregateSignature>,
     wires: Wires,
     peers: DatagramPeers,
-    /// Epochs whose voters the shell knows.
+    /// The epochs whose stakes were given to the Votor driver.
     epochs: BTreeSet<Epoch>,
     next_look: Tick,
 }
 
-/// The links that the Votor stage reads.
 pub struct VotorLinks {
     pub packets: Rx<PeerDatagram>,
     pub blocks: Rx<VotorInput>,
     pub voter: Rx<VoterInput>,
 }
 
-/// How this node and the other voters reach each other.
+/// The Votor stage's handles on the QUIC connections with other voters.
 pub struct VotorPorts {
-    /// Who may send to this node; the stage keeps the list.
+    /// The peers that may send to this node. The Votor stage updates the list.
     pub peers: DatagramPeers,
     pub sender: DatagramSender,
 }
 
 impl VotorStage {
-    /// `root` is frozen, and final. `bell` is this stage's own, for its workers.
+    /// Creates the stage. `root` must be frozen and finalized. The sigverify workers wake the stage with `bell`.
     pub fn new(
         shared: Shared,
         out: VotorOut,
@@ -96,7 +94,7 @@ impl VotorStage {
         self
     }
 
-    /// Who votes changes with the epochs, where they are at any time.
+    /// Refreshes the voters, their addresses and the epoch stakes, and prunes state below the root.
     fn look(&mut self, now: Tick, root: &Bank) -> Result<(), Failure> {
         self.next_look = now + LOOK_EVERY;
         let senders = senders(root);
@@ -145,7 +143,7 @@ impl VotorStage {
         self.shell.take(now, input, &mut self.wires)
     }
 
-    /// What we have said counts like that of anybody else, once it is out.
+    /// Adds our own votes to the consensus pool after they have been sent.
     fn count_own(&mut self, now: Tick, root: &Bank, votes: &SignedVotes) -> Result<(), Failure> {
         let own = self.wires.shared.views.vote_account;
         for (vote, signature) in votes.votes() {
@@ -187,7 +185,7 @@ impl Stage for VotorStage {
         if now >= self.next_look {
             self.look(now, &root)?;
         }
-        // What we know ourselves first: the others' votes may be about it.
+        // Handle local block events first, because other validators' votes may refer to those blocks.
         if let Some(input) = self.inbox.pop() {
             self.take(now, input)?;
             return Ok(Progress::Busy);
@@ -214,5 +212,5 @@ impl Stage for VotorStage {
 }
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Slots past the root whose votes are kept to be paid. A voter may speak of thousands, and each would take its place in memory.
+/// The most slots past the root whose votes are kept for rewards. It bounds the memory that one voter can take up.
 const UNPAID_MAX: Slot = 512;

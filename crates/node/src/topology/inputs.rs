@@ -1,4 +1,4 @@
-//! What goes over the links: an enum for each stage that others tell something.
+//! The messages that links carry, with one enum for each receiving stage.
 
 use {
     crate::stages::replay::snapshots::Due,
@@ -19,9 +19,8 @@ use {
     tandem_wire::contact_info::ContactInfo,
 };
 
-/// To gossip.
 pub enum GossipCommand {
-    /// We show ourselves as this node from now on.
+    /// The node gossips under this contact info from now on.
     SetIdentity(Box<ContactInfo>),
     PublishVote {
         slot: Slot,
@@ -30,31 +29,30 @@ pub enum GossipCommand {
     Publish(Publication),
 }
 
-/// To the shred stage, the ledger's one writer.
+/// A message to the shred stage, which is the blockstore's only writer.
 pub enum ShredInput {
-    /// A repair answer whose nonce was ours.
+    /// A shred from a repair response with a valid nonce. Its signature is not verified yet.
     Repaired(Shred),
     /// The other machine of the pair forwarded this shred, or it came during the start. It is not verified yet.
     Relayed(Shred),
-    /// Cut and signed here, under a leader-slot claim: kept, then sent.
+    /// Signed shreds of our own block, to be stored and then broadcast.
     Own {
         slot: Slot,
-        /// Where that claim stands.
+        /// The position of the leader slot's claim in the vote store.
         at: PromisedAt,
         data: Vec<Shred>,
         code: Vec<Shred>,
     },
-    /// Facts about blocks, to be kept.
+    /// Replay has frozen this block, and the blockstore should store its bank hash.
     Frozen {
         key: BlockKey,
-        /// When it was.
         at: Tick,
     },
     Root(Slot),
     Dead(Slot),
-    /// The cluster confirmed another version: forget ours and fetch that one.
+    /// The cluster confirmed another version of this slot. Ours is purged, so that repair can fetch that one.
     Dump(Slot),
-    /// The same, and here it is.
+    /// The cluster certified another version of this slot, whose `shreds` replace ours.
     Replace {
         slot: Slot,
         shreds: Vec<Shred>,
@@ -69,21 +67,19 @@ pub struct RelayedMessage {
     pub bytes: Vec<u8>,
 }
 
-/// To repair.
 pub enum RepairInput {
-    /// Replay wants this slot, or its parent, and it is not here.
+    /// Replay needs this slot, and the blockstore lacks it.
     Wanted(Slot),
     /// Votor lacks this block, which is safe to notarize or certified.
     Candidate(Block),
-    /// Under Alpenglow: there is a certificate for this block.
+    /// This block has an Alpenglow certificate.
     Certified { block: Block, is_final: bool },
 }
 
-/// To replay.
 pub enum ReplayInput {
-    /// The ledger has more consecutive data of a slot.
+    /// The blockstore has more consecutive data shreds of a slot.
     Progress(tandem_ledger::Progress),
-    /// Our producer makes this block: it comes as `OwnFrozen` or `OwnAbandoned`.
+    /// Our producer has begun this block. `OwnFrozen` or `OwnAbandoned` follows.
     OwnBegun {
         slot: Slot,
         parent: Slot,
@@ -96,22 +92,22 @@ pub enum ReplayInput {
         slot: Slot,
     },
     Root(BlockKey),
-    /// The root stage's answer.
+    /// The result of writing a root's accounts, from the root stage.
     RootWritten(Result<(), StoreError>),
     DuplicateConfirmed(BlockKey),
-    /// Under Alpenglow: the version of this slot that the cluster agreed on, in place of ours.
+    /// The certified version of an Alpenglow block, which replaces the one in our blockstore.
     Version {
         block: Block,
         shreds: Vec<Shred>,
     },
     Disagreed(Disagreed),
-    /// Under Alpenglow: this block is finalized and dead. The blockstore has all of it, and its parent is frozen.
+    /// This Alpenglow block is finalized but dead here. The blockstore has all of it, and its parent is frozen.
     FinalizedDead(Block),
-    /// Under Alpenglow: this block is finalized, and its id proves a shred that cannot be parsed.
+    /// This Alpenglow block is finalized, and its id covers a shred that cannot be parsed.
     Unreadable(Block, tandem_shred::Reject),
 }
 
-/// Under Alpenglow: the cluster agreed on this block, and it is dead here, though it was fetched.
+/// An Alpenglow block that the cluster has accepted, but that is still dead here after being fetched again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Disagreed {
     pub block: Block,
@@ -125,13 +121,13 @@ pub enum ChainInput {
         bank: Arc<Bank>,
         at: Tick,
     },
-    /// Votes seen in gossip or on the vote port; signatures checked.
+    /// Verified Tower votes from gossip or the TPU, as vote account and voted block.
     SeenVotes(Vec<(Pubkey, BlockKey)>),
     Purged(Slot),
     DuplicateSlot(Slot),
-    /// By a certificate of Alpenglow.
+    /// An Alpenglow certificate has finalized this block.
     Final(Block),
-    /// Under Alpenglow: the window that begins with `first` may be built on this block.
+    /// The Alpenglow leader window that begins at `first` may be built on `parent`.
     ParentReady {
         first: Slot,
         parent: Block,
@@ -140,40 +136,39 @@ pub enum ChainInput {
 
 /// News of blocks for the Votor stage, which votes under Alpenglow.
 pub enum VotorInput {
-    /// Replay names the parent, because a bank forgets it once it is rooted.
+    /// Replay has frozen this block. The parent is included because a rooted bank no longer has it.
     Frozen { block: Block, parent: Block, at: Tick },
     /// The next `Frozen` is of this finalized block, which breaks a rule of form and must not get our Notarize.
     Malformed { block: Block, parent: Block },
     /// Repair has all shreds of this block, which replay may never execute.
     Received { block: Block, parent: Block },
-    /// From a block's footer; checked.
+    /// Verified certificates from a block's footer.
     Certificates(Vec<Certificate<AggregateSignature>>),
-    /// Our producer has begun this block, and wants to know what to say of votes at its end.
+    /// Our producer has begun a block in this slot, and needs the certificates for its footer.
     OwnBegun(Slot),
 }
 
-/// To the producer.
 pub enum ProducerInput {
-    /// Build the next block on this one.
+    /// Tower BFT's fork choice has selected this bank as the parent of our next block.
     Reset {
         bank: Arc<Bank>,
         propagated: bool,
     },
-    /// Under Alpenglow: the window that begins with `first` may be built on this block.
+    /// The Alpenglow leader window that begins at `first` may be built on `parent`.
     ParentReady {
         first: Slot,
         parent: Block,
     },
-    /// Under Alpenglow: something to build on.
+    /// A frozen bank that may become the parent of our block under Alpenglow.
     Frozen(Arc<Bank>),
-    /// Under Alpenglow: what the votes give for the footer of this slot.
+    /// The Alpenglow certificates for the footer of our block in `slot`.
     Votes {
         slot: Slot,
         footer: Box<Footer>,
     },
     SlotClaimed(LeaderSlotClaim),
     SlotRefused(Slot),
-    /// The ledger refused our shreds of this slot: another version of it is known.
+    /// The blockstore refused our shreds for this slot, because it has another version.
     OwnRefused(Slot),
     /// The role machine lets this node lead for `identity`.
     Allow {
@@ -187,10 +182,10 @@ pub enum ProducerInput {
     },
 }
 
-/// A transaction that wants into a block: wire bytes checked, signatures verified.
+/// A well-formed transaction with verified signatures, on its way to the producer.
 pub struct VerifiedTransaction {
     pub transaction: VersionedTransaction,
-    /// What it takes in an entry.
+    /// The transaction's serialized size in an entry.
     pub bytes: u64,
     pub message_hash: tandem_types::Hash,
     pub is_vote: bool,
@@ -237,13 +232,12 @@ pub enum EarningsMessage {
     Record(Vec<u8>),
 }
 
-/// To the role stage.
 pub enum RoleInput {
     Event(tandem_role::event::Event),
     Request(RoleRequest),
-    /// The store answered a claim: its tower and watermark, for adoption.
+    /// The vote store has granted our claim, and returns the tower and watermark to adopt.
     Claimed(Box<tandem_tower_storage::Claim>),
-    /// The vote stage looked at the tower to adopt.
+    /// The Tower or Votor stage has checked the earlier votes that it is to adopt.
     Prepared(Prepared),
     /// The producer has no slot in production and starts none.
     ProducerHalted,
@@ -255,7 +249,7 @@ pub enum RoleInput {
     RestartIfStandby,
 }
 
-/// To the snapshot stage: a root to be written down. As long as it is not, the accounts' log gives back no space.
+/// A request to write a snapshot of a root. While it exists, the accounts store reclaims no space.
 pub struct SnapshotOrder {
     pub root: RootView,
     pub due: Due,

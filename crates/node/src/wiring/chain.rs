@@ -1,4 +1,4 @@
-//! The chain this node is of: its ledger folder, its genesis.
+//! Opens the blockstore and transaction history, fetches missing archives, and loads and checks the genesis.
 
 use {
     super::{pair, runtime, store::Store},
@@ -18,6 +18,7 @@ use {
     tokio::runtime::Runtime,
 };
 
+/// Locks and opens the blockstore, which keeps at most `files_open_max` slot files open.
 pub fn open_ledger(config: &Config, files_open_max: usize) -> Result<(Ledger, LedgerReader), Failure> {
     let limit = config.ledger_shreds_max.map(|shreds_max| Limit { shreds_max, slots_min: SLOTS_KEPT_MIN });
     let options = Options { recent_bytes_max: 16 << 20, code_bytes_max: 32 << 20, files_open_max, limit };
@@ -31,7 +32,7 @@ pub fn open_ledger(config: &Config, files_open_max: usize) -> Result<(Ledger, Le
     })
 }
 
-/// Of the chain that ends with `root`, if it is wanted.
+/// Opens the on-disk transaction history at `root`, or returns `None` if it is disabled.
 pub fn open_history(config: &Config, root: &Bank) -> Result<Option<DiskWriter>, Failure> {
     if !config.transaction_history {
         return Ok(None);
@@ -46,7 +47,8 @@ pub fn open_history(config: &Config, root: &Bank) -> Result<Option<DiskWriter>, 
     })
 }
 
-/// Fetches what a start needs and is not here. `kept`: the last run's root, and its age. Returns the archives that came in several pieces.
+/// Downloads the genesis and snapshots that a start lacks. `kept` is the last run's root and its age. Returns the
+/// archives that came in several pieces.
 pub fn fetch_missing(
     config: &Config,
     ledger: &LedgerReader,
@@ -102,6 +104,7 @@ pub fn bootstrap_network(config: &Config, pair: Vec<Server>) -> Network {
     }
 }
 
+/// Loads the genesis from the ledger folder. Fails if it is not the expected one, or not that of the stored blocks.
 pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, Failure> {
     let genesis = Genesis::load(&config.ledger).map_err(|error| Failure::caused(Status::Failed, &error))?;
     let genesis = Genesis { features: config.features.clone(), ..genesis };
@@ -116,7 +119,7 @@ pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, F
         .remedy("give the ledger folder the cluster's genesis.bin, or correct --expected-genesis-hash"));
     }
     stay_with(config, ledger, &genesis)?;
-    // Somebody copied genesis.bin alone; whoever joins through this node fetches the archive.
+    // The operator may have copied only genesis.bin, but nodes that join through this one fetch the archive.
     if !config.ledger.join(ARCHIVE_FILE).exists()
         && let Err(error) = genesis.write(&config.ledger)
     {
@@ -125,8 +128,8 @@ pub fn load_genesis(config: &Config, ledger: &LedgerReader) -> Result<Genesis, F
     Ok(genesis)
 }
 
-/// What the operator has said of it. That it begins holds until this voter speaks, or until the cluster has a root or an entrypoint. `restarted`: it begins
-/// anew after that slot.
+/// Returns whether the operator has set this node to join, bootstrap or restart its cluster. The new-cluster marker
+/// lasts until the node votes, or has a root or an entrypoint. `restarted` is the slot of a cluster restart.
 pub fn said_of_cluster(config: &Config, root: Slot, restarted: Option<Slot>) -> Result<(Cluster, Beginning), Failure> {
     let mut beginning = Beginning::read(&config.ledger);
     let is_joined = !config.network.entrypoints.is_empty();
@@ -142,8 +145,8 @@ pub fn said_of_cluster(config: &Config, root: Slot, restarted: Option<Slot>) -> 
     Ok((cluster, beginning))
 }
 
-/// A ledger folder is of one cluster: with another's genesis its blocks would be dead, and its memory of what this node has
-/// made worthless. As long as there is no block in it, another genesis may take the place of a wrong one.
+/// Ties the ledger folder to one genesis hash, since another genesis would invalidate its blocks and its record of our
+/// own slots. The genesis may still be replaced while the blockstore is empty.
 fn stay_with(config: &Config, ledger: &LedgerReader, genesis: &Genesis) -> Result<(), Failure> {
     let path = config.ledger.join(GENESIS_HASH_FILE);
     let failure = |doing: &str, error: std::io::Error| {
@@ -169,11 +172,11 @@ fn stay_with(config: &Config, ledger: &LedgerReader, genesis: &Genesis) -> Resul
     }
 }
 
-/// After a power cut a node goes on from a root of half a minute before.
+/// The fewest slots that blockstore cleanup keeps, because after a power cut replay resumes at the last durable root.
 const SLOTS_KEPT_MIN: usize = 1_024;
 const GENESIS_HASH_FILE: &str = "genesis-hash";
 
-/// A genesis may have no vote account with stake in a form that counts today. It can be looked at, and nobody can lead from it.
+/// Refuses to start a voting node if the genesis has no usable staked vote account. A non-voting node only warns.
 pub fn check_leaders(config: &Config, root: &Bank) -> Result<(), Failure> {
     if root.leader_schedule(root.epoch()).is_some() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What this node announces of itself, and whom it asks first.
+//! Builds this node's contact info and gossip configuration.
 
 use {
     super::sockets::Ports,
@@ -14,8 +14,9 @@ use {
     },
 };
 
+/// Builds the contact info to announce. It asks an entrypoint for our IP address if none is configured.
 pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -> Result<ContactInfo, Failure> {
-    // Clients and peers choose by agave's version; the client id says who we are.
+    // Announce agave's version, because clients and peers select nodes by it. The client id identifies Tandem.
     let agave = Version::of_release(AGAVE_RELEASE).expect("invariant: its own test reads this one");
     let commit = config.commit.and_then(|commit| u32::from_str_radix(commit.get(..8)?, 16).ok()).unwrap_or(0);
     let version = Version { commit, feature_set: tandem_epoch::release_feature_set(), client: CLIENT_TANDEM, ..agave };
@@ -47,7 +48,7 @@ pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -
         (SocketTag::Tvu, tvu),
     ];
     sockets.extend(public.into_iter().filter_map(|(tag, address)| Some((tag, address?))));
-    // Of two the last counts.
+    // A later entry overrides an earlier one with the same tag.
     for (tag, address) in sockets {
         contact.set_socket(tag, address).map_err(|reject| {
             Failure::usage(format!("{address} cannot be announced ({reject:?})"))
@@ -57,7 +58,7 @@ pub fn own(config: &Config, ports: &Ports, pubkey: Pubkey, shred_version: u16) -
     Ok(contact)
 }
 
-/// How an entrypoint sees us: for a node that is bound to every address it has.
+/// Asks the entrypoints' IP echo service for this node's public address.
 fn ask_entrypoints(config: &Config) -> Result<IpAddr, Failure> {
     let request = Request { tcp_ports: Default::default(), udp_ports: Default::default() };
     let mut reasons = Vec::new();
@@ -71,11 +72,12 @@ fn ask_entrypoints(config: &Config) -> Result<IpAddr, Failure> {
         .remedy("give it with --gossip-host ADDRESS"))
 }
 
+/// Returns gossip's settings: the entrypoints, and whether private addresses are allowed.
 pub fn gossip_config(config: &Config) -> tandem_gossip::Config {
     tandem_gossip::Config::new(config.network.entrypoints.clone(), config.network.allow_private_addresses)
 }
 
-/// On a development cluster several nodes share an address; elsewhere one node an address is counted for turbine.
+/// Returns whether Turbine accepts several nodes on one IP address, which only development clusters need.
 pub fn address_rule(config: &Config) -> AddressRule {
     if config.network.allow_private_addresses { AddressRule::Any } else { AddressRule::OnePerIp }
 }

@@ -100,7 +100,7 @@ async fn accept(listener: TcpListener, content: Arc<Content>, bound: IpAddr) {
         let serve = async move {
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10)).max_buf_size(16 << 10);
-            // Browsers come again when a connection has ended.
+            // Browsers reconnect when a connection ends.
             let _ended = timeout(CONNECTION_MAX, server.serve_connection(TokioIo::new(stream), service)).await;
         };
         viewers.spawn(from.ip(), serve).await;

@@ -19,7 +19,7 @@ use {
     tandem_views::Views,
 };
 
-/// Starts the thread, which ends after the node's views are dropped.
+/// Starts the thread, which ends after the node state is dropped.
 pub fn watch(config: &Config, store: &Store, views: &Arc<Views>) -> Result<(), Failure> {
     let folders = Folders {
         ledger: config.ledger.clone(),

@@ -1,4 +1,4 @@
-//! What the role stage needs of the node around it for the identity it is there for: the watch, the hints, with `--failover auto` the key.
+//! Prepares failover for an identity: its etcd watch and, with `--failover auto`, its keypair.
 
 use {
     super::store::Store,
@@ -17,13 +17,13 @@ use {
     zeroize::Zeroizing,
 };
 
-/// With `--failover auto` the identity's key must be here from the start: nobody brings it later. Holding it gives no
-/// right to sign.
+/// Puts the identity's keypair into the keyring for `--failover auto`, since no operator supplies it at the takeover.
+/// Fails if it is missing. Holding the keypair does not permit signing.
 pub fn take_key(config: &Config, identity: Option<Pubkey>, vault: &Vault) -> Result<(), Failure> {
     if config.auto.is_none() {
         return Ok(());
     }
-    // Said once the vote account is there, and names somebody.
+    // If the vote account does not exist yet, the check runs once it names an identity.
     let Some(identity) = identity else { return Ok(()) };
     if vault.identity() == Some(identity) {
         return Ok(());
@@ -39,7 +39,7 @@ pub fn take_key(config: &Config, identity: Option<Pubkey>, vault: &Vault) -> Res
     Ok(())
 }
 
-/// For each identity that this node is there for, one after the other.
+/// Returns the callback that sets up the etcd watch and the keypair whenever the pair's identity is learned or changes.
 pub fn meeting(
     config: &Config,
     store: &Store,

@@ -1,18 +1,18 @@
-//! How many files this process may have open, and who gets how many: what votes, leads and keeps the ledger first. Whoever
-//! connects from outside takes from the rest only, so that no number of idle connections takes a file the node needs.
+//! Divides the process's open-file limit. Voting, block production and the blockstore come first. Incoming connections
+//! get only the rest, so that they can never use up a descriptor that the node needs.
 
 use tandem_env::exit::Failure;
 
-/// What each may have open at a time.
+/// The number of file descriptors that each part of the node may have open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shares {
-    /// Slot files kept open by the ledger.
+    /// The most slot files that the blockstore keeps open.
     pub ledger: usize,
     pub admin: usize,
     pub echo: usize,
-    /// Of JSON-RPC, and as many of WebSocket.
+    /// The most JSON-RPC connections. WebSocket gets the same number.
     pub rpc: u32,
-    /// Of this many.
+    /// The process's total limit of open files.
     pub allowed: u64,
 }
 
@@ -25,7 +25,7 @@ impl Shares {
     }
 }
 
-/// Raises the limit as far as this user may, and shares it out.
+/// Raises the open-file limit to the hard limit and divides it. Fails if it is too low for a validator.
 pub fn make_room() -> Result<Shares, Failure> {
     let allowed = raise();
     share(allowed).ok_or_else(|| {
@@ -59,19 +59,19 @@ fn share(allowed: u64) -> Option<Shares> {
     let ledger = (left / 4).clamp(4, LEDGER_MAX);
     let admin = (left / 8).clamp(4, ADMIN_MAX);
     let echo = (left / 8).clamp(2, ECHO_MAX);
-    // One connection more than may stay is accepted for as long as it takes to turn it, or another, away.
+    // A full server briefly accepts one extra connection, in order to close it or another one.
     let rest = left - ledger - (admin + 1) - echo - 2;
     let rpc = u32::try_from(rest / 2).unwrap_or(u32::MAX).min(RPC_MAX);
     Some(Shares { ledger, admin, echo, rpc, allowed })
 }
 
-/// What this process may have open now.
+/// Tries to raise the soft limit of open files to the hard limit, and returns the limit in force.
 fn raise() -> u64 {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the structure is ours, and both calls only read or fill it.
     unsafe {
         if libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) != 0 {
-            // Never with this argument; what any system allows will have to do.
+            // The call cannot fail with this argument. Assume the usual default if it does.
             return FILES_USUAL;
         }
         let raised = libc::rlimit { rlim_cur: limit.rlim_max, rlim_max: limit.rlim_max };

@@ -1,5 +1,5 @@
-//! Which kind of store this ledger folder's identities were last used with. A validator whose `--tower-storage etcd` was forgotten
-//! would open an empty folder beside a pair that shares an etcd: a store that fences nobody, and a twin (I7). The folder remembers.
+//! Records in the ledger folder which kind of vote store each identity last used. A validator started without
+//! `--tower-storage etcd` by mistake would otherwise open an empty file store, and vote as an unfenced twin (I7).
 
 use {
     std::{fs::File, path::Path},
@@ -17,11 +17,10 @@ pub enum Kind {
     Etcd,
 }
 
-/// Whether the store is another than that of the last run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
     None,
-    /// Its id and revisions say nothing about this one; its votes do.
+    /// The kind has changed. The old store's id and revisions no longer apply, but its votes do.
     OtherKind,
 }
 
@@ -34,8 +33,8 @@ impl Kind {
     }
 }
 
-/// To be called before the identity's store is opened. From etcd to a folder only when the operator has said so (`--leave-etcd`). The
-/// caller holds the ledger's lock.
+/// Records the kind of vote store before it is opened, and refuses a switch from etcd to a file without `--leave-etcd`.
+/// The caller holds the ledger's lock.
 pub fn check(ledger: &Path, identity: &Pubkey, kind: Kind, leave_etcd: bool) -> Result<Change, Failure> {
     let path = LastStores::path(ledger);
     // A file that cannot be read may say etcd.

@@ -1,5 +1,4 @@
-//! What this machine has seen of an identity's store (`tandem_tower_storage::Known`), kept in the ledger folder: read when the store is
-//! opened, so that a restart forgets nothing (I6).
+//! Saves the last seen state of an identity's vote store in the ledger folder, so that it survives a restart (I6).
 
 use {
     crossbeam_channel::{Receiver, Sender, bounded},
@@ -19,7 +18,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// What earlier runs have seen, and where to put what this one sees.
+/// Returns the vote store state that earlier runs last saw, and the storage for this run. Fails if the file is damaged.
 pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<Known>, Box<dyn Keeper>), Failure> {
     let path = file_of(ledger, identity);
     let known = match fs::read(&path) {
@@ -46,11 +45,12 @@ pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<Known>, Box<dyn 
     Ok((known, Box::new(FileMemory { orders, next: Instant::now() })))
 }
 
+/// Returns the path of `seen-<identity>.json` in the ledger folder.
 pub fn file_of(ledger: &Path, identity: &Pubkey) -> PathBuf {
     ledger.join(format!("seen-{identity}.json"))
 }
 
-/// Nobody on the vote path waits for a disk: a thread writes.
+/// A writer of the last seen vote store state. It uses a background thread, so that voting never waits for the disk.
 struct FileMemory {
     orders: Sender<Order>,
     next: Instant,
@@ -68,7 +68,7 @@ impl Keeper for FileMemory {
             When::Soon if Instant::now() < self.next => Ok(()),
             When::Soon => {
                 self.next = Instant::now() + KEEP_EVERY;
-                // Busy with an earlier one: the next will do.
+                // If the thread is busy, a later update replaces this one.
                 let _ = self.orders.try_send(Order { known: known.clone(), done: None });
                 Ok(())
             }
@@ -89,7 +89,7 @@ fn write(path: &Path, inbox: &Receiver<Order>) {
     for Order { known, done } in inbox {
         let written = write_durably(path, &known.encode());
         match done {
-            // Whoever asked may have gone.
+            // The caller may have stopped waiting.
             Some(done) => drop(done.send(written)),
             None => {
                 if let Err(error) = written {
@@ -100,7 +100,7 @@ fn write(path: &Path, inbox: &Receiver<Order>) {
     }
 }
 
-/// To lose what was seen since then makes us less suspicious, never wrong.
+/// The interval between routine saves. Losing one weakens the detection of a rollback, but causes no false alarm.
 const KEEP_EVERY: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
@@ -119,7 +119,7 @@ mod tests {
         // One identity's store says nothing about another's.
         let other = Pubkey::new_from_array([8; 32]);
         assert_eq!(open(folder.path(), &other).expect("another identity").0, None);
-        // Not with each vote, but soon.
+        // `When::Soon` saves at most once per interval.
         let later = Known { revision: 5, ..seen.clone() };
         memory.keep(&later, When::Soon).expect("taken");
         memory.keep(&Known { revision: 6, ..seen }, When::Soon).expect("passed over");

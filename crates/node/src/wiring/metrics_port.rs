@@ -10,7 +10,6 @@ use {
     tokio::{net::TcpListener, runtime::Runtime, time::timeout},
 };
 
-/// Holds the sources of the pages.
 #[derive(Clone)]
 pub struct Pages {
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,

@@ -2,7 +2,7 @@
 
 use {crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_notify::Node, tandem_views::Views};
 
-/// Without a receiver, changes of the verdict go only to the log.
+/// Starts the notification threads. Without a receiver, changes of the health verdict are only logged.
 pub fn start(config: &Config, views: &Views) -> Result<(), Failure> {
     let node = Node {
         status: Arc::downgrade(&views.status),

@@ -1,5 +1,5 @@
-//! The genesis and snapshots for the other machine of the pair, over TLS with the certificates that both have for etcd: no JSON-RPC port has to be open
-//! for it. Where a machine listens stands in etcd.
+//! Serves the genesis and snapshots to the pair's other machine, over TLS with their etcd certificates, so that no
+//! JSON-RPC port has to be open. Each machine publishes its address in etcd.
 //!
 //! The same listener carries the relay (`relay.rs`).
 
@@ -37,7 +37,7 @@ use {
     tokio_rustls::{TlsAcceptor, server::TlsStream},
 };
 
-/// What a machine of a pair needs: a store that the other one sees too, and a certificate.
+/// The etcd client and TLS credentials with which the machines of a pair find and authenticate each other.
 struct Pair {
     kv: EtcdKv,
     tls: PairTls,
@@ -55,7 +55,7 @@ impl Pair {
     }
 }
 
-/// Where the other machine answers, if it has ever run. `genesis_hash`: of the cluster that is wanted, if that is known.
+/// Returns the pair's other machines from etcd as snapshot sources. `genesis_hash` selects the cluster, if it is known.
 pub fn others(config: &Config, store: &Store, genesis_hash: Option<Hash>) -> Vec<Server> {
     let Some(Pair { mut kv, tls, vote_account }) = Pair::of(config, store) else { return Vec::new() };
     let mut found = match records(&mut kv, &vote_account) {
@@ -133,7 +133,7 @@ pub fn serve(
     runtime.spawn(accept(listener, tls, archives, relay.clone()));
 
     let host = config.roles.host.clone();
-    // Both machines may have the same name, and one whose port has changed is still the same.
+    // The key has the IP address because two machines may share a name. It omits the port, which may change.
     let key = format!("{}{host}@{}", files(&vote_account), address.ip());
     let record = FilesRecord {
         host,
@@ -157,12 +157,12 @@ pub fn serve(
     Ok(())
 }
 
-/// Whether it is an address of this machine.
+/// Returns whether the IP address in `address` belongs to this machine.
 fn is_here(address: &str) -> bool {
     address.parse().is_ok_and(|address: SocketAddr| std::net::TcpListener::bind((address.ip(), 0)).is_ok())
 }
 
-/// From the top of the range: what else listens begins at its bottom.
+/// Binds `--pair-address`, or else the highest free port of the range, since other sockets take the lowest ones.
 async fn listen(config: &Config) -> Result<TcpListener, Failure> {
     let network = &config.network;
     let ports = match network.pair {
@@ -233,12 +233,12 @@ async fn send_file(stream: TlsStream<TcpStream>, archives: Files) -> Result<(), 
         .map_err(|error| error.to_string())
 }
 
-/// Of which two should run.
+/// The most machine records read from etcd. Normally only two machines are running.
 const MACHINES_MAX: u32 = 32;
 /// These connections and the downloads are among the open files that `files.rs` sets aside.
 const HANDSHAKES_MAX: usize = 4;
 /// The other machine fetches a full snapshot, and meanwhile asks about incremental ones.
 const DOWNLOADS_MAX: usize = 4;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
-/// When the process has no file left, others need time to close some.
+/// The pause after a failed `accept`, which gives a process without free file descriptors time to close some.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);

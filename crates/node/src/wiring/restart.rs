@@ -1,4 +1,4 @@
-//! A restart of the whole cluster: everybody begins anew after one block, mostly with a hard fork, which gives shreds and votes another version.
+//! Handles a cluster restart, in which all nodes resume from one block, usually with a hard fork and new shred version.
 
 use {
     crate::config::Config,
@@ -9,8 +9,8 @@ use {
     tandem_types::Slot,
 };
 
-/// The slot after which the cluster begins with this start, if the operator says so and it has not gone on since. A state from before it leads away from the
-/// others.
+/// Returns the slot of `--wait-for-supermajority`, unless the root is already past it. Fails if the root is older, has
+/// the wrong bank hash or lacks a required hard fork, because the node would diverge from the cluster.
 pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failure> {
     let Some((slot, expected)) = config.restarted_at else { return Ok(None) };
     if root.slot() < slot {
@@ -69,7 +69,7 @@ pub fn fork_of(root: &Bank, begins_after: Option<Slot>, shred_version: u16) -> C
     }
 }
 
-/// Blocks after the root that were sent in another version: the cluster has given them up, and may make others in their slots.
+/// Purges the blocks above the root that have another shred version, because a restarted cluster may reuse their slots.
 pub fn abandon_others(
     ledger: &mut Ledger,
     reader: &LedgerReader,

@@ -1,4 +1,4 @@
-//! Who this node is: primary or secondary, by its flags; under which key it begins; and what the role machine goes by.
+//! Decides whether this node is a primary or a secondary, which key it starts with, and the role machine's settings.
 
 #[cfg(test)]
 mod tests;
@@ -17,11 +17,11 @@ use {
     zeroize::Zeroizing,
 };
 
-/// What this node is to the identity of its vote account.
+/// This node's configured role in the pair, and the identity that the pair shares.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Role {
     pub configured: role_config::ConfiguredRole,
-    /// The contested one: a primary's own. A secondary learns it from the vote account.
+    /// The staked identity. It is a primary's own key, and a secondary learns it from the vote account.
     pub identity: Option<Pubkey>,
 }
 
@@ -49,10 +49,9 @@ pub fn role_of(config: &Config, genesis: &Bank) -> Role {
     secondary(named)
 }
 
-/// A primary stands by under a throw-away key, so that two machines with one key never speak under it at once. One whose
-/// store is a folder of its own has no other machine to mind. It shows its identity from the start, as agave does, and must:
-/// turbine's first receiver of a shred is drawn by stake, so as long as a staked node is in gossip under another name, what
-/// it is drawn for is sent to nobody, and a cluster that starts would have its blocks from repair alone.
+/// Builds the keyring. With etcd, a primary starts under a throwaway key so that two machines never gossip as one
+/// identity. With a file store it uses its identity at once, like agave. Turbine would otherwise lose the shreds whose
+/// tree is rooted at that stake, and a new cluster would depend on repair.
 pub fn vault_of(config: &Config, role: Role) -> Result<Vault, Failure> {
     let copy = |key: &Keypair| {
         Keypair::try_from(&Zeroizing::new(key.to_bytes())[..])
@@ -75,7 +74,7 @@ pub fn vault_of(config: &Config, role: Role) -> Result<Vault, Failure> {
     Ok(vault)
 }
 
-/// What the role machine goes by.
+/// Returns the role machine's settings.
 pub fn role_config_of(config: &Config, role: Role) -> role_config::Config {
     role_config::Config {
         role: role.configured,

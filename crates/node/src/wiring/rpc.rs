@@ -1,4 +1,4 @@
-//! Starts the JSON-RPC server and the metrics port, which both read the published views.
+//! Starts the JSON-RPC server and the metrics port, which both read the published node state.
 
 use {
     super::{metrics_port, store::Store},
@@ -31,6 +31,7 @@ use {
 
 const NODES_EVERY: Duration = Duration::from_secs(1);
 
+/// Starts the configured servers, and returns the JSON-RPC server if there is one.
 pub fn start(
     config: &Config,
     connections_max: u32,
@@ -173,7 +174,7 @@ mod tests {
         tandem_telemetry::Histogram, tandem_views::metrics,
     };
 
-    /// What Prometheus and Grafana are told to look at is there.
+    /// Every metric that the Prometheus alerts and the Grafana dashboard use must exist.
     #[test]
     fn alerts_and_dashboard_name_figures_of_the_page() {
         let (world, _readers, _ledger) = world();

@@ -21,7 +21,7 @@ pub struct History {
     pub dead_runs: Vec<InstanceId>,
 }
 
-/// Records `run` durably, and returns the machine's history. The caller holds the ledger's lock, and claims nothing before.
+/// Records `run` durably before any claim, and returns the machine's history. The caller holds the ledger's lock.
 pub fn record(ledger: &Path, host: &str, run: InstanceId) -> Result<History, Failure> {
     let path = file_of(ledger);
     let text = match fs::read(&path) {

@@ -1,5 +1,4 @@
-//! What a service manager is told (sd_notify): that the node has started, that it lives, and in a line where it stands. Without one nobody
-//! listens, and nothing is sent.
+//! Reports readiness, watchdog pings and a status line to systemd (sd_notify). Without systemd, nothing is sent.
 
 use {
     crate::{signals, stage::ExitLatch},
@@ -24,14 +23,13 @@ const RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 pub struct Service {
     status: Arc<ArcSwap<NodeStatus>>,
-    /// The newest that was looked at. Kept, so that a later one is never at the same address.
+    /// The last polled status. Holding it keeps a newer one from being allocated at the same address.
     seen: Arc<NodeStatus>,
     said: String,
 }
 
 impl Service {
-    /// Says that the node has started: it answers, though it may have to catch up still.
-    /// `complete`: a file to make, for scripts that wait for one.
+    /// Tells systemd that the node is ready, though it may still be catching up, and creates the file `complete`.
     pub fn ready(status: Arc<ArcSwap<NodeStatus>>, complete: Option<&Path>) -> Self {
         if let Some(file) = complete
             && let Err(error) = File::create(file)
@@ -67,14 +65,14 @@ impl Service {
         }
     }
 
-    /// The watchdog is fed by the role stage's own work: a node whose failover stands still is better
-    /// ended, and its identity free for the other machine.
+    /// Pings the watchdog only if the role stage has published a new status. If that stage hangs, systemd stops the
+    /// node, and the other machine can take the identity.
     fn look(&mut self) {
         let status = self.status.load_full();
         if Arc::ptr_eq(&status, &self.seen) {
             return;
         }
-        // Whether a watchdog is set or not: one that is not does not mind.
+        // The ping is harmless if no watchdog is configured.
         tell(&[NotifyState::Watchdog]);
         let line = line(&status);
         if line != self.said {
@@ -96,6 +94,6 @@ fn line(status: &NodeStatus) -> String {
 }
 
 fn tell(state: &[NotifyState<'_>]) {
-    // Without NOTIFY_SOCKET this does nothing. A manager that does not listen is not this node's trouble.
+    // Without NOTIFY_SOCKET this does nothing. A failure to notify does not affect the node.
     let _ = sd_notify::notify(false, state);
 }

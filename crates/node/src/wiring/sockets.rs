@@ -1,4 +1,4 @@
-//! The sockets of the node: bound early, so that a port in use is said before anything else happens.
+//! Binds the node's sockets before the stages start, so that a port in use is reported early.
 
 mod buffers;
 mod reachability;
@@ -35,13 +35,13 @@ pub struct Ports {
     pub gossip: UdpPort,
     pub tvu: UdpPort,
     pub serve_repair: UdpPort,
-    /// Our repair requests leave from here, their answers come here.
+    /// The socket that sends our repair requests and receives their responses.
     pub repair: UdpPort,
     pub tpu_vote: UdpPort,
     pub vote_sender: UdpPort,
     pub tpu_quic: UdpPort,
     pub tpu_forwards_quic: UdpPort,
-    /// Only where the chain runs Alpenglow.
+    /// The sockets for Alpenglow votes, or `None` under Tower BFT.
     pub ballots: Option<VotorPort>,
     client: UdpPort,
     echo: TcpListener,
@@ -49,7 +49,7 @@ pub struct Ports {
     stop: Arc<AtomicBool>,
 }
 
-/// Where the votes and certificates of other nodes come in, and of which nodes; and where ours go out.
+/// The sockets that receive and send Alpenglow votes and certificates, and the peers that may connect.
 pub struct VotorPort {
     pub port: UdpPort,
     client: UdpPort,
@@ -59,6 +59,7 @@ pub struct VotorPort {
 const IN_RANGE: usize = 8;
 
 impl Ports {
+    /// Binds the UDP sockets and the IP echo listener. Fails if too few ports are free.
     pub fn bind(config: &Config, is_alpenglow: bool) -> Result<Self, Failure> {
         let options = UdpOptions::big();
         let network = &config.network;
@@ -135,6 +136,7 @@ impl Ports {
         buffers::count_drops(sockets, views.clone(), self.stop.clone()).map_err(failed)
     }
 
+    /// Starts the QUIC servers of the TPU and TPU forwards ports.
     pub fn serve_quic(
         &self,
         handle: &Handle,
@@ -178,7 +180,7 @@ impl Ports {
             .collect()
     }
 
-    /// Takes connections of voters; of which ones, the stage behind says. `None` under Tower BFT.
+    /// Starts the QUIC server for the voters that the Votor stage admits. Returns `None` under Tower BFT.
     pub fn serve_votor(
         &self,
         handle: &Handle,
@@ -200,7 +202,7 @@ impl Ports {
         self.ballots.as_ref().map(serve).transpose()
     }
 
-    /// Sends to all voters at once. `None` under Tower BFT.
+    /// Starts the QUIC client that broadcasts to all voters. Returns `None` under Tower BFT.
     pub fn votor_sender(
         &self,
         handle: &Handle,
@@ -215,6 +217,7 @@ impl Ports {
         self.ballots.as_ref().map(sender).transpose()
     }
 
+    /// Starts the IP echo server on the gossip port.
     pub fn serve_echo(
         &self,
         handle: &Handle,
@@ -226,6 +229,7 @@ impl Ports {
             .map_err(|error| Failure::caused(Status::Failed, &error))
     }
 
+    /// Starts the QUIC client that sends transactions to other nodes' TPUs.
     pub fn quic_client(&self, handle: &Handle, tls: &TpuIdentity) -> Result<TpuSender, Failure> {
         let socket = self.client.socket().map_err(|error| Failure::caused(Status::Failed, &error))?;
         let (sender, _task) = TpuSender::spawn(handle, socket, tls, SenderOptions::usual(), Arc::default())
@@ -233,6 +237,7 @@ impl Ports {
         Ok(sender)
     }
 
+    /// Tells the receiver threads and the socket checks to stop.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
@@ -242,7 +247,7 @@ fn outlet<T: Send + 'static>(link: &Tx<T>) -> Outlet<T> {
     Outlet::over(ToStage(link.clone()))
 }
 
-/// A link of ours, as the sockets write to it.
+/// An adapter that lets a network receiver write to a stage's link.
 struct ToStage<T>(Tx<T>);
 
 impl<T: Send> Link<T> for ToStage<T> {

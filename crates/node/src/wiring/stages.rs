@@ -1,4 +1,4 @@
-//! Each stage with its links, its bell and what it is made of.
+//! Constructs each stage with its links and doorbell, and starts its thread.
 
 use {
     super::{
@@ -56,7 +56,6 @@ use {
     tandem_types::InstanceId,
 };
 
-/// What the stages are made of.
 pub(super) struct Parts<'a> {
     pub(super) config: &'a Config,
     pub(super) shared: Shared,
@@ -81,7 +80,7 @@ pub(super) struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    /// Each in its thread, from the wire inwards.
+    /// Starts each stage on its own thread, beginning with those nearest to the network.
     pub(super) fn start(
         self,
         quic: &QuicRuntimes,

@@ -1,5 +1,5 @@
-//! The bank that this node starts from: the last run's root, the newest snapshot's, or slot 0 of the genesis. What it says of the cluster (hard forks, and with them
-//! the shred version) counts, not the genesis.
+//! Loads the bank that the node starts from: the last run's root, the newest snapshot, or slot 0. The hard forks, and
+//! thus the shred version, come from that bank and not from the genesis.
 
 mod accounts;
 mod early_shreds;
@@ -29,9 +29,9 @@ use {
 };
 
 pub struct Start {
-    /// Frozen.
+    /// The frozen bank that replay starts from.
     pub root: Arc<Bank>,
-    /// If it comes from there.
+    /// The snapshot archives that `root` was loaded from, if any.
     pub archives: Option<Vouched>,
     pub shred_version: u16,
 }
@@ -203,7 +203,7 @@ fn fetch_again(in_pieces: &[PathBuf], fetch: impl FnOnce() -> Result<Vec<PathBuf
     fetched.inspect_err(|failure| tracing::warn!("there is no other: {failure}")).is_ok()
 }
 
-/// Prepares the first bank and the ledger for replay. A bank with another shred version than expected is refused.
+/// Prepares the first bank and the blockstore for replay. A bank with an unexpected shred version is refused.
 pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut Ledger) -> Result<Start, Failure> {
     let (First { bank: root, full, deletions }, archives) = loaded;
     let noted = match config.write_snapshots {
@@ -239,12 +239,12 @@ pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut
              snapshot, with --use-snapshot-archives-at-startup always",
         ));
     }
-    // A power cut takes more of the accounts than of the marks in the ledger, and some of the shreds between.
+    // After a power cut, the blockstore's root may be ahead of the accounts, with some shreds between them missing.
     ledger.replay_from(root.slot());
     Ok(Start { root, archives, shred_version })
 }
 
-/// Those of later slots than this, the newest first.
+/// Returns the local snapshots of slots above `than`, newest first.
 fn newer_archives(config: &Config, than: Option<Slot>) -> Result<VecDeque<Source>, Failure> {
     let Some(folder) = config.snapshots.as_ref().filter(|folder| folder.exists()) else { return Ok(VecDeque::new()) };
     let states = find_states(folder).map_err(|error| Failure::caused(Status::Failed, &error))?;
@@ -260,7 +260,7 @@ fn vouched(source: &Source) -> Option<Vouched> {
     Some(Vouched { full: name(&source.full)?, incremental: source.incremental.as_ref().and_then(name) })
 }
 
-/// A damaged archive costs nothing but what is newer in it: the node goes on from the next one, or from its last root, unless archives were asked for.
+/// Loads the newest usable snapshot. If all are damaged, it resumes from the last run's root `local`, if that is given.
 fn newer_bank(
     config: &Config,
     local: Option<Slot>,
@@ -296,7 +296,7 @@ fn newer_bank(
             match fault {
                 // The accounts could not be written: an older archive changes nothing about that.
                 Some(SnapshotError::Store(_)) | None => waiting.clear(),
-                // It may take minutes to find the same damage again.
+                // Skip snapshots that use the damaged archive, because finding the damage again may take minutes.
                 Some(fault) => waiting.retain(|other| {
                     let mut archives = iter::once(&other.full).chain(&other.incremental);
                     !archives.any(|archive| fault.archive() == Some(archive))

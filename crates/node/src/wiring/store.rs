@@ -1,4 +1,4 @@
-//! The promise store's place: a locked folder, or etcd.
+//! Opens the vote store's backend, which is a locked folder or etcd.
 
 use {
     super::{
@@ -36,16 +36,16 @@ pub enum Store {
     Etcd {
         kv: EtcdKv,
         mirror_agave_keys: bool,
-        /// Counts the identities that were watched: only the last one's watch is listened to.
+        /// The number of etcd watches started so far. Only the newest one's events are forwarded.
         watched: Arc<AtomicU64>,
     },
 }
 
-/// One transaction's patience; an operation's is `--etcd-write-timeout`.
+/// The timeout of one store transaction. `--etcd-write-timeout` limits a whole operation with its retries.
 pub const CALL_DEADLINE: Duration = Duration::from_millis(1_000);
 /// A start waits this long for etcd's first answer.
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
-/// One identity has a handful, and an audit entry for each of its last terms.
+/// The most keys read to find a file store's identity. It has a handful, plus an audit entry for each recent term.
 const KEYS_LOOKED_AT: u32 = 10_000;
 
 /// Opens and checks the store, so that a wrong certificate is reported now and not at the first vote. With
@@ -69,15 +69,15 @@ pub fn open(config: &Config, _runtime: &tokio::runtime::Runtime) -> Result<Store
     }
 }
 
-/// A folder is one identity's on one cluster. With another's promises in it, and none of ours, somebody has mixed up folders:
-/// to begin afresh would forget the votes that were cast.
+/// Fails if the file store holds only records of another identity or cluster. The operator has then mixed up folders,
+/// and starting empty would forget the votes already cast.
 fn check_is_ours(kv: &mut FileKv, keys: &Keys) -> Result<(), Failure> {
     let everything = Op::GetPrefix { prefix: String::new(), limit: KEYS_LOOKED_AT };
     let reply = kv
         .txn(&Txn { then: vec![everything], ..Txn::default() }, CALL_DEADLINE)
         .map_err(|error| Failure::caused(Status::Failed, &error))?;
     let found: Vec<&str> = reply.reads.iter().flatten().map(|entry| entry.key.as_str()).collect();
-    // Of our vote account under another identity: the claim takes its promises over.
+    // Records of our vote account under another identity count as ours, because the claim takes them over.
     let account = keys.account().map(|(_, name)| name);
     let is_ours = |key: &&str| key.starts_with(keys.prefix()) || account.as_deref() == Some(*key);
     let of_an_identity = found.iter().find(|key| key.ends_with("/owner")).or(found.first());
@@ -96,6 +96,7 @@ fn check_is_ours(kv: &mut FileKv, keys: &Keys) -> Result<(), Failure> {
 }
 
 impl Store {
+    /// Describes the vote store's location for the node's status.
     pub fn name(&self) -> String {
         match self {
             Store::File(folder) => format!("folder {}", folder.display()),
@@ -103,7 +104,7 @@ impl Store {
         }
     }
 
-    /// Calls `read` with the figures of each etcd member.
+    /// Calls `read` with the metrics of each etcd member.
     pub fn with_endpoints<T>(&self, read: impl FnOnce(&[EndpointFigures<'_>]) -> T) -> T {
         match self {
             Store::File(_) => read(&[]),
@@ -119,7 +120,7 @@ impl Store {
         (folder != absolute(&ledger.join("tower-store"))).then(|| folder.display().to_string())
     }
 
-    /// How the promise stage opens the store of an identity.
+    /// Returns the function with which the store stage opens an identity's vote store.
     pub fn opener(
         &self,
         config: &Config,
@@ -174,7 +175,7 @@ impl Store {
         })
     }
 
-    /// Where `validator failover` reads and writes. Nothing with a store that no other machine shares.
+    /// Returns the handle through which `validator failover` accesses etcd, or `None` with a file store.
     pub fn desk(&self, (genesis_hash, fork): (Hash, ChainFork), whose: Whose, config: &Config) -> Option<Desk> {
         match self {
             Store::File(_) => None,
@@ -185,7 +186,7 @@ impl Store {
         }
     }
 
-    /// Changes of owner and intent as they happen: hints that make a handover fast. The watch of another identity ends.
+    /// Watches the identity's owner and intent keys in etcd to speed up handovers. It replaces any earlier watch.
     pub fn watch(&self, genesis_hash: &Hash, identity: &Pubkey, role: Waits<RoleInput>) -> Result<(), Failure> {
         match self {
             Store::File(_) => Ok(()),

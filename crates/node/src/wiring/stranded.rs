@@ -57,7 +57,7 @@ impl Watch {
         Self { config, store, views, role, configured, lag, search_at, ask_at: Instant::now() }
     }
 
-    /// Starts the thread, which ends after the node's views are dropped.
+    /// Starts the thread, which ends after the node state is dropped.
     pub fn start(mut self) -> Result<(), Failure> {
         let run = move || {
             let started = Instant::now();
@@ -188,8 +188,8 @@ impl Watch {
     }
 }
 
-/// Returns true if a restart would undo `set-identity` to an unstaked key. The operator may have moved the identity to a
-/// validator that does not use our vote store, and both would then vote.
+/// Returns true if a restart would undo `set-identity` to an unstaked key. The operator may have moved the identity to
+/// a validator that does not use our vote store, and both would then vote.
 fn would_claim_unasked(role: ConfiguredRole, on_restart: OnRestart, is_owned_elsewhere: bool) -> bool {
     role == ConfiguredRole::Primary && on_restart == OnRestart::ByRole && !is_owned_elsewhere
 }

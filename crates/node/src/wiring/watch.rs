@@ -1,4 +1,4 @@
-//! From etcd's watch to the role stage's inbox.
+//! Forwards etcd's watch events to the role stage.
 
 use {
     crate::topology::RoleInput,
@@ -16,7 +16,7 @@ use {
     tandem_fence::{Keys, kv::WatchEvent},
 };
 
-/// One of the watches that followed each other.
+/// The generation of an etcd watch. A watch stops once a newer generation exists.
 #[derive(Clone)]
 pub struct Turn {
     number: u64,
@@ -24,6 +24,7 @@ pub struct Turn {
 }
 
 impl Turn {
+    /// Starts a new generation, which ends all earlier watches.
     pub fn next(last: &Arc<AtomicU64>) -> Self {
         Self { number: last.fetch_add(1, Relaxed) + 1, last: last.clone() }
     }
@@ -33,10 +34,11 @@ impl Turn {
     }
 }
 
+/// Starts the threads that forward changes of `keys` to the role stage until `turn` is superseded.
 pub fn spawn(kv: &EtcdKv, keys: &Keys, role: Waits<RoleInput>, turn: Turn) -> Result<(), Failure> {
     let watched = Arc::new(Watched::new(keys));
     if let Some(agave) = keys.agave() {
-        // An agave node takes the identity by this key alone. Our own claims are seen here too: one read too many each.
+        // agave takes the identity by writing only this key. Our claims write it too, which costs one extra read each.
         forward(kv.watch(&agave.instance), watched.clone(), role.clone(), turn.clone())?;
     }
     forward(kv.watch(keys.prefix()), watched, role, turn)

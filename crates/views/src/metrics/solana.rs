@@ -1,5 +1,5 @@
-//! The figures that solana-exporter (asymmetric-research, v3) reads through JSON-RPC, under its names and labels, so that dashboards and rules
-//! made for it show this node as they are. Of validators it is ours alone that has series of its own.
+//! Exports the metrics of solana-exporter (asymmetric-research, v3) under its names and labels, so that its dashboards
+//! and rules work unchanged. Only our own validator gets per-validator series.
 
 use {
     crate::{
@@ -13,7 +13,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Figures by the names that solana-exporter has for them.
+/// Returns the metrics that are compatible with solana-exporter.
 pub fn page(views: &Views, status: &NodeStatus) -> Page {
     let mut page = Page::new("solana");
     let chain = views.chain.load();
@@ -55,7 +55,7 @@ fn height(page: &mut Page, bank: &Bank) {
     }
 }
 
-/// As `getVoteAccounts` tells it.
+/// Adds the metrics of stake, last votes and delinquency, computed as in `getVoteAccounts`.
 fn votes(page: &mut Page, bank: &Bank, ours: Option<&Pubkey>) {
     let accounts = bank.vote_accounts();
     let is_delinquent = |last_vote: u64| last_vote <= bank.slot().saturating_sub(DELINQUENT_SLOT_DISTANCE);
@@ -120,5 +120,5 @@ fn sol(lamports: u64) -> f64 {
     lamports as f64 / 1_000_000_000.0
 }
 
-/// rpc-client-types/src/request.rs: DELINQUENT_VALIDATOR_SLOT_DISTANCE (v4.4.0).
+/// The lag that makes a validator delinquent (agave 4.4.0, rpc-client-types: DELINQUENT_VALIDATOR_SLOT_DISTANCE).
 const DELINQUENT_SLOT_DISTANCE: u64 = 128;

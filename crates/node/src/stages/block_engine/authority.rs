@@ -1,4 +1,4 @@
-//! Speaks for the identity in one session with an engine or BAM, as long as this machine has recent proof that it is the owner.
+//! Acts for the identity in one block engine or BAM session, while this machine has recent proof that it is the owner.
 
 use {
     crate::topology::Shared,

@@ -1,5 +1,4 @@
-//! What is published of the chain under either consensus: the tip, what is confirmed, what is final, the root. JSON-RPC, the health check and the other
-//! stages read it from here.
+//! Publishes the root and the processed, confirmed and finalized banks for JSON-RPC, health checks and other stages.
 
 use {
     crate::{
@@ -18,15 +17,15 @@ use {
     tandem_views::Views,
 };
 
-/// Of a block that it does not have it says nothing.
+/// The writer of the node's commitment levels under either consensus. It ignores blocks whose bank it does not hold.
 pub struct Publisher {
     views: Arc<Views>,
     stream: StreamTap,
-    /// From the root on.
+    /// The frozen banks from the root on.
     banks: HashMap<BlockKey, Arc<Bank>>,
-    /// The rooted chain down to what is finalized.
+    /// The rooted banks from the finalized one up to our root.
     chain: BTreeMap<Slot, Arc<Bank>>,
-    /// Listeners are woken when what is urgent is done.
+    /// Events for subscribers, which are held back until urgent work is done.
     news: Vec<ChainEvent>,
     /// Keeps the writes of blocks that are rooted here and not finalized yet. A node without the full JSON-RPC API has
     /// no watch and no pins.
@@ -35,7 +34,7 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// `root` is frozen.
+    /// Creates a publisher that starts at the frozen bank `root`.
     pub fn new(shared: &Shared, root: Arc<Bank>) -> Self {
         let (views, stream) = (shared.views.clone(), shared.stream.clone());
         let chain = BTreeMap::from([(root.slot(), root.clone())]);
@@ -46,29 +45,29 @@ impl Publisher {
         publisher
     }
 
-    /// It is frozen.
+    /// Adds a frozen bank, so that it can be published later.
     pub fn add(&mut self, bank: Arc<Bank>) {
         self.banks.insert(key_of(&bank), bank);
     }
 
-    /// Replay has dropped the block of this slot.
+    /// Forgets the bank of a slot that replay has purged.
     pub fn purge(&mut self, slot: Slot) {
         self.banks.retain(|key, _| key.slot != slot);
     }
 
-    /// Not below the root.
+    /// Returns the frozen bank of a block, or `None` if it is unknown or below the root.
     pub fn bank(&self, key: &BlockKey) -> Option<Arc<Bank>> {
         self.banks.get(key).cloned()
     }
 
-    /// What `processed` means.
+    /// Publishes the block at the commitment level `processed`.
     pub fn set_tip(&mut self, key: BlockKey) {
         let Some(bank) = self.bank(&key) else { return };
         self.publish(|view| view.processed = bank.clone());
         self.news.push(ChainEvent::Processed(bank));
     }
 
-    /// What `confirmed` means.
+    /// Publishes the block at the commitment level `confirmed`.
     pub fn confirm(&mut self, key: BlockKey) {
         let Some(bank) = self.bank(&key) else { return };
         self.publish(|view| view.confirmed = bank.clone());
@@ -76,7 +75,7 @@ impl Publisher {
         self.news.push(ChainEvent::Confirmed(bank));
     }
 
-    /// Our own, which `replay` is told of. `majority`: the cluster's.
+    /// Sets this node's root and sends it to replay. `majority` is the cluster's supermajority root, if known.
     pub fn set_root(
         &mut self,
         key: BlockKey,
@@ -84,7 +83,7 @@ impl Publisher {
         replay: &Owes<ReplayInput>,
     ) -> Result<(), Failure> {
         let Some(bank) = self.bank(&key) else { return Ok(()) };
-        // Before replay squashes the forks: the chain down to the last root, for finalization.
+        // Collect the ancestors down to the last root for `finalize`, before replay squashes them.
         let (mut ancestor, before) = (Some(bank), self.views.root.load(Relaxed));
         let mut roots = Vec::new();
         while let Some(bank) = ancestor.filter(|bank| !self.chain.contains_key(&bank.slot())) {
@@ -104,7 +103,7 @@ impl Publisher {
         Ok(())
     }
 
-    /// What `finalized` means: the cluster has rooted it, and so have we.
+    /// Publishes as `finalized` the newest of our roots that is at or below the cluster's root `majority`.
     pub fn finalize(&mut self, majority: Slot) {
         let Some((slot, bank)) = self.chain.range(..=majority).next_back().map(|(slot, bank)| (*slot, bank.clone()))
         else {
@@ -117,14 +116,14 @@ impl Publisher {
         self.chain = self.chain.split_off(&slot);
     }
 
-    /// Of all that has changed since the last time.
+    /// Sends subscribers the events that were queued since the last call.
     pub fn spread_news(&mut self) {
         for event in self.news.drain(..) {
             let _nobody_listens = self.views.events.send(event);
         }
     }
 
-    /// Keeps the order of the view: finalized, confirmed, processed never pass each other the wrong way round.
+    /// Applies `change` to the published banks, and keeps finalized <= confirmed <= processed.
     pub(in crate::stages) fn publish(&mut self, change: impl FnOnce(&mut ChainView)) {
         let chain = &self.views.chain;
         let mut view = (**chain.load()).clone();

@@ -1,15 +1,15 @@
-//! What stops a node without an error: its log should not leave the reason to be guessed, nor repeat it each second.
+//! Limits the rate of warnings about conditions that stall a node without an error.
 
 use {std::time::Duration, tandem_types::Tick};
 
 #[derive(Default)]
 pub struct Trouble {
-    /// When it is said next. `None`: there is none.
+    /// The time of the next warning, or `None` while the condition is absent.
     due: Option<Tick>,
 }
 
 impl Trouble {
-    /// Whether to say it now. To be asked again and again.
+    /// Returns whether the warning should be logged now. The caller polls this regularly.
     pub fn is_to_be_told(&mut self, now: Tick, all_is_well: bool) -> bool {
         if all_is_well {
             self.due = None;
@@ -24,7 +24,7 @@ impl Trouble {
     }
 }
 
-/// A node that starts knows others within a few seconds.
+/// The delay before the first warning. A starting node finds peers within a few seconds.
 const SAY_AFTER: Duration = Duration::from_secs(20);
 const SAY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 

@@ -7,7 +7,7 @@ use {
     tandem_types::Slot,
 };
 
-/// A chain of empty blocks, its history, and the stage that writes it.
+/// A test fixture with a chain of empty blocks and a folder for their transaction history.
 struct Case {
     world: World,
     folder: PathBuf,
@@ -26,12 +26,12 @@ impl Case {
         (Self { world, folder, tip }, stage, ledger)
     }
 
-    /// The next block, final at once.
+    /// Adds the next block and roots it.
     fn block(&mut self) {
         self.tip = self.world.add_rooted_block(&self.tip);
     }
 
-    /// What the next start finds.
+    /// Returns the slots that a restarted node would find in the history.
     fn kept(&self) -> Vec<Slot> {
         let writer = DiskWriter::open(&self.folder, self.tip.slot()).expect("it opens");
         writer.disk().slots(0..Slot::MAX, usize::MAX)
@@ -42,7 +42,7 @@ impl Case {
 fn a_disk_that_refuses_costs_nothing_but_time() {
     let (mut case, mut stage, _) = Case::new();
     settle(&mut stage);
-    // Somebody else's file where a folder has to be.
+    // Put a file where the writer expects a folder.
     let (blocks, away) = (case.folder.join("blocks"), case.folder.join("away"));
     fs::rename(&blocks, &away).expect("renamed");
     fs::write(&blocks, "").expect("written");

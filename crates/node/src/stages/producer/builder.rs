@@ -1,5 +1,5 @@
 //! The block builder hands the scheduler's batches to the workers, turns what they have committed into entries, and
-//! sends signed shreds to the shred stage. The lead shell decides when, and gives the signer (`port.rs`).
+//! sends signed shreds to the shred stage. The leader driver decides when, and supplies the signer.
 //!
 //! A transaction that a worker has committed to the bank must be recorded in the block. The builder therefore forbids
 //! further commits before it ends a block, and waits for the batches that have committed.
@@ -61,11 +61,11 @@ pub struct BlockBuilder {
     pub(super) out: ProducerOut,
     pub(super) pool: TransactionPool,
     pub(super) workers: Workers<Job, Done>,
-    /// These events about blocks wait for the lead shell.
+    /// The block events that are queued for the leader driver.
     pub news: Vec<Event>,
     /// A block may be built on these banks. Under Alpenglow they are the root's and those above it.
     pub(super) banks: BTreeMap<Slot, Arc<Bank>>,
-    /// Under Tower BFT, this is the bank that the voter has chosen, from which `pacer` hashes on.
+    /// The slot that Tower BFT's fork choice has reset to. `pacer` continues PoH from its bank.
     pub(super) tip: Option<Slot>,
     pub(super) pacer: Option<Pacer>,
     /// Holds our last block and the Merkle root of its last FEC set, because the blockstore may not have them yet.
@@ -79,7 +79,6 @@ pub struct BlockBuilder {
     unchecked_batches: VecDeque<VerifiedBatch>,
 }
 
-/// Holds the block in production.
 struct Open {
     making: BlockInProgress,
     target: Arc<Target>,
@@ -90,7 +89,7 @@ struct Open {
     timeline: Timeline,
     /// The block was started early, and `ParentReady` has not settled its parent yet.
     is_optimistic: bool,
-    /// Under Alpenglow, this holds the certificates for the footer.
+    /// The certificates for the block's footer, under Alpenglow.
     votes: Option<Box<Footer>>,
 }
 
@@ -148,7 +147,7 @@ impl BlockBuilder {
         }
     }
 
-    /// Keeps a transaction for this block or the next ones.
+    /// Adds a transaction to the pool, for this block or a later one.
     pub fn insert(&mut self, transaction: VerifiedTransaction) {
         if let Some(bank) = working_bank(self.open.as_ref(), &self.banks) {
             self.pool.insert(transaction, bank);
@@ -233,7 +232,7 @@ impl BlockBuilder {
         self.open =
             Some(Open { making, target, signer, begun_at: now, tips, bam, timeline, is_optimistic, votes: None });
         self.add_ticks(now, &ticks);
-        // Its header, or the ticks of the slots before it.
+        // Send the block's header, or the ticks of the skipped slots before it.
         self.cut(now)
     }
 
@@ -260,7 +259,7 @@ impl BlockBuilder {
         self.finish()
     }
 
-    /// Closes what was sent with a last set, so that receivers stop asking for more.
+    /// Ends the partly sent block with a last FEC set, so that receivers stop repairing it.
     pub(super) fn abort_block(&mut self, now: Tick) -> Result<(), Failure> {
         let Some(Open { making, signer, .. }) = &mut self.open else { return Ok(()) };
         let made = making.abort(&mut |set, root: &Hash| signer.sign_shred_root(set, root));
@@ -270,7 +269,7 @@ impl BlockBuilder {
     /// Gives up the block in production without signing more of it, and schedules its ordinary transactions again.
     pub(super) fn drop_block(&mut self, now: Tick) -> Result<(), Failure> {
         self.call_back(now);
-        // Its bank has to be gone when replay hears of it.
+        // The bank must be dropped before replay learns that the block is abandoned.
         let Some(Open { making, target, signer, tips, .. }) = self.open.take() else { return Ok(()) };
         self.end_bundles_after(making.bank(), signer.slot());
         self.shared.stream.dead(signer.slot(), Some(making.bank()), "its leader has given it up");

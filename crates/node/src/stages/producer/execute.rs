@@ -131,7 +131,7 @@ impl Job {
         let mut results = fates.into_iter().zip(costs);
         for (position, transactions, mut work) in members {
             let mut used = 0;
-            // All transactions of a unit have the same fate.
+            // All transactions of a unit have the same outcome.
             for ((fate, left), asked) in results.by_ref().take(transactions) {
                 completion.outcomes[position] = match fate {
                     Fate::Processed { cost } => {

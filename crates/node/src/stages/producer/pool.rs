@@ -1,4 +1,4 @@
-//! Holds the transactions and bundles that wait for a block, checks them on arrival, and describes them to the scheduler.
+//! Holds the transactions and bundles that wait for a block, checks them on arrival, and feeds the scheduler.
 
 mod admission;
 mod bam;
@@ -59,14 +59,12 @@ pub struct Work {
     pub is_prefetched: bool,
 }
 
-/// Holds a batch on its way to a worker.
 pub struct WorkBatch {
     pub id: BatchId,
     pub queue: Queue,
     pub units: Vec<Work>,
 }
 
-/// Says what became of a batch.
 pub struct Completion {
     pub id: BatchId,
     pub queue: Queue,
@@ -293,11 +291,11 @@ impl TransactionPool {
 
 /// A core copies into fresh memory about twice as fast, so a full chain takes a follower half of the slot.
 const COPIED_BYTES_PER_NS: u64 = 1;
-/// Only the best offers are read ahead, so that a flood of cheap ones cannot empty the read cache.
+/// The number of best-paying units whose accounts are prefetched. A flood of cheap ones must not empty the read cache.
 const PREFETCHED_UNITS_MAX: usize = 256;
-/// After a longer gap, the transactions of the older blocks are found out when they are scheduled or expire.
+/// The most new blocks searched for pooled transactions that have landed. Others are found when scheduled, or expire.
 const REPLAYED_BLOCKS_MAX: usize = 16;
 const BUSIEST_ACCOUNTS: usize = 5;
 const HEAVY_CHAINS_MAX: u64 = 4;
-/// This is a few milliseconds of work.
+/// The most cost units in one batch, which is a few milliseconds of work.
 const BATCH_COST_MAX: u64 = 2_000_000;

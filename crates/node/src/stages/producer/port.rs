@@ -1,4 +1,4 @@
-//! The builder as the lead shell's port.
+//! Implements the leader driver's I/O trait for the block builder.
 
 use {
     super::{
@@ -62,7 +62,7 @@ impl LeadPort for BlockBuilder {
         }
     }
 
-    /// Not a root from an old archive, of which no id is known.
+    /// Returns the frozen blocks from `first` to the end of its leader window, except a snapshot root without an id.
     fn frozen(&self, first: Slot) -> Vec<Block> {
         let window = first..=first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         self.banks.range(window).filter_map(|(slot, bank)| Some(Block { slot: *slot, id: bank.block_id()? })).collect()

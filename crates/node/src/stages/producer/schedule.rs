@@ -1,4 +1,4 @@
-//! Which slots are ours and how long they take, as a bank knows it.
+//! Reads our leader slots and their timing from a bank.
 
 use {
     tandem_bank::Bank,
@@ -6,7 +6,7 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
-/// Of the bank's own slot.
+/// Returns the PoH and timing parameters of the bank's slot.
 pub(super) fn params_of(bank: &Bank) -> BlockParams {
     BlockParams {
         ticks_per_slot: bank.ticks_per_slot(),
@@ -15,11 +15,11 @@ pub(super) fn params_of(bank: &Bank) -> BlockParams {
     }
 }
 
-/// The next run of `identity`, and the last slot before it that another identity leads.
+/// Returns the next range of slots that `identity` leads, and the last slot before it that has another leader.
 pub(super) fn leader_run(bank: &Bank, identity: Option<&Pubkey>, from: Slot) -> (Option<(Slot, Slot)>, Option<Slot>) {
     let mine = identity.and_then(|identity| next_leader_slots(bank, identity, from));
     let others_slot_before = mine.and_then(|(first, _)| {
-        // Only the parent counts, and only when it is within a leader window before.
+        // Search back no further than the parent, and than one leader window.
         (bank.slot().max(first.saturating_sub(NUM_CONSECUTIVE_LEADER_SLOTS + 1))..first)
             .rev()
             .find(|slot| bank.leader_at(*slot).is_some_and(|leader| Some(&leader.identity) != identity))
@@ -27,7 +27,7 @@ pub(super) fn leader_run(bank: &Bank, identity: Option<&Pubkey>, from: Slot) -> 
     (mine, others_slot_before)
 }
 
-/// The first run of slots from `from` on that `identity` leads, as far as `bank` knows the schedule: its own epoch and the next.
+/// Returns the first inclusive range of slots from `from` on that `identity` leads, within the schedules `bank` knows.
 pub(super) fn next_leader_slots(bank: &Bank, identity: &Pubkey, from: Slot) -> Option<(Slot, Slot)> {
     let schedule = bank.epoch_schedule();
     let first_epoch = schedule.get_epoch(from);

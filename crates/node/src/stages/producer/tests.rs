@@ -1,4 +1,4 @@
-//! Transactions and time for the tests under both consensuses.
+//! Helpers for the producer's tests under Alpenglow and Tower BFT.
 
 mod alpenglow;
 mod case;
@@ -18,7 +18,7 @@ use {
 };
 
 impl ProducerStage {
-    /// Steps until nothing is left to do at this moment, the workers' part included.
+    /// Steps the stage until it and its workers are idle.
     fn settle(&mut self, now: Tick) {
         while self.step(now).expect("no failure") == Progress::Busy || self.builder.workers.out() > 0 {
             std::thread::yield_now();
@@ -26,7 +26,7 @@ impl ProducerStage {
     }
 }
 
-/// What a follower makes of the shreds of the block that `made` is of, on slot 0.
+/// Asserts that replaying `shreds` on slot 0 gives the bank hash and block id of the produced bank `made`.
 fn assert_followed(world: &World, ledger: &mut Ledger, shreds: Vec<Shred>, made: &Bank) {
     world.root.forks().purge(made.slot());
     ledger.insert(shreds, Source::Turbine, wall_clock()).expect("a disk");
@@ -35,14 +35,14 @@ fn assert_followed(world: &World, ledger: &mut Ledger, shreds: Vec<Shred>, made:
 }
 
 impl World {
-    /// One step of the stage, after which its workers have something to do.
+    /// Sends transactions and steps the stage once, so that its workers have a batch in flight.
     fn occupy(&self, stage: &mut ProducerStage, now: Tick) {
         self.send_asking(1_000, ARRIVALS_PER_STEP as u32);
         stage.step(now).expect("no failure");
         assert!(stage.builder.workers.out() > 0);
     }
 
-    /// As the stage hands it on that checks what comes over the network.
+    /// Converts a transaction to the form in which the TPU stage passes it on.
     pub fn verified(&self, transaction: Transaction) -> VerifiedTransaction {
         let prepared = self.root.prepare(transaction.into(), Verify::Signatures).expect("a good transaction");
         let (transaction, message_hash) = (prepared.to_versioned_transaction(), *prepared.message_hash());
@@ -50,7 +50,7 @@ impl World {
         VerifiedTransaction { transaction, bytes, message_hash, is_vote: false }
     }
 
-    /// Transactions to the producer, each of which asks for the most units there are and uses next to none.
+    /// Sends the producer transactions that request the maximum of compute units and use almost none.
     pub fn send_greedy(&self, count: u32) {
         self.send_asking(1_400_000, count);
     }

@@ -1,4 +1,4 @@
-//! Promise, then sign, then send; and when the store or the term is gone, nothing (I5).
+//! Tests that a vote is recorded, then signed, then sent, and that nothing is sent once the store or term is lost (I5).
 
 mod votes;
 
@@ -27,7 +27,7 @@ use {
     tandem_witness::{RecordKind, read_log},
 };
 
-/// The stage of the only machine, its store, and everybody it speaks to. The next leader's vote port is its own.
+/// A fixture with the voting stage, its vote store and the readers of its links. It is also the next leader.
 struct Case {
     stage: VotePath,
     world: World,
@@ -46,7 +46,7 @@ const THIS: u8 = 1;
 const OTHER: u8 = 2;
 
 impl Case {
-    /// Open, and not the owner.
+    /// Creates a fixture whose vote store is open, but which does not own the identity.
     fn new() -> Self {
         Self::over(|kv, memory| Box::new(move |_| Ok((kv.open(THIS), Box::new(memory.clone()) as Box<dyn Keeper>))))
     }
@@ -75,7 +75,7 @@ impl Case {
         Self { stage, world, kv, memory, leader_port, voter, role, producer, gossip, tower, decided: 0 }
     }
 
-    /// The owner, and allowed to sign.
+    /// Creates a fixture that owns the identity and may sign.
     fn active() -> Self {
         Self::new().claim()
     }
@@ -115,7 +115,7 @@ impl Case {
         }
     }
 
-    /// What a voter decides whose votes are all recorded so far.
+    /// Returns a decision to vote for `slot` on top of the tower recorded so far.
     fn decision(&mut self, slot: Slot) -> Decision {
         self.decided += 1;
         Decision {
@@ -136,7 +136,7 @@ impl Case {
         self.tell(input(&decision));
     }
 
-    /// True: recorded. False: refused. Exactly one answer.
+    /// Asserts that the voter got exactly one answer, and returns whether the vote was recorded.
     fn answer(&self) -> bool {
         let Some(VoterInput::Answered { id, recorded }) = self.voter.pop() else { panic!("a decision is answered") };
         assert_eq!(id, VoteRequestId(self.decided));
@@ -144,7 +144,7 @@ impl Case {
         recorded
     }
 
-    /// The slots of the votes that left since the last look: the same to the leader, to gossip, and in the release log.
+    /// Returns the slots of the votes sent since the last call, and checks that the leader and gossip both got them.
     fn released(&self) -> Vec<Slot> {
         let gossip: Vec<Slot> = std::iter::from_fn(|| self.gossip.pop())
             .map(|command| match command {
@@ -174,7 +174,7 @@ fn a_recorded_vote_is_released_once() {
     assert!(case.answer());
     assert!(matches!(case.role_event(), RoleEvent::Recorded { slot: 1 }));
     assert_eq!((case.released(), case.logged()), (vec![1], 1));
-    // The same decision once more is no second vote.
+    // Repeating the decision sends no second vote.
     case.tell(input(&first));
     assert!(!case.answer());
     assert_eq!((case.released(), case.logged()), (vec![], 1));
@@ -182,7 +182,7 @@ fn a_recorded_vote_is_released_once() {
     case.decide(2);
     assert!(case.answer());
     assert_eq!((case.released(), case.logged(), case.world.count("votes_released")), (vec![2], 2, 2));
-    // Each says where its promise stands, so that the logs of several machines can be put in order.
+    // Each entry has its position in the vote store, so that the logs of several machines can be ordered.
     let log = read_log(&case.world.release_log()).expect("a log");
     let promises: Vec<_> = log.iter().map(|record| record.promise.expect("its place")).collect();
     let [first, second] = promises[..] else { panic!("two votes") };
@@ -194,7 +194,7 @@ fn a_recorded_vote_is_released_once() {
 fn of_two_decisions_that_contradict_each_other_the_later_is_refused() {
     let mut case = Case::active();
     let recorded = case.decision(1);
-    // Another tower that knows nothing of the vote before it: a voter that lost its memory.
+    // This tower lacks the previous vote, as if the voter had lost its state.
     let amnesiac = case.decision(2);
     let promise = case.world.writers.promise.waits();
     promise.send(input(&recorded)).expect("a reader");
@@ -211,7 +211,7 @@ fn a_fenced_record_ends_signing_before_the_role_stage_has_heard_of_it() {
     let _other = case.kv.claimed_by(OTHER);
     case.decide(1);
     assert!(!case.answer());
-    // The role stage has not run: what follows is refused without a look at the store.
+    // Even before the role stage runs, further requests are refused without a call to the store.
     let writes = case.kv.writes();
     case.decide(2);
     assert!(!case.answer());
@@ -262,7 +262,7 @@ fn a_quarantine_is_durable_before_anything_else_is_done_and_ends_by_a_persons_wo
     let (known, when) = kept(&case);
     assert!(when == When::Now && known.quarantine.is_some(), "{known:?}");
 
-    // An empty store is not what was seen, whoever says so; without its tower it may be taken, once the slot has passed.
+    // No override makes an empty store count as the old one. It may be used without the tower after the slot passes.
     let vouch = |case: &mut Case, vouch| {
         let (reply, answer) = std::sync::mpsc::channel();
         let reply = Box::new(move |done: Result<_, _>| reply.send(done.is_ok()).expect("the asker waits"));
@@ -301,7 +301,7 @@ fn a_lost_reply_is_resolved_and_the_vote_released_once() {
     let mut case = Case::active();
     let kv = case.kv.clone();
     case.kv.silent(Some(true));
-    // The write happened unheard; the look after it, before the retry, finds it.
+    // The write succeeds but its reply is lost. The read before the retry finds it.
     case.kv.before_next_write(move || {
         let kv = kv.clone();
         kv.clone().before_next_write(move || kv.silent(None));
@@ -364,7 +364,7 @@ fn released_means_no_promise_any_more() {
     assert!(case.released().is_empty());
 }
 
-/// A folder for a store, as the product opens it, and an identity that it is refused to.
+/// Returns a fixture with a real file vote store, which refuses to open for the identity `stranger`.
 fn folder_for_all_but(stranger: Pubkey) -> Case {
     Case::over(move |_, memory| {
         let folder = tempfile::tempdir().expect("a folder");
@@ -395,17 +395,17 @@ fn a_store_is_let_go_and_given_back_before_another_is_opened() {
         RoleEvent::StoreOpened { identity } => identity,
         event => panic!("{event:?}"),
     };
-    // The folder has one lock.
+    // The folder has one lock, which the first identity's store must give up.
     case.store(StoreCommand::Open { identity: other });
     assert_eq!(opened(&case), other);
     case.store(StoreCommand::Read { read: ReadId(2) });
     let RoleEvent::StoreRead { facts, .. } = case.role_event() else { panic!("the store was read") };
-    // The account's last owner, under whatever identity.
+    // The store reports the vote account's last owner, under any identity.
     assert!(facts.owner.is_some_and(|owner| owner.released), "whoever comes next need not ask a process that left");
     case.decide(1);
     assert!(!case.answer(), "nothing is signed under what was left");
 
-    // A refusal ends nothing, and the way back is open.
+    // A refusal does not stop the stage, and the previous store can be opened again.
     case.store(StoreCommand::Open { identity: stranger });
     let RoleEvent::StoreNotOpened { identity, kind, reason } = case.role_event() else { panic!("it is refused") };
     assert_eq!((identity, kind), (stranger, RefusedKind::WrongStore));

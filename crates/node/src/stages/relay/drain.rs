@@ -20,6 +20,7 @@ pub(super) struct Drain {
 }
 
 impl Drain {
+    /// Starts the drain period at `now`.
     pub fn new(now: Tick) -> Self {
         Self { started_at: now, active_at: now, received: 0 }
     }

@@ -15,7 +15,7 @@ pub struct Hello {
     pub genesis_hash: Hash,
     pub vote_account: Pubkey,
     pub instance: InstanceId,
-    /// This process reads frames with transactions and earnings. Version 0.2.0 would close the connection at a long one.
+    /// Whether the sender reads frames with transactions and earnings. Version 0.2.0 disconnects at a long frame.
     pub reads_long_frames: bool,
 }
 

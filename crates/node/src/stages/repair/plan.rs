@@ -1,15 +1,15 @@
-//! What to ask for, from what the ledger has.
+//! Decides which slots and shreds to repair, from the contents of the blockstore.
 //!
 //! ```text
 //!   root 10 -- 11 -- 12 .. 13 .. 14 .. 15 .. 16 -- 17      tip 19
 //!              |     |     '----- ahead -----'     '- its parent is missing: ask for 16 and for ancestors of 17
 //!              '-----'- connected; holes in them are asked for
 //! ```
-//! From the connected end the slots ahead are asked for many at a time, whether they exist or not; from the loose end their
-//! chain is asked for backwards. The two meet.
+//! Repair requests many slots past the connected chain at once, whether they exist or not. It also follows the
+//! ancestors of orphans backwards, until the two ends meet.
 //!
-//! A node that is sent nothing cannot know whether there is anything. So where all is quiet it asks what comes next, and ever farther ahead: whoever has a
-//! later block answers, and that one's ancestors follow.
+//! A node that receives no shreds cannot know whether later blocks exist, so it probes slots at growing distances. Any
+//! peer with such a block responds, and orphan requests then find its ancestors.
 
 use {
     std::{
@@ -20,7 +20,7 @@ use {
     tandem_types::Slot,
 };
 
-/// A slot the ledger has shreds of.
+/// The repair state of a slot for which the blockstore has shreds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Known {
     pub parent: Slot,
@@ -28,11 +28,12 @@ pub(super) struct Known {
     pub missing: Vec<u32>,
     pub last_known: bool,
     pub complete: bool,
-    /// Since its first shred came.
+    /// The time since the slot's first shred arrived.
     pub age: Duration,
 }
 
 impl Known {
+    /// Returns the state of a slot that needs no repair.
     pub fn complete(parent: Slot, age: Duration) -> Self {
         Self { parent, received: 0, missing: Vec::new(), last_known: true, complete: true, age }
     }
@@ -42,9 +43,9 @@ pub(super) struct Outlook<'a> {
     pub root: Slot,
     /// The slot the cluster has reached.
     pub tip: Slot,
-    /// How long nothing at it or up to it has come.
+    /// The time for which the cluster's tip has been ahead of the blockstore's shreds.
     pub behind_for: Duration,
-    /// How long nothing has come at all, though there is somebody to ask.
+    /// The time since the blockstore's highest slot changed, or zero if there is no peer to ask.
     pub quiet_for: Duration,
     pub wanted: &'a BTreeSet<Slot>,
 }
@@ -58,7 +59,7 @@ impl Outlook<'_> {
     }
 }
 
-/// `can_ask`: an answer could be verified.
+/// Returns the slots and shreds to repair. `can_ask` says whether a slot's shreds could be verified.
 pub(super) fn gaps(
     outlook: &Outlook<'_>,
     known: &BTreeMap<Slot, Known>,
@@ -67,7 +68,7 @@ pub(super) fn gaps(
     let root = outlook.root;
     let mut gaps: BTreeMap<Slot, SlotGap> = BTreeMap::new();
     let mut connected: BTreeSet<Slot> = BTreeSet::from([root]);
-    // The lowest slot that something hangs on and that is not here.
+    // The lowest missing slot that is the parent of a known slot.
     let mut lowest_missing: Option<Slot> = None;
     let mut is_loose = false;
     for (slot, state) in known {
@@ -77,7 +78,7 @@ pub(super) fn gaps(
         // Turbine may bring a child's first shred before its parent's.
         let is_settled = state.age >= ORPHAN_AFTER;
         is_loose |= is_settled && !connected.contains(slot);
-        // What hangs on a slot below the root can never become part of the chain.
+        // A slot whose parent is below the root can never join the chain.
         let hangs = state.parent > root && !known.contains_key(&state.parent);
         if hangs {
             lowest_missing = Some(lowest_missing.map_or(state.parent, |lowest| lowest.min(state.parent)));
@@ -100,14 +101,14 @@ pub(super) fn gaps(
     for slot in outlook.wanted.iter().filter(|slot| **slot > root && !known.contains_key(slot)) {
         gaps.insert(*slot, nothing_of(*slot));
     }
-    // Nor does a block that one leader hangs on ours far ahead say that what lies between is here.
+    // Ignore slots past the tip. One leader's far-ahead block on our chain does not prove the slots between skipped.
     let upto = if outlook.tip > root { outlook.tip } else { Slot::MAX };
     let end = connected.range(..=upto).next_back().copied().unwrap_or(root);
     let highest = newest_upto(known, outlook.tip).unwrap_or(root);
     let mut ahead_to = lowest_missing.filter(|_| is_loose);
     let is_waiting = outlook.tip > highest && outlook.behind_for >= TURBINE_TIME;
     if is_waiting || outlook.tip > highest.saturating_add(BEHIND_MIN) {
-        // Nothing arrives although the cluster goes on: the newest slot brings its own ancestors.
+        // The cluster advances but no shreds arrive. An orphan request for the tip also finds its ancestors.
         gaps.insert(outlook.tip, SlotGap { orphan: true, ..nothing_of(outlook.tip) });
         ahead_to = ahead_to.or(Some(outlook.tip));
     }
@@ -132,19 +133,19 @@ pub(super) fn gaps(
     plan
 }
 
-/// The newest slot that shreds came of, up to the cluster's tip: what a single leader signs for slots beyond it says nothing.
+/// Returns the highest slot with shreds up to the cluster's tip. One leader's shreds beyond the tip prove nothing.
 pub(super) fn newest_upto(known: &BTreeMap<Slot, Known>, tip: Slot) -> Option<Slot> {
     known.range(..=tip).next_back().map(|(slot, _)| *slot)
 }
 
-/// The slots of the next two leaders, then each twice as far ahead as the one before.
+/// Returns the slots to probe when no shreds arrive: the next two leader windows, then at doubling distances.
 fn feelers(from: Slot) -> impl Iterator<Item = Slot> {
     let far = (FEELERS_NEAR.ilog2() + 1..=FEELERS_FAR.ilog2()).map(|power| 1 << power);
     (1..=FEELERS_NEAR).chain(far).map(move |ahead| from.saturating_add(ahead))
 }
 
-/// Returns the slots whose turn it is, so that a short chain behind a run of skipped slots is found too.
-/// One page of slots goes round near `from`, and another as far as the feelers reach.
+/// Returns further slots to probe in rotation, so that a short chain behind a run of skipped slots is found too. One
+/// page of slots rotates near `from`, and another up to `FEELERS_FAR`.
 fn sweep(from: Slot, quiet_for: Duration) -> impl Iterator<Item = Slot> {
     let turn = (quiet_for.saturating_sub(QUIET_AFTER).as_millis() / SWEEP_PAGE_TIME.as_millis()) as u64;
     let pages = turn.checked_sub(1).map(|turn| [turn % SWEEP_NEAR_PAGES, turn % (FEELERS_FAR / SWEEP_PAGE)]);
@@ -157,23 +158,22 @@ fn nothing_of(slot: Slot) -> SlotGap {
 }
 
 const ORPHAN_AFTER: Duration = Duration::from_millis(200);
-/// So far ahead votes may be of what turbine is about to bring …
+/// The number of slots by which the cluster's votes may be ahead of our shreds before repair starts at once.
 const BEHIND_MIN: u64 = 4;
-/// … but whoever votes for a block has all of it, so it is not long in coming, if it comes: a node without stake gets nothing
-/// while those through whom it would come are not there.
+/// The time to wait for Turbine to deliver a block that others have voted for. An unstaked node gets no shreds while
+/// its parents in the tree are offline.
 const TURBINE_TIME: Duration = Duration::from_millis(200);
-/// More than the slots two absent leaders can leave empty, and no more than can be asked for in a tenth of a second.
+/// The most slots requested past the connected chain. It exceeds two skipped windows, and fits in 100 ms of requests.
 const AHEAD_MAX: u64 = 96;
-/// Holes asked for at a time, the lowest first. Peers answer some ten thousand a second; who asks for more is refused and has
-/// to ask again.
+/// The most missing shreds requested at once, lowest first. Peers serve about ten thousand a second and refuse more.
 pub(super) const HOLES_MAX: usize = 2_048;
 const GAPS_MAX: usize = 1_024;
-/// A cluster that goes on brings something sooner, though two leaders in a row are absent.
+/// The time without a new slot after which repair probes for later slots.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// A little longer than a slot of 200 ms.
 const EAGER_QUIET_AFTER: Duration = Duration::from_millis(250);
 const FEELERS_NEAR: u64 = 8;
-/// A quarter of an hour of slots, or more. Who was away for longer hears of the cluster in other ways, or begins from a snapshot.
+/// The furthest probe, in slots (about 15 minutes). A node further behind relies on gossip or on a new snapshot.
 const FEELERS_FAR: u64 = 4_096;
 const SWEEP_PAGE: u64 = 16;
 const SWEEP_PAGE_TIME: Duration = Duration::from_millis(500);
@@ -183,9 +183,9 @@ const SWEEP_NEAR_PAGES: u64 = 4;
 mod tests {
     use super::*;
 
-    /// `known`: slots as `slot<parent`, with `!` behind an incomplete one of 40 shreds whose shred 3 is missing, with `?` behind one
-    /// of which only shreds without the last came; `*` makes it a moment old. The plan: `slot`, with `^` for its ancestors,
-    /// with the missing shreds.
+    /// Asserts the repair plan. `known` lists `slot<parent`, with `!` if shred 3 of 40 is missing, `?` if the last
+    /// shred is unknown, and `*` if it has just arrived. `expected` marks orphan requests with `^`, and lists the
+    /// missing shreds in brackets.
     fn check(root: Slot, tip: Slot, known: &str, wanted: &[Slot], expected: &str) {
         let known = known
             .split_whitespace()
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn the_chain_is_followed_from_both_ends() {
         check(10, 17, "11<10 17<16", &[], "12? 13? 14? 15? 16? 17^");
-        // 13 says that 12 never was: nothing before it is asked for any more.
+        // The parent of 13 shows that 12 was skipped, so 12 is no longer requested.
         check(10, 17, "11<10 13<11! 17<16?", &[], "13[3] 14? 15? 16? 17?^");
     }
 
@@ -264,7 +264,7 @@ mod tests {
         check(10, 15, "300<10!", &[], "11? 12? 13? 14? 15?^ 300[3]");
     }
 
-    /// A joiner without stake, while whoever would send it the blocks is not there: nothing comes by itself, however little it is.
+    /// An unstaked node whose Turbine parents are offline gets no shreds, so it must repair even a small gap.
     #[test]
     fn the_last_few_slots_are_asked_for_when_turbine_does_not_bring_them() {
         let known = BTreeMap::from([(11, Known::complete(10, Duration::MAX))]);
@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(plan(11, 5_000), "", "the tip is here");
     }
 
-    /// An empty ledger in a cluster that stands still, or a node that nobody sends anything.
+    /// Covers an empty blockstore in a halted cluster, and a node that receives no shreds.
     #[test]
     fn where_all_is_quiet_it_is_asked_what_comes_next() {
         let plan = |known: &[Slot], tip, seconds| {

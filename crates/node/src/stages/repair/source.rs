@@ -56,11 +56,11 @@ pub(super) fn look_at(
         return Some(Known::complete(parent, age));
     }
     complete.remove(&slot);
-    // Of a dead block nothing more is wanted; another version of it is when the cluster has agreed on that one (`Dump`).
+    // A dead block needs no more shreds. Another version is repaired after the cluster confirms it (`Dump`).
     if ledger.is_dead(slot) {
         return Some(Known::complete(parent, age));
     }
-    // A block in the making here lacks nothing. One that an earlier life of this node left behind does, and is older.
+    // A block that we are producing needs no repair. An older one that a previous run left unfinished does.
     if ledger.is_own(slot) && age < OWN_BLOCK_AGE {
         return Some(Known::complete(parent, age));
     }

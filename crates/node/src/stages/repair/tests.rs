@@ -55,7 +55,7 @@ impl Node {
         self.world.set_peers([contact]);
     }
 
-    /// What the sockets hold goes into the links, as the receivers do it; then the stage runs.
+    /// Moves the sockets' packets into the links, as the receiver threads would, and steps the stage.
     fn step(&mut self, now: Tick) {
         let writers = &self.world.writers;
         for (port, link) in [(&self.client, &writers.repair_packets), (&self.server, &writers.serve_repair_packets)] {
@@ -72,7 +72,7 @@ impl Node {
         }
     }
 
-    /// What the shred stage would do with what was repaired.
+    /// Inserts the repaired shreds into the blockstore, as the shred stage would.
     fn keep(&mut self) {
         while let Some(ShredInput::Repaired(shred)) = self.shreds.pop() {
             self.ledger.insert(vec![shred], From::Repair, wall_clock()).expect("a disk");
@@ -110,7 +110,7 @@ fn a_late_node_gets_the_blocks_it_missed_from_another() {
     assert!(!lacks.world.shared.views.ledger.has_shreds(3), "what never was cannot be had");
 }
 
-/// A cluster that stands still sends nothing, and knows all the same.
+/// A halted cluster sends no shreds, but still serves its blocks by repair.
 #[test]
 fn a_node_that_hears_nothing_asks_what_there_is() {
     let (mut has, mut lacks) = (Node::new(leader()), Node::new(Keypair::new_from_array([51; 32])));
@@ -144,7 +144,7 @@ fn nothing_more_is_asked_for_of_a_dead_block() {
     lacks.knows(&has);
     lacks.ledger.insert(block.data[..20].to_vec(), From::Turbine, wall_clock()).expect("a disk");
     let mut now = Tick::from_millis(1_000);
-    // It has that one block: whatever it answers is about it.
+    // The serving node has only this block, so every response belongs to it.
     let mut answered = |lacks: &mut Node| {
         let before = has.world.count("repair_answers_sent");
         for _ in 0..100 {
@@ -160,12 +160,12 @@ fn nothing_more_is_asked_for_of_a_dead_block() {
     assert_eq!(answered(&mut lacks), 0);
 }
 
-/// One version of a block of Alpenglow, as far as repair looks at it: slot 1 on slot 0.
+/// Returns the shreds of an Alpenglow block for slot 1 on slot 0. Each `fill` gives a different version.
 fn version(node: &Node, fill: u8) -> Vec<Shred> {
     block_on(node, (0, node.world.root_id()), fill)
 }
 
-/// Of the slot after its parent's.
+/// Returns the shreds of an Alpenglow block in the slot after `parent_slot`.
 fn block_on(node: &Node, (parent_slot, parent): (Slot, BlockId), fill: u8) -> Vec<Shred> {
     let sign = |root: &Hash| -> Result<Signature, Infallible> { Ok(leader().sign_message(root.as_ref())) };
     let shredder =
@@ -228,7 +228,7 @@ fn a_block_that_was_agreed_on_says_which_parent_counts() {
     assert_eq!(versions.look(now, 0, 0, ledger), [], "it is about to take its place");
 }
 
-/// Its rules may have begun that this version lacks: the node must not stand still with its identity claimed.
+/// The cluster may use rules that this version lacks, and the node must not stall while it holds the identity.
 #[test]
 fn a_block_that_the_cluster_agreed_on_and_that_stays_dead_here_is_told_once_it_was_tried_enough() {
     let mut node = Node::new(leader());

@@ -1,7 +1,7 @@
-//! Which version of a slot the cluster agreed on, where the ledger has another one: that is fetched by its id.
+//! Tracks which version of each slot the cluster certified, and has it fetched by id if the blockstore has another.
 //!
-//! A leader who makes two blocks for its slot sends some nodes the one and some the other. Whoever got the wrong one could execute nothing that the
-//! others build on theirs, and would stand still for as long as it keeps it.
+//! A leader that makes duplicate blocks sends different versions to different nodes. A node that keeps the wrong one
+//! cannot replay the descendants of the right one, and stalls.
 
 use {
     crate::topology::Disagreed,
@@ -12,7 +12,7 @@ use {
     tandem_votor::Block,
 };
 
-/// Above the root.
+/// The certified block version of each slot above the root.
 #[derive(Default)]
 pub(super) struct Versions(BTreeMap<Slot, Agreed>);
 
@@ -20,40 +20,41 @@ struct Agreed {
     id: BlockId,
     why: Why,
     since: Tick,
-    /// Once the ledger has all of it: what it is built on.
+    /// The block's parent, once the block is complete in the blockstore.
     parent: Option<Block>,
-    /// How often it came by its id.
+    /// The number of times that the block was fetched by its id.
     fetched: u32,
 }
 
-/// There may be certificates for two blocks of a slot. Only one of them can become final.
+/// The strength of the evidence for a block. Two blocks of a slot can be certified, but only one can be finalized.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Why {
     Certified,
-    /// What is built on it is agreed on. Of old blocks nobody says more than that: a node that catches up hears of the newest only.
+    /// A descendant is certified. A node that catches up sees no certificates for the older blocks themselves.
     BuiltOn,
     /// The block or a descendant has a finalization certificate.
     Final,
 }
 
-/// How a block that was agreed on stands with the ledger.
+/// The state of a certified block in the blockstore.
 pub(super) enum Standing {
     Here {
         parent: Block,
     },
-    /// It may still come.
+    /// The block is incomplete, and its shreds may still arrive.
     Underway,
-    /// There is another one in its place, or a mixture of both.
+    /// The blockstore has another version of the slot, or a mixture of versions.
     Other,
 }
 
 impl Versions {
+    /// Records evidence for a block. It replaces another version of the slot only if its evidence is stronger.
     pub fn agree(&mut self, now: Tick, block: Block, why: Why) {
         let new = || Agreed { id: block.id, why, since: now, parent: None, fetched: 0 };
         let known = self.0.entry(block.slot).or_insert_with(new);
         if known.id == block.id {
             if why == Why::Final && known.why != Why::Final {
-                // The next look passes this on to the parent. Replay gets time to execute the block under a waiver.
+                // The next poll passes this on to the parent. Replay gets time to execute the block under a waiver.
                 (known.parent, known.fetched) = (None, known.fetched.min(FETCHES_ENOUGH));
             }
             known.why = known.why.max(why);
@@ -77,7 +78,7 @@ impl Versions {
         self.0.iter().rfind(|(_, agreed)| agreed.why == Why::Final).map_or(0, |(slot, _)| *slot)
     }
 
-    /// What is to be fetched by its id. `replayed`: the newest slot that was executed.
+    /// Returns the blocks to fetch by id. `replayed` is the newest replayed slot.
     pub fn look(&mut self, now: Tick, root: Slot, replayed: Slot, ledger: &LedgerReader) -> Vec<Block> {
         self.0 = self.0.split_off(&root.saturating_add(1));
         let is_open = |(_, agreed): &(&Slot, &Agreed)| agreed.parent.is_none();
@@ -106,7 +107,7 @@ impl Versions {
         }
         lacking.extend(self.0.keys().filter(|slot| self.is_wrongly_dead(**slot, root, ledger)));
         let fetchable = lacking.into_iter().filter_map(|slot| Some((slot, self.0.get(&slot)?)));
-        // One that came has yet to take its place.
+        // A block that was just fetched needs time to replace the stored version.
         let is_due = |agreed: &Agreed| agreed.fetched == 0 || now.since(agreed.since) >= TURBINE_AND_REPAIR;
         fetchable
             .filter(|(_, agreed)| agreed.fetched < FETCHES_MAX && is_due(agreed))
@@ -114,7 +115,8 @@ impl Versions {
             .collect()
     }
 
-    /// A block that others have built on, and that is dead here though it was fetched. What is only certified may still be given up for another one.
+    /// Returns a block that the cluster has built on or finalized, and that is still dead here after being refetched. A
+    /// block that is only certified does not count, because the cluster may still abandon it.
     pub fn disagreed(&self, now: Tick, root: Slot, ledger: &LedgerReader) -> Option<Disagreed> {
         let is_settled = |agreed: &Agreed| agreed.why > Why::Certified && agreed.fetched >= FETCHES_ENOUGH;
         let mut settled = self.0.iter().filter(|(_, agreed)| is_settled(agreed));
@@ -136,7 +138,8 @@ impl Versions {
         blocks.find(|block| self.is_wrongly_dead(block.slot, root, ledger))
     }
 
-    /// The cluster found it valid. Here it may have been executed on another version of its parent, in this life of the node or in an earlier one.
+    /// Returns whether a certified block is dead although its correct parent is replayed. It may have been executed on
+    /// another version of the parent, in this run or an earlier one.
     fn is_wrongly_dead(&self, slot: Slot, root: Slot, ledger: &LedgerReader) -> bool {
         let Some(parent) = self.0.get(&slot).and_then(|agreed| agreed.parent) else { return false };
         let is_right = || self.0.get(&parent.slot).is_some_and(|agreed| agreed.parent.is_some());
@@ -144,7 +147,7 @@ impl Versions {
         ledger.is_dead(slot) && (parent.slot <= root || is_right() && is_executed())
     }
 
-    /// It was fetched. True: it is to take the other's place. Not if the cluster agreed on another one meanwhile.
+    /// Counts a completed fetch. Returns whether the block is still the cluster's version and should replace ours.
     pub fn came(&mut self, now: Tick, Block { slot, id }: Block) -> bool {
         let Some(agreed) = self.0.get_mut(&slot).filter(|agreed| agreed.id == id) else { return false };
         (agreed.fetched, agreed.since, agreed.parent) = (agreed.fetched + 1, now, None);
@@ -162,7 +165,7 @@ impl Versions {
 
 pub(super) fn standing(ledger: &LedgerReader, block: Block, replayed: Slot, is_late: bool) -> Standing {
     let Some(tree) = block_tree(ledger, block.slot) else {
-        // While a node catches up much is late. This is what it would execute next.
+        // Many blocks are late during a catch-up, so only the next one to replay counts.
         let is_next = || {
             let parent = ledger.slot_meta(block.slot).and_then(|meta| meta.parent);
             parent.is_some_and(|parent| parent <= replayed)
@@ -173,13 +176,13 @@ pub(super) fn standing(ledger: &LedgerReader, block: Block, replayed: Slot, is_l
     if tree.id() == block.id { Standing::Here { parent: Block { slot, id } } } else { Standing::Other }
 }
 
-/// Shreds that are missing are here a second later. Where they are not, those that are here may be of another version than those that others have.
+/// The time for Turbine and repair to complete a block. After it, the stored shreds may be of another version.
 pub(super) const TURBINE_AND_REPAIR: Duration = Duration::from_secs(2);
 /// A finalized block of which no shred has come is fetched by its id once replay is this near to it.
 const UNSEEN_AHEAD_MAX: u64 = 64;
-/// Its id fixes every byte of a block, and its parent. So what replay has found dead twice stays dead.
+/// The fetches after which a dead block counts as invalid here. Its id fixes its bytes and parent, so more cannot help.
 const FETCHES_ENOUGH: u32 = 2;
-/// As often as replay fetches a block under Tower BFT that does not give what the cluster confirmed.
+/// The most fetches of one block. Replay has the same limit for dumping and repairing a slot under Tower BFT.
 const FETCHES_MAX: u32 = 10;
-/// At a time: each reads a shred, and hashes the roots of all sets.
+/// The most blocks checked in one poll. Each check reads a shred and hashes the Merkle roots of all FEC sets.
 const LOOKS_MAX: usize = 64;

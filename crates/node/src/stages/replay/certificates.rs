@@ -1,4 +1,4 @@
-//! How far a cluster of Alpenglow is. Who has no stake is sent no votes there, but each block's footer proves which one is final.
+//! Learns an Alpenglow cluster's progress from the certificates in block footers, since unstaked nodes get no votes.
 
 use {
     super::ReplayStage,
@@ -19,7 +19,7 @@ use {
 };
 
 impl ReplayStage {
-    /// A block has come in whole. It is not executed yet: while this node catches up, what it executes says nothing of where the others are.
+    /// Verifies a complete block's finalization certificate before replay, so that a lagging node learns the tip.
     pub(super) fn hear_certificate(&self, progress: &tandem_ledger::Progress) {
         let views = &self.shared.views;
         let Some((_, root)) = self.frozen.first_key_value().filter(|(_, root)| root.is_alpenglow()) else { return };
@@ -38,7 +38,7 @@ impl ReplayStage {
                 let votes: Vec<(Pubkey, BlockKey)> =
                     voters.into_iter().map(|vote_account| (vote_account, key)).collect();
                 views.saw_votes(self.shared.clock.now(), root, &votes);
-                // The next block brings a newer one.
+                // The certificate may be dropped, because the next block brings a newer one.
                 self.out.certificates.offer(VotorInput::Certificates(proofs(&said)));
             }
             Err(error) => {
@@ -71,8 +71,8 @@ impl ReplayStage {
         self.finalized.get(&slot).copied()
     }
 
-    /// A block of Alpenglow is frozen: our leader may build on it. And it has our votes of eight slots before, or a twin's that were sooner with the
-    /// leader of that slot.
+    /// Offers a frozen Alpenglow bank to the producer as a parent, and checks whether it rewards a vote of our account
+    /// that a twin cast eight slots earlier.
     pub(super) fn tell_frozen_votes(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
         if !bank.is_alpenglow() {
             return Ok(());
@@ -86,7 +86,7 @@ impl ReplayStage {
         self.out.producer.answer(ProducerInput::Frozen(bank.clone()))
     }
 
-    /// While we own the identity, a vote of our account that this process did not cast is a twin's.
+    /// Reports a twin's vote for `slot` to the role stage, if this node owns the identity.
     fn tell_twin(&self, slot: Slot) {
         if self.shared.views.speaker.is_owner() {
             self.out.role.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
@@ -102,7 +102,7 @@ fn finalization_in(ledger: &LedgerReader, progress: &tandem_ledger::Progress) ->
     Footer::find(&end.first()?.bytes)?.finalized
 }
 
-/// What the voter learns from it, once it was checked.
+/// Converts a footer's verified finalization into certificates for Votor.
 fn proofs(said: &Finalized) -> Vec<Certificate<AggregateSignature>> {
     let Finalized { slot, block, votes, notarized } = said;
     let proof = |proves, votes: &Aggregate| {

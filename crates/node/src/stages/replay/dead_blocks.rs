@@ -44,7 +44,7 @@ impl ReplayStage {
             self.note_boundary(&bank);
             self.adopt_activations(slot, said);
         }
-        // A block that was dropped in the meantime is nobody's concern.
+        // A block that was dropped in the meantime is not reported.
         if self.machine.is_unfinished(slot) {
             tracing::warn!(slot, reason, "block is dead");
             self.shared.views.counters.add("blocks_dead", 1);

@@ -1,4 +1,4 @@
-//! Blocks of our own: executed while they were made, so that only their end is told here.
+//! Takes over our own blocks from the producer, which has already executed them.
 
 use {
     super::{ReplayStage, tell_arrived},
@@ -32,7 +32,7 @@ impl ReplayStage {
         self.handle(Event::Failed { slot, reason: "given up by our producer".into() });
     }
 
-    /// The bank of a block that is given up was known here only by the place that it took, which another version may want.
+    /// Purges the state of an abandoned block of ours, unless another version of the slot is in use.
     fn make_room(&self, slot: Slot) {
         if !self.roots.is_writing(slot) && !self.frozen.contains_key(&slot) && !self.building.contains_key(&slot) {
             self.forks.purge(slot);

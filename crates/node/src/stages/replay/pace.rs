@@ -1,4 +1,4 @@
-//! Once a second the replay stage prefers the tip's fork, and logs its progress while it catches up.
+//! Makes replay prefer the tip's fork once a second, and logs its progress while it catches up.
 
 use {
     super::ReplayStage,

@@ -1,6 +1,6 @@
-//! The root moves on: other forks end and whoever has to know is told, then the root stage writes its accounts, and then they leave the memory.
+//! Advances the root: prunes other forks, notifies readers, has the root stage write the accounts, and then frees them.
 //!
-//! One root is written at a time, and the next is the newest that was named meanwhile.
+//! One root is written at a time, and the next is the newest that was requested meanwhile.
 
 use {
     super::{
@@ -18,7 +18,7 @@ use {
 
 #[derive(Default)]
 pub(super) struct Roots {
-    /// The newest that was named, until it is being written.
+    /// The newest requested root whose write has not begun.
     wanted: Option<BlockKey>,
     writing: Option<Writing>,
 }
@@ -26,9 +26,9 @@ pub(super) struct Roots {
 struct Writing {
     bank: Arc<Bank>,
     snapshot: Option<Due>,
-    /// The root stage has it.
+    /// Whether the root has been sent to the root stage.
     is_out: bool,
-    /// The disk had no room for it: it stays in memory, with everything since, and is tried again.
+    /// Whether the write failed on a full disk. The root and all later blocks stay in memory until a retry succeeds.
     is_stuck: bool,
 }
 
@@ -43,20 +43,20 @@ impl Roots {
         })
     }
 
-    /// Whether the block of this slot is rooted, and its accounts are still among those of the forks.
+    /// Returns whether `slot` is the root that is being written, or one of its ancestors still in memory.
     pub fn is_writing(&self, slot: Slot) -> bool {
         self.writing.as_ref().is_some_and(|writing| line_of(&writing.bank).any(|bank| bank.slot() == slot))
     }
 }
 
 impl ReplayStage {
-    /// A frozen block was made the root: what does not descend from it goes.
+    /// Makes a frozen block the next root, which prunes the forks that do not descend from it.
     pub(super) fn take_root(&mut self, key: BlockKey) -> Result<(), Failure> {
         self.roots.wanted = Some(key);
         self.write_next_root()
     }
 
-    /// The root stage's answer.
+    /// Handles the root stage's result. A full disk leads to a retry, and any other error stops the node.
     pub(super) fn take_written(&mut self, written: Result<(), StoreError>) -> Result<(), Failure> {
         let writing = self.roots.writing.take().expect("invariant: only what was ordered is answered");
         let root = writing.bank.slot();
@@ -84,7 +84,7 @@ impl ReplayStage {
         self.write_next_root()
     }
 
-    /// Gives the root stage what it does not have: a new root, or one for which there was no room.
+    /// Sends the pending root to the root stage, for the first time or as a retry after a full disk.
     pub(super) fn order_root(&mut self) -> Result<(), Failure> {
         let Some(writing) = self.roots.writing.as_mut().filter(|writing| !writing.is_out) else { return Ok(()) };
         writing.is_out = true;
@@ -99,7 +99,7 @@ impl ReplayStage {
             return Ok(());
         };
         let is_writing = self.shared.views.is_writing_snapshot.load(Relaxed);
-        // A snapshot is of a block while that is the root, if only on the way to another.
+        // A snapshot is taken while its block is the root, so that block becomes an intermediate root.
         let due = self.snapshots.and_then(|intervals| intervals.due_on(&bank, old_root, is_writing));
         let (bank, snapshot) = due.map_or((bank, None), |(on_the_way, due)| (on_the_way, Some(due)));
         self.roots.wanted = Some(key).filter(|key| key.slot > bank.slot());
@@ -109,7 +109,7 @@ impl ReplayStage {
         self.order_root()
     }
 
-    /// Their banks must not be used any more, whatever is still to be done about them.
+    /// Drops the banks that do not descend from `root` at once, even if effects for them are still queued.
     fn leave_other_forks(&mut self, root: &Bank) {
         self.forks.keep_line_of(root, |slot| {
             self.frozen.remove(&slot);
@@ -119,7 +119,7 @@ impl ReplayStage {
         self.handle(Event::Root(root.slot()));
     }
 
-    /// Before the accounts are written: what the next start finds in them, it does not replay.
+    /// Reports new roots to the history and blockstore before the accounts are written, as a restart then skips them.
     fn tell_rooted(&self, old_root: Slot, root: &Arc<Bank>) -> Result<(), Failure> {
         let mut banks: Vec<_> = line_of(root).take_while(|bank| bank.slot() > old_root).collect();
         banks.reverse();
@@ -132,10 +132,10 @@ impl ReplayStage {
     }
 }
 
-/// From a bank down to the last root that is written.
+/// Iterates over `bank` and its ancestors, down to the last written root.
 fn line_of(bank: &Arc<Bank>) -> impl Iterator<Item = Arc<Bank>> + use<> {
     std::iter::successors(Some(bank.clone()), |bank| bank.parent())
 }
 
-/// Slots by which the root may be ahead of the one that is being written.
+/// The most slots by which the requested root may be ahead of the one being written before replay pauses.
 pub(super) const UNWRITTEN_MAX: Slot = 64;

@@ -1,5 +1,5 @@
-//! Rules that the chain has, or is about to have, and this version lacks. They are told as long as they wait; where they would begin, the node ends,
-//! and gives its identity back: a block executed by other rules has another bank hash, and a vote for it is a vote for a fork of one.
+//! Handles feature gates whose rules this version lacks. The node warns while they are pending. At their activation it
+//! releases its identity and exits, because it would compute other bank hashes and vote for a fork of its own.
 
 use {
     super::{ReplayStage, gates::Outlook},
@@ -16,7 +16,7 @@ use {
 
 #[derive(Default)]
 pub(super) struct Rules {
-    /// Why nothing is executed any more.
+    /// The reason why replay has stopped for good, if it has.
     pub(super) parted: Option<String>,
     /// The last block that began an epoch while unknown gates were pending, if its bank hash is in doubt.
     boundary: Option<(Slot, UnknownActivations)>,
@@ -25,7 +25,7 @@ pub(super) struct Rules {
 }
 
 impl ReplayStage {
-    /// False: `slot` must not be executed here, and the node is about to end.
+    /// Returns whether this version has the rules to execute `slot`. If not, replay stops and the node exits.
     pub(super) fn follows(&mut self, parent: &Bank, slot: Slot) -> bool {
         match parent.beyond_us_at(slot) {
             None => true,
@@ -58,14 +58,15 @@ impl ReplayStage {
         self.rules.boundary.as_ref().filter(|(boundary, _)| *boundary == slot)?.1.explain(wanted)
     }
 
-    /// What failed before the newest version of any block came may have failed for another reason: its parent was not the right one.
+    /// Stops replay for a certified block that stays dead. An earlier failure may be due to a wrong parent, so only one
+    /// since the last replacement of a block counts, unless this was the last fetch.
     pub(super) fn take_disagreed(&mut self, Disagreed { block, is_last }: Disagreed) {
         if self.dead.is_beyond_waiver(block.slot) || is_last {
             self.disagree(block.slot, block.id);
         }
     }
 
-    /// The cluster agreed on a block, and what comes out here is another one, or none, whatever is fetched.
+    /// Stops replay with a diagnosis, because our result for a slot differs from the cluster's even after refetching.
     pub(super) fn disagree(&mut self, slot: Slot, wanted: impl Display) {
         self.shared.probe.gave_up(slot, &wanted);
         let views = self.shared.views.clone();
@@ -99,14 +100,14 @@ impl ReplayStage {
         ));
     }
 
-    /// What was asked of us and is not done yet stays undone, so that the ledger tells the next version nothing wrong.
+    /// Stops replay and drops its queued effects, so that no wrong mark in the blockstore misleads an upgraded version.
     pub(super) fn part(&mut self, reason: String) {
         self.todo.clear();
         self.rules.parted.get_or_insert(reason);
         self.rules.next_look = Tick::ZERO;
     }
 
-    /// Until the node ends. It is said again, because the link may be full.
+    /// Asks the role stage to exit, once a second because its link may be full. Returns the time of the next request.
     pub(super) fn say_parted(&mut self, now: Tick, reason: String) -> Tick {
         while self.inbox.pop().is_some() {}
         if now >= self.rules.next_look {
@@ -116,7 +117,7 @@ impl ReplayStage {
         self.rules.next_look
     }
 
-    /// Each gate is told once: when it appears on chain, an epoch ahead or less.
+    /// Checks periodically for unsupported feature gates, and logs each once when it appears on chain.
     pub(super) fn look_ahead(&mut self, now: Tick) {
         if now < self.rules.next_look {
             return;

@@ -1,5 +1,5 @@
-//! Which roots are written down as snapshots: those that every node of the cluster writes (solana-runtime-4.4.0/src/snapshot_controller.rs:
-//! handle_new_roots), so that whoever joins can hold one node's against another's.
+//! Chooses the roots to snapshot. All nodes choose the same ones, so that a joining node can compare their hashes
+//! (solana-runtime-4.4.0/src/snapshot_controller.rs: handle_new_roots).
 
 use {
     crate::topology::SnapshotOrder,
@@ -13,11 +13,11 @@ use {
     tandem_views::Views,
 };
 
-/// In blocks, counted from the genesis.
+/// The snapshot intervals, in block height.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Intervals {
     pub full: NonZeroU64,
-    /// `None`: only full ones.
+    /// The interval of incremental snapshots, or `None` to write only full ones.
     pub incremental: Option<NonZeroU64>,
 }
 
@@ -28,7 +28,7 @@ pub enum Due {
 }
 
 impl Intervals {
-    /// What the block of this height is written as.
+    /// Returns the kind of snapshot that is due at this block height, if any.
     pub fn due_at(self, block_height: u64) -> Option<Due> {
         if block_height.is_multiple_of(self.full.get()) {
             return Some(Due::Full);
@@ -36,8 +36,8 @@ impl Intervals {
         self.incremental.filter(|every| block_height.is_multiple_of(every.get())).map(|_| Due::Incremental)
     }
 
-    /// The newest of the blocks after `root` up to `tip` that is to be written. An increment is left out while the writer has another one: the next
-    /// one says the same and more.
+    /// Returns the newest bank after `root` and up to `tip` that is due for a snapshot. Incremental snapshots are
+    /// skipped while the writer is busy, because the next one includes their content.
     pub fn due_on(self, tip: &Arc<Bank>, root: Slot, is_writing: bool) -> Option<(Arc<Bank>, Due)> {
         let mut next = Some(tip.clone());
         while let Some(bank) = next.filter(|bank| bank.slot() > root) {
@@ -52,7 +52,7 @@ impl Intervals {
     }
 }
 
-/// Right after `root` has become it.
+/// Requests a snapshot from the snapshot stage. It must be called right after `root` has become the root.
 pub fn order(views: &Views, out: &Drops<SnapshotOrder>, root: &Arc<Bank>, due: Due) {
     if out.offer(SnapshotOrder { root: RootView::of(root), due }) {
         views.is_writing_snapshot.store(true, Relaxed);

@@ -1,5 +1,5 @@
-//! Whether the vote account's votes count: said before the epoch in which they would not, on both machines of a pair. Whoever votes for nothing sees nothing
-//! else of it: his votes go out as always.
+//! Warns on both machines of a pair before an epoch in which the vote account's Alpenglow votes would not count.
+//! Nothing else would show it, because the votes are sent as usual.
 
 use {
     super::ReplayStage,
@@ -57,7 +57,8 @@ fn report(root: &Bank, vote_account: &Pubkey) -> StandingReport {
     }
 }
 
-/// Why, and what helps. Where stakes were taken already nobody knows why any more, and nothing helps: what the `next` taking would find is what counts.
+/// Returns why the votes do not count, and a remedy. Past epoch stakes record no cause and cannot change, so this uses
+/// what the `next` computation of stakes would find.
 fn explain(next: &Standing, vote_account: &Pubkey) -> (String, String) {
     let sol = |lamports: u64| lamports as f64 / 1e9;
     match next.obstacle {
@@ -92,7 +93,7 @@ fn explain(next: &Standing, vote_account: &Pubkey) -> (String, String) {
     }
 }
 
-/// Agave knows these alone.
+/// Converts the cause to agave's admission ticket error, or returns `None` if agave has no equivalent.
 fn as_agave_says(obstacle: Uncounted) -> Option<TicketFailure> {
     match obstacle {
         Uncounted::NoStake => Some(TicketFailure::VoteAccountNotFound),

@@ -26,7 +26,7 @@ use {
     tandem_wire::vote_tx,
 };
 
-/// A ledger to fill, and what the stage says to others.
+/// A fixture with a blockstore to fill, and the readers of the replay stage's output links.
 struct Case {
     world: World,
     ledger: Ledger,
@@ -38,7 +38,7 @@ struct Case {
     orders: Rx<SnapshotOrder>,
     roots: RefCell<RootStage>,
     snapshots: Option<Intervals>,
-    /// Under Alpenglow the stage reports each frozen bank to the voter and the producer, and fails without a reader.
+    /// The readers of the links to Votor and the producer, without which the stage fails under Alpenglow.
     _alpenglow_readers: (Rx<VotorInput>, Rx<ProducerInput>),
 }
 
@@ -72,11 +72,11 @@ impl Case {
         self.ledger.insert(block.data.clone(), Source::Turbine, wall_clock()).expect("a disk");
     }
 
-    /// Into the ledger: each slot's block on the one before, the first on slot 0. Returns the block ids.
+    /// Inserts a chain of blocks on slot 0 into the blockstore, and returns their block ids.
     fn insert_line(&mut self, slots: &[Slot]) -> Vec<BlockId> {
         let (mut parent, mut ids) = (self.world.root.clone(), vec![self.world.root_id()]);
         for slot in slots {
-            // The hash chain goes on where the block before ended.
+            // PoH continues from the end of the previous block.
             let entries = self.world.entries(&parent, *slot);
             let block = self.world.shred(*slot, parent.slot(), ids[ids.len() - 1], &entries, true);
             self.insert(&block);
@@ -100,7 +100,7 @@ impl Case {
         )
     }
 
-    /// Starts on the ledger as it is and runs until all is done.
+    /// Starts the stage on the current blockstore, and steps it until it is idle.
     fn run(&mut self) -> ReplayStage {
         let mut stage = self.start();
         settle(&mut stage);
@@ -187,7 +187,7 @@ fn a_block_marked_dead_in_the_ledger_is_not_executed_whatever_it_holds() {
     let one = case.world.block(1);
     case.insert(&one);
     case.ledger.mark_dead(1).expect("a disk");
-    // At a start, and with the next word of the slot.
+    // The dead mark is checked at start-up and with each progress message.
     let mut stage = case.run();
     let progress = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
     case.tell(&mut stage, ReplayInput::Progress(progress));
@@ -227,7 +227,7 @@ fn our_own_block_comes_frozen_and_only_if_it_was_begun() {
     case.tell(&mut stage, frozen(&bank));
     assert!(case.vote.is_empty(), "nobody said that this block is ours");
     case.tell(&mut stage, ReplayInput::OwnBegun { slot: 1, parent: 0 });
-    // Our shreds come back through the ledger, and are not executed.
+    // Our shreds come back through the blockstore, and are not executed.
     let block = case.world.block(1);
     case.insert(&block);
     let progress = tandem_ledger::Progress { slot: 1, parent: 0, components: 1, complete: Some(31) };
@@ -238,7 +238,7 @@ fn our_own_block_comes_frozen_and_only_if_it_was_begun() {
     assert!(case.vote.is_empty(), "once");
 }
 
-/// Another machine with our identity may have made one.
+/// Another machine with our identity may have produced a block for the same slot.
 #[test]
 fn a_block_of_ours_that_was_given_up_leaves_room_for_the_one_the_cluster_has() {
     let mut case = Case::new();
@@ -315,7 +315,7 @@ fn a_vote_of_ours_in_a_block_that_this_process_did_not_release_is_told_while_it_
     };
     for (is_owner, is_ours) in [(true, false), (true, true), (false, false)] {
         let mut case = Case::new();
-        // As a node does at its start.
+        // A node sets this at start-up.
         case.world.root.forks().record_transactions(true);
         let vote = vote(&case.world);
         if is_owner {
@@ -324,7 +324,7 @@ fn a_vote_of_ours_in_a_block_that_this_process_did_not_release_is_told_while_it_
         if is_ours {
             case.world.shared.views.own_tower_votes.releases(0, vote.signatures[0]);
         }
-        // The block holds it whether it comes to anything or not.
+        // The block contains the vote whether it succeeds or fails.
         let mut entries = vec![Entry::after(&case.world.root.last_blockhash(), 1, vec![vote])];
         entries.extend(create_ticks(case.world.entries(&case.world.root, 1).len() as u64, 0, entries[0].hash));
         let block = case.world.shred(1, 0, case.world.root_id(), &entries, true);

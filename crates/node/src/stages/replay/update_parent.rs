@@ -1,4 +1,4 @@
-//! Restarts the replay of a block on its new parent when the ledger finds an UpdateParent marker (SIMD-0337).
+//! Restarts the replay of a block on its new parent when the blockstore finds an UpdateParent marker (SIMD-0337).
 
 use {
     super::ReplayStage,

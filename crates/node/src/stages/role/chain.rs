@@ -1,4 +1,4 @@
-//! Where this node stands in the chain: the facts, for `tandem_role::joining` and the role machine to judge.
+//! Collects the facts about the chain that the role machine needs, such as whether this node has caught up.
 
 use {
     super::{CAUGHT_UP_SLOTS_MAX, supermajority::Supermajority},
@@ -18,18 +18,18 @@ use {
 
 pub struct ChainWatch {
     joining: Joining,
-    /// What everybody begins with. What was said before it does not count.
+    /// The slot of the cluster restart, or 0. Votes up to this slot are ignored.
     first: Slot,
     awaited: Option<Supermajority>,
     last: Option<ChainStatus>,
     last_at: Tick,
 }
 
-/// The machine hears at least this often, changed or not: its deadlines may hang on it.
+/// The interval at which an unchanged status is repeated, because the role machine's deadlines may depend on it.
 const REPEAT_EVERY: Duration = Duration::from_millis(500);
 
 impl ChainWatch {
-    /// `replay_until`: what the ledger held at the start.
+    /// Creates the watch. `replay_until` is the slot that the blockstore had reached at start-up.
     pub fn new(cluster: Cluster, replay_until: Slot) -> Self {
         let start = Start { cluster, replay_until, near_slots_max: CAUGHT_UP_SLOTS_MAX };
         let restarted = match cluster {
@@ -45,7 +45,7 @@ impl ChainWatch {
         }
     }
 
-    /// `None` while nothing has changed.
+    /// Returns the chain's status for the role machine, or `None` if it is unchanged and was returned recently.
     pub fn look(
         &mut self,
         now: Tick,
@@ -68,7 +68,7 @@ impl ChainWatch {
             cluster_tip: others.max(own),
             others_heard: others > 0,
             newest_shred: views.ledger.highest_slot().unwrap_or_default(),
-            // Whoever waits for the same restart answers no questions, and cannot have gone on.
+            // Peers that wait for the same restart serve no repair requests, and cannot be ahead.
             others_asked: awaits_others || views.others_asked.load(Relaxed),
             has_certificate: views.has_certificate.load(Relaxed),
             under_alpenglow: bank.is_alpenglow(),
@@ -78,7 +78,7 @@ impl ChainWatch {
         let judgement = self.joining.look(now, &sight);
         let candidate = candidate(shared, vault, None);
         let is_own = |slot: &Slot| bank.leader_at(*slot).map(|leader| leader.identity) == candidate.node_at_tip;
-        // There are few yet.
+        // This scan is cheap, because it runs only when the cluster begins.
         let own_block = || views.ledger.slots_from(self.first).filter(is_own).last();
         let status = ChainStatus {
             own_block: judgement.begins.then(own_block).flatten(),
@@ -119,20 +119,20 @@ impl ChainWatch {
     }
 }
 
-/// The bank hash of a slot: as it was replayed here, or as the chain remembers it, for what was before this node's start from a snapshot.
+/// Returns the bank hash of `slot` from the blockstore, or from the SlotHashes sysvar if it predates our snapshot.
 pub fn hash_of(views: &Views, bank: &Bank, slot: Slot) -> Option<Hash> {
     views.ledger.bank_hash(slot).or_else(|| bank.slot_hash(slot))
 }
 
-/// A key that is about to be given to this node.
+/// The identity that a `set-identity` request, real or planned, would give this node.
 #[derive(Clone, Copy)]
 pub enum Brought<'a> {
     Key(&'a Keypair),
-    /// It is not here yet.
+    /// The public key of a keypair that is not on this node yet.
     Name(&'a Pubkey),
 }
 
-/// What the chain says of this node's vote account.
+/// Returns the vote account's identity on chain, and whether this node could sign its votes given the key `with`.
 pub fn candidate(shared: &Shared, vault: &Vault, with: Option<Brought<'_>>) -> Candidate {
     let views = &shared.views;
     let chain = views.chain.load();
@@ -190,13 +190,13 @@ fn may_vote(
     };
     let fits = |brought| match brought {
         Brought::Key(key) => BlsSecretKey::derive(key).is_some_and(|secret| secret.public_key() == counted),
-        // The BLS key is the voter's in most accounts.
+        // Most vote accounts derive their BLS key from the authorized voter.
         Brought::Name(_) => is_voter(brought),
     };
     with.is_some_and(fits) || vault.holds_bls_key(&counted)
 }
 
-/// Whether the vote account has a third of the stake: without it nothing can be confirmed or rooted.
+/// Returns whether the vote account holds at least the fraction `part / of` of the epoch's stake.
 fn holds_share(bank: &Bank, account: &Pubkey, part: u128, of: u128) -> bool {
     bank.epoch_stakes(bank.epoch()).is_some_and(|stakes| {
         u128::from(stakes.vote_account_stake(account)) * of >= u128::from(stakes.total_stake()) * part

@@ -1,5 +1,5 @@
-//! The threads that call the store for the role shell. Heartbeats, probes and presence records have threads of their
-//! own, so that a slow call of one kind does not delay the others.
+//! The threads that call etcd for the role driver. Heartbeats, probes and presence records have threads of their own,
+//! so that a slow call of one kind does not delay the others.
 
 use {
     super::wires::Wires,
@@ -14,17 +14,17 @@ use {
     tandem_types::{InstanceId, Pubkey},
 };
 
-/// What it takes to share an identity's store with other machines.
+/// The etcd client, keys and settings for sharing one identity's vote store with other machines.
 pub struct Met {
     pub kv: EtcdKv,
     pub keys: Keys,
     pub instance: InstanceId,
     pub host: String,
-    /// `--failover auto`.
+    /// The settings of `--failover auto`, if it is on.
     pub config: Option<AutoConfig>,
 }
 
-/// Makes ready for another identity: its watch, its hints. Nothing with a store that no other machine shares.
+/// A callback that switches the etcd watch to another identity. It returns `None` with a file vote store.
 pub type Meet = Box<dyn FnMut(Pubkey) -> Result<Option<Met>, Failure> + Send>;
 
 /// The queues of the threads. Dropping them ends the threads.
@@ -38,7 +38,7 @@ pub(super) struct Errands {
 const BEAT_THREADS: usize = 6;
 
 impl Errands {
-    /// `vote_keys` are the keys that also name the record of the vote account's votes.
+    /// Starts the threads. `vote_keys` also includes the etcd key of the vote account's vote history.
     fn start(met: &Met, vote_keys: &Keys, role: &Waits<RoleInput>) -> io::Result<Self> {
         let spawn =
             |name: &str, kv: &EtcdKv, keys: &Keys, threads: usize, capacity: usize| -> io::Result<Sender<Errand>> {
@@ -64,7 +64,7 @@ impl Errands {
         })
     }
 
-    /// Queues an errand. Returns false if its queue is full and it was dropped.
+    /// Queues a background request. Returns false if its queue is full and it was dropped.
     pub(super) fn offer(&self, errand: Errand) -> bool {
         let queue = match errand {
             Errand::Beat { .. } => &self.beats,

@@ -1,4 +1,4 @@
-//! How long a takeover took, phase by phase, on this machine's own clock.
+//! Times the phases of a takeover on this machine's clock.
 
 use {
     std::{collections::BTreeMap, time::Instant},
@@ -16,6 +16,7 @@ pub struct Stopwatch {
 }
 
 impl Stopwatch {
+    /// Starts timing a takeover, and discards earlier measurements.
     pub fn begin(&mut self) {
         let now = Instant::now();
         self.started = Some((now, unix_nanos()));
@@ -24,6 +25,7 @@ impl Stopwatch {
         self.claimed_unix_nanos = None;
     }
 
+    /// Records the wall-clock time at which the identity was claimed.
     pub fn claimed(&mut self) {
         self.claimed_unix_nanos = Some(unix_nanos());
     }
@@ -33,7 +35,7 @@ impl Stopwatch {
         self.claimed_unix_nanos.is_some()
     }
 
-    /// Ends a phase. A takeover that began by itself begins with its first phase.
+    /// Records the end of a takeover phase. For an automatic takeover, the first call starts the stopwatch.
     pub fn mark(&mut self, phase: &str) {
         if self.started.is_none() {
             self.begin();
@@ -44,11 +46,12 @@ impl Stopwatch {
         }
     }
 
+    /// Resets the stopwatch.
     pub fn forget(&mut self) {
         *self = Self::default();
     }
 
-    /// What the machine said of the takeover, with the times of this watch.
+    /// Combines the role machine's report of a takeover with the measured times.
     pub fn report(&self, report: &tandem_role::event::HandoverReport, identity: Pubkey) -> HandoverReport {
         let (ms, requested_unix_nanos) = match self.started {
             Some((started, unix_nanos)) => (millis(started.elapsed()), unix_nanos),

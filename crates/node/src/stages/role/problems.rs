@@ -1,4 +1,4 @@
-//! Raises and clears the problems that concern failover, and tells the role shell how fit this machine is.
+//! Raises and clears the problems that concern failover, and tells the role driver how fit this machine is.
 
 use {
     super::{

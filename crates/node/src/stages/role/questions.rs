@@ -1,4 +1,4 @@
-//! Questions of `validator failover` that only this stage can answer.
+//! Handles the requests of `validator failover` that only the role stage can answer.
 
 use {
     super::{
@@ -11,7 +11,7 @@ use {
 };
 
 impl RoleStage {
-    /// Whoever asked may have gone when the answer comes.
+    /// Answers a request of `validator failover`. The reply is dropped if the client has disconnected.
     pub(super) fn question(&self, question: Question) -> Result<(), Failure> {
         let machine = self.shell.machine();
         match question {

@@ -1,4 +1,4 @@
-//! What the node says of itself: published many times a second, and whenever somebody is answered.
+//! Publishes the node's status, ten times a second and before each reply to an admin request.
 
 use {
     super::{
@@ -93,7 +93,7 @@ impl RoleStage {
 }
 
 impl RoleStage {
-    /// What the shell has to say of the last step.
+    /// Handles the transitions, replies and exit requests that the role driver queued in the last step.
     pub(super) fn tell(&mut self, now: Tick) -> Result<(), Failure> {
         for news in std::mem::take(&mut self.wires.news) {
             match news {
@@ -138,7 +138,7 @@ impl RoleStage {
         if self.wires.replies.is_empty() {
             self.wires.stopwatch.forget();
         }
-        // Whoever reads the status after the answer finds what the answer says.
+        // Publish first, so that a client that reads the status after the reply sees the same state.
         self.publish_status(now);
         match answer {
             Ok(report) => return self.confirm(now, report, reply),
@@ -148,12 +148,12 @@ impl RoleStage {
         Ok(())
     }
 
-    /// What readers of the status want to know of the past.
+    /// Records a role transition for the status fields `last_handover` and `last_step_down`.
     fn note(&mut self, transition: Transition) {
         let term = transition.term.map(|term| term.0);
         match (transition.from, transition.to) {
             (_, RoleState::Active) => self.became_active(),
-            // A takeover that nobody waits for starts its own count.
+            // No request is pending, so a later automatic takeover must start its own timing.
             (_, RoleState::Standby) if self.wires.replies.is_empty() => self.wires.stopwatch.forget(),
             (RoleState::Active | RoleState::HaltLead | RoleState::HaltVote, RoleState::Locked) => {
                 let step_down = StepDownReport { term, why: transition.why, locked_unix_nanos: unix_nanos() };
@@ -173,7 +173,7 @@ impl RoleStage {
         }
     }
 
-    /// Also after a takeover that nobody asked for over the socket: a primary that reclaimed.
+    /// Stores the report of the last takeover, including an automatic one such as a primary's reclaim.
     fn became_active(&mut self) {
         let identity = self.wires.vault.node().pubkey();
         let takeover = self.shell.machine().last_takeover();
@@ -195,7 +195,7 @@ impl RoleStage {
 /// The usual cure when a claim is given back because a newer vote has appeared.
 const COPY_AGAIN: &str = "agave can vote once more after its set-identity has returned: if you are switching from \
     agave, copy its vote history or tower file again and repeat this command";
-/// A twin that stands by is silent between its attempts to claim; one that was stopped must not look alive for long.
+/// The time for which the status shows a twin. It covers a twin's silence between claims, but lets a stopped one fade.
 const TWIN_SHOWN: Duration = Duration::from_secs(600);
 /// Replay this close to the cluster's tip counts as caught up, for roles and for health.
 pub const CAUGHT_UP_SLOTS_MAX: u64 = 8;

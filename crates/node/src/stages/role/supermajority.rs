@@ -1,4 +1,4 @@
-//! In a restart of the cluster nobody votes or makes a block before most of the stake is there: whoever began alone would build a fork.
+//! Implements `--wait-for-supermajority`. A node that voted or led alone after a cluster restart would build a fork.
 
 use {
     crate::topology::Shared,
@@ -8,7 +8,7 @@ use {
 };
 
 pub struct Supermajority {
-    /// The block that all begin with.
+    /// The slot at which the cluster restarts.
     slot: Slot,
     is_here: bool,
     next_look: Tick,
@@ -16,12 +16,12 @@ pub struct Supermajority {
 }
 
 impl Supermajority {
-    /// All begin after this slot.
+    /// Starts waiting for a cluster that restarts at `slot`.
     pub fn at(slot: Slot) -> Self {
         Self { slot, is_here: false, next_look: Tick::ZERO, next_word: Tick::ZERO }
     }
 
-    /// Once it was there it is not waited for again.
+    /// Returns whether the node must still wait for 80 % of the stake to appear in gossip. Once false, it stays false.
     pub fn is_awaited(&mut self, now: Tick, shared: &Shared) -> bool {
         if self.is_here || now < self.next_look {
             return !self.is_here;
@@ -52,11 +52,11 @@ impl Supermajority {
     }
 }
 
-/// Whose node is in gossip, with shreds of our version.
+/// The stake whose nodes are in gossip with our shred version, and the stake that is missing.
 struct Census {
     here: u128,
     all: u128,
-    /// The most stake first.
+    /// The stake and identity of each absent node, largest first.
     missing: Vec<(u64, Pubkey)>,
 }
 
@@ -84,7 +84,7 @@ impl Census {
     }
 }
 
-/// Agave's (solana-core 4.4.0 validator.rs: WAIT_FOR_SUPERMAJORITY_THRESHOLD_PERCENT).
+/// The stake to wait for (solana-core 4.4.0 validator.rs: WAIT_FOR_SUPERMAJORITY_THRESHOLD_PERCENT).
 const SUPERMAJORITY_PERCENT: u8 = 80;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const SAY_EVERY: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! The role stage over links with nobody behind them.
+//! Tests the role stage without the other stages.
 
 mod dead_runs;
 mod requests;

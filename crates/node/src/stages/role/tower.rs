@@ -1,4 +1,4 @@
-//! From what is stored, or from what is on chain, to what the voter adopts.
+//! Builds the tower that a new owner adopts, from the vote store or from the vote account on chain.
 
 use {
     solana_account::ReadableAccount,
@@ -9,6 +9,7 @@ use {
     tandem_vote::{Adopted, LastVote, Lockout, TowerState, VoteTime},
 };
 
+/// Converts a tower from the vote store for the voter. `bank` must descend from `root`.
 pub fn adopted(stored: &StoredTower, bank: &Bank, root: Slot) -> Adopted {
     let tower = state_of(stored.tower());
     let rooted = rooted(&tower, bank, root);
@@ -25,8 +26,8 @@ pub fn adopted(stored: &StoredTower, bank: &Bank, root: Slot) -> Adopted {
     }
 }
 
-/// The vote account's own tower: for an identity that has voted before it had a store. `hash_of` gives the bank hash of a
-/// replayed slot.
+/// Returns the vote account's on-chain tower, for an identity that voted before it had a vote store. `hash_of` gives
+/// the bank hash of a replayed slot.
 pub fn from_chain(
     bank: &Bank,
     root: Slot,
@@ -59,8 +60,7 @@ fn state_of(tower: &Tower) -> TowerState {
     TowerState { votes, root: tower.root }
 }
 
-/// Which of the tower's slots are our root or ancestors of it. The bank descends from the root, so those of its slot history
-/// that are not above the root are.
+/// Returns the tower's slots that are our root or its ancestors, by the SlotHistory of `bank`, a descendant of `root`.
 fn rooted(tower: &TowerState, bank: &Bank, root: Slot) -> Vec<Slot> {
     let history = bank
         .account(&solana_slot_history::sysvar::id())

@@ -1,4 +1,4 @@
-//! The role shell's port: links to the other stages, the banks, gossip and TLS, the clients that wait for an answer.
+//! The role driver's I/O: links to the other stages, the banks, gossip, TLS and waiting admin clients.
 
 use {
     super::{
@@ -47,7 +47,7 @@ pub struct Wires {
     pub shared: Shared,
     pub out: RoleOut,
     pub vault: Arc<Vault>,
-    /// For the thread that goes on errands.
+    /// The link on which background requests to etcd return their results.
     pub(super) heard: Waits<RoleInput>,
     exit: ExitLatch,
     tls: TpuIdentity,
@@ -57,15 +57,14 @@ pub struct Wires {
     pub stopwatch: Stopwatch,
     pub replies: BTreeMap<RequestId, Reply>,
     pub exits: Vec<oneshot::Sender<()>>,
-    /// To be told when the shell is done with what it was given: by then its state is what is told of it.
+    /// Outputs that are held until the driver returns, so that the status published with them is current.
     pub news: Vec<News>,
-    /// What was last seen of a second process, and when.
+    /// The latest evidence of another process that uses our identity, and when it was seen.
     pub twin: Option<(String, Tick)>,
     pub last_handover: Option<HandoverReport>,
     pub last_step_down: Option<StepDownReport>,
 }
 
-/// What the wires start with.
 pub struct Setup {
     pub vault: Arc<Vault>,
     pub heard: Waits<RoleInput>,
@@ -77,22 +76,22 @@ pub struct Setup {
 pub enum News {
     Transition(Transition),
     Answer(RequestId, Result<tandem_role::event::HandoverReport, Refused>),
-    /// The node is to end: after whatever was answered before, or nobody would hear it.
+    /// The node must exit. This is queued behind earlier replies, so that clients still receive them.
     End(ExitStatus, String),
 }
 
 impl Wires {
-    /// A machine that stands by under a name that another one uses takes that one's packets: the cluster sends to one of them. The identity itself is
-    /// asked for in the store.
+    /// Returns an error if another node gossips under the standby identity `name`, because one of the two would lose
+    /// its packets. The staked identity is exempt, since the vote store decides who owns it.
     pub fn lives_elsewhere(&self, name: &Pubkey) -> Option<AdminError> {
         let views = &self.shared.views;
         let candidate = chain::candidate(&self.shared, &self.vault, None);
         let is_contested = [candidate.vote_account_node, candidate.node_at_tip].contains(&Some(*name));
-        // Before the account is known, the identity is taken for any other name.
+        // Until the vote account is known, `name` might be the staked identity.
         if candidate.vote_account_node.is_none() || is_contested || *name == **views.identity.load() {
             return None;
         }
-        // It may be this node's own, of a moment ago.
+        // The contact may be this node's own from a moment ago.
         let own = views.contact.load().socket(SocketTag::Gossip);
         let elsewhere = views.peer(name)?.socket(SocketTag::Gossip).filter(|address| Some(*address) != own)?;
         Some(AdminError {
@@ -104,6 +103,7 @@ impl Wires {
         })
     }
 
+    /// Creates the role stage's I/O, without starting the background threads.
     pub fn new(shared: Shared, out: RoleOut, exit: ExitLatch, setup: Setup) -> Self {
         let Setup { vault, heard, tls, store_name, meet } = setup;
         Self {
@@ -126,7 +126,7 @@ impl Wires {
         }
     }
 
-    /// Whoever asked for the end hears of it first.
+    /// Replies to the clients that requested an exit, and then asks the node to exit.
     pub fn request_end(&mut self, status: ExitStatus, reason: &str) {
         for exit in self.exits.drain(..) {
             // The client may have gone.
@@ -135,7 +135,7 @@ impl Wires {
         self.exit.request(Failure::new(status, reason));
     }
 
-    /// Gossip shows this node as `pubkey`, started now.
+    /// Announces this node in gossip as `pubkey`, with a fresh start time.
     fn show(&self, pubkey: Pubkey) -> Result<(), Failure> {
         let mut contact = (**self.shared.views.contact.load()).clone();
         contact.pubkey = pubkey;

@@ -1,4 +1,4 @@
-//! Which shreds are looked at, and which are genuine.
+//! Filters incoming shreds by their headers, and verifies the leader's signature.
 
 use {
     agave_feature_set::enforce_correct_proof_size,
@@ -15,21 +15,21 @@ pub(super) struct Admission {
     pool: Arc<ThreadPool>,
     verified: RwLock<VerifiedRoots>,
     policy: Policy,
-    /// What the policy was made of: root, and slot of the bank whose features count.
+    /// The root and the bank slot from which `policy` was computed.
     made_of: Option<(Slot, Slot)>,
 }
 
-/// By the name of its counter.
+/// The reason for dropping a shred, as the name of its counter.
 type Refusal = &'static str;
 
 impl Admission {
-    /// `pool`: for many at once.
+    /// Creates a verifier that uses `pool` for large batches.
     pub fn new(pool: Arc<ThreadPool>) -> Self {
         let policy = Policy { root: 0, max_slot: 0, shred_version: 0, rules: Vec::new() };
         Self { pool, verified: RwLock::new(VerifiedRoots::new(VERIFIED_MAX)), policy, made_of: None }
     }
 
-    /// Takes note of where the chain is now.
+    /// Recomputes the shred filter if the root or the bank has changed.
     pub fn look(&mut self, views: &Views, bank: &Bank) {
         let root = views.root.load(Relaxed);
         if self.made_of != Some((root, bank.slot())) {
@@ -43,19 +43,19 @@ impl Admission {
         self.policy.strict_from()
     }
 
-    /// Packets from turbine.
+    /// Parses Turbine packets, and returns the shreds that pass the filter and have the leader's signature.
     pub fn admit(&self, views: &Views, bank: &Bank, packets: Vec<Vec<u8>>) -> Vec<Shred> {
         self.genuine(views, bank, packets, |packet| {
             peek(&packet).filter(|header| self.is_wanted(header)).and_then(|_| Shred::parse(packet).ok())
         })
     }
 
-    /// Answers to repair requests.
+    /// Returns the repaired or relayed shreds that pass the filter and have the leader's signature.
     pub fn verify(&self, views: &Views, bank: &Bank, shreds: Vec<Shred>) -> Vec<Shred> {
         self.genuine(views, bank, shreds, |shred| self.is_wanted(shred.header()).then_some(shred))
     }
 
-    /// In their order. The others are counted.
+    /// Returns the wanted and correctly signed shreds in their original order, and counts the rest.
     fn genuine<T: Send>(
         &self,
         views: &Views,
@@ -69,11 +69,10 @@ impl Admission {
         } else {
             came.into_iter().map(judge).collect()
         };
-        // It is on the metrics page before the first forgery.
         judged.into_iter().filter_map(|judged| judged.inspect_err(|why| views.counters.add(why, 1)).ok()).collect()
     }
 
-    /// Slot 0 comes from the genesis; nobody leads it.
+    /// Returns whether the header passes the filter. Slot 0 never does, because it comes from the genesis.
     fn is_wanted(&self, header: &ShredHeader) -> bool {
         header.slot > 0 && self.policy.check(header).is_ok()
     }
@@ -90,7 +89,7 @@ impl Admission {
     }
 }
 
-/// Rules change at the first slot of an epoch only, so one row for each epoch that can be looked at says it all.
+/// Builds the shred filter with one set of rules for each epoch in range, since rules change only between epochs.
 fn policy(root: Slot, shred_version: u16, bank: &Bank) -> Policy {
     let schedule = bank.epoch_schedule();
     let max_slot = max_slot(root, schedule.slots_per_epoch);
@@ -111,7 +110,7 @@ fn policy(root: Slot, shred_version: u16, bank: &Bank) -> Policy {
 }
 
 const BAD_SIGNATURE: Refusal = "shreds_bad_signature";
-/// Fewer are checked before another thread is awake.
+/// The smallest batch for one thread. Fewer shreds are verified faster than another thread wakes up.
 const SHREDS_A_THREAD_MIN: usize = 48;
-/// FEC sets whose signature is remembered: about a minute of full blocks.
+/// The number of FEC sets whose verified signature is cached, which is about a minute of full blocks.
 const VERIFIED_MAX: usize = 1 << 13;

@@ -1,5 +1,5 @@
-//! Whom shreds go on to that have not come yet. That hangs on a shred's name and leader only, and the names come in order: so there is time to draw
-//! before, and none is lost when the shred is here.
+//! Caches the Turbine children of shreds that have not arrived yet. They depend only on a shred's id and leader, and
+//! ids arrive in order, so they can be computed in advance and retransmission need not wait.
 
 use {
     ahash::AHashMap,
@@ -10,27 +10,27 @@ use {
 
 #[derive(Default)]
 pub(super) struct Ahead {
-    /// In the order in which they were heard of.
+    /// The tracked slots, in the order in which they were first seen.
     slots: VecDeque<Coming>,
 }
 
-/// Data and code shreds have the same indices.
+/// The precomputed Turbine children for one slot. Data and coding shreds share the same indices.
 struct Coming {
     slot: Slot,
-    /// The end of the highest set of which a shred has come.
+    /// The end index of the highest FEC set from which a shred has arrived.
     came: u32,
-    /// The first index that was not handed out.
+    /// The first shred index not yet given to a worker for precomputation.
     next: u32,
     has_ended: bool,
     children: AHashMap<ShredId, Vec<usize>>,
 }
 
 impl Ahead {
-    /// It has come. Its receivers, if they were drawn.
+    /// Notes a shred's arrival, and returns its Turbine children if they were precomputed.
     pub(super) fn take(&mut self, shred: &Shred) -> Option<Vec<usize>> {
         let coming = self.coming(shred.slot());
         coming.came = coming.came.max(shred.fec_set_index().saturating_add(SET));
-        // The rest of a set is on its way.
+        // The rest of this FEC set is about to arrive, so skip it.
         coming.next = coming.next.max(coming.came);
         coming.has_ended |= shred.last_in_slot() || shred.resigned();
         let children = coming.children.remove(&shred.id());
@@ -38,7 +38,7 @@ impl Ahead {
         children
     }
 
-    /// A few that are likely to come next, all of one slot, each once.
+    /// Returns a few shred ids of one slot that are likely to arrive next. Each id is returned once.
     pub(super) fn next(&mut self) -> Option<(Slot, Vec<ShredId>)> {
         let is_due =
             |coming: &&mut Coming| !coming.has_ended && coming.next < coming.came.saturating_add(INDICES_AHEAD);
@@ -55,7 +55,7 @@ impl Ahead {
         }
     }
 
-    /// The cluster is another one now.
+    /// Discards all precomputed children, because the cluster's nodes have changed.
     pub(super) fn forget(&mut self) {
         for coming in &mut self.slots {
             coming.children.clear();
@@ -74,11 +74,11 @@ impl Ahead {
 }
 
 const SET: u32 = DATA_SHREDS_PER_SET as u32;
-/// What a leader sends at once. So much is drawn in vain at the end of a block.
+/// The number of indices to precompute, which is one burst from a leader. This much is wasted at the end of a block.
 const INDICES_AHEAD: u32 = 2 * SET;
-/// A shred that comes meanwhile may have to wait for these.
+/// The number of indices in one job. It is small because an arriving shred may have to wait for the job.
 const INDICES_A_TIME: u32 = 4;
-/// The one that comes in, the next, and some before, of which shreds may be late.
+/// The most slots tracked: the current one, the next, and a few earlier ones whose shreds may be late.
 const SLOTS_MAX: usize = 8;
 
 #[cfg(test)]

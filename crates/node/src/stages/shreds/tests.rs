@@ -15,7 +15,7 @@ use {
     tandem_witness::read_log,
 };
 
-/// The stage, and the TVU socket of the only other node.
+/// A fixture with the shred stage and the TVU socket of the only other node.
 struct Case {
     stage: ShredStage,
     world: World,
@@ -63,7 +63,7 @@ impl Case {
         settle(&mut self.stage);
     }
 
-    /// Another node's key takes this node's place, so that the leader's shreds are another's.
+    /// Gives this node another identity, so that it no longer is the leader.
     fn follow(&self) {
         self.world.vault.stand_by_as(Keypair::new_from_array([42; 32]));
     }
@@ -174,7 +174,7 @@ fn two_versions_become_a_proof_in_gossip() {
     assert!(case.vote.is_empty() && case.gossip.is_empty(), "said once");
 }
 
-/// The second set is of another version than the first: each is signed, and they do not follow from each other.
+/// Returns correctly signed shreds whose two FEC sets come from different versions of a block, and so do not chain.
 fn block_of_two_versions(world: &World, slot: Slot) -> Vec<Shred> {
     let entry =
         |hash| tandem_entry::Entry { num_hashes: 1, hash: Hash::new_from_array([hash; 32]), transactions: vec![] };

@@ -1,7 +1,8 @@
-//! Sending shreds: those of others on to our children, our own each to its one first receiver.
+//! Retransmits other leaders' shreds to our Turbine children, and broadcasts ours to the root of each shred's tree.
 //!
-//! Our place in the tree is a matter of up to thousands of draws for each shred, and a node with much stake sends each to dozens. In a large cluster that is
-//! the workers' job, while the stage stores; what they have no room for it does itself. When nothing comes they draw ahead.
+//! Each shred takes up to thousands of steps of a weighted shuffle, and a large stake sends it to dozens of nodes. In a
+//! large cluster workers do this, and the stage helps when their queue is full. Idle workers precompute children.
+//! Workers do not send from the TVU port, which is safe because no receiver checks the source.
 
 use {
     super::ahead::Ahead,
@@ -39,34 +40,34 @@ pub(super) struct Turbine {
     multicast_port: Option<UdpPort>,
     rule: AddressRule,
     clusters: BTreeMap<Epoch, Arc<ClusterNodes>>,
-    /// What they were made of.
+    /// The identity for which `clusters` was built.
     me: Pubkey,
     peers: Arc<PubkeyMap<ContactInfo>>,
     own_tvu: Option<SocketAddr>,
     /// The time at which the clusters are built anew, because their nodes without stake have changed.
     rebuild_at: Option<Tick>,
-    /// Counts the rebuilds. The indexes that were drawn before one name other nodes after it.
+    /// The number of rebuilds of `clusters`. Each rebuild invalidates the precomputed node indexes.
     changes: u64,
     workers: Workers<Job, Option<Drawn>>,
-    /// So many may draw ahead.
+    /// The number of workers that may precompute Turbine children at once.
     spare: usize,
     ahead: Ahead,
 }
 
-/// Of one slot.
+/// A retransmit worker's job, which covers shreds of a single slot.
 enum Job {
     Send(Sending, UdpPort),
     DrawAhead { ids: Vec<ShredId>, tree: Tree, changes: u64 },
 }
 
 struct Sending {
-    /// With their receivers, if those were drawn ahead.
+    /// The shreds, each with its Turbine children if those were precomputed.
     shreds: Vec<(Shred, Option<Vec<usize>>)>,
     tree: Tree,
     views: Arc<Views>,
 }
 
-/// What the places for a slot's shreds are drawn from.
+/// The inputs from which the Turbine trees of a slot's shreds are computed.
 struct Tree {
     leader: Pubkey,
     cluster: Arc<ClusterNodes>,
@@ -78,7 +79,7 @@ struct Drawn {
 }
 
 impl Turbine {
-    /// With threads of its own.
+    /// Creates the sender and starts `threads` retransmit workers, which ring `bell` after each job.
     pub fn new(
         (port, worker_port): (UdpPort, UdpPort),
         rule: AddressRule,
@@ -127,7 +128,7 @@ impl Turbine {
         }
     }
 
-    /// `shreds` are verified. Those of our own slots stay here.
+    /// Sends verified shreds to our Turbine children. Shreds of our own leader slots are skipped.
     pub fn retransmit(&mut self, views: &Arc<Views>, bank: &Bank, shreds: &[Shred]) {
         for some in shreds.chunk_by(|one, next| one.slot() == next.slot()).flat_map(|all| all.chunks(SHREDS_A_JOB)) {
             let Some(tree) = self.tree(bank, some[0].slot()) else { continue };
@@ -142,7 +143,7 @@ impl Turbine {
         }
     }
 
-    /// For workers that have nothing to do; in a small cluster there is nothing to gain.
+    /// Lets idle workers precompute the Turbine children of upcoming shreds. A small cluster gains nothing from it.
     pub fn draw_ahead(&mut self, bank: &Bank) {
         self.take_back();
         while self.workers.out() < self.spare
@@ -154,7 +155,7 @@ impl Turbine {
         }
     }
 
-    /// Sends shreds of one block of ours, which are durable and logged, to the roots of their trees. The next leader,
+    /// Sends shreds of one block of ours, which are stored and logged, to the roots of their trees. The next leader,
     /// the operator's receivers, the block engine or BAM, and DoubleZero get all of them.
     pub fn broadcast(&mut self, views: &Views, leading: &LeadingState, bank: &Bank, shreds: &[Shred]) {
         let mut out: Vec<(SocketAddr, &Shred)> = Vec::new();
@@ -239,7 +240,7 @@ impl Turbine {
         (shred, children)
     }
 
-    /// `None` for a slot of our own.
+    /// Returns the inputs of a slot's Turbine trees, or `None` if we lead the slot or its epoch is unknown.
     fn tree(&mut self, bank: &Bank, slot: Slot) -> Option<Tree> {
         let leader = bank.leader_at(slot).map(|leader| leader.identity).filter(|leader| *leader != self.me)?;
         Some(Tree { leader, cluster: self.cluster(bank, slot)?.clone() })
@@ -301,7 +302,7 @@ impl Sending {
         views.counters.add("shreds_through_turbine", shreds.len() as u64);
     }
 
-    /// In draws, at most.
+    /// Returns an upper bound on the job's cost, in steps of the weighted shuffle.
     fn work(&self) -> usize {
         let of = |children: &Option<Vec<_>>| {
             children.as_ref().map_or(self.tree.cluster.nodes().len(), |children| children.len() * DRAWS_A_DATAGRAM)
@@ -319,7 +320,7 @@ impl Tree {
     }
 }
 
-/// Returns how many were sent.
+/// Sends each shred to its address, and returns the number of packets sent.
 fn send<'a>(port: &UdpPort, shreds: impl Iterator<Item = (SocketAddr, &'a Shred)>) -> u64 {
     let datagrams: Vec<(SocketAddr, &[u8])> = shreds.map(|(to, shred)| (to, shred.payload().as_ref())).collect();
     port.send_many(&datagrams).packets as u64
@@ -327,11 +328,11 @@ fn send<'a>(port: &UdpPort, shreds: impl Iterator<Item = (SocketAddr, &'a Shred)
 
 const EPOCHS_MAX: usize = 4;
 const REBUILD_AFTER: Duration = Duration::from_secs(5);
-/// A few milliseconds of work at most: a shred that waits for a worker is late for all behind us.
+/// The most shreds in one job, a few milliseconds of work. A shred that waits is late for all nodes downstream.
 const SHREDS_A_JOB: usize = 16;
 const JOBS_A_WORKER: usize = 2;
-/// For less no other thread is woken.
+/// The smallest cost, in steps of the weighted shuffle, for which a worker is woken.
 const WORK_MIN: usize = 4_000;
 const DRAWS_A_DATAGRAM: usize = 150;
-/// With fewer the tree has one layer, whose root is found by the first draw.
+/// The smallest cluster for which children are precomputed. A smaller tree has one layer, and is cheap to compute.
 const AHEAD_NODES_MIN: usize = FANOUT + 3;

@@ -11,7 +11,7 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// A rooted chain, and what the stage writes and says of it.
+/// A fixture with a rooted chain and the snapshot stage's links.
 struct Case {
     world: World,
     inbox: Option<Rx<SnapshotOrder>>,
@@ -47,7 +47,7 @@ impl Case {
         SnapshotStage::new(self.world.shared.clone(), links, self.exit.clone(), forks, place, began_with)
     }
 
-    /// The next slot is the root, and is to be written.
+    /// Roots the next slot, and has the stage write a snapshot of it.
     fn write(&mut self, stage: &mut SnapshotStage, due: Due) {
         let bank = Bank::child(&self.root, self.root.slot() + 1);
         self.world.entries(&self.root, bank.slot()).iter().for_each(|entry| bank.register_tick(&entry.hash));
@@ -58,7 +58,7 @@ impl Case {
         settle(stage);
     }
 
-    /// What the cluster heard last: the slots.
+    /// Returns the slots of the full and incremental snapshots that were last published in gossip.
     fn told(&self) -> Option<(Slot, Vec<Slot>)> {
         let all = std::iter::from_fn(|| self.gossip.pop());
         let slots = all.filter_map(|command| match command {
@@ -107,7 +107,7 @@ fn a_restart_vouches_for_what_this_node_made_and_for_nothing_else() {
     std::fs::write(case.folder().join(foreign), b"from somewhere").expect("a disk");
     std::fs::write(case.folder().join("tmp-snapshot-archive-7.tar"), b"half").expect("a disk");
     case.told();
-    // The next life has new links, and the same accounts.
+    // Simulate a restart, with new links and the same accounts.
     let (world, Readers { snapshots, gossip, .. }, _) = world();
     case.world.writers = world.writers;
     (case.inbox, case.gossip) = (Some(snapshots), gossip);
@@ -116,7 +116,7 @@ fn a_restart_vouches_for_what_this_node_made_and_for_nothing_else() {
     assert_eq!((case.told(), case.count()), (Some((1, vec![])), 2));
     case.write(&mut stage, Due::Incremental);
     assert_eq!((case.told(), case.count()), (Some((1, vec![2])), 3));
-    // Under another identity the cluster hears it again.
+    // The hashes are published again under a new identity.
     let other = tandem_types::Pubkey::new_from_array([5; 32]);
     case.world.shared.views.identity.store(Arc::new(other));
     settle(&mut stage);

@@ -1,4 +1,4 @@
-//! Judges a copied vote history or tower file against the store and this node's chain. It changes nothing.
+//! Checks a copied vote history or tower file against the vote store and this node's chain. It changes nothing.
 //!
 //! The file names neither a genesis nor a shred version. Only its slots and blocks tell which chain it is from.
 
@@ -12,7 +12,6 @@ use {
     tandem_views::Views,
 };
 
-/// Holds what this node knows of its chain.
 pub struct Judge {
     pub views: Arc<Views>,
     pub is_alpenglow: bool,

@@ -27,7 +27,6 @@ use {
     tandem_wire::tower_file,
 };
 
-/// The settings of [`LedgerFiles`].
 pub struct FileSetup {
     pub ledger: PathBuf,
     /// The folder of `--tower DIR`, where agave keeps its tower file.
@@ -355,7 +354,7 @@ fn set_aside(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Like [`set_aside`], but puts the file back if a copy has replaced its content since `judged` was read.
+/// Renames the file like [`set_aside`], but puts it back if its content has changed since `judged` was read.
 fn set_aside_unless_changed(path: &Path, judged: &[u8]) -> Result<(), String> {
     set_aside(path)?;
     let aside = path.with_extension("bin.superseded");

@@ -18,7 +18,6 @@ use {
     tandem_views::Views,
 };
 
-/// Watches over the blocks that the identity votes for.
 pub struct VotedBlocks {
     views: Arc<Views>,
     ledger: LedgerSyncer,

@@ -1,4 +1,4 @@
-//! A promise store in memory, with a network that fails when a test says so.
+//! An in-memory vote store into which tests can inject network faults.
 
 use {
     super::{VOTE, World, leader, port},
@@ -27,7 +27,7 @@ use {
     tandem_types::{Hash, InstanceId, Signer, Term, Tick, UnixMillis},
 };
 
-/// What happens before a transaction reaches the store.
+/// A hook that runs just before a write reaches the store.
 pub type Before = Box<dyn FnOnce() + Send>;
 
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub struct TestKv(Arc<Mutex<Inside>>);
 
 struct Inside {
     memory: Memory,
-    /// Every answer is lost: `true` when the transaction happens all the same.
+    /// The injected fault. `Some` loses every reply, and `Some(true)` still applies the transaction.
     silent: Option<bool>,
     before: VecDeque<Before>,
     writes: usize,
@@ -43,6 +43,7 @@ struct Inside {
 }
 
 impl TestKv {
+    /// Creates an empty store for the cluster of `world`.
     pub fn new(world: &World) -> Self {
         let inside = Inside {
             memory: Memory::new(77),
@@ -58,21 +59,22 @@ impl TestKv {
         look(&mut self.0.lock().expect("not poisoned"))
     }
 
+    /// Loses every reply while `silent` is `Some`. With `Some(true)` transactions are still applied.
     pub fn silent(&self, silent: Option<bool>) {
         self.inside(|inside| inside.silent = silent);
     }
 
-    /// The next write meets this on its way.
+    /// Registers a hook that runs just before the next write is applied.
     pub fn before_next_write(&self, before: impl FnOnce() + Send + 'static) {
         self.inside(|inside| inside.before.push_back(Box::new(before)));
     }
 
-    /// An empty store answers at the same address.
+    /// Replaces the store with an empty one that has another id.
     pub fn replace(&self) {
         self.inside(|inside| inside.memory = Memory { revision: 99, ..Memory::new(78) });
     }
 
-    /// How many transactions that write were sent.
+    /// Returns the number of write transactions attempted so far.
     pub fn writes(&self) -> usize {
         self.inside(|inside| inside.writes)
     }
@@ -81,6 +83,7 @@ impl TestKv {
         Keys::new(&self.inside(|inside| inside.genesis_hash), &leader().pubkey())
     }
 
+    /// Returns the owner record of the leader's identity, if there is one.
     pub fn owner(&self) -> Option<OwnerRecord> {
         let key = self.keys().owner();
         self.inside(|inside| {
@@ -88,7 +91,7 @@ impl TestKv {
         })
     }
 
-    /// The store of the leader's identity, as machine `node` opens it.
+    /// Opens the leader's vote store as machine number `node`.
     pub fn open(&self, node: u8) -> PromiseStore {
         let opening = Opening {
             genesis_hash: self.inside(|inside| inside.genesis_hash),
@@ -100,12 +103,12 @@ impl TestKv {
         PromiseStore::open(Box::new(self.clone()), Box::new(PausesOnly::default()), opening)
     }
 
-    /// Machine `node` takes the identity, whoever has it.
+    /// Claims the identity for machine `node` regardless of its owner, and returns that machine's vote store.
     pub fn claimed_by(&self, node: u8) -> PromiseStore {
         self.claim(node).0
     }
 
-    /// The same with the answer to the claim.
+    /// Claims the identity for machine `node`, and returns its vote store and the claim's result.
     pub fn claim(&self, node: u8) -> (PromiseStore, Claim) {
         let mut store = self.open(node);
         let seen = store.read().expect("the store answers");
@@ -128,14 +131,14 @@ impl TestKv {
     }
 }
 
-/// The promise stage and the store stage, stepped together.
+/// The voting stage and the store stage, stepped together.
 pub struct VotePath {
     promise: PromiseStage,
     store: StoreStage,
 }
 
 impl VotePath {
-    /// Starts both stages for the leader's identity. `links` are the readers of `promise` and `store`.
+    /// Starts both stages for the leader's identity. `links` are their input links.
     pub fn new(world: &World, links: (Rx<PromiseInput>, Rx<StoreRequest>), open: OpenStore, owner: OwnerInfo) -> Self {
         let (keys, vote_account) = (world.vault.vote_keys(), world.shared.views.vote_account);
         let identity = Some(leader().pubkey());
@@ -154,11 +157,12 @@ impl Stage for VotePath {
     }
 }
 
-/// What the promise stage wanted kept, for the test to look at.
+/// A `Keeper` that records each save for a test to inspect.
 #[derive(Clone, Default)]
 pub struct TestMemory(Arc<Mutex<Vec<(Known, When)>>>);
 
 impl TestMemory {
+    /// Returns every saved state with its urgency, oldest first.
     pub fn kept(&self) -> Vec<(Known, When)> {
         self.0.lock().expect("not poisoned").clone()
     }
@@ -197,7 +201,7 @@ impl Kv for TestKv {
     }
 }
 
-/// Time that passes in pauses only.
+/// A fake clock that advances only when the vote store pauses.
 #[derive(Default)]
 struct PausesOnly(Duration);
 

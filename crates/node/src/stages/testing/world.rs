@@ -1,4 +1,4 @@
-//! A genesis, an empty ledger, and all links with nobody behind them. The benchmark `examples/crowd` stands on it too.
+//! A test cluster with a genesis, an empty blockstore and all links, but no stages. `examples/crowd` uses it too.
 
 use {
     crate::{
@@ -34,12 +34,12 @@ pub struct World {
 
 pub const VOTE: Pubkey = Pubkey::new_from_array([32; 32]);
 
-/// Leads every slot and is who this node is.
+/// Returns the identity of the node under test, which leads every slot.
 pub fn leader() -> Keypair {
     Keypair::new_from_array([31; 32])
 }
 
-/// `change`: of the plan of the genesis, which has one validator.
+/// Creates a test cluster from a one-validator genesis that `change` has modified.
 pub fn world_of(change: impl FnOnce(&mut DevelopmentGenesis)) -> (World, Readers, Ledger) {
     let identity = leader().pubkey();
     let spec = ValidatorSpec {
@@ -128,6 +128,7 @@ fn shared(genesis: &Genesis, root: &Arc<Bank>, vault: &Arc<Vault>, ledger: Ledge
     }
 }
 
+/// Binds a UDP socket to a free loopback port.
 pub fn port() -> UdpPort {
     let any: SocketAddr = ([127, 0, 0, 1], 0).into();
     UdpPort::bind(any, &UdpOptions { buffer_bytes: 1 << 20 }).expect("a port")

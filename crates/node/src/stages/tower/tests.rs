@@ -1,4 +1,4 @@
-//! Towers are looked at before they are used, one decision is out at a time, and what is published never goes backwards.
+//! Tests that a tower is checked before use, that one vote is in flight at a time, and that commitment never regresses.
 
 use {
     super::*,
@@ -16,7 +16,7 @@ use {
     tokio::sync::broadcast,
 };
 
-/// The stage, and a chain of blocks to tell it of, each with this node's last recorded vote in it.
+/// A fixture with the Tower stage and a chain of blocks, each of which contains this node's last recorded vote.
 struct Case {
     stage: TowerStage,
     world: World,
@@ -69,7 +69,7 @@ impl Case {
         self.tell_voter(VoterInput::Answered { id: VoteRequestId(id.0), recorded });
     }
 
-    /// What the role stage is told of the tower.
+    /// Offers a tower to adopt. Returns its last voted block, whether that is replayed, and when its lockouts end.
     fn prepare(&mut self, adopted: Adopted) -> (Option<BlockKey>, bool, Slot) {
         let takeover = Takeover { term: Term(3), identity: leader().pubkey(), outlives: None, tower: adopted };
         self.tell_voter(VoterInput::Prepare(Box::new(takeover)));
@@ -79,7 +79,7 @@ impl Case {
         (block, last_vote_replayed, free_from)
     }
 
-    /// The next block of the chain is frozen.
+    /// Freezes the chain's next block in `slot`, and reports it to the stage.
     fn freeze(&mut self, slot: Slot) -> BlockKey {
         let bank = Bank::child(&self.tip, slot);
         self.world.entries(&self.tip, slot).iter().for_each(|entry| bank.register_tick(&entry.hash));
@@ -109,7 +109,7 @@ impl Case {
         self.answer(decision.id, true);
     }
 
-    /// Finalized, confirmed, processed.
+    /// Returns the published finalized, confirmed and processed slots.
     fn view(&self) -> [Slot; 3] {
         let view = self.world.shared.views.chain.load();
         [view.finalized.slot(), view.confirmed.slot(), view.processed.slot()]
@@ -124,7 +124,7 @@ fn a_tower_is_looked_at_first_and_used_from_activate_on() {
     let tower = TowerState::default().after_vote(1);
     let last = |block| Some(LastVote { block, block_id: Hash::default(), timestamp: None });
     let here = Adopted { tower: tower.clone(), last_vote: last(one), ..Adopted::default() };
-    // A vote on our own fork keeps nobody waiting. One for 1 with one confirmation forbids other forks until 3.
+    // A vote on our fork causes no wait. A vote for slot 1 with one confirmation locks out other forks through slot 3.
     assert_eq!(case.prepare(here.clone()), (Some(one), true, 0));
     let elsewhere = BlockKey::new(1, Hash::new_from_array([7; 32]));
     assert_eq!(case.prepare(Adopted { last_vote: last(elsewhere), ..here.clone() }), (Some(elsewhere), false, 4));
@@ -136,7 +136,7 @@ fn a_tower_is_looked_at_first_and_used_from_activate_on() {
     case.tell_voter(VoterInput::Activate);
     let decision = case.decided().expect("active");
     assert_eq!((decision.slot, &decision.tower), (2, &tower.after_vote(2)), "on top of the tower that was prepared");
-    // It is used once: said again, it does not take the voter back to the tower of before.
+    // A second `Activate` does not restore the prepared tower.
     case.record(&decision);
     case.tell_voter(VoterInput::Activate);
     case.freeze(3);
@@ -154,7 +154,7 @@ fn after_standing_down_nothing_is_decided_until_a_tower_is_prepared_again() {
     case.tell_voter(VoterInput::Activate);
     case.freeze(3);
     assert_eq!(case.decided(), None, "the tower of the time before is not used again");
-    // Standing down takes back what was prepared, too.
+    // Standing down also discards the prepared tower.
     let last_vote = Some(LastVote { block: one, block_id: first.block_id, timestamp: None });
     let tower = Adopted { tower: first.tower, last_vote, ..Adopted::default() };
     case.prepare(tower.clone());
@@ -204,7 +204,7 @@ fn what_is_published_is_in_order_and_finalization_follows_the_root() {
             }
         }
     }
-    // 31 votes stand on a root; a root is final once a block shows that the stake has it as well.
+    // A slot is rooted below 31 votes, and finalized once a block shows that the cluster has rooted it too.
     assert_eq!(roots, (1..=9).collect::<Vec<_>>());
     assert_eq!(case.view(), [8, 39, 40]);
     assert_eq!(case.world.shared.views.root.load(Relaxed), 9);

@@ -37,7 +37,7 @@ fn the_vote_port_takes_votes_and_the_voter_hears_of_those_that_count() {
     let stranger = Keypair::new_from_array([77; 32]);
     let mut forged = vote(&leader(), &leader(), 3);
     forged.signatures[0] = Default::default();
-    // The authorized voter's vote, paid by whomever; one of nobody's; a forged one; no vote at all; the first again.
+    // A valid vote with another fee payer, an unauthorized vote, a forged vote, a transfer, and the first again.
     let sent = [
         vote(&stranger, &leader(), 2),
         vote(&stranger, &stranger, 4),

@@ -1,4 +1,4 @@
-//! What the footer of our own block says of votes: which block is final, and who is paid.
+//! Builds the finalization and reward certificates for the footer of our own block.
 
 use {
     tandem_bls::{AggregateSignature, Certified},
@@ -7,7 +7,7 @@ use {
     tandem_votor::{Certificate, Earned, Signed},
 };
 
-/// Time, bank hash and name are those of who makes the block. `paid`: a slot, and who earned something there.
+/// Returns a footer with the finalization and reward (`paid`) certificates. The producer fills in the other fields.
 pub fn footer(
     finality: &[&Certificate<AggregateSignature>],
     paid: Option<(Slot, Earned<AggregateSignature>)>,

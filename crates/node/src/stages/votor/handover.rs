@@ -1,4 +1,4 @@
-//! Follows handovers for the vote stage: switches the relay, and measures how long the other validators take to find
+//! Follows handovers for the Votor stage: switches the relay, and measures how long the other validators take to find
 //! the new owner.
 
 use {

@@ -1,4 +1,4 @@
-//! What other voters say: votes and certificates, as they came over QUIC. What is not true ends here, and so does who sent it for a while.
+//! Receives other validators' votes and certificates. An invalid one is dropped, and its sender is banned for a while.
 
 mod votes;
 
@@ -31,9 +31,9 @@ use {
 pub struct Intake {
     shared: Shared,
     peers: DatagramPeers,
-    /// What was shown to be true, of slots from the root on: every voter sends it once more.
+    /// The certificates verified from the root on. Every voter rebroadcasts them, and those copies are skipped.
     proven: HashSet<Certified>,
-    /// The newest vote of our own account that came from another machine.
+    /// The newest slot for which another machine cast a vote of our vote account.
     own: Option<Slot>,
     pub verifier: VoteVerifier,
     /// Says when each peer was banned. Its datagrams that were already queued then are dropped.
@@ -43,10 +43,10 @@ pub struct Intake {
     handover: HandoverWatch,
 }
 
-/// Why a message is of no use. None but the last is its sender's fault: it may be in another place than we are.
+/// The reason for dropping a message. Only the last one bans the sender, which may just be ahead or behind otherwise.
 enum Refused {
     Message(MessageError),
-    /// Nobody with a vote in that slot.
+    /// The sender is not in the validator set of that slot's epoch.
     NoVoter,
     Old,
     Ahead,
@@ -56,7 +56,7 @@ enum Refused {
 }
 
 impl Intake {
-    /// `peers`: who may send to this node.
+    /// Creates the intake. It bans senders of invalid messages through `peers`.
     pub fn new(shared: Shared, peers: DatagramPeers, verifier: VoteVerifier) -> Self {
         Self {
             shared,
@@ -70,14 +70,14 @@ impl Intake {
         }
     }
 
-    /// Drops what was proven of slots below the root.
+    /// Prunes the verified certificates below `root`, and old ban times.
     pub fn forget(&mut self, root: Slot) {
         self.proven.retain(|proven| proven.slot() >= root);
         self.banned_at.retain(|_, at| at.elapsed() < QUEUED_FOR_MAX);
         self.shared.relay.forget(root);
     }
 
-    /// The newest vote of our own account that has come since the last call.
+    /// Returns the newest slot for which another machine's vote of our vote account was seen since the last call.
     pub fn take_own(&mut self) -> Option<Slot> {
         self.own.take()
     }
@@ -254,7 +254,7 @@ fn event_of(certificate: Certificate) -> Option<Event<AggregateSignature>> {
     Some(Event::Certificate(Proof { proves, signature, signers: signers.into() }))
 }
 
-/// Whether it comes too late to decide anything, and in time for the next blocks to pay it.
+/// Returns whether the vote is for a slot below the root that an upcoming block can still reward.
 fn is_late(root: &Bank, vote: Vote) -> bool {
     (root.slot()..root.slot() + PAID_AFTER).contains(&vote.slot().saturating_add(PAID_AFTER))
 }
@@ -266,14 +266,14 @@ fn is_near(root: &Bank, slot: Slot) -> Result<(), Refused> {
     if slot > root.slot() + SLOTS_AHEAD_MAX { Err(Refused::Ahead) } else { Ok(()) }
 }
 
-/// Whether those who signed have a block of that slot.
+/// Returns whether this kind of certificate implies that its signers have a block for the slot.
 fn has_block(proves: Certified) -> bool {
     match proves {
         Certified::Notarized { .. } | Certified::Finalized { .. } | Certified::FinalizedFast { .. } => true,
         Certified::NotarizedFallback { .. } | Certified::Skipped { .. } => false,
     }
 }
-/// As the metrics name it.
+/// Returns the message's value of the metric label `kind`.
 fn kind(message: &Message) -> &'static str {
     match message {
         Message::Vote { vote, .. } => match vote {

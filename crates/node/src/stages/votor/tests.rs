@@ -23,7 +23,7 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// One voter with all the stake.
+/// A fixture with the Votor stage in a cluster where one voter has all the stake.
 struct Case {
     world: World,
     stage: VotorStage,
@@ -85,7 +85,7 @@ impl Case {
         self.sends(Message::Vote { vote, signature }.write(version));
     }
 
-    /// A certificate signed by the first voter.
+    /// Sends the stage a certificate that the first voter has signed and `change` has modified.
     fn certifies(&mut self, proves: Certified, change: impl FnOnce(&mut Certificate)) {
         let version = self.world.shared.views.shred_version;
         let pair = Keypair::derive_from_signer(&leader(), b"alpenglow").unwrap();
@@ -100,7 +100,7 @@ impl Case {
         all.into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
-    /// What the voter was told is final since the last look.
+    /// Returns the slots that the stage has reported as finalized since the last call.
     fn finals(&self) -> Vec<Slot> {
         let told = std::iter::from_fn(|| self.voter.pop());
         told.filter_map(|input| match input {
@@ -110,7 +110,7 @@ impl Case {
         .collect()
     }
 
-    /// What a block of ours in this slot says of votes.
+    /// Returns the footer that the stage would give to a block of ours in `slot`.
     fn footer(&mut self, slot: Slot) -> Footer {
         self.tell(VotorInput::OwnBegun(slot));
         let answer = std::iter::from_fn(|| self.producer.pop()).find_map(|input| match input {
@@ -125,7 +125,7 @@ impl Case {
     }
 }
 
-/// Steps until there is nothing to do, for its workers either.
+/// Steps the stage until it and its sigverify workers are idle.
 fn settle(stage: &mut VotorStage) {
     crate::stages::testing::settle(stage);
     while stage.intake.verifier.is_busy() {
@@ -196,7 +196,7 @@ fn what_is_not_true_is_counted_by_reason() {
     assert_eq!((case.refused(), case.tip()), (counts.to_vec(), 0));
 }
 
-/// What this node's own voter says is sent elsewhere: here it comes back as if another machine had said it.
+/// A node never receives its own votes, so a vote with our key arrives here as if another machine had cast it.
 #[test]
 fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     let mut case = Case::new();
@@ -217,7 +217,7 @@ fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     assert!(twin, "the role machine judges whose it was");
 }
 
-/// To check one costs more than all else that is done with it.
+/// Verifying a vote's signature costs more than all its other processing.
 #[test]
 fn what_comes_when_its_slot_is_decided_is_not_checked() {
     let other = Pubkey::new_from_array([77; 32]);
@@ -233,7 +233,7 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
         let bytes = Message::Vote { vote: Vote::Finalize { slot }, signature: [0; 192] }.write(version);
         case.world.writers.ballot_packets.drops().offer(PeerDatagram::new(other, bytes.into()));
         settle(&mut case.stage);
-        // It decides nothing, and is gathered for a while.
+        // The vote reaches no threshold, so its batch waits for a while.
         case.stage.step(Tick::from_millis(1_100)).expect("no failure");
         settle(&mut case.stage);
         case.refused()
@@ -243,7 +243,7 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
     assert_eq!(lies(&mut case, 6), [("signature", 1)]);
 }
 
-/// A leader's footer is checked by everybody, so what it says has to be true.
+/// Every validator verifies a leader's footer, so its certificates must be valid.
 #[test]
 fn our_own_block_names_the_last_final_one_and_who_is_paid() {
     let mut case = Case::new();
@@ -254,7 +254,7 @@ fn our_own_block_names_the_last_final_one_and_who_is_paid() {
     case.votes(Vote::Notarize { slot: 2, block: BLOCK });
     case.certifies(Certified::Notarized { slot: 3, block: BLOCK }, |_| {});
     case.certifies(Certified::Finalized { slot: 3 }, |_| {});
-    // Late, and of no use to decide anything.
+    // This vote is too late for consensus, but still earns a reward.
     case.votes(Vote::Notarize { slot: 3, block: BLOCK });
     let footers = [9, 10, 11, 12].map(|slot| case.footer(slot));
     let paid = footers.each_ref().map(|footer| (footer.skipped.is_some(), footer.notarized.is_some()));
@@ -289,7 +289,7 @@ fn a_voter_reads_its_record_and_votes_when_it_may() {
     case.tell_voter(VoterInput::Prepare(Box::new(takeover)));
     let Some(PromiseInput::OpenHistory { term: Term(3), floor }) = case.promise.pop() else { panic!("the record") };
     assert!(floor >= 50, "what the last owner may have said is not said again");
-    // There is a record, so that did not count.
+    // A vote history exists, so the floor does not apply.
     let recorded = Recorded { closed: 0, newest: None, votes: vec![] };
     case.tell_voter(VoterInput::HistoryOpened { term: Term(2), recorded: recorded.clone() });
     assert!(case.role.pop().is_none(), "an answer to an older claim");

@@ -1,4 +1,4 @@
-//! Who may vote, and where they are.
+//! Lists the Alpenglow voters of each epoch and their addresses.
 
 use {
     crate::topology::Shared,
@@ -13,12 +13,12 @@ use {
     tandem_wire::contact_info::SocketTag,
 };
 
-/// A block as votes name it. Only the root of a snapshot that does not say its id has none.
+/// Returns a bank's slot and block id. The id is zero only for the root of a snapshot that does not record it.
 pub fn block_of(bank: &Bank) -> Block {
     Block { slot: bank.slot(), id: bank.block_id().unwrap_or_default() }
 }
 
-/// What the shell is to know of an epoch; `None` as long as `root` does not know its stakes.
+/// Returns an epoch's slots, stakes and block time for Votor, or `None` if `root` does not know its stakes yet.
 pub fn epoch_of(root: &Bank, epoch: Epoch) -> Option<votor::Epoch> {
     let schedule = root.epoch_schedule();
     let (first, last) = (schedule.get_first_slot_in_epoch(epoch), schedule.get_last_slot_in_epoch(epoch));
@@ -28,8 +28,8 @@ pub fn epoch_of(root: &Bank, epoch: Epoch) -> Option<votor::Epoch> {
     Some(votor::Epoch { slots: first..=last, stakes, block_time })
 }
 
-/// Who may have something to say: the staked of the root's epoch, of the last one as long as its votes are paid, and of the next one when it is near
-/// (agave-votor-4.4.0/src/peer_list_updater.rs).
+/// Returns the nodes that may send votes: those staked in the root's epoch, in the previous one while its votes earn
+/// rewards, and in the next one when it is near (agave-votor-4.4.0/src/peer_list_updater.rs).
 pub fn senders(root: &Bank) -> HashSet<Pubkey> {
     let epoch_of = |slot| root.epoch_schedule().get_epoch(slot);
     let (slot, epoch) = (root.slot(), root.epoch());
@@ -39,8 +39,8 @@ pub fn senders(root: &Bank) -> HashSet<Pubkey> {
     stakes.flat_map(|stakes| stakes.staked_nodes().keys().copied().collect::<Vec<_>>()).collect()
 }
 
-/// Where they take messages. Nobody, as long as this node is none of them: they would not let it in.
-/// An old owner that is about to exit connects to nobody either, because it would use up the new owner's rate limit.
+/// Returns the voters' addresses to connect to. It returns none if we are unstaked, because they would refuse us, or if
+/// we are an old owner about to exit, because that would use up the new owner's rate limit.
 pub fn voters(shared: &Shared, senders: &HashSet<Pubkey>) -> Voters {
     let views = &shared.views;
     if shared.relay.is_draining() || !senders.contains(&**views.identity.load()) {
@@ -51,5 +51,5 @@ pub fn voters(shared: &Shared, senders: &HashSet<Pubkey>) -> Voters {
     staked.filter_map(|peer| Some((peer.pubkey, peer.socket(SocketTag::Alpenglow)?))).collect()
 }
 
-/// A node that is further behind will not catch up by certificates (agave-bls-sigverify-4.4.0: NUM_SLOTS_FOR_VERIFY).
+/// The most slots past the root for which messages are verified (agave-bls-sigverify-4.4.0: NUM_SLOTS_FOR_VERIFY).
 pub const SLOTS_AHEAD_MAX: Slot = 30_000;

@@ -1,4 +1,4 @@
-//! The Votor shell's port: links to the other stages, and the connections to the other voters.
+//! The Votor driver's I/O: links to the other stages, and the connections to the other voters.
 
 use {
     crate::topology::{ChainInput, ProducerInput, RepairInput, RoleInput, Shared, VotorOut},
@@ -21,22 +21,22 @@ pub struct Wires {
 }
 
 impl Wires {
-    /// `sender` reaches the other voters.
+    /// Creates the Votor stage's I/O. `sender` broadcasts to the other voters.
     pub fn new(shared: Shared, out: VotorOut, sender: DatagramSender) -> Self {
         Self { shared, out, sender }
     }
 
-    /// A vote of our account that this process did not send. While we own the identity, that is a twin's.
+    /// Reports to the role stage a vote of our account that this process did not send, which may be a twin's.
     pub fn saw_own(&self, slot: Slot) {
         self.out.twins.offer(RoleInput::Event(RoleEvent::VoteElsewhere { slot, voter_stopped: false }));
     }
 
-    /// To who makes our blocks.
+    /// Sends a reply to the producer stage without blocking.
     pub fn answer_producer(&self, answer: ProducerInput) -> Result<(), Failure> {
         self.out.producer.answer(answer)
     }
 
-    /// Connections are kept to exactly these.
+    /// Replaces the set of voters to which connections are kept open.
     pub fn connect(&self, voters: Voters) {
         self.sender.connect(voters);
     }
@@ -95,7 +95,7 @@ impl VotorPort for Wires {
     }
 }
 
-/// Which block the cluster agreed on, if that is what is proven.
+/// Returns the block that a certificate names, or `None` if it names only a slot.
 fn certified(proves: Certified) -> Option<Block> {
     match proves {
         Certified::Notarized { slot, block }

@@ -12,7 +12,7 @@ use {
 
 #[derive(Debug, Serialize)]
 pub struct Cluster {
-    /// Only the public clusters have a name.
+    /// The cluster's name, if it is a public cluster.
     pub name: Option<&'static str>,
     pub genesis_hash: String,
     pub is_alpenglow: bool,

@@ -1,4 +1,4 @@
-//! Samples the node's views for the dashboard's charts. It only reads what the stages publish anyway.
+//! Samples the node state for the dashboard's charts. It only reads what the stages publish anyway.
 
 use {
     super::votes::VoteOutcomes,
@@ -18,7 +18,6 @@ use {
 #[derive(Default)]
 pub struct Sampler(Mutex<Recorded>);
 
-/// Holds everything that the sampler has recorded.
 #[derive(Clone, Default)]
 pub struct Recorded {
     pub votes: VoteOutcomes,

@@ -1,4 +1,4 @@
-//! Who this node is to its cluster before it has claimed anything.
+//! Tests which identity a node uses in gossip before it has claimed the staked one.
 
 use {
     super::*,
@@ -11,7 +11,7 @@ use {
     },
 };
 
-/// Key and keys of a node with this store, before any claim.
+/// Returns the `--identity` key and the initial keyring of a node with this role and vote store.
 fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -> (Pubkey, Vault) {
     let identity = Keypair::new();
     let pubkey = identity.pubkey();

@@ -31,7 +31,6 @@ pub struct InboundPort {
     pub purpose: &'static str,
 }
 
-/// Holds the part of the configuration that the port check needs.
 #[derive(Clone)]
 pub struct Settings {
     network: Network,
@@ -314,10 +313,10 @@ impl Checker {
 /// Lets the QUIC servers start, and gossip find its first peers.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(60);
-/// With this pause the health verdict shows a closed port within ten seconds.
+/// The pause between spot checks, which lets the health verdict show a closed port within ten seconds.
 const SPOT_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const TCP_INTERVAL: Duration = Duration::from_secs(300);
-/// After a round that failed or had no result, the pause doubles between these bounds.
+/// The first pause after a failed or inconclusive port check. It doubles up to `RETRY_MAX`.
 const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(20);
 const STOP_POLL: Duration = Duration::from_millis(250);

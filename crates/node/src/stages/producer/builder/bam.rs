@@ -11,7 +11,6 @@ use {
     tandem_types::Tick,
 };
 
-/// Holds what BAM has done for the block in production.
 #[derive(Default)]
 pub(super) struct BlockBam {
     settled_at: Option<Tick>,

@@ -50,7 +50,7 @@ impl BlockBuilder {
         Pause::Idle
     }
 
-    /// Keeps a batch's accounts locked until it is an entry, so that the entries are in an order in which they could run.
+    /// Records a finished batch as an entry and only then unlocks its accounts, so that entries are in a valid order.
     pub(super) fn take_back(&mut self, now: Tick, Done { mut completion, executed, worker, ran }: Done) {
         let periods = self.open.as_mut().map_or(0, |open| open.timeline.add(worker, ran));
         if completion.queue == Queue::Bam {
@@ -80,7 +80,7 @@ impl BlockBuilder {
         self.wait_for_workers(now);
     }
 
-    /// Gives the running batches a moment, and then waits only for those that have committed. The others finish in vain.
+    /// Gives running batches a grace period, and then waits only for those that have committed. The rest are discarded.
     pub(super) fn seal(&mut self, now: Tick) {
         let Some(target) = self.open.as_ref().map(|open| open.target.clone()) else { return };
         target.close();

@@ -26,7 +26,7 @@ pub(super) struct BlockTips {
     pub(super) is_draining: bool,
     /// The cranks for these builders have failed in this block.
     failed: Vec<BuilderFee>,
-    /// Only the fields about tips, cranks and bundles are set.
+    /// The block's earnings so far. Only the fields about tips, cranks and bundles are set.
     earned: BlockEarnings,
     /// Lists the committed transactions of bundles, batches and cranks. They are never scheduled again one by one.
     pub(super) bundled: ahash::AHashSet<Signature>,

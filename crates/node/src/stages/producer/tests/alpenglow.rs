@@ -1,4 +1,4 @@
-//! A leader window is made from its claims, and what is sent replays to what we froze.
+//! Tests that the claimed slots of a leader window are produced, and that their shreds replay to the same banks.
 
 mod bam;
 mod early_start;
@@ -27,7 +27,7 @@ fn case_without(gates: Vec<Pubkey>) -> Case {
     })
 }
 
-/// In the middle of slot 1; slot 2 is claimed.
+/// Returns a fixture that is in the middle of producing slot 1, with slot 2 claimed.
 fn producing() -> Case {
     producing_in(new_case())
 }
@@ -57,7 +57,7 @@ impl Case {
     }
 }
 
-/// Somebody's block of that slot on `parent`, with nothing in it.
+/// Returns an empty frozen bank for `slot` on `parent`.
 fn frozen(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
     let bank = Bank::child(parent, slot);
     bank.register_tick(&Hash::new_unique());
@@ -85,7 +85,7 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
     let made = std::mem::take(&mut case.made);
     assert_eq!(made.iter().map(|(_, records)| records.len()).collect::<Vec<_>>(), [1, 0, 0]);
     let mut shreds: Vec<Shred> = std::mem::take(&mut case.sent).into_iter().map(|(_, shred)| shred).collect();
-    // Its first set was looked at before.
+    // The first FEC set of slot 1 was checked earlier.
     assert!(is_closed(&shreds));
     let first = made[0].0.clone();
     shreds.retain(|shred| shred.slot() > 1);
@@ -99,7 +99,7 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
     }
 }
 
-/// By what they ask for there is room for a third of them.
+/// The block would hold only a third of these transactions if their requested compute units counted.
 #[test]
 fn a_block_is_filled_by_what_its_transactions_used() {
     let mut case = producing();
@@ -123,7 +123,7 @@ fn a_block_that_ends_while_workers_run_has_exactly_what_they_committed() {
     assert_followed(&case.world, &mut case.ledger, shreds, &case.made[0].0);
 }
 
-/// Replay purges the slot when it hears of it: what was committed later would be found by the next block of that slot.
+/// Replay purges an abandoned slot, so a later commit by a worker would leak into the next block of that slot.
 #[test]
 fn a_block_is_given_up_when_no_worker_has_it_any_more() {
     let mut case = producing();
@@ -132,7 +132,7 @@ fn a_block_is_given_up_when_no_worker_has_it_any_more() {
     assert_eq!((case.told(), case.stage.builder.workers.out()), (vec!["abandoned 1".to_owned()], 0));
 }
 
-/// Others check it, and would have a dead block.
+/// Other validators verify a footer's certificates, and an invalid one would make the block dead.
 #[test]
 fn a_footer_that_is_not_true_is_left_out() {
     let mut case = new_case();
@@ -221,7 +221,7 @@ fn a_process_that_stood_still_signs_no_more_of_its_block() {
     assert!(case.sent.is_empty());
 }
 
-/// Whoever takes over goes on from the last block of its predecessor.
+/// A new owner continues a leader window from the previous owner's last block.
 #[test]
 fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
     let mut case = new_case();
@@ -229,7 +229,7 @@ fn a_window_taken_over_goes_on_from_the_last_block_that_is_here() {
     let parent = Block { slot: 3, id: before.block_id().unwrap() };
     case.tell(ProducerInput::Frozen(before.clone()));
     let fourth = frozen(&before, 4);
-    // Its block was here before the votes that allow it.
+    // The previous owner's block is frozen before `ParentReady` arrives.
     case.tell(ProducerInput::Frozen(fourth.clone()));
     case.ready(4, parent);
     case.allow(Term(1));

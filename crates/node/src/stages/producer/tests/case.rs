@@ -1,4 +1,4 @@
-//! The stage with nobody around it.
+//! A fixture that runs the producer stage without the other stages.
 
 use {
     super::*,
@@ -15,7 +15,7 @@ use {
     tandem_types::{Slot, Term},
 };
 
-/// Leads every slot from 1 on, on top of slot 0. The test is the voter, the promise stage and the clock.
+/// A producer that leads every slot after slot 0. The test plays the voter, the voting stage and the clock.
 pub(super) struct Case {
     pub stage: ProducerStage,
     pub world: World,
@@ -34,7 +34,7 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// `change`: of the genesis.
+    /// Creates the fixture from a genesis that `change` has modified.
     pub(super) fn of(change: impl FnOnce(&mut DevelopmentGenesis)) -> Self {
         let (world, readers, ledger) = world_of(change);
         world.vault.hold_identity(leader());
@@ -89,7 +89,7 @@ impl Case {
         self.pass(0);
     }
 
-    /// Steps through this many milliseconds.
+    /// Advances the clock by `ms` milliseconds, and steps the stage at each.
     pub(super) fn pass(&mut self, ms: u64) {
         for _ in 0..=ms {
             self.stage.settle(self.now);
@@ -103,7 +103,7 @@ impl Case {
         }
     }
 
-    /// With what the test gives.
+    /// Answers the producer's requests for footer certificates with `self.votes`.
     fn answer_as_voter(&mut self) {
         while let Some(input) = self.ballots.pop() {
             let VotorInput::OwnBegun(slot) = input else { panic!("one question only") };
@@ -112,7 +112,7 @@ impl Case {
         }
     }
 
-    /// The data shreds of a slot that left since the last look.
+    /// Returns the data shreds of `slot` that were sent since the last call.
     pub(super) fn take_sent(&mut self, slot: Slot) -> Vec<Shred> {
         let (of_slot, others): (Vec<_>, _) =
             std::mem::take(&mut self.sent).into_iter().partition(|(other, _)| *other == slot);
@@ -129,7 +129,7 @@ impl Case {
         self.next_asked_slot().is_none()
     }
 
-    /// Answers the claim that is out. The slot it was for.
+    /// Grants or refuses the pending leader slot claim, and returns its slot.
     pub(super) fn claim(&mut self, granted: bool) -> Option<Slot> {
         let slot = self.next_asked_slot()?;
         let answer = match self.store.claim_leader_slot(slot) {
@@ -140,7 +140,7 @@ impl Case {
         Some(slot)
     }
 
-    /// What replay was told of our blocks.
+    /// Drains the producer's messages to replay, and returns them as text.
     pub(super) fn told(&mut self) -> Vec<String> {
         let mut told = Vec::new();
         while let Some(input) = self.replay.pop() {
@@ -171,7 +171,7 @@ impl Case {
     }
 }
 
-/// By a last shred.
+/// Returns whether the final shred has the last-in-slot flag.
 pub(super) fn is_closed(shreds: &[Shred]) -> bool {
     shreds.last().is_some_and(Shred::last_in_slot)
 }

@@ -1,4 +1,4 @@
-//! A block is made from a claim, signed set by set, and ends when a claim, a signature, the ledger or the role machine says so.
+//! Tests block production under Tower BFT, and how a claim, a signature, the blockstore or the role machine stops it.
 
 use {
     super::{super::schedule::next_leader_slots, *},
@@ -17,7 +17,7 @@ fn hashing(hashes_per_tick: Option<u64>) -> Case {
     Case::of(|plan| plan.hashes_per_tick = hashes_per_tick)
 }
 
-/// In the middle of slot 1, of which something was sent.
+/// Returns a fixture that is in the middle of slot 1 and has sent some of its shreds.
 fn producing() -> Case {
     let mut case = new_case();
     case.allow(Term(1));
@@ -30,7 +30,7 @@ fn producing() -> Case {
 }
 
 impl Case {
-    /// The whole process does not run for this long.
+    /// Simulates a pause of the whole process for `span`.
     fn stop(&mut self, span: Duration) {
         let pulse = self.world.shared.views.pulse.clone();
         let now = self.world.shared.clock.now();
@@ -52,7 +52,7 @@ fn a_claimed_slot_becomes_a_block_and_the_next_is_claimed_meanwhile() {
     assert_eq!(case.world.shared.views.figures.build.read().count(), 1);
 }
 
-/// By what they ask for there is room for a third of them.
+/// The block would hold only a third of these transactions if their requested compute units counted.
 #[test]
 fn a_block_is_filled_by_what_its_transactions_used() {
     let mut case = producing();
@@ -87,7 +87,7 @@ fn a_refused_claim_yields_no_shreds() {
     assert_eq!(case.claim(false), Some(1));
     case.pass(case.slot_ms() / 2);
     assert!(case.told().is_empty() && case.sent.is_empty());
-    // The next one is asked for, in time to begin with its slot.
+    // The next slot is claimed in time for its start.
     assert_eq!(case.claim(true), Some(2));
     case.pass(case.slot_ms() * 2);
     assert_eq!(case.told(), ["begun 2 on 0", "frozen 2"]);
@@ -162,7 +162,7 @@ fn a_block_that_the_ledger_refuses_ends_and_the_next_slot_is_made() {
     case.tell(ProducerInput::OwnRefused(1));
     assert_eq!(case.told(), ["abandoned 1"]);
     assert!(case.take_sent(1).is_empty());
-    // Nobody resets: the parent is what it was.
+    // No reset arrives, so the parent stays the same.
     case.pass(case.slot_ms() * 2);
     assert_eq!(case.told(), ["begun 2 on 0", "frozen 2"]);
     assert!(case.take_sent(1).is_empty() && is_closed(&case.take_sent(2)));
@@ -186,7 +186,7 @@ fn a_stage_that_waited_for_a_disk_keeps_what_it_has_claimed() {
     let mut case = producing();
     assert_eq!(case.claim(true), Some(2));
     case.world.shared.views.pulse.beat(case.world.shared.clock.now());
-    // Longer than a process may stand still.
+    // This is longer than the process may be paused.
     case.now = case.now + Duration::from_millis(1_200);
     case.pass(0);
     assert_eq!(case.told(), ["frozen 1"], "late, and whole");
@@ -199,7 +199,7 @@ fn the_run_after_this_one_is_found_wherever_it_begins() {
     let (world, _, _) = world();
     let (identity, schedule) = (leader().pubkey(), world.root.epoch_schedule());
     let end = schedule.get_last_slot_in_epoch(0);
-    // Whoever leads every slot has one run an epoch.
+    // A leader of every slot has one range per epoch.
     assert_eq!(next_leader_slots(&world.root, &identity, 1), Some((1, end)));
     assert_eq!(next_leader_slots(&world.root, &identity, end - 3), Some((end - 3, end)));
     let after = schedule.get_last_slot_in_epoch(1);

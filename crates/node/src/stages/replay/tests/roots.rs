@@ -1,4 +1,4 @@
-//! A root ends other forks at once, and is written while replay goes on.
+//! Tests that a new root prunes other forks at once, and is written while replay continues.
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn a_root_tells_what_became_of_leader_slots_and_how_soon_votes_landed() {
     assert_eq!((landed.count(), landed.sum), (1, 2.0));
 }
 
-/// The cluster's nodes write the same slots, also those that were a root only on the way to another.
+/// All nodes snapshot the same slots, including those that were rooted only as ancestors of a later root.
 #[test]
 fn the_blocks_that_are_due_are_ordered_from_the_snapshot_writer() {
     let every = |blocks| std::num::NonZeroU64::new(blocks);
@@ -60,12 +60,12 @@ fn the_blocks_that_are_due_are_ordered_from_the_snapshot_writer() {
     };
     let roots = |slots: &[Slot]| slots.iter().map(|slot| format!("root {slot}")).collect::<Vec<_>>();
     assert_eq!(root(&mut stage, 2), (roots(&[1, 3, 4]), Some((3, snapshots::Due::Incremental))));
-    // The writer has not said that it is done: a full one is ordered all the same.
+    // A full snapshot is requested even though the writer is still busy.
     assert_eq!(root(&mut stage, 4), (roots(&[6, 7]), Some((6, snapshots::Due::Full))));
     assert_eq!(case.world.root.forks().root(), 7);
 }
 
-/// What they executed would see the accounts of the root as soon as those are written.
+/// A bank on another fork would otherwise see the new root's accounts as soon as they are written.
 #[test]
 fn other_forks_have_ended_before_a_root_is_written() {
     let mut case = Case::new();
@@ -77,7 +77,7 @@ fn other_forks_have_ended_before_a_root_is_written() {
     let forks = case.world.root.forks();
     assert_eq!((forks.root(), stage.frozen.keys().copied().collect()), (0, vec![1]));
     assert!(forks.accounts().keys_written_in(2).is_empty());
-    // Our producer's word of a block that it had begun in that slot.
+    // The producer abandons a block that it had begun in the same slot.
     stage.drop_own(1);
     assert!(!forks.accounts().keys_written_in(1).is_empty());
     case.write_roots(&mut stage);

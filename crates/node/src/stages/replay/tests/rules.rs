@@ -1,4 +1,4 @@
-//! A node ends where the cluster has rules that this version lacks.
+//! Tests that a node exits when the cluster uses rules that this version lacks.
 
 use {
     super::*,
@@ -10,7 +10,7 @@ use {
 };
 
 impl Case {
-    /// For the next epoch.
+    /// Stores a pending feature account, which activates in the next epoch.
     fn gate_waits(&self, key: Pubkey) {
         let account = feature::create_account(&Feature { activated_at: None }, 1_000_000);
         let rooted = self.world.root.forks().accounts().rooted();
@@ -24,7 +24,7 @@ impl Case {
         self.world.set_peers([contact_info::ContactInfo::new(leader().pubkey(), 1, 1, version)]);
     }
 
-    /// Why the role stage was asked to end the node.
+    /// Returns the reason with which replay asked the role stage to exit.
     fn cannot_follow(&mut self) -> String {
         let Some(RoleInput::Event(RoleEvent::CannotFollow { reason })) = self.role.pop() else {
             panic!("nobody was told")
@@ -42,10 +42,10 @@ fn nothing_is_executed_by_rules_that_this_version_lacks() {
     assert_eq!(case.frozen().iter().map(|bank| bank.slot()).collect::<Vec<_>>(), [31]);
     let reason = case.cannot_follow();
     assert!(reason.contains("slot 32") && reason.contains("Alpenglow"), "{reason}");
-    // The next version finds its ledger as it should be.
+    // The slot is not marked dead, so an upgraded version can replay it.
     assert_eq!(case.facts(), ["frozen 31"]);
     assert!(!case.world.shared.views.ledger.is_dead(32));
-    // The link may have been full.
+    // The request is repeated, because the link may have been full.
     stage.step(Tick::from_millis(3_000)).expect("it waits for the node's end");
     assert!(matches!(case.role.pop(), Some(RoleInput::Event(RoleEvent::CannotFollow { .. }))));
 }
@@ -88,7 +88,7 @@ fn a_node_that_cannot_agree_with_its_cluster_ends_and_says_what_it_may_lack() {
     }
 }
 
-/// What was dead before may have been so for another reason, and what came in its place may wait its turn.
+/// The replaced version may have been dead for another reason, and the fetched one may not have been replayed yet.
 #[test]
 fn a_block_that_was_fetched_counts_once_it_has_failed() {
     let mut case = Case::new();

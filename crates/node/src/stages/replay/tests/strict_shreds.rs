@@ -1,4 +1,4 @@
-//! Replay freezes no block that breaks SIMD-0504, even if the ledger stored it without a check.
+//! Replay freezes no block that breaks SIMD-0504, even if the blockstore stored it without a check.
 
 use {
     super::*,

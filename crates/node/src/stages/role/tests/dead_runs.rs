@@ -1,4 +1,4 @@
-//! The role stage over links with nobody behind them.
+//! Tests how the role stage treats an owner that is an earlier process on the same ledger folder.
 
 use {
     super::*,
@@ -105,7 +105,7 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
     })
 }
 
-/// What a primary on a ledger that run 1 was recorded in does about an owner.
+/// Returns the store commands that a primary sends on finding `owner`, when process 1 has used its ledger before.
 fn approach(owner: InstanceId) -> Vec<StoreCommand> {
     let (world, readers, _ledger) = world();
     runs::record(world.folder.path(), HOST, InstanceId([1; 16])).expect("recorded");

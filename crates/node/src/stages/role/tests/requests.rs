@@ -1,4 +1,4 @@
-//! The role stage with a real promise stage behind it; the test is the voter, the producer and the clock.
+//! Tests the role stage with a real voting stage. The test plays the voter, the producer and the clock.
 
 use {
     super::*,
@@ -36,9 +36,9 @@ struct Case {
     vote: Rx<VoterInput>,
     producer: Rx<ProducerInput>,
     gossip: Rx<GossipCommand>,
-    /// The producer has a slot in production that does not end.
+    /// Whether the simulated producer never finishes its current slot.
     producer_is_busy: bool,
-    /// What others were told, in order.
+    /// The commands that the role stage sent to other stages, in order.
     told: Vec<String>,
 }
 
@@ -113,7 +113,7 @@ impl Case {
         Self { stage, promise, world, kv, exit, now, vote, producer, gossip, producer_is_busy: false, told }
     }
 
-    /// A primary that has claimed by itself.
+    /// Returns a primary that has claimed the identity at start-up.
     fn active(on_loss: OnLoss) -> Self {
         let mut case = Self::new(config(ConfiguredRole::Primary, on_loss));
         case.pass(100);
@@ -126,7 +126,7 @@ impl Case {
         self.stage.shell.machine().role().to_string()
     }
 
-    /// Steps everybody through this many milliseconds, until nobody has anything to do.
+    /// Advances the clock by `ms` milliseconds, and steps all stages until idle at each.
     fn pass(&mut self, ms: u64) {
         for _ in 0..=ms {
             while self.step() {}
@@ -134,12 +134,12 @@ impl Case {
         }
     }
 
-    /// True while there may be more.
+    /// Steps each stage once, and returns whether there may be more work.
     fn step(&mut self) -> bool {
         let role = self.stage.step(self.now).expect("no failure");
         let promise = self.promise.step(self.now).expect("no failure");
         let mut heard = false;
-        // In the order of a change of role; what one step sends over several links has no other.
+        // Messages on different links have no order, so read them in the order of a role change.
         while let Some(command) = self.gossip.pop() {
             heard = true;
             let GossipCommand::SetIdentity(contact) = command else { continue };
@@ -241,16 +241,16 @@ fn set_identity_is_answered_once_and_only_when_the_node_may_vote() {
     });
     let report = answer.expect("it comes to an end").expect("taken over");
     assert!(case.unlocked() && report.role == "ACTIVE", "{report:?}");
-    // The sender is used up by its answer: there cannot be another.
+    // The reply consumes its sender, so there cannot be a second one.
     case.pass(50);
     assert!(case.stage.wires.replies.is_empty());
     assert_eq!(case.told, ["look at the tower", "be the identity", "lead", "vote"]);
-    // Asked twice, it is one takeover, and both are told of it.
+    // Two requests share one takeover, and both get its report.
     let joined = second.try_recv().expect("answered").expect("taken over");
     assert_eq!((joined.role, joined.term, joined.phases_ms), (report.role, report.term, report.phases_ms));
     assert!(joined.ms >= report.ms);
 
-    // Asked again, by somebody who does not wait: it is there already, and nothing is claimed again.
+    // Further requests, including one whose client has left, find the node active and claim nothing.
     drop(case.ask(leader(), false));
     let mut again = case.ask(leader(), false);
     case.pass(50);
@@ -274,7 +274,7 @@ fn what_is_refused_changes_nothing() {
     assert!(refused.reason.contains(&leader().pubkey().to_string()), "{refused:?}");
     assert!(case.kv.owner().is_none() && case.told.is_empty() && !case.unlocked());
     assert_eq!((case.role().as_str(), case.speaks_as()), ("STANDBY", standby().pubkey()));
-    // With a store that does not answer, the operator is told so, and with the status that says it.
+    // An unreachable store is reported with its own exit status.
     case.kv.silent(Some(false));
     let mut lost = case.ask(leader(), false);
     case.pass(50);
@@ -301,7 +301,7 @@ fn a_wish_that_is_refused_does_not_leave_its_key_behind() {
         case.pass(50);
         assert_eq!(no_tower.try_recv().expect("answered").expect_err("no tower").status, Status::TowerMissing as u8);
         assert_eq!(vault.identity(), holds.then(|| held.pubkey()));
-        // And one that goes through keeps it.
+        // A successful request keeps its key.
         let mut takes = case.ask(leader(), false);
         case.pass(100);
         assert_eq!(takes.try_recv().expect("answered").expect("taken over").role, "ACTIVE");
@@ -309,7 +309,7 @@ fn a_wish_that_is_refused_does_not_leave_its_key_behind() {
     }
 }
 
-/// Monitoring asks again, or an operator for something else, while a takeover waits: found by the simulator (the node ended after its claim).
+/// A second request can arrive while a takeover waits. If its refusal removed the key, the node would claim and exit.
 #[test]
 fn a_refusal_does_not_take_the_key_of_a_takeover_under_way() {
     let mut case = Case::new(config(ConfiguredRole::Secondary, OnLoss::Exit));
@@ -348,10 +348,10 @@ fn a_lost_fence_locks_and_ends_the_node_with_its_own_status() {
     let mut case = Case::active(OnLoss::Exit);
     case.producer_is_busy = true;
     let _other = case.kv.claimed_by(OTHER);
-    // The next write finds out.
+    // The next write discovers that the node is fenced.
     case.world.writers.promise.waits().send(PromiseInput::ClaimSlot(1)).expect("a reader");
     for _ in 0..20 {
-        // The promise stage's refusal to the producer is not the role stage's.
+        // Discard the voting stage's refusal to the producer, which is not a command of the role stage.
         let _ = case.promise.step(case.now).expect("no failure");
         while case.producer.pop().is_some() {}
         let _ = case.stage.step(case.now).expect("no failure");
@@ -375,7 +375,7 @@ fn a_lost_fence_with_the_flag_leaves_a_standby_that_can_be_asked_again() {
     assert_eq!(case.told, ["drop the block", "do not vote", "be the standby"]);
     assert_eq!((case.role().as_str(), case.speaks_as()), ("STANDBY", standby().pubkey()));
     assert!(!case.unlocked());
-    // It does not take the identity back by itself, but when told.
+    // The node takes the identity back only on request.
     case.pass(3_000);
     assert_eq!(case.kv.owner().expect("an owner").term.0, 2);
     other.release(tandem_types::UnixMillis(1)).expect("the store answers");

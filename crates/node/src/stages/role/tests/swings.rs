@@ -1,4 +1,4 @@
-//! One process that becomes the owner and stands by, again and again: who it is to everybody at each moment.
+//! Tests which identity a process shows while it switches repeatedly between owner and standby.
 
 use {
     super::*,
@@ -80,7 +80,7 @@ impl Bench {
         settle(&mut self.stage);
     }
 
-    /// What the stage wanted of the promise stage since it was asked last.
+    /// Returns the store commands that the role stage has sent since the last call.
     fn wanted(&self) -> Vec<StoreCommand> {
         let store = |input| match input {
             PromiseInput::Store(command) => Some(command),
@@ -89,7 +89,7 @@ impl Bench {
         std::iter::from_fn(|| self.readers.promise.pop()).filter_map(store).collect()
     }
 
-    /// As gossip, TLS, JSON-RPC and whoever signs for the node have it.
+    /// Asserts that gossip, TLS, JSON-RPC and the node's signing key all use the identity `who`.
     #[track_caller]
     fn is(&self, who: Pubkey) {
         let views = &self.world.shared.views;
@@ -109,7 +109,7 @@ impl Bench {
         status
     }
 
-    /// `set-identity`, with a store that nobody owns, until the answer. Returns what votes and blocks are signed with.
+    /// Runs `set-identity` against a store without an owner, and returns the permit for signing votes and blocks.
     fn promote(&mut self, term: u64) -> Permit {
         let (reply, mut answer) = oneshot::channel();
         self.tell(RoleInput::Request(RoleRequest::SetIdentity { keypair: leader(), flags: flags(false), reply }));
@@ -139,7 +139,7 @@ impl Bench {
         self.tell(RoleInput::Claimed(Box::new(claim)));
         assert!(matches!(self.readers.voter.pop(), Some(VoterInput::Prepare(_))), "the voter looks at the tower");
         assert!(!self.world.vault.is_unlocked() && answer.try_recv().is_err(), "not before it has");
-        // An answer to an earlier claim is none to this one.
+        // A reply for an earlier term is ignored.
         let claimed = self.stage.shell.machine().term().expect("claimed");
         let prepared = |term| Prepared { term, last_vote: None, block: None, last_vote_replayed: true, free_from: 0 };
         self.tell(RoleInput::Prepared(prepared(Term(claimed.0 - 1))));
@@ -166,7 +166,7 @@ impl Bench {
         permit
     }
 
-    /// Another machine asks for the identity.
+    /// Makes the node step down, by simulating another machine's request for the identity.
     fn demote(&mut self, term: u64) {
         let intent = IntentRecord {
             from: "beta".into(),

@@ -1,4 +1,4 @@
-//! In a cluster that is large enough for workers, and with bursts that are large enough for the pool.
+//! Tests retransmission with a cluster and bursts that are large enough to use the worker threads.
 
 use {
     super::*,
@@ -6,7 +6,7 @@ use {
     tandem_turbine::{Cipher, ClusterNodes, FANOUT, Room},
 };
 
-/// Nodes without stake behind three sockets, so that it shows who was drawn.
+/// Many unstaked nodes that share three sockets, so that a test can see which nodes were chosen.
 struct Crowd {
     ports: [UdpPort; 3],
     nodes: Vec<(Pubkey, SocketAddr)>,
@@ -26,7 +26,7 @@ impl Crowd {
         Self { ports, nodes }
     }
 
-    /// How many datagrams each socket is due, by the tree alone.
+    /// Returns how many datagrams each socket should get according to the Turbine tree.
     fn due(&self, case: &Case, shreds: &[Shred]) -> [usize; 3] {
         let (me, leader) = (case.world.shared.views.speaker.key().pubkey(), leader().pubkey());
         let is_new = case.world.root.is_in_force_for_shreds(&agave_feature_set::switch_to_chacha8_turbine::id(), 1);
@@ -39,7 +39,7 @@ impl Crowd {
         self.ports.each_ref().map(|port| cluster.addresses(&all).filter(|to| *to == port.local_addr()).count())
     }
 
-    /// Sends them, and looks at what is sent on.
+    /// Feeds shreds to the stage, and asserts that it retransmits them to the right sockets.
     fn check(&self, case: &mut Case, shreds: &[Shred]) {
         let through = case.world.count("shreds_through_turbine") + shreds.len() as u64;
         case.turbine(shreds);
@@ -51,7 +51,7 @@ impl Crowd {
     }
 }
 
-/// Until the workers have sent all, and drawn all that there is to draw.
+/// Steps the stage until its workers have sent all shreds and finished precomputing.
 fn rest(case: &mut Case) {
     while {
         settle(&mut case.stage);
@@ -81,7 +81,7 @@ fn the_same_nodes_get_a_shred_whether_they_were_drawn_ahead_or_not() {
     let first = blocks(&case, 1..7);
     crowd.check(&mut case, &first);
     let mut ahead = Vec::new();
-    // One block at a time: there is time for the next one's two sets.
+    // Blocks arrive one by one, so the children for the next block's two FEC sets are precomputed.
     for slot in 7..13 {
         let (block, before) = (blocks(&case, slot..slot + 1), case.world.count("shreds_drawn_ahead"));
         case.turbine(&block);
@@ -121,7 +121,7 @@ fn a_changed_address_counts_at_once_and_keeps_the_trees_that_were_drawn_ahead() 
     assert!(sent > 0, "this node has a child for one of the shreds");
 }
 
-/// Its place in the tree is its key's.
+/// A node's position in the Turbine tree depends on its identity.
 #[test]
 fn what_was_drawn_for_one_identity_is_not_used_by_another() {
     let mut case = Case::new();

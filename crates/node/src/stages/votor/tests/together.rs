@@ -1,8 +1,8 @@
-//! Votes of which only the sum is checked: what is built of them holds for everybody, and nobody's is lost for the sake of another's.
+//! Tests aggregate verification of votes: the resulting certificates are valid, and a bad vote discards no good one.
 
 use {super::*, tandem_genesis::bls_pubkey};
 
-/// We are the voter 0 of five with equal stakes.
+/// Returns a fixture with five equally staked voters, of which this node is voter 0.
 fn five() -> Case {
     Case::with(|plan| {
         let ours = plan.validators[0].clone();
@@ -21,7 +21,7 @@ fn voter(n: u8) -> tandem_types::Keypair {
 }
 
 impl Case {
-    /// All at once; each with who sends it, and whose signature it is.
+    /// Sends and verifies one batch of Notarize votes. Each pair in `sent` names the sender and the signer.
     fn notarize(&mut self, slot: Slot, sent: &[(u8, u8)]) {
         self.offer(Vote::Notarize { slot, block: BLOCK }, sent);
         self.verify();
@@ -39,24 +39,24 @@ impl Case {
 
     fn verify(&mut self) {
         settle(&mut self.stage);
-        // What decides nothing new is gathered for a while.
+        // A batch that reaches no threshold waits for a while.
         self.stage.step(Tick::from_millis(1_100)).expect("no failure");
         settle(&mut self.stage);
     }
 
-    /// Together, and apart.
+    /// Returns the numbers of votes verified in aggregate and individually.
     fn checked(&self) -> [u64; 2] {
         let all = self.world.shared.views.counters.all();
         ["ballots_checked_together", "ballots_checked_apart"].map(|name| all.get(name).copied().unwrap_or(0))
     }
 
-    /// The first slot that a block of ours is to pay, or that another's is.
+    /// Returns the first slot whose votes our block rewards if `we_pay`, or else another leader's block.
     fn slot(&self, we_pay: bool) -> Slot {
         let is_ours = |slot| self.world.root.leader_at(slot).unwrap().identity == leader().pubkey();
         (1..).find(|slot| is_ours(slot + PAID_AFTER) == we_pay).unwrap()
     }
 
-    /// Whether the block that pays `slot` names a final one, and how many it pays. Everybody finds its footer true.
+    /// Verifies the footer that rewards `slot`. Returns whether it has a finalization, and how many voters it rewards.
     fn footer_after(&mut self, slot: Slot) -> (bool, u32) {
         let footer = self.footer(slot + PAID_AFTER);
         let bank = Bank::child(&self.world.root, slot + PAID_AFTER);
@@ -97,7 +97,7 @@ fn a_false_one_costs_the_others_nothing() {
     assert_eq!(case.footer_after(slot), (false, 3));
 }
 
-/// Left out of the sum, the first one would take the other's signature with it.
+/// Two swapped signatures are valid only in aggregate, so dropping the repeated vote later would corrupt the aggregate.
 #[test]
 fn a_signature_that_only_fits_with_a_repeated_vote_is_refused() {
     let mut case = five();
@@ -117,7 +117,7 @@ fn who_is_twice_among_them_counts_once() {
     assert_eq!((case.footer_after(slot), case.refused()), ((false, 3), vec![]));
 }
 
-/// The pool has forgotten such a slot.
+/// The consensus pool has already pruned the slot of these late votes.
 #[test]
 fn all_are_paid_who_come_late_with_one_that_is_paid_already() {
     let mut case = five();
