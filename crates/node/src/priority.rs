@@ -5,7 +5,7 @@ pub(crate) fn step_back(niceness: i8, who: &str) {
     // SAFETY: the call takes numbers and touches no memory of ours.
     let refused = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, niceness.into()) } != 0;
     if refused {
-        tracing::warn!(niceness, "{who} keeps the priority of the others: {}", std::io::Error::last_os_error());
+        tracing::warn!(niceness, "cannot lower the priority of {who}: {}", std::io::Error::last_os_error());
     }
 }
 

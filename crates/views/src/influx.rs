@@ -35,7 +35,7 @@ pub fn start(
         let what = format!("SOLANA_METRICS_CONFIG names the database {}, and this cluster is {cluster:?}", target.db());
         return Err(Failure::usage(what).remedy("name this cluster's own database, or unset the variable"));
     }
-    tracing::info!("points go to {target}");
+    tracing::info!("sending metrics to {target}");
     let identity = views.identity.clone();
     let influx = Influx::start(target, move || identity.load().to_string())
         .map_err(|error| Failure::failed(format!("starting the thread for InfluxDB: {error}")))?;

@@ -38,7 +38,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
     let mut page = Page::new("tandem");
     let vote_account = views.vote_account.map(|account| account.to_string()).unwrap_or_default();
     let version = env!("CARGO_PKG_VERSION").to_owned();
-    page.info("node", "Whom this node can vote for", &[("vote_account", vote_account), ("version", version)]);
+    page.info("node", "Vote account and version", &[("vote_account", vote_account), ("version", version)]);
     let build = [("version", &status.version), ("commit", &status.commit)];
     let build = build.map(|(label, value)| (label, value.clone().unwrap_or_default()));
     page.info("build", "Version of this validator, and the commit that it was built from", &build);
@@ -55,7 +55,7 @@ pub fn page(views: &Views, links: &[LinkState], endpoints: &[EndpointFigures<'_>
         root.foreign_gates().len() as i64,
     );
     let ends_at = root.ends_at().and_then(|slot| i64::try_from(slot).ok()).unwrap_or_default();
-    let help = "Slot at which this node ends, because rules begin there that this version lacks; 0: none is known";
+    let help = "Slot at which this node exits, because rules that this version lacks activate; 0: none is known";
     page.gauge("ends_at_slot", help, ends_at);
     for (name, value) in views.counters.with_zeros() {
         page.counter(name, "Counted since this process started", value);
@@ -145,7 +145,7 @@ fn slots(page: &mut Page, figures: &Figures) {
     page.counters_by("leader_slots_lost", "Leader slots without a block of ours, by reason", "reason", &lost);
     let missed = figures.votes_missed.all();
     page.counters_by("votes_missed", "Blocks without a vote of ours while active, by reason", "reason", &missed);
-    let fates_help = "Slots that were paid for under Alpenglow, by where the vote account's vote is: in a certificate that decided, in the reward alone, or in none";
+    let fates_help = "Rewarded Alpenglow slots, by where our vote was included: a consensus certificate, only the reward certificate, or none";
     page.counters_by("votes_counted", fates_help, "in", &figures.fates.all.all());
 }
 
@@ -156,9 +156,9 @@ fn alpenglow(page: &mut Page, views: &Views) {
     let reached = views.counters.alpenglow_sent.open.load(Relaxed);
     page.gauge("alpenglow_voters_reached", "Voters that this node can send to", reached as i64);
     let received = figures.alpenglow_received.all();
-    page.counters_by("alpenglow_received", "Ballots and certificates of other nodes", "kind", &received);
+    page.counters_by("alpenglow_received", "Votes and certificates from other nodes", "kind", &received);
     let refused = figures.alpenglow_refused.all();
-    page.counters_by("alpenglow_refused", "Of these, what was not taken, by reason", "reason", &refused);
+    page.counters_by("alpenglow_refused", "Votes and certificates refused, by reason", "reason", &refused);
     let help = "Time from the arrival of a vote until it is verified and counted";
     page.histogram("alpenglow_vote_intake_seconds", help, &figures.vote_intake);
 }
@@ -210,7 +210,7 @@ fn gauges(status: &NodeStatus) -> Vec<(&'static str, &'static str, u64)> {
         ),
         (
             "votes_uncounted",
-            "2 when ballots of the vote account do not count in this epoch, 1 when they will not in a later one, 0 while they do",
+            "2 when votes of the vote account do not count in this epoch, 1 when they will not in a later one, 0 while they do",
             status.standing.as_ref().map_or(0, |standing| match standing.counts {
                 true => u64::from(standing.uncounted_from.is_some()),
                 false => 2,
@@ -218,7 +218,7 @@ fn gauges(status: &NodeStatus) -> Vec<(&'static str, &'static str, u64)> {
         ),
         (
             "quarantined",
-            "1 when nothing is signed on the store's word, until `failover recover`",
+            "1 while the vote store is distrusted and nothing is signed, until `failover recover`",
             u64::from(status.quarantine.is_some()),
         ),
         ("root_slot", "Our root", status.root),
@@ -234,10 +234,10 @@ fn gauges(status: &NodeStatus) -> Vec<(&'static str, &'static str, u64)> {
             "Slots between the cluster's tip and the last vote, 0 where this node is not active",
             last_vote.map_or(0, |last_vote| status.cluster_tip.saturating_sub(last_vote)),
         ),
-        ("vote_own_p50_microseconds", "From bank frozen to vote on the wire, the store apart, median", path.own_p50_us),
-        ("vote_own_p99_microseconds", "The same, 99th percentile", path.own_p99_us),
-        ("vote_record_p50_microseconds", "The store's commit of a vote, median", path.record_p50_us),
-        ("vote_record_p99_microseconds", "The same, 99th percentile", path.record_p99_us),
+        ("vote_own_p50_microseconds", "Bank frozen to vote sent, without the vote store, median", path.own_p50_us),
+        ("vote_own_p99_microseconds", "Bank frozen to vote sent, without the vote store, p99", path.own_p99_us),
+        ("vote_record_p50_microseconds", "Time to commit a vote to the vote store, median", path.record_p50_us),
+        ("vote_record_p99_microseconds", "Time to commit a vote to the vote store, p99", path.record_p99_us),
     ]
 }
 

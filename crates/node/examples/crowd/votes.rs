@@ -53,8 +53,8 @@ pub fn measure(cluster: Cluster) -> Outcome {
     sleep(SLOT);
     let each = (processor_time()? - worked) / SLOTS as u32;
     let finals = std::iter::from_fn(|| readers.vote.pop()).filter(|told| matches!(told, ChainInput::Final(_))).count();
-    assert_eq!(finals, SLOTS as usize, "the ballots have made every block final");
-    println!("{} ballots of {} voters in a slot of {SLOT:?}: {each:.0?} of processor time", flood.len(), voters.len());
+    assert_eq!(finals, SLOTS as usize, "the votes have finalized every block");
+    println!("{} votes of {} voters in a slot of {SLOT:?}: {each:.0?} of processor time", flood.len(), voters.len());
 
     flood.iter().for_each(send);
     let began = Instant::now();

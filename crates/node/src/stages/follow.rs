@@ -57,7 +57,7 @@ impl FollowStage {
 
     fn perform(&mut self, effect: Effect) -> Result<(), Failure> {
         let (Effect::Root(block) | Effect::Tip(block)) = effect;
-        let key = *self.keys.get(&block).expect("invariant: the follower names what it was told of");
+        let key = *self.keys.get(&block).expect("invariant: the follower names only blocks it was given");
         match effect {
             Effect::Tip(_) => self.publisher.set_tip(key),
             Effect::Root(_) => {

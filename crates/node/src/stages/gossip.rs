@@ -166,7 +166,7 @@ impl GossipStage {
         {
             let (seconds, theirs) = (ahead_ms.unsigned_abs() / 1_000, if ahead_ms > 0 { "ahead of" } else { "behind" });
             tracing::warn!(
-                "other nodes' clocks are {seconds} s {theirs} this machine's, and refuse whoever is 15 s off: set it (chronyc makestep, or timedatectl set-ntp true)"
+                "other nodes' clocks are {seconds} s {theirs} this machine's, and gossip rejects a node that is 15 s off: set the clock (chronyc makestep, or timedatectl set-ntp true)"
             );
         }
         let knows_others = !self.expects_others || !self.shared.views.peers.load().is_empty();
@@ -195,7 +195,7 @@ impl GossipStage {
                     tracing::warn!(
                         version,
                         ours = self.shared.views.shred_version,
-                        "an entrypoint told a shred version"
+                        "an entrypoint reported its shred version"
                     );
                 }
                 Effect::Counted(reason) => {

@@ -42,7 +42,7 @@ impl HistoryStage {
             self.writer.keep_samples(samples)?;
             if let Err(error) = self.writer.merge_index() {
                 let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
-                tracing::warn!("searches in the history stay slower than they need be: {error}{cause}");
+                tracing::warn!("merging the history's index failed, so searches are slower: {error}{cause}");
                 views.counters.add("history_write_errors", 1);
             }
         }

@@ -169,7 +169,7 @@ impl Stage for TpuStage {
 /// Starts the threads that verify transactions. Their priority is low, so that a flood cannot slow down blocks.
 pub fn verifiers(threads: usize) -> Result<ThreadPool, ThreadPoolBuildError> {
     let builder = ThreadPoolBuilder::new().num_threads(threads).thread_name(|number| format!("door-{number}"));
-    builder.start_handler(|_| step_back(NICENESS, "who checks transactions")).build()
+    builder.start_handler(|_| step_back(NICENESS, "a sigverify thread")).build()
 }
 
 /// Returns the priority that the scheduler would give a transaction, or 0 if `bank` cannot prepare it.

@@ -51,7 +51,7 @@ pub fn check(ledger: &Path, identity: &Pubkey, kind: Kind, leave_etcd: bool) -> 
     if kind == Kind::File && last.is_some() && !leave_etcd {
         return Err(Failure::refused(format!(
             "identity {identity} was last used with an etcd tower store in this ledger folder, and now the tower store is a file: \
-             another machine that uses the etcd would not be fenced, and two validators would speak for one identity"
+             another machine that uses the etcd would not be fenced, and two validators would vote with one identity"
         ))
         .remedy(
             "add --tower-storage etcd and its --etcd flags; or, if no machine uses that etcd for this identity any more, \

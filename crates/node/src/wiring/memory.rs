@@ -24,7 +24,7 @@ pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<Known>, Box<dyn 
     let known = match fs::read(&path) {
         Ok(bytes) => Some(Known::decode(&bytes).map_err(|reason| {
             Failure::refused(format!(
-                "{}, where this machine keeps what it has seen of the promise store, is damaged: {reason}",
+                "{}, which records the last seen state of the vote store, is damaged: {reason}",
                 path.display()
             ))
             .remedy(
@@ -34,7 +34,7 @@ pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<Known>, Box<dyn 
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => {
             return Err(Failure::failed(format!("reading {}: {error}", path.display()))
-                .remedy("let this user read and write it; without it a store that was lost would be believed"));
+                .remedy("let this user read and write it; without it the loss of a vote store would go unnoticed"));
         }
     };
     let (orders, inbox) = bounded(1);
@@ -63,7 +63,7 @@ struct Order {
 
 impl Keeper for FileMemory {
     fn keep(&mut self, known: &Known, when: When) -> Result<(), Failure> {
-        let stopped = || Failure::failed("the thread that keeps what was seen of the store has stopped");
+        let stopped = || Failure::failed("the thread that saves the vote store's last seen state has stopped");
         match when {
             When::Soon if Instant::now() < self.next => Ok(()),
             When::Soon => {
@@ -93,7 +93,7 @@ fn write(path: &Path, inbox: &Receiver<Order>) {
             Some(done) => drop(done.send(written)),
             None => {
                 if let Err(error) = written {
-                    tracing::warn!("what was seen of the promise store is not kept: {error}");
+                    tracing::warn!("the vote store's last seen state cannot be saved: {error}");
                 }
             }
         }

@@ -61,7 +61,7 @@ pub fn others(config: &Config, store: &Store, genesis_hash: Option<Hash>) -> Vec
     let mut found = match records(&mut kv, &vote_account) {
         Ok(records) => records,
         Err(error) => {
-            tracing::warn!("whether the other machine of the pair has files for this one is not known: {error}");
+            tracing::warn!("cannot look up the other machine of the pair to fetch its snapshots: {error}");
             return Vec::new();
         }
     };

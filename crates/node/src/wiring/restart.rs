@@ -21,9 +21,9 @@ pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failur
     }
     let is_forked = root.hard_forks().iter().any(|(fork, _)| is_fork_of(*fork, slot));
     if slot > 0 && root.is_alpenglow() && !is_forked {
-        let what = format!("there is no hard fork at slot {slot} here: what was said after it would go on to count");
+        let what = format!("there is no hard fork at slot {slot} here: earlier votes for later slots would stay valid");
         return Err(Failure::refused(what).remedy(format!(
-            "begin with a snapshot that has one: validator ledger create-snapshot --hard-fork {slot}; where the cluster has long gone on, leave --wait-for-supermajority out"
+            "begin with a snapshot that has one: validator ledger create-snapshot --hard-fork {slot}; if the restart is long past, leave --wait-for-supermajority out"
         )));
     }
     if root.slot() > slot {
@@ -31,7 +31,7 @@ pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failur
     }
     if config.expected_shred_version.is_none() {
         tracing::warn!(
-            "--wait-for-supermajority without --expected-shred-version: nothing says whether this is the chain that was agreed on"
+            "--wait-for-supermajority without --expected-shred-version: the node cannot check that this is the agreed chain"
         );
     }
     match expected {
@@ -42,7 +42,7 @@ pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failur
         Some(_) => Ok(Some(slot)),
         None => {
             tracing::warn!(
-                "--wait-for-supermajority without --expected-bank-hash: nothing says whether the others begin with the same state"
+                "--wait-for-supermajority without --expected-bank-hash: the node cannot check that the others start from the same state"
             );
             Ok(Some(slot))
         }
@@ -83,7 +83,7 @@ pub fn abandon_others(
         first,
         last,
         shred_version,
-        "the cluster was restarted: {} slots of before are no part of its chain, and leave the ledger",
+        "the cluster was restarted: {} older slots are not on its chain, and are purged from the blockstore",
         others.len()
     );
     let abandoned = others.iter().try_for_each(|slot| ledger.abandon_slot(*slot));

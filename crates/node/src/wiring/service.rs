@@ -34,7 +34,7 @@ impl Service {
         if let Some(file) = complete
             && let Err(error) = File::create(file)
         {
-            tracing::error!("--init-complete-file {}: {error}; whoever waits for it waits for ever", file.display());
+            tracing::error!("--init-complete-file {}: {error}; scripts that wait for it will hang", file.display());
         }
         tell(&[NotifyState::Ready]);
         Self { seen: status.load_full(), status, said: String::new() }

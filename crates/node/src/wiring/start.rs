@@ -200,7 +200,7 @@ fn fetch_again(in_pieces: &[PathBuf], fetch: impl FnOnce() -> Result<Vec<PathBuf
     tracing::warn!("the snapshot came in several pieces and cannot be loaded: it is fetched once more");
     let removed = in_pieces.iter().try_for_each(fs::remove_file);
     let fetched = removed.map_err(Failure::failed).and_then(|()| fetch());
-    fetched.inspect_err(|failure| tracing::warn!("there is no other: {failure}")).is_ok()
+    fetched.inspect_err(|failure| tracing::warn!("fetching it again failed: {failure}")).is_ok()
 }
 
 /// Prepares the first bank and the blockstore for replay. A bank with an unexpected shred version is refused.
@@ -235,7 +235,7 @@ pub fn begin_at(config: &Config, genesis: &Genesis, loaded: Loaded, ledger: &mut
             config.ledger.display()
         ))
         .remedy(
-            "give the ledger folder the cluster's genesis.bin and a snapshot of now, or correct --expected-shred-version; after a restart of the cluster take its \
+            "give the ledger folder the cluster's genesis.bin and a recent snapshot, or correct --expected-shred-version; after a restart of the cluster take its \
              snapshot, with --use-snapshot-archives-at-startup always",
         ));
     }

@@ -29,7 +29,7 @@ fn node(page: &mut Page, views: &Views, status: &NodeStatus) {
     for (name, help, value) in [
         ("node_is_healthy", "1 when this node follows the tip of the cluster", u64::from(status.caught_up)),
         ("node_minimum_ledger_slot", "Lowest slot whose block can be asked for", first_block),
-        ("node_first_available_block", "The same", first_block),
+        ("node_first_available_block", "Lowest slot whose block is available", first_block),
     ] {
         page.gauges(name, help, &[(&[], value as f64)]);
     }
@@ -45,11 +45,11 @@ fn height(page: &mut Page, bank: &Bank) {
     let (schedule, epoch) = (bank.epoch_schedule(), bank.epoch());
     for (name, help, value) in [
         ("node_slot_height", "Newest finalized slot", bank.slot()),
-        ("node_block_height", "Its block height", bank.block_height()),
+        ("node_block_height", "Block height of the newest finalized slot", bank.block_height()),
         ("node_transactions_total", "Transactions processed since genesis", bank.transaction_count()),
-        ("node_epoch_number", "Its epoch", epoch),
-        ("node_epoch_first_slot", "First slot of that epoch", schedule.get_first_slot_in_epoch(epoch)),
-        ("node_epoch_last_slot", "Last slot of that epoch", schedule.get_last_slot_in_epoch(epoch)),
+        ("node_epoch_number", "Epoch of the newest finalized slot", epoch),
+        ("node_epoch_first_slot", "First slot of the current epoch", schedule.get_first_slot_in_epoch(epoch)),
+        ("node_epoch_last_slot", "Last slot of the current epoch", schedule.get_last_slot_in_epoch(epoch)),
     ] {
         page.gauges(name, help, &[(&[], value as f64)]);
     }
@@ -109,11 +109,11 @@ fn production(page: &mut Page, production: &Production) {
         page.counters(name, help, &[(&valid, slots.valid), (&skipped, slots.skipped)]);
     };
     if !node.is_empty() {
-        by_status("validator_leader_slots", "Our leader slots that were rooted, or passed over", &[nodekey], own);
+        by_status("validator_leader_slots", "Our leader slots that were rooted or skipped", &[nodekey], own);
         let labels = [nodekey, ("epoch", epoch.as_str())];
-        by_status("validator_leader_slots_by_epoch", "The same, of this epoch", &labels, own_in_epoch);
+        by_status("validator_leader_slots_by_epoch", "Our leader slots in this epoch", &labels, own_in_epoch);
     }
-    by_status("cluster_slots_by_epoch", "Everybody's, of this epoch", &[("epoch", epoch.as_str())], all_in_epoch);
+    by_status("cluster_slots_by_epoch", "All slots in this epoch", &[("epoch", epoch.as_str())], all_in_epoch);
 }
 
 fn sol(lamports: u64) -> f64 {

@@ -29,7 +29,7 @@ pub fn read_cache(page: &mut Page, bank: &Bank) {
     page.counter("accounts_read_cache_hits", "Rooted accounts that were found in the read cache", stats.hits);
     page.counter(
         "accounts_read_cache_misses",
-        "Rooted accounts that were read from disk, JSON-RPC apart",
+        "Rooted accounts that were read from disk, except for JSON-RPC",
         stats.misses,
     );
     page.counter(

@@ -249,7 +249,7 @@ impl BlockBuilder {
         let mut sign = |set, root: &Hash| signer.sign_shred_root(set, root);
         let made = match making.end(footer, &mut sign) {
             Err(EndError::Footer(error)) => {
-                tracing::warn!(slot, "own block says nothing of votes: {error}");
+                tracing::warn!(slot, "own block's footer omits its certificates: {error}");
                 self.shared.views.counters.add("footers_refused", 1);
                 making.end(plain, &mut sign)
             }

@@ -11,11 +11,11 @@ pub(super) fn judge(problems: &Problems, latency: Option<Duration>, slot_time: D
         Some(latency) => problems.raise(
             ProblemKind::StoreSlow,
             format!(
-                "a write to the promise store takes {} ms, and above {} ms votes are too late for their reward",
+                "a write to the vote store takes {} ms, and above {} ms votes are too late for their reward",
                 latency.as_millis(),
                 limit.as_millis()
             ),
-            "check etcd's disks and lines, and move its leader to the member beside this machine".to_owned(),
+            "check etcd's disks and network, and move its leader to the member beside this machine".to_owned(),
         ),
         None => problems.clear(ProblemKind::StoreSlow),
     }

@@ -255,7 +255,7 @@ fn a_quarantine_is_durable_before_anything_else_is_done_and_ends_by_a_persons_wo
     let mut case = Case::active();
     let kept = |case: &Case| case.memory.kept().last().cloned().expect("something was kept");
     let (first, when) = case.memory.kept()[0].clone();
-    assert!(when == When::Now && first.store_id == Some(77), "the first sight of a store: {first:?}");
+    assert!(when == When::Now && first.store_id == Some(77), "the first read of a store: {first:?}");
     case.kv.replace();
     case.store(StoreCommand::Read { read: ReadId(2) });
     assert!(matches!(case.role_event(), RoleEvent::StoreQuarantined { .. }));

@@ -42,7 +42,7 @@ impl ReplayStage {
                 self.out.certificates.offer(VotorInput::Certificates(proofs(&said)));
             }
             Err(error) => {
-                tracing::debug!(slot = progress.slot, "its certificate is not true: {error}");
+                tracing::debug!(slot = progress.slot, "the footer's certificate is invalid: {error}");
                 views.counters.add("certificates_refused", 1);
             }
         }

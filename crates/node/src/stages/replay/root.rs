@@ -66,7 +66,7 @@ impl ReplayStage {
                 tracing::error!(
                     root,
                     blocks_in_memory = self.frozen.len(),
-                    "the accounts of a new root cannot be written: {error}. After {UNROOTED_MAX} blocks, or sooner if they are large, this node votes no more until they can"
+                    "the accounts of a new root cannot be written: {error}. After {UNROOTED_MAX} blocks, or sooner if they are large, this node stops voting until the write succeeds"
                 );
                 self.shared.views.counters.add("roots_not_written", 1);
                 self.roots.writing = Some(Writing { is_out: false, is_stuck: true, ..writing });
@@ -95,7 +95,7 @@ impl ReplayStage {
         let (is_free, old_root) = (self.roots.writing.is_none(), self.forks.root());
         let Some(key) = self.roots.wanted.take_if(|_| is_free).filter(|key| key.slot > old_root) else { return Ok(()) };
         let Some(bank) = self.frozen.get(&key.slot).filter(|bank| bank.hash() == key.hash).cloned() else {
-            tracing::warn!(root = %key, "the new root is not here");
+            tracing::warn!(root = %key, "the new root has no frozen bank");
             return Ok(());
         };
         let is_writing = self.shared.views.is_writing_snapshot.load(Relaxed);

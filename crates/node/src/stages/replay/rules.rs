@@ -91,7 +91,7 @@ impl ReplayStage {
         }
         let names = Outlook::of(&views, &views.chain.load().finalized).missing_names();
         if !names.is_empty() {
-            said += &format!("; a feature has waited that this version does not have ({names})");
+            said += &format!("; a feature was pending that this version does not have ({names})");
             views.lacks_rules.store(true, Relaxed);
             return self.part(said + ": run a newer version");
         }
@@ -134,9 +134,9 @@ impl ReplayStage {
             let epoch = root.epoch() + 1;
             let slot = root.epoch_schedule().get_first_slot_in_epoch(epoch);
             if gate.is_alpenglow() {
-                tracing::error!(feature = %gate, epoch, "the cluster goes over to Alpenglow with the next epoch: this version will end there and give its identity back; let agave vote through the change, and start from a snapshot of after it");
+                tracing::error!(feature = %gate, epoch, "the cluster goes over to Alpenglow with the next epoch: this version will end there and release its identity; let agave vote through the change, and start from a later snapshot");
             } else if gate.ends_us() {
-                tracing::error!(feature = %gate, epoch, slot, "a feature begins with the next epoch whose rules this version does not have: it will end there and give its identity back; upgrade both machines before");
+                tracing::error!(feature = %gate, epoch, slot, "a feature begins with the next epoch whose rules this version does not have: it will end there and release its identity; upgrade both machines first");
             } else {
                 tracing::warn!(feature = %gate, epoch, "a feature waits for the next epoch that this version does not have: compare with `solana feature status` of the newest release, and see `validator doctor`");
             }

@@ -30,7 +30,7 @@ impl ReplayStage {
                 let remedy = report.remedy.as_deref().unwrap_or_default();
                 tracing::error!(%vote_account, epoch = root.epoch(), from, "votes do not count from epoch {from} on: {reason} — {remedy}");
             }
-            (None, _) if was.is_some() => tracing::info!(%vote_account, "votes count, as far ahead as can be told"),
+            (None, _) if was.is_some() => tracing::info!(%vote_account, "votes count in all foreseeable epochs"),
             _same => {}
         }
     }
@@ -64,7 +64,7 @@ fn explain(next: &Standing, vote_account: &Pubkey) -> (String, String) {
     match next.obstacle {
         None => (
             "when the stakes of that epoch were taken, the vote account had none, no BLS key, or too little for its ticket".to_owned(),
-            format!("nothing to do: all is there by now, and they count from epoch {} on at the latest", next.epoch),
+            format!("nothing to do: the account now qualifies, and its votes count from epoch {} on at the latest", next.epoch),
         ),
         Some(Uncounted::NoStake) => (
             "no stake is delegated to the vote account".to_owned(),

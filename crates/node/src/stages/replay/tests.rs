@@ -174,7 +174,7 @@ fn blocks_that_break_a_rule_are_dead_and_told_why() {
         assert_eq!(case.facts(), ["dead 1"], "{why}");
         assert!(case.vote.is_empty());
         let Ok(ChainEvent::Created { slot: 1, parent: 0, root: 0 }) = events.try_recv() else {
-            panic!("{why}: nobody was told of its beginning")
+            panic!("{why}: its beginning was not reported")
         };
         let Ok(ChainEvent::Dead { slot: 1, reason }) = events.try_recv() else { panic!("{why}: nobody was told") };
         assert!(reason.contains(expected), "{why}: {reason}");

@@ -28,7 +28,7 @@ impl RoleStage {
                 let standing = self.wires.shared.views.standing.load();
                 let uncounted = standing.as_ref().filter(|standing| !standing.counts);
                 report.warnings.extend(uncounted.map(|standing| {
-                    let reason = standing.reason.as_deref().unwrap_or("nobody knows why any more");
+                    let reason = standing.reason.as_deref().unwrap_or("the cause is no longer known");
                     let remedy = standing.remedy.as_deref().unwrap_or_default();
                     format!(
                         "its votes would not count in epoch {}, on any machine: {reason} — {remedy}",

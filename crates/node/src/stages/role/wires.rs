@@ -96,9 +96,9 @@ impl Wires {
         let elsewhere = views.peer(name)?.socket(SocketTag::Gossip).filter(|address| Some(*address) != own)?;
         Some(AdminError {
             status: Status::Refused as u8,
-            reason: format!("another node, at {elsewhere}, speaks under {name}: it would be sent nothing any more"),
+            reason: format!("another node, at {elsewhere}, uses the identity {name}, and would lose its traffic"),
             remedy: Some(
-                "give this machine a key of its own to stand by under (solana-keygen new); nothing was changed".into(),
+                "give this machine its own unstaked standby identity (solana-keygen new); nothing was changed".into(),
             ),
         })
     }

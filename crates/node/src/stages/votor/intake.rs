@@ -240,7 +240,7 @@ impl Intake {
     fn refuse(&mut self, sender: Option<Pubkey>, refused: &Refused) {
         self.shared.views.figures.alpenglow_refused.add(reason(refused));
         if let (Refused::Untrue(error), Some(sender)) = (refused, sender) {
-            tracing::info!(peer = %sender, "sent a vote or a certificate that is not true ({error}), and is not heard for a while");
+            tracing::info!(peer = %sender, "a peer sent an invalid vote or certificate ({error}), and is temporarily banned");
             self.peers.ban(&sender);
             self.banned_at.insert(sender, Instant::now());
         }

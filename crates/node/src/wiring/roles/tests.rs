@@ -92,7 +92,7 @@ fn vault(configured: role_config::ConfiguredRole, tower_storage: TowerStorage) -
         warnings: Vec::new(),
     };
     let role = Role { configured, identity: Some(pubkey) };
-    (pubkey, vault_of(&config, role).expect("a vault"))
+    (pubkey, vault_of(&config, role).expect("a keyring"))
 }
 
 fn folder() -> TowerStorage {

@@ -69,7 +69,7 @@ impl BlockBuilder {
             problems.raise(
                 ProblemKind::BamDisconnected,
                 what,
-                "check --bam-url and this machine's way to it".to_owned(),
+                "check --bam-url and this machine's route to it".to_owned(),
             );
         }
         // BAM's session has closed the engine's.
@@ -81,7 +81,7 @@ impl BlockBuilder {
             why_not(Service::Engine).or_else(|| lacks_stream.then(|| "it has opened no stream of bundles".to_owned()));
         if let Some(cause) = cause.filter(|_| is_wanted) {
             let what = format!("the block of slot {slot} was made without the block engine: {cause}");
-            let remedy = "check --block-engine-url and this machine's way to it".to_owned();
+            let remedy = "check --block-engine-url and this machine's route to it".to_owned();
             problems.raise(ProblemKind::BlockEngineDisconnected, what, remedy);
         }
     }

@@ -418,7 +418,7 @@ fn a_shutdown_gives_the_identity_back_before_it_ends() {
     let (reply, mut asked) = oneshot::channel();
     case.hear(RoleInput::Request(RoleRequest::Exit { reply }));
     case.pass(400);
-    assert_eq!(case.told, ["end the block"], "a quarter of the patience is the block's");
+    assert_eq!(case.told, ["end the block"], "the block gets a quarter of the deadline");
     assert!(case.ended().is_none() && !case.kv.owner().expect("an owner").released);
     assert_eq!(asked.try_recv(), Err(TryRecvError::Empty));
     for _ in 0..1_000 {
