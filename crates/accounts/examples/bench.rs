@@ -1,4 +1,4 @@
-//! The store of rooted accounts under load, for `ci/bench/accounts`: `bench FOLDER ACCOUNTS JSON_FILE`. Every account has 200 bytes.
+//! Benchmarks the accounts store for `ci/bench/accounts`, with 200-byte accounts: `bench FOLDER ACCOUNTS JSON_FILE`.
 
 use {
     rand::{Rng, SeedableRng, rngs::StdRng},
@@ -16,7 +16,7 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// The validator's.
+/// The allocator that the validator uses too.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         print(&figures);
         return Ok(());
     }
-    // A process of its own: what the load used and gave back would be counted otherwise.
+    // This part runs in a new process, so that memory that the load used and freed is not counted.
     let before = status_kb("RssAnon:")?;
     let started = Instant::now();
     let store = open(&folder)?;
@@ -68,7 +68,7 @@ fn open(folder: &Path) -> Result<DiskStore, StoreError> {
     DiskStore::open(folder, &StoreOptions::default(), &mut |_| {})
 }
 
-/// As in a node: roots are written on one thread, and another one tends the store. How long each took.
+/// Commits roots while another thread runs the store's maintenance, as in a node. Returns each commit's duration.
 fn roots(store: &DiskStore, accounts: u64) -> Result<Vec<Duration>, Box<dyn Error>> {
     let mut rng = StdRng::seed_from_u64(2);
     let is_done = AtomicBool::new(false);
@@ -91,7 +91,7 @@ fn roots(store: &DiskStore, accounts: u64) -> Result<Vec<Duration>, Box<dyn Erro
     })
 }
 
-/// How long the store took.
+/// Commits the numbered accounts in one batch, and returns how long the commit took.
 fn commit(store: &DiskStore, slot: Slot, numbers: impl Iterator<Item = u64>) -> Result<Duration, StoreError> {
     let account = AccountSharedData::new(slot + 1, DATA_BYTES, &Pubkey::new_from_array([7; 32]));
     let accounts: Vec<Version> =
@@ -114,7 +114,7 @@ fn key(number: u64) -> Pubkey {
     Pubkey::new_from_array(StdRng::seed_from_u64(number).random())
 }
 
-/// The next reads come from the disk.
+/// Evicts the folder's files from the page cache, so that the next reads go to the disk.
 fn forget_pages(folder: &Path) -> Result<(), Box<dyn Error>> {
     for entry in fs::read_dir(folder)? {
         let file = File::open(entry?.path())?;

@@ -1,4 +1,4 @@
-//! An account whose data lies in somebody else's buffer.
+//! A view of an account that borrows its data.
 
 use {
     solana_account::{AccountSharedData, ReadableAccount},

@@ -1,13 +1,13 @@
-//! The line of slots a block stands on.
+//! The ancestor slots of a bank.
 
 use {
     crate::pins::{Pin, PinLink},
     tandem_types::Slot,
 };
 
-/// The unrooted slots a block can see: itself and its parents down to the root that held when it was made.
+/// The slots whose writes a bank sees: its own, and its ancestors that were unrooted when it was created.
 ///
-/// Rooted slots need not be listed: whatever they wrote is in the rooted store, which every block sees.
+/// Rooted slots need not be listed, because their writes are in the rooted store, which every bank sees.
 #[derive(Debug, Default)]
 pub struct Ancestors {
     ascending: Vec<Slot>,
@@ -15,11 +15,12 @@ pub struct Ancestors {
 }
 
 impl Ancestors {
+    /// Creates a set that contains only `slot`.
     pub fn only(slot: Slot) -> Self {
         Self { ascending: vec![slot], ..Self::default() }
     }
 
-    /// The view of a child at `slot`; slots up to `root` are left out because they are rooted already.
+    /// Returns the ancestors of a child bank at `slot`, without the slots up to `root`.
     pub fn child(&self, slot: Slot, root: Slot) -> Self {
         assert!(self.ascending.last().is_none_or(|tip| *tip < slot), "a child's slot is after its parent's");
         let rooted_count = self.ascending.partition_point(|ancestor| *ancestor <= root);
@@ -29,7 +30,7 @@ impl Ancestors {
         Self { ascending, ..Self::default() }
     }
 
-    /// The same line without its tip: what the block saw before it wrote anything.
+    /// Returns these ancestors without the bank's own slot, to read accounts as they were before the block.
     pub fn without_tip(&self) -> Self {
         let mut parents = self.ascending.clone();
         parents.pop();
@@ -40,19 +41,21 @@ impl Ancestors {
         Self { ascending: self.ascending.clone(), ..Self::default() }
     }
 
-    /// Returns the block's pin if somebody holds it.
     pub(crate) fn pin(&self) -> Option<Pin> {
         self.link.get()
     }
 
+    /// Returns whether `slot` is listed. Rooted ancestors may be missing.
     pub fn contains(&self, slot: Slot) -> bool {
         self.ascending.binary_search(&slot).is_ok()
     }
 
+    /// Returns the highest listed slot.
     pub fn tip(&self) -> Option<Slot> {
         self.ascending.last().copied()
     }
 
+    /// Iterates over the slots in ascending order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Slot> + '_ {
         self.ascending.iter().copied()
     }

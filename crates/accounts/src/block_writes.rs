@@ -59,6 +59,6 @@ impl RootedWrites {
     }
 }
 
-/// Beyond this, the oldest blocks are dropped.
+/// The memory limit for the writes that are kept for watchers. Above it, the oldest blocks are dropped.
 pub(crate) const WATCHED_BYTES_MAX: usize = 512 << 20;
 const ENTRY_BYTES: usize = 160;

@@ -83,9 +83,9 @@ pub struct DiskStore {
     writer: Mutex<Writer>,
     /// This is apart from `writer`, so that a scrape of the metrics never waits for a flush.
     write_stats: Mutex<WriteStats>,
-    /// Only one compaction runs at a time.
+    /// The lock that lets only one compaction run at a time.
     compacting: Mutex<()>,
-    /// Only one sync runs at a time, because Linux reports a lost page to one caller only.
+    /// The lock that lets only one sync run at a time, because Linux reports a lost page to one caller only.
     syncing: Mutex<()>,
     /// Merges and checkpoints take this lock, because a checkpoint removes the index files that it does not name.
     maintenance: Mutex<()>,
@@ -104,7 +104,6 @@ enum Access {
 /// Sets the sizes and the folders of a store.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// The size of the read cache.
     pub cache_bytes_max: u64,
     /// The programs whose addresses are kept in memory. `None` keeps those of the last run, and none in a new store.
     pub owners: Option<OwnerFilter>,
@@ -135,7 +134,7 @@ impl Default for StoreOptions {
     }
 }
 
-/// One thread writes at a time, so that the log and the index change in the same order.
+/// The state for appending to the log. One thread holds it at a time, so the log and index change in the same order.
 struct Writer {
     tail: Arc<Segment>,
     /// The next batch is written at this offset of `tail`.
@@ -145,7 +144,6 @@ struct Writer {
     retired: Vec<u32>,
     /// A start would replay this many bytes of the log.
     since_checkpoint: u64,
-    /// The size of the last checkpoint.
     checkpoint_bytes: u64,
     /// The size of the index files that were written since the last checkpoint.
     merged_bytes: u64,
@@ -158,7 +156,7 @@ struct Writer {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
-    /// Counts the bytes of the records that the index names.
+    /// The bytes of the records that the index still points to.
     live: u64,
     total: u64,
 }

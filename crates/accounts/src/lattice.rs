@@ -1,4 +1,4 @@
-//! The lattice hash: one sum over all accounts that can be updated account by account.
+//! The accounts lattice hash, a sum over all accounts that can be updated one account at a time.
 
 use {
     blake3::Hasher,
@@ -17,20 +17,21 @@ pub use elements::ElementCache;
 pub use running::RunningSum;
 pub use sum::LatticeSum;
 
-/// 1024 wrapping 16-bit counters (solana-lattice-hash-4.4.0/src/lt_hash.rs). The empty set of accounts is all zero.
+/// A lattice hash of 1,024 wrapping 16-bit counters (solana-lattice-hash-4.4.0/src/lt_hash.rs).
 #[derive(Clone, PartialEq, Eq)]
 pub struct LtHash([u16; LtHash::COUNTERS]);
 
 impl LtHash {
     const COUNTERS: usize = 1024;
-    /// Bytes of the hash as the bank hash takes it in.
+    /// The size of the serialized hash, which is an input of the bank hash.
     pub const BYTES: usize = 2 * Self::COUNTERS;
 
+    /// Returns the hash of no accounts, which is all zeros.
     pub const fn identity() -> Self {
         Self([0; Self::COUNTERS])
     }
 
-    /// Of bytes after one another: the first 2048 that BLAKE3 gives for them, read as little-endian counters.
+    /// Hashes the concatenated parts with BLAKE3, and reads 2,048 bytes of output as little-endian counters.
     fn of(parts: [&[u8]; 3]) -> Self {
         #[cfg(target_arch = "x86_64")]
         if let Some(hash) = wide::hash(parts) {
@@ -47,6 +48,7 @@ impl LtHash {
         Self::from_bytes(&bytes)
     }
 
+    /// Reads the counters in little-endian order.
     pub fn from_bytes(bytes: &[u8; Self::BYTES]) -> Self {
         let mut counters = [0; Self::COUNTERS];
         for (counter, pair) in counters.iter_mut().zip(bytes.as_chunks::<2>().0) {
@@ -55,6 +57,7 @@ impl LtHash {
         Self(counters)
     }
 
+    /// Serializes the counters in little-endian order.
     pub fn to_bytes(&self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
         for (pair, counter) in bytes.as_chunks_mut::<2>().0.iter_mut().zip(&self.0) {
@@ -63,19 +66,21 @@ impl LtHash {
         bytes
     }
 
+    /// Adds `other` to this hash.
     pub fn mix_in(&mut self, other: &Self) {
         for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
             *mine = mine.wrapping_add(*theirs);
         }
     }
 
+    /// Subtracts `other` from this hash.
     pub fn mix_out(&mut self, other: &Self) {
         for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
             *mine = mine.wrapping_sub(*theirs);
         }
     }
 
-    /// The short form that agave logs and that names snapshots.
+    /// Returns the 32-byte BLAKE3 checksum that appears in agave's logs and in snapshot file names.
     pub fn checksum(&self) -> Hash {
         Hash::new_from_array(*blake3::hash(&self.to_bytes()).as_bytes())
     }
@@ -87,8 +92,8 @@ impl fmt::Debug for LtHash {
     }
 }
 
-/// What one account adds to the sum; an account without lamports does not exist and adds nothing.
-/// Its rent epoch is not hashed (accounts_db.rs: `hash_account_helper`).
+/// Returns one account's lattice hash, which is the identity if it has no lamports. The rent epoch is not hashed
+/// (accounts_db.rs: `hash_account_helper`).
 pub fn account_element(pubkey: &Pubkey, account: &AccountSharedData) -> LtHash {
     if account.lamports() == 0 {
         return LtHash::identity();

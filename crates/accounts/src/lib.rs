@@ -1,8 +1,8 @@
-//! Accounts by fork: what every block wrote, what is rooted (on disk), and the lattice hash over it.
-//! Owns: unrooted versions, the rooted store behind `RootedStore`, the index by owner, `LtHash`.   Never knows: how transactions execute, networks, votes.
-//! In: `store(slot, accounts)`, `root(slots)`, `purge(slot)`.  Out: `load`, `scan`.  Invariant: a version is always findable while it moves from a fork to the root.
-//! Read first: `store.rs`, then `rooted.rs` and `disk.rs`; `lattice.rs` is independent.
-//! Must match: solana-accounts-db-4.4.0 accounts_db.rs (`lt_hash_account`, zero-lamport loads), solana-lattice-hash-4.4.0.
+//! The accounts-db stores each unrooted block's writes in memory and the rooted accounts on disk, and computes their
+//! lattice hash. An account version stays readable at every moment while it moves from a fork to the rooted store.
+//!
+//! Read `store.rs` first, then `rooted.rs` and `disk.rs`. Results must match solana-lattice-hash-4.4.0 and
+//! accounts_db.rs of solana-accounts-db-4.4.0 (`lt_hash_account`, zero-lamport loads).
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

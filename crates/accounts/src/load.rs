@@ -1,4 +1,4 @@
-//! Fills an empty store from versions that come in any order, as the files of a snapshot do: the newest of each account counts.
+//! Fills an empty store from a snapshot's account versions, which arrive in any order. The newest version wins.
 
 use {
     crate::{AccountRef, Batch, RootedStore, StoreError, Totals, Version},
@@ -34,32 +34,30 @@ pub(crate) fn fill_by_commits<S: RootedStore + ?Sized>(
 
 struct Loader<'a, S: ?Sized> {
     store: &'a S,
-    /// What the next batch brings, what the store has of each, and where each account is in it.
+    /// The next batch. `before` holds each account's stored value, and `places` its position in the batch.
     versions: Vec<Version>,
     before: Vec<Option<AccountSharedData>>,
     places: HashMap<Pubkey, usize>,
     bytes: usize,
-    /// An older version may still come.
+    /// The slot of each deletion, which is kept because an older version of the account may still arrive.
     deleted: HashMap<Pubkey, Slot>,
     totals: Totals,
 }
 
-/// What came of it.
+/// The result of loading a snapshot's accounts into a store.
 pub struct Filled {
-    /// Which accounts were deleted, and when.
     pub deleted: HashMap<Pubkey, Slot>,
-    /// Of all that are in the store now.
     pub totals: Totals,
 }
 
 impl<'a, S: RootedStore + ?Sized> Loader<'a, S> {
-    /// `store` is empty.
+    /// Creates a loader for `store`, which must be empty.
     fn new(store: &'a S) -> Self {
         let (versions, before, places) = (Vec::new(), Vec::new(), HashMap::new());
         Self { store, versions, before, places, bytes: 0, deleted: HashMap::new(), totals: Totals::none() }
     }
 
-    /// Of two versions of one slot the later counts.
+    /// Adds an account version unless one from a higher slot is known. Within a slot, the last one added wins.
     fn add(&mut self, key: Pubkey, account: AccountSharedData, slot: Slot) -> Result<(), StoreError> {
         let place = self.places.get(&key).copied();
         let stored = if place.is_none() { self.store.load(&key) } else { None };
@@ -84,7 +82,7 @@ impl<'a, S: RootedStore + ?Sized> Loader<'a, S> {
         if self.bytes > BATCH_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// The last ones too are in the store when it returns.
+    /// Commits the last batch, and checks that the store has the expected number of accounts.
     fn finish(mut self) -> Result<Filled, StoreError> {
         self.flush()?;
         self.store.check().map_err(|error| StoreError::Unreadable(error.to_string()))?;
@@ -123,7 +121,7 @@ mod tests {
         let (key, dead) = (Pubkey::new_from_array([1; 32]), Pubkey::new_from_array([2; 32]));
         let with = |lamports, bytes| AccountSharedData::new(lamports, bytes, &Pubkey::default());
         let mut writes = [(4, dead, 9), (3, key, u64::MAX), (5, key, 1), (7, key, 2), (7, key, 3), (6, dead, 0)];
-        // In one batch, and in a batch for each.
+        // Load the versions in one batch, and then in one batch each.
         for bytes in [0, BATCH_BYTES] {
             for _ in 0..2 {
                 let store = MemoryStore::default();
@@ -142,7 +140,7 @@ mod tests {
                 );
                 assert_eq!(store.load(&key).map(|(account, slot)| (account.lamports(), slot)), Some((3, 7)));
                 assert_eq!(store.len(), 1);
-                // The slots the other way round; within a slot the order is given.
+                // Reverse the slots, but keep the order within a slot.
                 writes.reverse();
                 let third = writes.iter().position(|(_, _, lamports)| *lamports == 3).unwrap();
                 let second = writes.iter().position(|(_, _, lamports)| *lamports == 2).unwrap();

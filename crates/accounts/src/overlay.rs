@@ -27,7 +27,6 @@ pub struct OverlayStore<S> {
     state: Mutex<State>,
 }
 
-/// Holds a value, and the number of the commit that wrote it.
 struct Changed<T> {
     value: T,
     commit: u64,
@@ -63,7 +62,6 @@ impl<S: RootedStore> OverlayStore<S> {
         &self.base
     }
 
-    /// Returns the memory that the changes take.
     pub(crate) fn bytes(&self) -> u64 {
         self.state().bytes
     }

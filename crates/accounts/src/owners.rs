@@ -17,7 +17,7 @@ pub enum OwnerFilter {
 }
 
 impl OwnerFilter {
-    /// Whether this owner's accounts are found.
+    /// Returns whether the filter selects `owner`.
     pub fn contains(&self, owner: &Pubkey) -> bool {
         match self {
             Self::Only(owners) => owners.contains(owner),
@@ -25,7 +25,7 @@ impl OwnerFilter {
         }
     }
 
-    /// These too.
+    /// Returns a filter that also selects the owners in `more`.
     #[must_use]
     pub fn and(self, more: impl IntoIterator<Item = Pubkey>) -> Self {
         match self {
@@ -44,7 +44,6 @@ impl OwnerFilter {
 }
 
 impl Default for OwnerFilter {
-    /// Nobody's.
     fn default() -> Self {
         Self::Only(BTreeSet::new())
     }
@@ -73,7 +72,7 @@ impl Owners {
         is_known
     }
 
-    /// `None` if nobody kept them.
+    /// Returns the addresses of `owner`'s accounts, or `None` if that owner is not indexed.
     pub(crate) fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>> {
         if !self.known.contains(owner) {
             return None;
@@ -83,7 +82,7 @@ impl Owners {
         Some(Box::new((0..=u8::MAX).filter_map(copy).flatten()))
     }
 
-    /// The account has another owner, came into being, or went.
+    /// Records that an account changed its owner, was created (`from` is `None`) or was deleted (`to` is `None`).
     pub(crate) fn moved(&self, key: &Pubkey, from: Option<Pubkey>, to: Option<Pubkey>) {
         if from == to {
             return;
@@ -111,7 +110,7 @@ impl Owners {
         }
     }
 
-    /// One owner after the other; what is written meanwhile may be in or not.
+    /// Copies each owner's addresses in turn. Concurrent writes may or may not be included.
     pub(crate) fn copy(&self) -> Vec<(Pubkey, Vec<Pubkey>)> {
         let owners: HashSet<Pubkey> = self.by_owner.iter().map(|entry| entry.key().0).collect();
         owners.into_iter().filter_map(|owner| Some((owner, self.keys_of(&owner)?.collect()))).collect()
@@ -128,7 +127,6 @@ fn bucket_of(key: &Pubkey) -> u8 {
 }
 
 impl Default for Owners {
-    /// Everybody's.
     fn default() -> Self {
         Self::of(OwnerFilter::AllBut(BTreeSet::new()))
     }

@@ -147,6 +147,6 @@ impl Pins {
     }
 }
 
-/// All pins together keep at most this much.
+/// The memory limit for the old account values in all pins together.
 pub(crate) const PINNED_BYTES_MAX: usize = 1 << 30;
 const ENTRY_BYTES: usize = 160;

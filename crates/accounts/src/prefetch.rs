@@ -78,11 +78,11 @@ static READERS: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
 /// Counts the keys that wait for a reader.
 static WAITING: AtomicUsize = AtomicUsize::new(0);
 
-/// A full block names about this many accounts.
+/// The most accounts that wait to be prefetched. A full block references about this many.
 const WAITING_MAX: usize = 65_536;
 const READS_AT_ONCE: usize = 32;
 const KEYS_A_READER_MIN: usize = 4;
-/// The page cache answers in a few microseconds, and an NVMe disk in about a hundred.
+/// The read time that counts as slow. The page cache takes a few microseconds, and an NVMe disk about a hundred.
 const SLOW: Duration = Duration::from_micros(25);
 const SMOOTHING: u64 = 32;
 

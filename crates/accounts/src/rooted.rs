@@ -1,4 +1,4 @@
-//! The rooted state: what no fork can take back.
+//! The interface to the rooted accounts, and an implementation in memory.
 
 use {
     crate::{
@@ -12,25 +12,25 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Where rooted accounts live.
+/// A store that holds the newest rooted version of each account.
 pub trait RootedStore: Send + Sync {
-    /// Never returns an account without lamports.
+    /// Returns an account and the slot that wrote it. It never returns an account without lamports.
     fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)>;
-    /// Takes over a new root, all of it or nothing. What is committed later counts.
+    /// Applies a new root's changes atomically. A later commit overwrites an earlier one.
     fn commit(&self, batch: &Batch<'_>) -> Result<(), StoreError>;
-    /// What was committed beside the accounts under this name.
+    /// Returns the metadata value that was committed beside the accounts under `name`.
     fn note(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError>;
-    /// `None` if the store does not know whose accounts these are: then only a walk finds them.
+    /// Returns the addresses of `owner`'s accounts, or `None` if that owner is not indexed and a scan is needed.
     fn keys_of(&self, owner: &Pubkey) -> Option<Keys<'_>>;
-    /// Visits all accounts as they are now, until `visit` breaks; what is committed meanwhile does not wait and is not seen.
+    /// Visits all current accounts until `visit` breaks. On disk, concurrent commits are neither blocked nor seen.
     fn for_each(&self, visit: &mut Visit<'_>);
-    /// The same, to be walked through later and on any thread. What it takes grows with what is committed until it is dropped.
+    /// Returns a view of the current accounts for a later scan. Its memory grows with each commit until it is dropped.
     fn frozen(&self) -> Box<dyn FrozenAccounts>;
     /// Counts the accounts. A store on disk also counts the notes that it has written.
     fn len(&self) -> usize;
-    /// An error if something could not be read since the store was opened, which then seemed not to be there: nothing computed since may be believed.
+    /// Returns an error if any read has failed. That account seemed absent, so later results cannot be trusted.
     fn check(&self) -> Result<(), &StoreError>;
-    /// Whether the next process finds it again.
+    /// Returns whether the store's content survives a restart.
     fn is_durable(&self) -> bool;
 
     /// Returns which secondary indexes the store keeps.
@@ -119,13 +119,12 @@ pub struct WriteStats {
     pub compaction_bytes: u64,
     /// The bytes of the index's shard files and checkpoints, and of the secondary indexes.
     pub index_bytes: u64,
-    /// Is true while the secondary indexes are being built.
     pub is_building_indexes: bool,
 }
 
-/// All rooted accounts as they were at one moment.
+/// A view of all rooted accounts as they were at one moment.
 pub trait FrozenAccounts: Send {
-    /// Each account, once and in any order, until `visit` breaks; with `slot` only those that a later one wrote.
+    /// Visits each account written after `slot`, or all for `None`, once and in any order, until `visit` breaks.
     fn for_each_after(&self, slot: Option<Slot>, visit: &mut Visit<'_>) -> Result<(), StoreError>;
     fn len(&self) -> usize;
 
@@ -140,31 +139,31 @@ pub trait FrozenAccounts: Send {
     }
 }
 
-/// Takes an account and the slot that wrote it. Once it breaks, it wants no more.
+/// A scan callback that gets an account and the slot that wrote it. It returns `Break` to end the scan.
 pub type Visit<'a> = dyn FnMut(&Pubkey, &AccountSharedData, Slot) -> ControlFlow<()> + 'a;
 
-/// Takes an account without a copy of its data. Once it breaks, it wants no more.
+/// A scan callback that borrows each account's data. It returns `Break` to end the scan.
 pub type VisitRef<'a> = dyn FnMut(&Pubkey, &AccountRef<'_>) -> ControlFlow<()> + Send + 'a;
 
-/// Takes the position of a key in a list, and its account.
+/// A callback that gets the position of a requested key, and its account.
 pub type VisitIndexed<'a> = dyn Fn(usize, &AccountRef<'_>) + Sync + 'a;
 
 /// The keys of one owner's accounts. They are copied out of the index a part at a time, while it goes on changing.
 pub type Keys<'a> = Box<dyn Iterator<Item = Pubkey> + 'a>;
 
-/// What a new root changes.
+/// The changes that a new root commits to the store atomically.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Batch<'a> {
     pub slot: Slot,
-    /// One without lamports is removed. Of one that is there twice the later counts.
+    /// The accounts to write. Zero lamports delete an account, and the last entry for an address wins.
     pub accounts: &'a [Version],
     pub notes: &'a [Note],
 }
 
-/// Something beside the accounts, by a name of at most 32 bytes; without content it is removed.
+/// A metadata value that is stored beside the accounts, under a name of at most 32 bytes. `None` deletes it.
 pub type Note = (String, Option<Vec<u8>>);
 
-/// An account as a slot wrote it.
+/// The value that one slot wrote to an account.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Version {
     pub key: Pubkey,
@@ -172,7 +171,7 @@ pub struct Version {
     pub slot: Slot,
 }
 
-/// All of it in memory, for tools and tests that need no more.
+/// A rooted store that keeps everything in memory, for tools and tests.
 #[derive(Default)]
 pub struct MemoryStore {
     accounts: DashMap<Pubkey, (AccountSharedData, Slot), ahash::RandomState>,

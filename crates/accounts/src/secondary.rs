@@ -18,7 +18,6 @@ pub type IndexKey = (IndexedBy, Pubkey);
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AccountIndex {
     pub by: BTreeSet<IndexedBy>,
-    /// Only these programs, wallets and mints are indexed.
     pub keys: OwnerFilter,
 }
 
@@ -84,7 +83,7 @@ impl Selection {
     }
 }
 
-/// Whatever is large enough counts as a token account here. JSON-RPC checks the rest of the data.
+/// Returns the key at offset `at` of a token account. Only owner and size are checked; JSON-RPC checks the rest.
 fn token_key(account: &impl ReadableAccount, at: usize) -> Option<Pubkey> {
     let is_token = account.data().len() >= TOKEN_ACCOUNT_BYTES && TOKEN_PROGRAMS.contains(account.owner());
     is_token.then(|| Pubkey::try_from(&account.data()[at..at + 32]).ok()).flatten()

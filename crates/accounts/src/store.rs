@@ -1,11 +1,11 @@
-//! Accounts of every living fork over the rooted store.
+//! Keeps the accounts of all unrooted forks in memory, on top of the rooted store.
 //!
 //! ```text
 //!            unrooted: key -> versions by slot          rooted: key -> account
 //!   9 --.        K: [7, 9]   J: [8]                        K: 3    L: 2
 //!   7 - 8        a block on 7-8 reads K at 7, J at 8, L at 2
 //! ```
-//! A read is one look into the index and, if no ancestor wrote the account, one into the rooted store: its cost does
+//! A read takes one lookup in memory and, if no ancestor wrote the account, one in the rooted store. Its cost does
 //! not grow with the length of the fork.
 
 use {
@@ -29,7 +29,7 @@ use {
 };
 
 pub struct Accounts {
-    /// Versions by unrooted slots, ascending by slot.
+    /// The versions of each account that unrooted slots wrote, in ascending slot order.
     unrooted: DashMap<Pubkey, Vec<Version>, RandomState>,
     written: Mutex<HashMap<Slot, HashSet<Pubkey, RandomState>>>,
     /// Counts the data of the unrooted versions.
@@ -47,10 +47,12 @@ struct Version {
 }
 
 impl Accounts {
+    /// Creates an empty accounts-db in memory.
     pub fn new() -> Self {
         Self::over(Arc::new(MemoryStore::default()))
     }
 
+    /// Creates an accounts-db on top of `rooted`, without unrooted slots.
     pub fn over(rooted: Arc<dyn RootedStore>) -> Self {
         let (unrooted, written, unrooted_bytes, elements, broken, pins, rooted_writes) = Default::default();
         Self { unrooted, written, unrooted_bytes, rooted, elements, broken, pins, rooted_writes }
@@ -66,7 +68,7 @@ impl Accounts {
         &self.elements
     }
 
-    /// Writes accounts in an unrooted slot; a later write of the same slot replaces an earlier one. Returns what each has replaced so.
+    /// Writes accounts in an unrooted slot. Returns for each the value that the same slot had written before, if any.
     pub fn store(&self, slot: Slot, accounts: &[(Pubkey, AccountSharedData)]) -> Vec<Option<AccountSharedData>> {
         // The key is listed before its version exists, so that `root` and `purge` can never miss a version.
         {
@@ -92,7 +94,7 @@ impl Accounts {
         replaced
     }
 
-    /// The account as a block on `ancestors` sees it, with the slot that wrote it. An account without lamports does not exist.
+    /// Returns the account that a bank with `ancestors` sees and the slot that wrote it, unless it has no lamports.
     pub fn load(&self, pubkey: &Pubkey, ancestors: &Ancestors) -> Option<(AccountSharedData, Slot)> {
         // Rooting moves a version by writing the rooted store first, so looking there second cannot miss it.
         let current = match self.unrooted_version(pubkey, ancestors) {
@@ -130,21 +132,21 @@ impl Accounts {
         self.rooted_writes.lock().expect("invariant: no panic while the rooted writes are held")
     }
 
-    /// What `slot` itself wrote to the account, while the slot is unrooted; an account without lamports is a deletion.
+    /// Returns the value that the unrooted `slot` itself wrote to the account. Zero lamports mean a deletion.
     pub fn written_in(&self, pubkey: &Pubkey, slot: Slot) -> Option<AccountSharedData> {
         let versions = self.unrooted.get(pubkey)?;
         let index = versions.binary_search_by_key(&slot, |version| version.slot).ok()?;
         Some(versions[index].account.clone())
     }
 
-    /// The accounts an unrooted slot wrote.
+    /// Returns the addresses that an unrooted slot wrote.
     pub fn keys_written_in(&self, slot: Slot) -> Vec<Pubkey> {
         let written = self.written.lock().expect("invariant: no panic while the list of keys is held");
         written.get(&slot).map(|keys| keys.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// Moves what these slots wrote into the rooted store, all of it at once: the rooted line, ascending, up to the new root. On an error nothing
-    /// has moved. `notes` go along: see `Batch`.
+    /// Moves the writes of `slots` into the rooted store, in one batch with `notes`. The slots ascend and end with the
+    /// new root. After an error nothing has moved.
     pub fn root(&self, slots: &[Slot], notes: &[Note]) -> Result<(), StoreError> {
         let Some(root) = slots.last() else { return Ok(()) };
         let mut newest = HashMap::with_hasher(RandomState::new());
@@ -165,14 +167,14 @@ impl Accounts {
         Ok(())
     }
 
-    /// As `root`, for slot 0, which is the root from the beginning. That it fails shows in `check`.
+    /// Roots the writes of slot 0. A failure is reported later, by `check`.
     pub fn root_genesis(&self) {
         if let Err(error) = self.root(&[0], &[]) {
             let _the_first_counts = self.broken.set(error);
         }
     }
 
-    /// Forgets what a dropped slot wrote.
+    /// Discards the writes of an unrooted slot.
     pub fn purge(&self, slot: Slot) {
         for pin in self.pins.all().iter().filter(|pin| pin.ancestors().contains(slot)) {
             self.keep_for(pin, slot);
@@ -240,7 +242,7 @@ impl Accounts {
         }
     }
 
-    /// Returns the accounts of `owner`, or of all owners, that a block on `ancestors` sees and for which `wanted` holds.
+    /// Returns the accounts of `owner`, or of all owners, that a bank with `ancestors` sees and `wanted` accepts.
     pub fn collect(
         &self,
         owner: Option<&Pubkey>,
@@ -257,7 +259,7 @@ impl Accounts {
         found
     }
 
-    /// An error if accounts could not be read or rooted: then nothing computed since may be believed.
+    /// Returns an error if accounts could not be read or rooted. Later results cannot be trusted then.
     pub fn check(&self) -> Result<(), &StoreError> {
         self.broken.get().map_or_else(|| self.rooted.check(), Err)
     }
@@ -267,6 +269,7 @@ impl Accounts {
         self.written.lock().expect("invariant: no panic while the list of keys is held").keys().copied().collect()
     }
 
+    /// Returns the store of rooted accounts.
     pub fn rooted(&self) -> &dyn RootedStore {
         self.rooted.as_ref()
     }
@@ -304,7 +307,7 @@ pub fn without_spare_room(account: &AccountSharedData) -> AccountSharedData {
     AccountSharedData::create_from_existing_shared_data(lamports, data, owner, is_executable, account.rent_epoch())
 }
 
-/// Fewer are looked up before another thread is awake.
+/// The fewest keys that are worth a thread. Fewer take less time than waking it.
 const KEYS_A_THREAD_MIN: usize = 256;
 
 impl Default for Accounts {

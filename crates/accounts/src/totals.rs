@@ -1,4 +1,4 @@
-//! What all accounts add up to.
+//! The lattice hash, total lamports and count of all accounts.
 
 use {
     crate::{AccountRef, LtHash, Version, lattice::LatticeSum},
@@ -15,8 +15,7 @@ pub struct Totals {
     pub accounts: u64,
 }
 
-/// Collects a change of the totals from many accounts. All sums wrap, so that a version that is subtracted again
-/// leaves no trace.
+/// A change of the totals from many accounts. All sums wrap, so subtracting a version cancels it exactly.
 #[derive(Default)]
 pub(crate) struct TotalsChange {
     added: LatticeSum,
@@ -26,7 +25,6 @@ pub(crate) struct TotalsChange {
 }
 
 impl TotalsChange {
-    /// Adds an account with lamports.
     pub(crate) fn add(&mut self, key: &Pubkey, account: &AccountRef<'_>) {
         self.added.add(key, account);
         (self.lamports, self.accounts) = (self.lamports.wrapping_add(account.lamports), self.accounts.wrapping_add(1));
@@ -64,13 +62,13 @@ impl Totals {
             .mix_out(&lattice_of(pairs().filter_map(|(version, before)| Some((&version.key, before.as_ref()?)))));
         for (Version { account: after, .. }, before) in versions.iter().zip(before) {
             let before = before.as_ref().map_or(0, ReadableAccount::lamports);
-            // Versions that are replaced later may say anything; wrapping, they leave no trace in the end.
+            // A version that is replaced later may hold any amount. Wrapping arithmetic cancels it out exactly.
             self.lamports = self.lamports.wrapping_sub(before).wrapping_add(after.lamports());
             self.accounts = self.accounts - u64::from(before > 0) + u64::from(after.lamports() > 0);
         }
     }
 
-    /// Of what `walk` visits. What it has visited is added up while it goes on.
+    /// Computes the totals of the accounts that `walk` visits. Other threads hash them during the walk.
     pub fn of(walk: impl FnOnce(&mut dyn FnMut(&Pubkey, &AccountSharedData, Slot))) -> Self {
         let (mut lamports, mut accounts) = (0_u64, 0);
         let lattice = thread::scope(|scope| {
@@ -89,7 +87,7 @@ impl Totals {
                 bytes += account.data().len();
                 part.push((*key, account.clone()));
                 if part.len() == ACCOUNTS_PER_SUM || bytes > BYTES_PER_SUM {
-                    // Fails when the other thread has panicked, which is told below.
+                    // The send fails only if the other thread has panicked, and the join below propagates that.
                     let _is_taken = visited.send(std::mem::take(&mut part));
                     bytes = 0;
                 }
@@ -113,6 +111,6 @@ fn lattice_of<'a>(accounts: impl ParallelIterator<Item = (&'a Pubkey, &'a Accoun
     })
 }
 
-/// Enough for every core to have its share, few enough not to hold a second copy of all accounts.
+/// The accounts per hashing batch: enough to occupy all cores, without holding a copy of all accounts.
 const ACCOUNTS_PER_SUM: usize = 1 << 14;
 const BYTES_PER_SUM: usize = 32 << 20;

@@ -1,7 +1,7 @@
-//! Blocks of Alpenglow: there is no proof of history, time comes from the block's footer, and so do votes.
+//! Applies the footer of an Alpenglow block, which supplies its time and votes. There is no proof of history.
 //!
-//! What votes do to the accounts is in `votes.rs`, what an epoch's first block writes in `epoch.rs`.
-//! Must match: solana-runtime-4.4.0 block_component_processor.rs, bank.rs (update_clock_from_footer).
+//! `votes.rs` updates the vote accounts, and `epoch.rs` has the writes of an epoch's first block. Results must match
+//! block_component_processor.rs and bank.rs (`update_clock_from_footer`) of solana-runtime-4.4.0.
 
 mod epoch;
 mod proven;
@@ -26,7 +26,7 @@ use {
     tandem_types::{BlockId, Hash, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
-/// Why a block is dead whose footer says so.
+/// The reason why a block's footer is invalid, which makes the block dead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FooterError {
     #[error("the block's time is not between its parent's and twice the time of the slots since")]
@@ -42,7 +42,7 @@ pub enum FooterError {
 }
 
 impl Bank {
-    /// Whether this block obeys Alpenglow's rules, and not Tower BFT's.
+    /// Returns whether this block follows Alpenglow's rules instead of Tower BFT's.
     pub fn is_alpenglow(&self) -> bool {
         self.tower_until.is_some()
     }
@@ -55,13 +55,13 @@ impl Bank {
         is_active && self.is_alpenglow() && slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS)
     }
 
-    /// The last slot of Tower BFT, from the certificate that ended it; 0 in a cluster that never had it.
+    /// Returns the last Tower BFT slot from Alpenglow's genesis certificate. It is 0 if Tower BFT never ran.
     pub(crate) fn end_of_tower(&self) -> Option<Slot> {
         let (account, _) = self.load(&CERTIFICATE)?;
         account.data().first_chunk().map(|slot| Slot::from_le_bytes(*slot))
     }
 
-    /// The certificate that ended Tower BFT: that block, and who voted for it as the last one.
+    /// Returns Alpenglow's genesis certificate, which names the last Tower BFT block and its signers.
     pub fn alpenglow_certificate(&self) -> Option<Certificate> {
         let (account, _) = self.load(&CERTIFICATE)?;
         let (slot, rest) = account.data().split_first_chunk()?;
@@ -72,8 +72,8 @@ impl Bank {
         Some(Certificate { slot, block, signature: *signature, signers })
     }
 
-    /// Takes in what the block's leader says at its end: after all transactions, before the tick. Whether the bank hash is as it says, the caller sees
-    /// once the bank is frozen.
+    /// Checks and applies a block's footer, after all transactions and before the tick. The caller compares the
+    /// footer's bank hash once the bank is frozen.
     pub fn apply_footer(&self, footer: &Footer, shred_version: u16) -> Result<(), FooterError> {
         self.check_footer(footer, shred_version, Verify::Signatures)?;
         self.apply_votes(footer.time_ns, self.votes_of(footer)?)
@@ -89,16 +89,16 @@ impl Bank {
     pub fn apply_votes(&self, time_ns: u64, votes: FooterVotes) -> Result<(), FooterError> {
         let _open = self.hold_open().expect("invariant: a footer comes before the bank is frozen");
         let time_ns = i64::try_from(time_ns).map_err(|_| FooterError::Time)?;
-        // A leader may try another footer if this one fails, so the time comes after all that can.
+        // A leader may retry with another footer, so the time is written only after every step that can fail.
         self.record_votes(&votes, time_ns)?;
-        // Nobody takes in two.
+        // No caller applies two footers to one bank.
         let _ = self.footer_votes.set(votes);
         self.write_time(time_ns);
         self.refresh_sysvar_cache();
         Ok(())
     }
 
-    /// What the leader of this block says for a time: its own, or the nearest one that followers take.
+    /// Clamps the leader's `time_ns` to the range that other validators accept in this block's footer.
     pub fn nearest_time(&self, time_ns: u64) -> u64 {
         let valid = self.valid_times();
         let time = i64::try_from(time_ns).unwrap_or(i64::MAX).min(*valid.end()).max(*valid.start());
@@ -109,14 +109,14 @@ impl Bank {
         i64::try_from(time_ns).ok().filter(|time| self.valid_times().contains(time))
     }
 
-    /// Later than the parent's, by at most twice as long as the slots since then take (SIMD-0363).
+    /// Returns the valid footer times: after the parent's, by at most twice the elapsed slot time (SIMD-0363).
     fn valid_times(&self) -> RangeInclusive<i64> {
         let parent = self.time_ns().unwrap_or_else(|| self.clock().unix_timestamp.saturating_mul(NS_PER_SECOND));
         let duration = self.slot_params.duration_ns(self.parent_slot + 1, self.slot).saturating_mul(2);
         parent.saturating_add(1)..=parent.saturating_add(i64::try_from(duration).unwrap_or(i64::MAX))
     }
 
-    /// Of the last footer.
+    /// Returns the time of the last footer that was applied on this fork.
     fn time_ns(&self) -> Option<i64> {
         let (account, _) = self.load(&TIME)?;
         account.data().first_chunk().map(|time| i64::from_le_bytes(*time))
@@ -128,12 +128,12 @@ impl Bank {
         let before = self.clock();
         let epoch_start_timestamp = if is_first { seconds } else { before.epoch_start_timestamp };
         self.write_clock(&Clock { unix_timestamp: seconds, epoch_start_timestamp, ..before });
-        // Whatever the cluster's rent is now.
+        // This account uses the default rent, regardless of the cluster's current rent.
         let lamports = Rent::default().minimum_balance(size_of::<i64>());
         self.write_own(&TIME, lamports, time_ns.to_le_bytes().to_vec());
     }
 
-    /// At the start of a block only its place is known: its time is still the parent's.
+    /// Writes the new slot and epoch to the clock sysvar. The time stays the parent's until the footer arrives.
     pub(crate) fn write_place(&self) {
         let before = self.clock();
         let is_first = self.chain.epoch_schedule.get_epoch(self.parent_slot) != self.epoch;
@@ -146,7 +146,7 @@ impl Bank {
         });
     }
 
-    /// An account that nobody has the key of: the cluster's own code writes it.
+    /// Writes one of Alpenglow's off-curve state accounts, and updates the capitalization.
     fn write_own(&self, key: &Pubkey, lamports: u64, data: Vec<u8>) {
         let mut account = AccountSharedData::new(lamports, 0, &system_program::id());
         account.set_data_from_slice(&data);
@@ -159,13 +159,13 @@ pub struct Certificate {
     pub slot: Slot,
     pub block: BlockId,
     pub signature: [u8; 192],
-    /// A bitmap of ranks.
+    /// The bitmap of the signers, indexed by validator rank.
     pub signers: Vec<u8>,
 }
 
 const NS_PER_SECOND: i64 = 1_000_000_000;
 
-/// Each is derived from the key of Alpenglow's feature and a word.
+/// The genesis certificate's address. Like the next three, it is a PDA of Alpenglow's feature id.
 pub(crate) const CERTIFICATE: Pubkey = Pubkey::from_str_const("42Ym56TQ7AKFThRv5nyoSABq5ZPgE2TLKo8BALZEtoU1");
 pub(crate) const TIME: Pubkey = Pubkey::from_str_const("GaGQ2vyb3xuUwjKiq9tQQWoqhzWYh7LbiLXvqG2sUzzG");
 pub(crate) const INFLATION: Pubkey = Pubkey::from_str_const("3vJzniWALu2qGFJ1ZY6JD3Y2ZmA5zWqmVdDX7yBXHgu7");

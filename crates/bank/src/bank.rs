@@ -1,4 +1,4 @@
-//! What a block's state consists of.
+//! The fields of a bank.
 
 use {
     crate::{
@@ -29,12 +29,12 @@ use {
     tandem_types::{BlockId, Epoch, EpochSchedule, Hash, Pubkey, Slot, UnixTimestamp},
 };
 
-/// A block's state. Used as `Arc<Bank>`: made by `Bank::from_genesis` or `Bank::child`, filled by `commit` and
-/// `register_tick` until it is complete, then frozen for good.
+/// The state of one block. `Bank::from_genesis` or `Bank::child` creates it, `commit` and `register_tick` fill it until
+/// it is complete, and `freeze` makes it immutable.
 pub struct Bank {
     pub(crate) forks: Arc<Forks>,
     pub(crate) chain: Arc<Chain>,
-    /// Until this bank is rooted: then nobody needs the way down any more.
+    /// The parent bank, which is released when this bank is rooted.
     pub(crate) parent: RwLock<Option<Arc<Bank>>>,
 
     pub(crate) id: u64,
@@ -45,10 +45,10 @@ pub struct Bank {
     pub(crate) block_height: u64,
     pub(crate) leader: SlotLeader,
     pub(crate) ancestors: Ancestors,
-    /// The last slot of Tower BFT, if this one comes after it.
+    /// The last Tower BFT slot, if this bank runs under Alpenglow.
     pub(crate) tower_until: Option<Slot>,
 
-    // Fixed when the bank begins.
+    // These fields are fixed when the bank is created.
     pub(crate) fees: FeeRateGovernor,
     pub(crate) hashes_per_tick: Option<u64>,
     pub(crate) max_tick_height: u64,
@@ -63,7 +63,7 @@ pub struct Bank {
     pub(crate) processor: TransactionBatchProcessor<SlotTree>,
     pub(crate) runtime: RuntimeCaches,
 
-    // Changed while the block executes.
+    // These fields change while the block executes.
     pub(crate) stakes: RwLock<StakesCache>,
     pub(crate) blockhashes: RwLock<Arc<BlockhashQueue>>,
     pub(crate) tick_height: AtomicU64,
@@ -77,20 +77,19 @@ pub struct Bank {
     pub(crate) work: crate::replay::BankWork,
     pub(crate) leader_batches: Mutex<crate::sysvar_refresh::LeaderBatches>,
 
-    // The end.
-    /// Whoever changes the bank holds this for reading; freezing holds it for writing, and so waits for them.
+    // These fields belong to the end of the block.
+    /// The freeze lock. Threads that change the bank share it, and `freeze` takes it exclusively to wait for them.
     pub(crate) gate: RwLock<()>,
-    /// The bank hash. Apart from the gate, so that asking for it never waits.
+    /// The bank hash. It is outside the freeze lock, so that reading it never blocks.
     pub(crate) frozen: OnceLock<Hash>,
-    /// Under Alpenglow, once the footer was taken in.
     pub(crate) footer_votes: OnceLock<FooterVotes>,
     pub(crate) lattice: OnceLock<LtHash>,
     pub(crate) block_id: RwLock<Option<BlockId>>,
-    /// What a child has computed that began an epoch, for those of other forks.
+    /// The epoch boundary results that one child computed, cached for children on other forks.
     pub(crate) next_epoch: NextEpoch,
 }
 
-/// What never changes on a chain.
+/// The genesis parameters and hard forks, which a bank shares with its descendants.
 #[derive(Clone, Debug)]
 pub(crate) struct Chain {
     pub(crate) genesis_hash: Hash,
@@ -105,9 +104,9 @@ pub(crate) struct Chain {
 #[derive(Debug)]
 pub struct EpochEntry {
     pub stakes: Arc<EpochStakes>,
-    /// `None` if nobody with stake may lead.
+    /// The leader schedule, or `None` if no staked vote account may lead.
     pub schedule: Option<Arc<LeaderSchedule>>,
-    /// Made when first asked for: reading thousands of keys takes a while.
+    /// The validator ranks. They are built on first use, because decompressing thousands of BLS keys is slow.
     ranks: OnceLock<Ranks>,
     pub(crate) proven: Proven,
 }
@@ -124,10 +123,9 @@ impl EpochEntry {
         }
     }
 
-    /// Who may vote in the epoch under Alpenglow.
     pub(crate) fn ranks(&self) -> &Ranks {
         self.ranks.get().unwrap_or_else(|| {
-            // Made with the pool's threads, which ask for it too: one that waited here could wait for itself.
+            // Rayon threads both build and request the ranks, so building inside `get_or_init` could deadlock.
             let ranks = Ranks::new(self.stakes.vote_accounts());
             self.ranks.get_or_init(|| ranks)
         })
@@ -142,7 +140,7 @@ impl Bank {
 }
 
 impl Drop for Bank {
-    /// Parents one after the other: a long unrooted line dropped recursively could overflow the stack.
+    /// Drops the ancestors in a loop, because recursion over a long unrooted fork could overflow the stack.
     fn drop(&mut self) {
         let mut next = self.parent.get_mut().ok().and_then(Option::take);
         while let Some(mut bank) = next.and_then(Arc::into_inner) {

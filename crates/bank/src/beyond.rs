@@ -1,7 +1,7 @@
-//! What a chain may hold that this version cannot follow: found in the accounts, before a node begins or goes on with it.
+//! Detects feature gates that this version cannot follow, at startup and at each epoch boundary.
 //!
-//! A node that executes on without a rule that the cluster has activated forks off at the next block that obeys it, and
-//! votes for its own fork. So it must not begin.
+//! A node that lacks an active rule would diverge at the first block that uses it, and vote for its own fork. It must
+//! therefore stop before that.
 
 use {
     crate::Bank,
@@ -14,20 +14,20 @@ use {
     tandem_types::{EpochSchedule, FeatureSettings, Pubkey, Slot},
 };
 
-/// Why this version cannot follow the chain.
+/// The reason why this version cannot follow the chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BeyondUs {
     #[error(
         "the cluster goes over to Alpenglow ({what} {key}), which this version cannot do with it: run one that can, or start from a snapshot of after the change"
     )]
     Alpenglow { what: &'static str, key: Pubkey },
-    /// By the slot that activated each.
+    /// The unsupported active gates, sorted by their activation slots.
     #[error(
         "{} active feature(s) are unknown to this version, the first {} since slot {}: run a newer version, or see --allow-unknown-feature",
         .0.len(), .0[0].1, .0[0].0
     )]
     Features(Vec<(Slot, GateAccount)>),
-    /// Not only that: whoever made its genesis went by features that agave has given up since, or knows by other keys.
+    /// The genesis activated gates that agave has since retired or given other ids.
     #[error(
         "the cluster was made by an older release: {} has held since its genesis, and {} more such features; run the version of that time, or make a new cluster",
         .0[0], .0.len() - 1
@@ -37,14 +37,14 @@ pub enum BeyondUs {
     Begins(Vec<GateAccount>),
 }
 
-/// What a feature account says of its gate.
+/// The state of a feature gate according to its account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GateAccount {
     pub id: Pubkey,
-    /// What this version has heard of it. Nothing, and it waits: then it may be no gate at all. Anybody can make such an account for a key of their own,
-    /// and the cluster activates only what its software knows.
+    /// The gate, if this version knows it. An unknown pending account may be no gate at all: anybody can create one,
+    /// and the cluster activates only the ids that its software knows.
     pub gate: Option<Gate>,
-    /// `None`: it waits, for the next epoch at the soonest.
+    /// The activation slot, or `None` while the gate is pending. It then activates next epoch at the earliest.
     pub activated_at: Option<Slot>,
     /// Is true for an unknown gate that is taken to have no rules. See [`GateAccount::tolerate`].
     pub is_tolerated: bool,
@@ -53,7 +53,7 @@ pub struct GateAccount {
 const FORGOTTEN_AFTER_EPOCHS: u64 = 30;
 
 impl GateAccount {
-    /// From an account of the feature program; `None` if it is no feature account.
+    /// Parses an account of the feature program. Returns `None` if the data is not a feature's state.
     pub fn of(id: &Pubkey, data: &[u8]) -> Option<Self> {
         let activated_at = bincode::deserialize::<feature::Feature>(data).ok()?.activated_at;
         let gate = Gate::find(id).or((*id == TEST_GATE).then_some(ANNOUNCED_TEST_GATE));
@@ -75,23 +75,24 @@ impl GateAccount {
         }
     }
 
-    /// Nobody here can execute a block once it is active.
+    /// Returns whether this version lacks the rules to execute blocks once the gate is active.
     pub fn lacks_rules(&self) -> bool {
         self.gate.map_or(!self.is_tolerated, |gate| gate.rules == Rules::Announced) || self.is_of_older_genesis()
     }
 
-    /// Agave has given it up, and it has held from the first slot on: only the genesis of a development cluster has features, all that its release knows. The
-    /// public clusters' began later, and whoever follows those goes by none of them any more.
+    /// Returns whether the gate is retired but active since slot 0, which means that an older release made this
+    /// development genesis. Public clusters activated their retired gates later, and those need no rules.
     pub fn is_of_older_genesis(&self) -> bool {
         self.activated_at == Some(0) && self.gate.is_some_and(|gate| gate.rules == Rules::Retired)
     }
 
-    /// This version has its rules, and cannot go over to them.
+    /// Returns whether this is Alpenglow's gate. This version runs Alpenglow, but not the migration to it.
     pub fn is_alpenglow(&self) -> bool {
         self.id == alpenglow::id()
     }
 
-    /// With the next epoch this version ends. The account of a gate that was heard of needs the gate's own key, so the cluster means it.
+    /// Returns whether this pending gate forces the node to stop at the next epoch. Only a known gate does: creating
+    /// its account takes the gate's private key, so the activation is real.
     pub fn ends_us(&self) -> bool {
         self.activated_at.is_none() && self.gate.is_some() && (self.lacks_rules() || self.is_alpenglow())
     }
@@ -105,8 +106,8 @@ impl fmt::Display for GateAccount {
 }
 
 impl Bank {
-    /// What in this bank's accounts is beyond this version; `None` if it can follow. Looks at the accounts of the feature
-    /// program (some hundreds). A cluster that has gone over to Alpenglow can be followed, and one that is about to cannot.
+    /// Returns why this version cannot follow the chain from this bank, if so. It reads all feature accounts (some
+    /// hundreds). A cluster that has migrated to Alpenglow is supported, but one that is migrating is not.
     pub fn beyond_us(&self) -> Option<BeyondUs> {
         let is_active = |id: &Pubkey| self.feature(id).is_some_and(|feature| feature.activated_at.is_some());
         if !self.is_alpenglow() && is_active(&alpenglow::id()) {
@@ -123,8 +124,8 @@ impl Bank {
         (!unknown.is_empty()).then_some(BeyondUs::Features(unknown))
     }
 
-    /// What this version would lack for a block of `slot` on this one: with the first block of an epoch begins what has waited for it. A gate that this
-    /// version has never heard of is no reason to stop.
+    /// Returns why this version cannot run a child at `slot`, if that child starts an epoch and so activates
+    /// unsupported gates. An unknown pending gate is no reason to stop.
     pub fn beyond_us_at(&self, slot: Slot) -> Option<BeyondUs> {
         if self.epoch_schedule().get_epoch(slot) == self.epoch() {
             return None;
@@ -137,13 +138,13 @@ impl Bank {
         (!begins.is_empty()).then_some(BeyondUs::Begins(begins))
     }
 
-    /// The slot at which this version ends, because rules begin there that it lacks: the next epoch's first.
+    /// Returns the first slot of the next epoch if it activates rules that this version lacks.
     pub fn ends_at(&self) -> Option<Slot> {
         let next = self.epoch_schedule().get_first_slot_in_epoch(self.epoch() + 1);
         self.beyond_us_at(next).map(|_| next)
     }
 
-    /// Gates on chain that this version does not have: active, or waiting for the next epoch.
+    /// Returns the active or pending gates that this version does not support.
     pub fn foreign_gates(&self) -> Vec<GateAccount> {
         let gates = self.gate_accounts().into_iter();
         gates.filter(|gate| gate.lacks_rules() || gate.is_alpenglow() && !self.is_alpenglow()).collect()
@@ -211,12 +212,12 @@ mod tests {
         let unknown = GateAccount { id: KEY, gate: None, activated_at: Some(0), is_tolerated: false };
         check(KEY, feature_account(Some(0)), Some(BeyondUs::Features(vec![(0, unknown)])));
         check(KEY, feature_account(None), None);
-        // Anybody can give an account of their own to the feature program; its data stays zero.
+        // Anybody can assign an account to the feature program, but its data stays zero.
         check(KEY, AccountSharedData::new(1_000_000, 9, &feature::id()), None);
         check(KEY, AccountSharedData::new(1_000_000, 9, &system_program::id()), None);
     }
 
-    /// Mainnet has had this one active since 2021, and no release of agave since 1.8 asks for it.
+    /// The gate in this test has been active on mainnet since 2021, and no agave release after 1.8 reads it.
     #[test]
     fn what_agave_goes_by_no_more_is_not_beyond_us() {
         let retired = Pubkey::from_str_const("7411E6gFQLDhQkdRjmpXwM1hzHMMoYQUjHicmvGPC1Nf");
@@ -257,7 +258,7 @@ mod tests {
         }
     }
 
-    /// What the block writes is in the bank hash.
+    /// The activation must be written to the feature account, because that write is part of the bank hash.
     #[test]
     fn a_gate_whose_rules_are_ours_begins_with_an_epoch() {
         check(PROGRAM_DATA_FLOOR, feature_account(Some(0)), None);
@@ -288,7 +289,7 @@ mod tests {
         };
         assert_eq!(with_certificate(300).beyond_us(), None);
         assert!(with_certificate(300).foreign_gates().is_empty());
-        // Anybody may give lamports to an address; only the cluster's own code gives it data.
+        // Anybody can send lamports to the certificate's address, but only the runtime can write its data.
         assert!(with_certificate(0).beyond_us().is_some());
     }
 

@@ -1,4 +1,4 @@
-//! Which blockhashes a transaction may name.
+//! The queue of recent blockhashes. Its fee rates change no fee, but reach the bank hash through sysvars and nonces.
 
 use {
     serde::{Deserialize, Serialize},
@@ -6,8 +6,7 @@ use {
     tandem_types::Hash,
 };
 
-/// The last hashes of the last 300 blocks on this fork, with the fee rate each was registered at
-/// (solana-accounts-db-4.4.0/src/blockhash_queue.rs).
+/// The last 301 blockhashes of a fork with their fee rates (solana-accounts-db-4.4.0/src/blockhash_queue.rs).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockhashQueue {
     last_index: u64,
@@ -22,14 +21,15 @@ struct Info {
 }
 
 impl BlockhashQueue {
+    /// Creates a queue that holds only the genesis hash.
     pub fn from_genesis(hash: Hash, lamports_per_signature: u64) -> Self {
         let infos = HashMap::from([(hash, Info { index: 0, lamports_per_signature })]);
         Self { last_index: 0, last: hash, infos }
     }
 
-    /// As a snapshot holds it: each hash with its index and fee rate.
+    /// Creates the queue from a snapshot, which lists each hash with its index and fee rate.
     pub fn restored(last_index: u64, last: Hash, hashes: impl IntoIterator<Item = (Hash, u64, u64)>) -> Self {
-        // Ages are differences to the last index; an index beyond it could only come from a made-up snapshot.
+        // An index above the last one would make its age underflow. Only a forged snapshot can have one.
         let infos = hashes
             .into_iter()
             .map(|(hash, index, lamports_per_signature)| {
@@ -39,6 +39,7 @@ impl BlockhashQueue {
         Self { last_index, last, infos }
     }
 
+    /// Adds a block's blockhash, and evicts the hashes that are more than 300 blocks old.
     pub fn register(&mut self, hash: Hash, lamports_per_signature: u64) {
         self.last_index += 1;
         // The purge comes before the insertion and only when the queue is full, so it holds up to 301 hashes.
@@ -51,34 +52,37 @@ impl BlockhashQueue {
         self.last = hash;
     }
 
+    /// Returns the newest blockhash.
     pub fn last(&self) -> Hash {
         self.last
     }
 
-    /// Of the newest hash; they are counted from the genesis' own, which has 0.
+    /// Returns the index of the newest blockhash. The genesis hash has index 0.
     pub fn last_index(&self) -> u64 {
         self.last_index
     }
 
-    /// Each hash with its index and fee rate, in no order.
+    /// Iterates over each hash with its index and fee rate, in no particular order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Hash, u64, u64)> {
         self.infos.iter().map(|(hash, info)| (hash, info.index, info.lamports_per_signature))
     }
 
-    /// How many hashes were registered after this one.
+    /// Returns how many blockhashes were registered after `hash`, or `None` if it is not in the queue.
     pub fn age(&self, hash: &Hash) -> Option<u64> {
         self.infos.get(hash).map(|info| self.last_index - info.index)
     }
 
+    /// Returns whether `hash` is in the queue and at most `age_max` blocks old.
     pub fn is_valid(&self, hash: &Hash, age_max: u64) -> bool {
         self.age(hash).is_some_and(|age| age <= age_max)
     }
 
+    /// Returns the fee rate that was registered with `hash`.
     pub fn lamports_per_signature(&self, hash: &Hash) -> Option<u64> {
         self.infos.get(hash).map(|info| info.lamports_per_signature)
     }
 
-    /// The newest `count` hashes with their fee rates, newest first.
+    /// Returns the newest `count` hashes with their fee rates, newest first.
     pub fn newest_first(&self, count: usize) -> Vec<(Hash, u64)> {
         let mut entries: Vec<_> = self.infos.iter().collect();
         entries.sort_unstable_by_key(|(_, info)| std::cmp::Reverse(info.index));
@@ -86,7 +90,6 @@ impl BlockhashQueue {
     }
 }
 
-/// solana_clock::MAX_RECENT_BLOCKHASHES.
 const AGE_KEPT_MAX: u64 = solana_clock::MAX_RECENT_BLOCKHASHES as u64;
 
 #[cfg(test)]

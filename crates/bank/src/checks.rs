@@ -1,4 +1,4 @@
-//! Whether a prepared transaction may be processed at all (protocol.md 11.4; bank/check_transactions.rs).
+//! Checks a transaction's locks, compute budget, age and status before execution (bank/check_transactions.rs).
 
 use {
     crate::{Bank, BlockhashQueue, PreparedTx, Statuses, engine_shim::transaction::v1_accounts_max},
@@ -23,11 +23,12 @@ use {
     tandem_types::{Hash, Pubkey},
 };
 
-/// What differs between a block that is replayed, one that is made, and a simulation.
+/// The transaction checks that differ between replay, block production and simulation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CheckRules {
     pub(crate) age_max: u64,
-    /// A leader refuses nonce accounts of an unusual size or that are called as a program (SIMD-0602), and transactions that their authority did not sign; replay must not.
+    /// Whether to reject a nonce account that has an unusual size, is invoked as a program (SIMD-0602) or lacks its
+    /// authority's signature. A leader rejects these, but replay must not.
     pub(crate) strict_nonce: bool,
 }
 
@@ -40,7 +41,7 @@ pub struct Arrival {
 }
 
 impl Bank {
-    /// One result per transaction, in order.
+    /// Runs the checks that precede execution, and returns one result per transaction, in order.
     pub(crate) fn check(&self, txs: &[PreparedTx], rules: CheckRules) -> Vec<TransactionCheckResult> {
         let blockhashes = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held").clone();
         let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
@@ -132,7 +133,7 @@ impl Bank {
         if accounts > locks_max { Err(TransactionError::TooManyAccountLocks) } else { Ok(()) }
     }
 
-    /// The nonce account, if the transaction names one that holds its blockhash and may be advanced in this block.
+    /// Returns the transaction's nonce account, if it matches the blockhash and can be advanced in this block.
     fn usable_nonce(&self, tx: &PreparedTx, last_blockhash: &Hash, rules: CheckRules) -> Option<Pubkey> {
         let next = DurableNonce::from_blockhash(last_blockhash);
         if tx.recent_blockhash() == next.as_hash() {
@@ -151,8 +152,8 @@ impl Bank {
     }
 }
 
-/// solana_clock::MAX_PROCESSING_AGE: how many blocks a blockhash stays good for.
+/// The number of blocks for which a blockhash stays valid.
 pub(crate) const AGE_MAX: u64 = solana_clock::MAX_PROCESSING_AGE as u64;
-/// solana_transaction::sanitized::MAX_TX_ACCOUNT_LOCKS, and what it was before the feature.
+/// The account lock limit under `increase_tx_account_lock_limit` (the SDK's `MAX_TX_ACCOUNT_LOCKS`).
 const LOCKS_MAX: usize = 128;
 const LOCKS_MAX_BEFORE: usize = 64;

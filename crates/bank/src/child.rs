@@ -1,4 +1,4 @@
-//! How a block begins on its parent (protocol.md 6.2; bank.rs:_new_from_parent, prepare_for_block_execution).
+//! Creates a child bank from its parent (bank.rs: `_new_from_parent`, `prepare_for_block_execution`).
 
 use {
     crate::{Bank, bank::Chain},
@@ -13,8 +13,8 @@ use {
 };
 
 impl Bank {
-    /// A new block at `slot`, later than the parent's; crosses epoch boundaries. Freezes the parent. There must be no
-    /// other bank of that slot (see `Forks::purge`).
+    /// Freezes `parent` and creates its child at the later `slot`, which may start a new epoch. No other bank of that
+    /// slot may exist (see `Forks::purge`).
     pub fn child(parent: &Arc<Bank>, slot: Slot) -> Arc<Bank> {
         Self::child_in(parent.chain.clone(), parent, slot)
     }
@@ -51,8 +51,8 @@ impl Bank {
             parent_hash: parent.hash(),
             epoch,
             block_height: parent.block_height + 1,
-            // A leader may build on a parent so old that this line does not know the slot's epoch. Nobody else sees a
-            // leader then either; the bank only has to survive it.
+            // The parent may be too old to have the leader schedule of this slot's epoch. No other node finds a leader
+            // then either, so the bank only has to avoid a panic.
             leader: parent.leader_at(slot).unwrap_or_default(),
             ancestors: parent.ancestors.child(slot, root),
             tower_until: parent.tower_until,
@@ -72,7 +72,7 @@ impl Bank {
             stakes: RwLock::new(parent.stakes.read().expect("invariant: no panic while the stakes are held").clone()),
             blockhashes: RwLock::new(parent.blockhashes.read().expect("invariant: no panic while held").clone()),
             tick_height: AtomicU64::new(match parent.is_alpenglow() {
-                // Its blocks have one tick, whatever the parent is.
+                // An Alpenglow block has exactly one tick, even after skipped slots.
                 true => (slot + 1) * parent.chain.ticks_per_slot - 1,
                 false => parent.tick_height(),
             }),

@@ -1,4 +1,4 @@
-//! Taking results over into the bank (protocol.md 11.4; bank.rs:commit_transactions, account_saver.rs).
+//! Commits executed transactions to the bank (bank.rs: `commit_transactions`, account_saver.rs).
 
 use {
     crate::{Bank, CapturedWrites, ExecutedBatch, PreparedTx, statuses::Processed},
@@ -18,7 +18,7 @@ use {
     tandem_types::{Pubkey, Signature},
 };
 
-/// What became of a committed transaction.
+/// The result and metadata of a committed transaction.
 #[derive(Clone, Debug)]
 pub struct CommitInfo {
     pub signature: Signature,
@@ -27,20 +27,20 @@ pub struct CommitInfo {
     pub compute_units: u64,
     pub loaded_accounts_bytes: u32,
     pub is_simple_vote: bool,
-    // Only if `Forks::record_transactions` is on.
-    /// Of the block's limit.
+    // The fields from here to `balances` are set only if `Forks::record_transactions` is on.
+    /// The cost that the transaction counts against the block limit.
     pub cost_units: Option<u64>,
-    /// What it paid for each compute unit that it asked for, in millionths of a lamport. Not of votes, and not stored.
+    /// The compute unit price in micro-lamports. It is `None` for votes, and is not stored on disk.
     pub unit_price: Option<u64>,
     pub logs: Option<Vec<String>>,
     pub inner_instructions: Option<InnerInstructionsList>,
     pub return_data: Option<TransactionReturnData>,
     pub balances: Option<TransactionBalances>,
-    /// Is set only on a node with a stream, until the stream takes it.
+    /// The accounts that the transaction wrote. They are set only for the gRPC stream, until that takes them.
     pub writes: Option<CapturedWrites>,
 }
 
-/// Before and after a transaction, by the index of the account in it.
+/// The balances of a transaction's accounts before and after it, in the order of its account keys.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionBalances {
     pub pre: Vec<u64>,
@@ -49,7 +49,7 @@ pub struct TransactionBalances {
     pub post_token: Vec<TokenBalance>,
 }
 
-/// A token account a transaction named.
+/// The balance of a token account that a transaction references.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenBalance {
     pub account_index: u8,
@@ -61,7 +61,7 @@ pub struct TokenBalance {
 }
 
 impl Bank {
-    /// Writes the batch. One result per transaction: `Err` for those that were not processed and left no trace.
+    /// Commits the batch and returns each transaction's result. `Err` means it was not processed and wrote nothing.
     pub fn commit(&self, mut batch: ExecutedBatch<'_>) -> Vec<Result<CommitInfo, TransactionError>> {
         let _open = self.hold_open().expect("invariant: what is committed was executed before the bank froze");
         let results = std::mem::take(&mut batch.results);
@@ -90,7 +90,7 @@ impl Bank {
             .collect()
     }
 
-    /// Failed transactions count as well: they paid.
+    /// Adds up the batch's transactions, signatures and fees. Failed transactions count too, because they pay fees.
     fn count(&self, txs: &[PreparedTx], results: &[TransactionProcessingResult]) {
         let mut fees = FeeDetails::default();
         let (mut transactions, mut signatures) = (0, 0);
@@ -122,7 +122,7 @@ impl Bank {
         self.forks.capture.take(accounts, &ends)
     }
 
-    /// The stakes cache looks at every account of every successful transaction, and at no other (protocol.md 6.13).
+    /// Updates the stakes cache from every vote and stake account of the successful transactions.
     fn update_stakes(&self, txs: &[PreparedTx], results: &[TransactionProcessingResult]) {
         let rules = self.cache_rules();
         let mut stakes = None;
@@ -147,8 +147,7 @@ impl Bank {
         for (tx, result) in txs.iter().zip(results) {
             if let Ok(processed) = result {
                 let key = Processed {
-                    // A nonce can be used once, which is all the protection its transaction needs (bank.rs:
-                    // update_transaction_statuses).
+                    // The advanced nonce already prevents a repeat (bank.rs: `update_transaction_statuses`).
                     message: processed.nonce_address().is_none().then(|| *tx.message_hash()),
                     blockhash: *tx.recent_blockhash(),
                     signature: *tx.signature(),
@@ -186,7 +185,6 @@ impl CommitInfo {
 }
 
 impl TransactionBalances {
-    /// One per transaction of the batch.
     pub(crate) fn split(collector: BalanceCollector) -> Vec<Option<Self>> {
         let (pre, post, pre_token, post_token) = collector.into_vecs();
         let tokens = |infos: Vec<SvmTokenInfo>| infos.into_iter().map(TokenBalance::from).collect::<Vec<_>>();

@@ -1,5 +1,5 @@
-//! On-chain programs that a gate replaces at an epoch boundary, with the program in a buffer account.
-//! Must match: solana-runtime-4.4.0 bank/builtins/core_bpf_migration; what came after it says SIMD-0567 and SIMD-0690.
+//! Runs core BPF migrations, in which a feature gate replaces a program with the code in a buffer account. Results must
+//! match bank/builtins/core_bpf_migration of solana-runtime-4.4.0, and the later SIMD-0567 and SIMD-0690.
 
 use {
     crate::{Bank, runtime, sysvars::serialized},
@@ -17,14 +17,13 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A program that gets other code with a gate.
 struct Migration {
     gate: Pubkey,
     program: Pubkey,
     kind: Kind,
-    /// Where the code lies until then; the account goes.
+    /// The buffer account that holds the new code. The migration deletes it.
     buffer: Pubkey,
-    /// SHA-256 of the code without the zeros behind it. Asked for once `MIGRATION_HASHES` is active.
+    /// The SHA-256 of the new code without trailing zeros. It is checked once `MIGRATION_HASHES` is active.
     hash: Option<&'static str>,
 }
 
@@ -32,15 +31,16 @@ struct Migration {
 enum Kind {
     /// A program of loader v3 keeps its address and its authority.
     Upgrade,
-    /// A program of loader v2 moves to loader v3, without an authority. Lamports at the address of its program data are an obstacle before SIMD-0444.
+    /// A move from loader v2 to v3, without an authority. Before SIMD-0444, a funded ProgramData address blocks it.
     Move,
-    /// The same, and they never are.
+    /// A move from loader v2 to loader v3 that always tolerates lamports at the ProgramData address.
     MoveOntoLamports,
 }
 
 pub(crate) const STAKE_V5_BUFFER: Pubkey = Pubkey::from_str_const("4EBQBjw1kqF1dqUBb6fc5Ji4tCEQgNf9ESGGX3smwXwh");
 
-/// In agave's order. The first two are over on the public clusters, and agave 4.5 has them no more; older ledgers of other clusters do.
+/// The migrations in agave's order. agave 4.5 dropped the first two, which the public clusters have completed, but
+/// older ledgers of other clusters need them.
 const MIGRATIONS: [Migration; 3] = [
     Migration {
         gate: replace_spl_token_with_p_token::ID,
@@ -65,7 +65,7 @@ const MIGRATIONS: [Migration; 3] = [
     },
 ];
 
-/// Why the program stays as it is.
+/// The reason why a migration failed and left the program unchanged.
 #[derive(Debug, thiserror::Error)]
 enum MigrationError {
     #[error("account {0} does not exist")]
@@ -83,10 +83,10 @@ enum MigrationError {
 }
 
 impl Bank {
-    /// What the gates `new`, which begin with this block, do to programs.
+    /// Runs the migrations of the gates in `new`, which activate in this block.
     pub(crate) fn migrate_programs(&self, new: &BTreeSet<Pubkey>) {
         for migration in MIGRATIONS.iter().filter(|migration| new.contains(&migration.gate)) {
-            // As in agave the epoch goes on without it: every node fails in the same way.
+            // As in agave, a failed migration is skipped. It fails in the same way on every node.
             if let Err(error) = self.migrate(migration) {
                 let Migration { program, gate, .. } = migration;
                 tracing::error!(%error, %program, %gate, slot = self.slot, "the program keeps the code that a new feature would have replaced");
@@ -134,7 +134,7 @@ impl Bank {
         Ok(())
     }
 
-    /// Anyone can send lamports to the address of the program data. With `onto_lamports` that alone does not stop it.
+    /// Moves a program to loader v3. `onto_lamports` tolerates lamports that anyone sent to its ProgramData address.
     fn move_program(&self, migration: &Migration, onto_lamports: bool) -> Result<(), MigrationError> {
         let program_id = migration.program;
         let data_address = get_program_data_address(&program_id);
@@ -211,9 +211,9 @@ impl Bank {
         Ok(account)
     }
 
-    /// Verifies the program. Whoever calls it, from the next slot on, loads it from its account.
+    /// Verifies the program without caching it. From the next slot on, transactions load it from its account.
     fn deploy(&self, program_id: &Pubkey, program_data: &[u8]) -> Result<(), MigrationError> {
-        // Of the features that begin with this block; the processor still has the last epoch's.
+        // The processor still has the last epoch's environment, so build one from this block's features.
         let environment = runtime::environment(&self.features)
             .expect("invariant: environments differ only by features the crate knows");
         let mut batch = ProgramCacheForTxBatch::new(self.slot);
@@ -222,7 +222,7 @@ impl Bank {
             &mut LoadProgramMetrics::default(),
             &mut batch,
             environment,
-            false, // Programs of the runtime may be older than what users may deploy.
+            false, // Core programs may use SBPF versions that users can no longer deploy.
             program_id,
             &bpf_loader_upgradeable::id(),
             &program_data[UpgradeableLoaderState::size_of_programdata_metadata()..],
@@ -232,7 +232,7 @@ impl Bank {
     }
 }
 
-/// A buffer is often longer than its code.
+/// Returns the hex SHA-256 of the code without trailing zeros, because a buffer is often longer than its code.
 fn hash_of_code(code: &[u8]) -> String {
     let end = code.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     format!("{:x}", Sha256::digest(&code[..end]))

@@ -1,4 +1,4 @@
-//! What a block may cost (protocol.md 8.3).
+//! Tracks a block's cost. A leader reserves each transaction's maximum cost, and replay adds up the actual costs.
 
 use {
     crate::{Bank, DeadBlock, PreparedTx, gates::ahead::raised_block_limit},
@@ -12,26 +12,25 @@ use {
     tandem_epoch::CostLimits,
 };
 
-/// How full the block is, in compute units.
+/// The cost that a block has used and its limit, in compute units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockCost {
     pub used: u64,
     pub limit: u64,
 }
 
-/// What a leader weighs a transaction by before it runs.
+/// The reward and cost by which the scheduler ranks a transaction before it runs.
 pub struct PackingFigures {
-    /// Lamports its inclusion pays the leader.
+    /// The lamports that the leader earns by including the transaction.
     pub reward: u64,
-    /// The lamports that its fee payer is charged.
     pub fee: u64,
-    /// The most compute units it can take of the block.
+    /// The most compute units that the transaction can count against the block limit.
     pub cost: u64,
     pub alloc_bytes: u64,
     pub asked: RequestedCost,
 }
 
-/// What a transaction asks for, to be kept with it until it is executed. It holds for all banks with the same features.
+/// A transaction's maximum cost, cached until it is executed. It is valid for all banks with the same feature set.
 pub struct RequestedCost {
     cost: TransactionCost,
     features: Arc<FeatureSet>,
@@ -41,7 +40,7 @@ pub struct RequestedCost {
 pub(crate) type CostWaiver = OnceLock<DeadBlock>;
 
 impl Bank {
-    /// `None` if its compute budget cannot be read: it could never be processed.
+    /// Estimates a transaction's reward and cost. Returns `None` if its compute budget is invalid.
     pub fn packing_figures(&self, tx: &PreparedTx) -> Option<PackingFigures> {
         let config = tx.transaction_configuration(&self.features).ok()?;
         let cost = self.requested_cost(tx);
@@ -71,7 +70,7 @@ impl Bank {
         bytes.sum::<u64>() + asked.cost.allocated_accounts_data_size() * uses_max
     }
 
-    /// `None`: it is a vote, or asks for no unit, and says nothing of what others have to pay.
+    /// Returns the compute unit price in micro-lamports, or `None` for a vote or a zero compute unit limit.
     pub(crate) fn unit_price(&self, tx: &PreparedTx) -> Option<u64> {
         let config = tx.transaction_configuration(&self.features).ok()?;
         let has_price = config.compute_unit_limit > 0 && !tx.is_simple_vote_transaction();
@@ -84,24 +83,25 @@ impl Bank {
         CostLimits { block_cost: raised_block_limit(&self.features).unwrap_or(limits.block_cost), ..limits }
     }
 
+    /// Returns the cost that is used or reserved so far, and the block's limit.
     pub fn block_cost(&self) -> BlockCost {
         let costs = self.costs.lock().expect("invariant: no panic while the costs are held");
         BlockCost { used: costs.block_cost(), limit: costs.get_block_limit() }
     }
 
-    /// Takes up the cost of a transaction that was executed.
+    /// Adds an executed transaction's cost to the cost tracker. Fails if that would exceed a limit.
     pub(crate) fn charge(&self, tx: &PreparedTx, units: u64, loaded_bytes: u32) -> Result<(), TransactionError> {
         let cost = CostModel::calculate_cost_for_executed_transaction(tx, units, loaded_bytes, &self.features);
         let mut costs = self.costs.lock().expect("invariant: no panic while the costs are held");
         costs.try_add(&cost, writable_accounts(tx)).map(|_| ()).map_err(TransactionError::from)
     }
 
-    /// What a transaction that was executed takes of the block.
+    /// Returns the cost that an executed transaction counts against the block limit.
     pub(crate) fn executed_cost(&self, tx: &PreparedTx, units: u64, loaded_bytes: u32) -> u64 {
         CostModel::calculate_cost_for_executed_transaction(tx, units, loaded_bytes, &self.features).sum()
     }
 
-    /// Takes up the most a transaction may cost, before it is executed, and says how much that is.
+    /// Reserves a transaction's maximum cost in the cost tracker before execution, and returns that cost.
     pub(crate) fn reserve(&self, tx: &PreparedTx, asked: Option<&RequestedCost>) -> Result<u64, TransactionError> {
         let cost = match asked.filter(|asked| Arc::ptr_eq(&asked.features, &self.features)) {
             Some(asked) => &asked.cost,
@@ -117,7 +117,7 @@ impl Bank {
         costs.update_cost(reserved, used, writable_accounts(tx));
     }
 
-    /// Gives a reservation back.
+    /// Removes a transaction's reserved cost from the cost tracker.
     pub(crate) fn release(&self, tx: &PreparedTx) {
         let cost = self.requested_cost(tx);
         self.costs.lock().expect("invariant: no panic while the costs are held").remove(&cost, writable_accounts(tx));
@@ -138,7 +138,7 @@ mod tests {
         },
     };
 
-    /// Whoever checks the block costs it by the features of its slot.
+    /// Replay computes costs with the features of the block's slot, so the leader must use the same ones.
     #[test]
     fn what_was_asked_under_other_features_is_computed_anew() {
         let World { start, payers, .. } = world();

@@ -1,11 +1,11 @@
-//! Accounts that are no more. The rooted store forgets them; an incremental snapshot has to name them, or whoever loads it keeps what
-//! the full one says. So every root notes beside the accounts which ones it deleted, until a newer full snapshot makes that needless:
+//! Records the accounts that each root deleted, until a newer full snapshot exists. The rooted store drops them, but an
+//! incremental snapshot must list them, or a node that loads it would keep their values from the full snapshot.
 //!
 //! ```text
-//! "deletions"      after which slot they are noted, and up to which slot the notes are gone
-//! "deleted 1234"   what slot 1234 deleted; some may have come back since
+//! "deletions"      the slot after which deletions are recorded, and the slot up to which the records are removed
+//! "deleted 1234"   the accounts that slot 1234 deleted, some of which may exist again
 //! ```
-//! They are on disk and not in memory: between two full snapshots there may be millions, and a restart must not forget them.
+//! The records are notes in the rooted store, because there may be millions and they must survive a restart.
 
 use {
     crate::Forks,
@@ -18,9 +18,9 @@ use {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deletions {
-    /// What later rooted slots deleted is noted.
+    /// The slot after which all rooted deletions are recorded.
     since: Slot,
-    /// Notes of slots up to this one have been removed.
+    /// The slot up to which the deletion records have been removed.
     swept: Slot,
 }
 
@@ -45,8 +45,8 @@ impl Deletions {
 }
 
 impl Forks {
-    /// From now on deletions are noted, unless they are already. `since`: the slot of the full snapshot that this chain of roots began with, or
-    /// its first root; `known`: what was deleted between the two.
+    /// Starts recording deleted accounts, unless that is on already. `since` is the slot of the loaded full snapshot,
+    /// or else the first root. `known` lists the deletions between that snapshot and the first root.
     pub fn remember_deletions(&self, since: Slot, known: &[(Pubkey, Slot)]) -> Result<(), StoreError> {
         let mut deletions = self.deletions();
         if deletions.is_some() {
@@ -65,7 +65,7 @@ impl Forks {
         Ok(())
     }
 
-    /// There will be no more snapshots: what was noted goes.
+    /// Stops recording deleted accounts and removes the records, for a node that writes no more snapshots.
     pub fn ignore_deletions(&self) -> Result<(), StoreError> {
         if self.deletions().is_none() {
             return Ok(());
@@ -80,12 +80,12 @@ impl Forks {
         Ok(())
     }
 
-    /// There is a full snapshot of slot `upto`: nobody will ask what was deleted before it.
+    /// Removes the deletion records up to slot `upto`, which a full snapshot of that slot has made unnecessary.
     pub fn forget_deletions(&self, upto: Slot) -> Result<(), StoreError> {
         loop {
             let Some(now) = *self.deletions() else { return Ok(()) };
             let since = now.since.max(upto);
-            // In pieces, because rooting waits meanwhile. One that is cut off goes on with the next call.
+            // Small batches keep rooting from waiting long. The next call resumes an interrupted sweep.
             let swept = since.min(now.swept.saturating_add(NOTES_AT_ONCE));
             if (Deletions { since, swept }) == now {
                 return Ok(());
@@ -97,7 +97,8 @@ impl Forks {
         }
     }
 
-    /// What rooted slots after `base` and up to `slot` deleted, each key once; some may have been brought back. `None`: it is not known so far back.
+    /// Returns the distinct accounts deleted by roots after `base` and up to `slot`, some of which may exist again.
+    /// Returns `None` if the records do not reach back to `base`.
     pub fn deletions_between(&self, base: Slot, slot: Slot) -> Result<Option<Vec<Pubkey>>, StoreError> {
         if self.deletions().is_none_or(|known| known.since > base) {
             return Ok(None);
@@ -112,7 +113,7 @@ impl Forks {
         Ok(Some(keys))
     }
 
-    /// Of slots that are about to move into the rooted store.
+    /// Returns the deletion records for slots that are about to move into the rooted store.
     pub(crate) fn deletion_notes(&self, rooted: &[Slot]) -> Vec<Note> {
         if self.deletions().is_none() {
             return Vec::new();
@@ -146,5 +147,5 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 const DELETIONS: &str = "deletions";
-/// Some milliseconds of writing.
+/// The number of deletion records that one commit removes, which takes a few milliseconds.
 const NOTES_AT_ONCE: u64 = 1_000;

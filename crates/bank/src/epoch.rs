@@ -1,4 +1,4 @@
-//! What the first block of an epoch does (protocol.md 6.3; bank.rs:process_new_epoch), and the rewards of the blocks after it.
+//! Processes an epoch boundary (bank.rs: `process_new_epoch`), and distributes stake rewards in the blocks after it.
 
 use {
     crate::{Bank, bank::EpochEntry, runtime},
@@ -16,15 +16,15 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// The two walks over all delegations, kept by the last block of an epoch: where the first leader of the next one is skipped, another block does the
-/// same. Each with all it depends on that two children of one parent need not have in common.
+/// The results of the two passes over all delegations, cached in an epoch's last bank. If the next leader is skipped,
+/// another child reuses them. Each cache key has all inputs that can differ between two children.
 #[derive(Default)]
 pub(crate) struct NextEpoch {
     activation: Kept<Epoch, EpochActivation>,
     rewards: Kept<(Epoch, u64, VoteAccounts), RewardsCalculation>,
 }
 
-/// The last answer, and the question.
+/// A cache of one computed value, with the key that it was computed for.
 struct Kept<Q, A>(Mutex<Option<(Q, A)>>);
 
 impl<Q, A> Default for Kept<Q, A> {
@@ -34,7 +34,7 @@ impl<Q, A> Default for Kept<Q, A> {
 }
 
 impl<Q: PartialEq, A: Clone> Kept<Q, A> {
-    /// Nothing is held while `compute` runs: the pool's threads, which it waits for, may ask too.
+    /// Returns the cached value or computes it. `compute` runs unlocked, as the rayon threads it awaits may call this.
     fn answer(&self, question: Q, compute: impl FnOnce() -> A) -> A {
         let kept = || self.0.lock().expect("invariant: no panic while it is held");
         if let Some((_, answer)) = kept().as_ref().filter(|(asked, _)| *asked == question) {
@@ -87,7 +87,6 @@ impl Bank {
         stakes.epoch_stakes(epoch, &self.epoch_features, &self.rent, self.slot_params.at(self.slot))
     }
 
-    /// Pays the stake accounts whose turn it is in this block, if any.
     pub(crate) fn distribute_stake_rewards(&mut self) {
         let Some(distribution) = self.distribution.clone() else { return };
         let block = {
@@ -113,7 +112,7 @@ impl Bank {
         }
     }
 
-    /// The stakes of the new epoch, and whose votes count in it.
+    /// Computes the new epoch's stakes and its admitted vote accounts.
     fn plan_epoch(&self, parent: &Bank) -> (EpochActivation, VoteAccounts) {
         let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
         let plan = || stakes.plan_epoch(self.epoch, &self.cache_rules());
@@ -127,7 +126,7 @@ impl Bank {
         (activation, admitted)
     }
 
-    /// From the state at the end of the old epoch, before stakes are of the new one.
+    /// Calculates the finished epoch's rewards. It must run before the stakes cache moves to the new epoch.
     fn rewards_of(
         &self,
         parent: &Bank,
@@ -166,7 +165,8 @@ impl Bank {
         entries.insert(epoch, entry);
     }
 
-    /// What the vote accounts hold for their delegators (SIMD-0123). It stays part of the capitalization until it is burned.
+    /// Withdraws the delegators' block revenue from all vote accounts (SIMD-0123), and returns the total. It stays part
+    /// of the capitalization unless it is burned.
     fn take_delegator_rewards(&self, closing_stakes: &HashMap<Pubkey, u64>) -> u64 {
         if !self.epoch_features.block_revenue_sharing {
             return 0;
@@ -187,7 +187,8 @@ impl Bank {
         total
     }
 
-    /// Commissions now, stakes from the next block on. `revenue` waits in the sysvar's account. Returns by how much all this adds to the capitalization.
+    /// Pays commissions, schedules stake rewards from the next block on, and deposits `revenue` in the EpochRewards
+    /// sysvar. Returns the lamports that the rewards will add to the capitalization.
     fn begin_rewards(&mut self, calculation: &RewardsCalculation, revenue: u64) -> u64 {
         let payments = pay_commissions(calculation, &self.epoch_features, &self.rent, Collectors(self));
         self.store_rewards(&payments.accounts);
@@ -208,7 +209,7 @@ impl Bank {
         payments.distributed_lamports.saturating_add(calculation.stake_lamports)
     }
 
-    /// Lamports of blocks' fees, which exist already, into the sysvar's account or out of it.
+    /// Moves block revenue into or out of the EpochRewards sysvar account, without changing the capitalization.
     fn move_revenue(&self, change: impl FnOnce(u64) -> u64) {
         let id = sysvar::epoch_rewards::id();
         let Some((mut account, _)) = self.load(&id) else { return };
@@ -231,7 +232,7 @@ impl Bank {
         }
     }
 
-    /// In how many blocks after this one stakes are paid, if it is the first of an epoch (bank.rs: get_rewards_and_num_partitions).
+    /// Returns the number of reward partitions in an epoch's first bank (bank.rs: `get_rewards_and_num_partitions`).
     pub fn reward_partitions(&self) -> Option<u64> {
         let is_first = self.epoch > self.epoch_schedule().get_epoch(self.parent_slot);
         let rewards = self.epoch_rewards().filter(|rewards| is_first && rewards.active)?;
@@ -273,7 +274,7 @@ fn epoch_rewards_data(sysvar: &EpochRewards) -> Vec<u8> {
     crate::sysvars::serialized(sysvar, EPOCH_REWARDS_BYTES)
 }
 
-/// protocol.md 6.4.
+/// The size of the EpochRewards sysvar in bincode.
 const EPOCH_REWARDS_BYTES: usize = 81;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Why a bank cannot be made, and why a block is dead.
+//! The errors that prevent creating a bank, and those that make a block dead.
 
 use {
     solana_transaction_error::TransactionError,
@@ -6,7 +6,7 @@ use {
     tandem_types::{Pubkey, Signature, VersionedTransaction},
 };
 
-/// A genesis no bank can be made from.
+/// The reason why no bank can be created from a genesis.
 #[derive(Debug, thiserror::Error)]
 pub enum BankError {
     #[error("account {0} is twice in the genesis; make a new genesis")]
@@ -19,7 +19,7 @@ pub enum BankError {
     Schedule(#[from] ScheduleError),
 }
 
-/// Why every node must refuse the block. A block that is dead here is dead everywhere.
+/// The reason why a block is invalid. It is deterministic, so every node marks the block dead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeadBlock {
     #[error("transaction {signature} cannot be in this block: {error}")]

@@ -1,4 +1,4 @@
-//! Executing transactions against a bank, without changing it; and a whole entry of a block.
+//! Executes batches of transactions without changing the bank, and executes and commits replayed entries.
 
 use {
     crate::{
@@ -25,50 +25,50 @@ use {
     tandem_types::VersionedTransaction,
 };
 
-/// Whose block it is.
+/// The purpose for which a batch is executed.
 #[derive(Clone, Copy)]
 pub enum Mode<'a> {
-    /// Another's: everything must be processed, whatever it costs to load.
+    /// Replay of another leader's block. Every transaction must be processed, however many programs it loads.
     Replay,
-    /// Ours: what does not fit is left out. With what the transactions ask for, in their order, as far as that is known.
+    /// Block production, which omits transactions that do not fit. It holds their known costs, in batch order.
     Leader(&'a [RequestedCost]),
-    /// Works like `Leader` for a bundle: if one transaction fails or does not fit, none is processed and no fee is paid.
+    /// Block production for a bundle. If one transaction fails or does not fit, none is processed or pays a fee.
     Bundle(&'a [RequestedCost]),
 }
 
-/// What becomes of a transaction that a leader executed.
+/// The outcome of a transaction that a leader tried to execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It goes into the block, even if it failed, and takes this much of the block's limit: mostly far less than was asked for.
+    /// The transaction enters the block, even if it failed. Its actual `cost` is usually far below the requested one.
     Processed { cost: u64 },
-    /// Only this block has no room for it, or another transaction of its batch was in its way (banking_stage/consumer.rs, retryable errors).
+    /// The transaction can be retried: it did not fit, or conflicted within its batch (banking_stage/consumer.rs).
     Later,
-    /// No later block can take it as it is.
+    /// The transaction is invalid and must not be retried.
     Never,
 }
 
-/// Results that wait for `Bank::commit`. Dropped without it, nothing happened.
+/// Execution results that wait for `Bank::commit`. Dropping them leaves the bank unchanged.
 pub struct ExecutedBatch<'a> {
     pub(crate) bank: &'a Bank,
     pub(crate) txs: &'a [PreparedTx],
     pub(crate) results: Vec<TransactionProcessingResult>,
     pub(crate) balances: Vec<Option<TransactionBalances>>,
-    /// What each holds of the block's cost limit (leader only).
+    /// The cost that each transaction has reserved in the cost tracker. Only a leader reserves.
     pub(crate) reserved: Vec<Option<u64>>,
-    /// What each takes of it, if it was processed; only for a leader, and for the records.
+    /// The actual cost of each processed transaction. It is set only for a leader, or if transactions are recorded.
     pub(crate) used: Vec<Option<u64>>,
 }
 
 impl ExecutedBatch<'_> {
-    /// For each transaction whether it was processed: only those may be recorded in a block. `Err` says why not; a
-    /// transaction that ran and failed, or that only paid its fee, was processed.
+    /// Returns for each transaction whether it was processed and so may enter a block, or else why not. A transaction
+    /// that ran and failed, or only paid its fee, counts as processed.
     pub fn processed(&self) -> impl Iterator<Item = Result<(), &TransactionError>> {
         self.results.iter().map(|result| result.as_ref().map(|_| ()))
     }
 
-    /// The same for whoever chooses what goes into a block: what did not fit is worth another try.
+    /// Returns for each transaction of a leader's batch whether it was processed, can be retried or must be dropped.
     pub fn fates(&self) -> impl Iterator<Item = Fate> {
-        // The rest of a failed bundle shares the fate of the transaction that has cancelled it.
+        // The rest of a failed bundle shares the outcome of the transaction that cancelled it.
         let cause = self.first_error().map(|(_, error)| error);
         let results = self.results.iter().map(move |result| match (result, cause) {
             (Err(TransactionError::CommitCancelled), Some(cause)) => Err(cause),
@@ -107,10 +107,12 @@ impl ExecutedBatch<'_> {
         })
     }
 
+    /// Returns the number of transactions, including unprocessed ones.
     pub fn len(&self) -> usize {
         self.results.len()
     }
 
+    /// Returns whether the batch has no transactions.
     pub fn is_empty(&self) -> bool {
         self.results.is_empty()
     }
@@ -168,7 +170,7 @@ impl Bank {
         ExecutedBatch { bank: self, txs, used: used.collect(), results, balances, reserved }
     }
 
-    /// One entry of another's block: every transaction must be processed and fit, or the block is dead.
+    /// Executes and commits one replayed entry. The block is dead unless every transaction is processed and fits.
     pub fn execute_entry(&self, txs: Vec<VersionedTransaction>, verify: Verify) -> Result<Vec<CommitInfo>, DeadBlock> {
         let prepare = |tx| {
             let dead = DeadBlock::caused_by(&tx);
@@ -177,23 +179,23 @@ impl Bank {
         self.execute_prepared(&txs.into_iter().map(prepare).collect::<Result<Vec<_>, _>>()?)
     }
 
-    /// As `execute_entry`, for transactions prepared already (on other threads, say).
+    /// Works like `execute_entry` for transactions that are already sanitized and resolved.
     pub fn execute_prepared(&self, txs: &[PreparedTx]) -> Result<Vec<CommitInfo>, DeadBlock> {
         let batch = self.execute(txs, Mode::Replay);
-        // Each sees what those before it left behind, as in one batch.
+        // Run a conflicting batch one by one. Each transaction still sees the writes of the earlier ones.
         if txs.len() > 1 && batch.processed().any(|result| result == Err(&TransactionError::AccountInUse)) {
             drop(batch);
             let alone = txs.iter().map(|tx| self.execute_prepared(std::slice::from_ref(tx)));
             return Ok(alone.collect::<Result<Vec<_>, _>>()?.concat());
         }
-        // Nothing of the entry is committed if one of it cannot be: the slot is dead anyway.
+        // If one transaction was not processed, the slot is dead, so nothing is committed.
         for (tx, result) in txs.iter().zip(batch.processed()) {
             result.map_err(|error| DeadBlock::Transaction { signature: *tx.signature(), error: error.clone() })?;
         }
         self.commit_and_charge(batch, None).into_iter().collect()
     }
 
-    /// Transactions of any entries, as if each ran by itself. One result for each.
+    /// Executes and commits transactions from any entries, and returns the result that each would have on its own.
     pub(crate) fn execute_in_turn(
         &self,
         txs: &[PreparedTx],
@@ -203,7 +205,7 @@ impl Bank {
         if txs.len() == 1 || batch.processed().all(|result| result.is_ok()) {
             return self.commit_and_charge(batch, waiver);
         }
-        // It may be the batch that was in its way, and the leader did not make that.
+        // The failure may come from our batching and not from the leader's block, so retry one by one.
         drop(batch);
         txs.chunks(1).flat_map(|alone| self.execute_in_turn(alone, waiver)).collect()
     }
@@ -226,7 +228,7 @@ impl Bank {
         charged.collect()
     }
 
-    /// `AccountInUse`: that one must run without another one of the batch.
+    /// Runs a batch in the SVM. A transaction that gets `AccountInUse` must be retried in a separate batch.
     pub(crate) fn run(
         &self,
         txs: &[PreparedTx],
@@ -264,7 +266,7 @@ impl Bank {
             if miscounted.is_empty() {
                 return output;
             }
-            // The others as if these had not been in the batch.
+            // Run the batch again without the miscounted transactions.
             miscounted.into_iter().for_each(|index| checks[index] = Err(TransactionError::AccountInUse));
         }
     }
@@ -292,7 +294,7 @@ mod tests {
         tandem_types::Keypair,
     };
 
-    /// The first transaction funds the payer of the other four. Returns the fates, and the hash of the frozen bank.
+    /// Runs a bundle whose first transaction funds the payer of the other four. Returns the outcomes and the bank hash.
     fn run_bundle(
         change: impl FnOnce(&Bank, &Keypair, &mut Vec<VersionedTransaction>),
     ) -> (Vec<Fate>, tandem_types::Hash) {

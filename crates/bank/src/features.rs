@@ -1,4 +1,4 @@
-//! Which features are active, and what their activation changes.
+//! Activates feature gates. Most apply at once, but those for slot times, shreds and Turbine apply an epoch later.
 
 use {
     crate::{Bank, runtime},
@@ -31,8 +31,8 @@ impl Bank {
         self.features.activated_slot(gate).is_some_and(|since| schedule.get_epoch(since) < schedule.get_epoch(slot))
     }
 
-    /// The features whose accounts say so, and those that wait for the next epoch. With `with_pending` the waiting ones
-    /// count as active from this slot on.
+    /// Reads the feature set from the feature accounts. With `with_pending`, pending gates count as active from this
+    /// slot, and their ids are returned too.
     pub(crate) fn active_features(&self, with_pending: bool) -> (FeatureSet, BTreeSet<Pubkey>) {
         let mut features = FeatureSet::clone(&self.features);
         let mut pending = BTreeSet::new();
@@ -55,7 +55,7 @@ impl Bank {
         (features, pending)
     }
 
-    /// Takes the features over into everything that is derived from them and not written to accounts.
+    /// Sets the feature set and updates the bank's fields that derive from it. It writes no accounts.
     pub(crate) fn apply_features(&mut self, features: FeatureSet) {
         let schedule = &self.chain.epoch_schedule;
         let mut reserved = ReservedAccountKeys::clone(&self.reserved);
@@ -68,7 +68,7 @@ impl Bank {
         self.apply_cost_limits();
     }
 
-    /// The first thing a new epoch does (bank.rs:compute_and_apply_new_feature_activations). The order is agave's.
+    /// Activates pending gates as an epoch begins, in the order of agave's `compute_and_apply_new_feature_activations`.
     pub(crate) fn activate_pending_features(&mut self) {
         let (features, mut new) = self.active_features(true);
         let full_inflation = features.full_inflation_features_enabled();
@@ -154,7 +154,7 @@ impl Bank {
     }
 }
 
-/// SIMD-0194: the threshold is multiplied into the rate once and for all (rent_collector.rs).
+/// Folds the exemption threshold into the rent rate, as SIMD-0194 requires (rent_collector.rs).
 pub(crate) fn without_exemption_threshold(rent: &Rent) -> Rent {
     // The fields are deprecated in the SDK and still part of the sysvar.
     #[allow(deprecated)]
@@ -165,7 +165,7 @@ pub(crate) fn without_exemption_threshold(rent: &Rent) -> Rent {
     }
 }
 
-/// SIMD-0437 in order, then SIMD-0438, which overrides them.
+/// The rent gates with their lamports per byte: the steps of SIMD-0437, then SIMD-0438, which overrides them.
 const RENT_FEATURES: [(Pubkey, u64); 6] = [
     (set_lamports_per_byte_to_6333::ID, set_lamports_per_byte_to_6333::LAMPORTS_PER_BYTE),
     (set_lamports_per_byte_to_5080::ID, set_lamports_per_byte_to_5080::LAMPORTS_PER_BYTE),

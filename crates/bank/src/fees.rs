@@ -1,4 +1,4 @@
-//! Where a block's fees go (protocol.md 6.9; bank/fee_distribution.rs).
+//! Calculates transaction fees, and distributes a block's fees (bank/fee_distribution.rs).
 
 use {
     crate::Bank,
@@ -31,7 +31,7 @@ impl Bank {
         }
     }
 
-    /// Half of the signature fees is burned; the rest and all priority fees go to the leader's collector and to its delegators.
+    /// Burns half of the signature fees, and pays all other fees to the leader's collector and delegators.
     pub(crate) fn distribute_fees(&self) {
         let collected = *self.collected_fees.lock().expect("invariant: no panic while the fees are held");
         let burned = collected.transaction_fee() * BURNED_PERCENT / 100;
@@ -46,7 +46,7 @@ impl Bank {
         self.capitalization.fetch_sub(burned.saturating_add(undeliverable), Relaxed);
     }
 
-    /// What a leader earns by including the transaction.
+    /// Returns the lamports that a leader earns by including the transaction.
     pub fn reward_for(&self, tx: &impl SVMStaticMessage, config: &TransactionConfiguration) -> u64 {
         let details = self.fee_details(tx, config);
         let burned = details.transaction_fee() * BURNED_PERCENT / 100;
@@ -62,18 +62,18 @@ impl Bank {
         solana_fee::calculate_fee_details(tx, LAMPORTS_PER_SIGNATURE, config.priority_fee_lamports, features)
     }
 
-    /// SIMD-0123: the leader's commission; the rest is the delegators'.
+    /// Returns the leader's commission on `lamports` of block revenue. The rest goes to its delegators (SIMD-0123).
     fn collectors_part(&self, lamports: u64) -> u64 {
         let features = &self.epoch_features;
         if !(features.block_revenue_sharing && features.custom_commission_collector) {
             return lamports;
         }
         let bps = self.leaders_vote_account().map_or(BPS_MAX, |vote| vote.state().block_revenue_commission_bps);
-        // Less than `lamports`, as the commission is at most the whole.
+        // The result is at most `lamports`, because the commission is capped at 100 %.
         (u128::from(lamports) * u128::from(bps.min(BPS_MAX)) / u128::from(BPS_MAX)) as u64
     }
 
-    /// They get it at the end of the epoch; until then it waits in the leader's vote account.
+    /// Deposits the delegators' fees in the leader's vote account until the epoch ends. Returns whether that worked.
     fn deposit_for_delegators(&self, lamports: u64) -> bool {
         let vote = self.leader.vote;
         let account = self.load(&vote).map(|(account, _)| account);
@@ -97,7 +97,7 @@ impl Bank {
         self.rewards.lock().expect("invariant: no panic while the rewards are held").push((destination, info));
     }
 
-    /// Whether the collector may have it and has it now.
+    /// Deposits fees in the collector's account. Returns false if the collector is invalid.
     fn deposit(&self, lamports: u64) -> bool {
         let collector = self.fee_collector();
         let mut account = self.load(&collector).map(|(account, _)| account).unwrap_or_default();
@@ -111,7 +111,7 @@ impl Bank {
         true
     }
 
-    /// With SIMD-0232 the leader's vote account names it, as it was when the leader schedule was drawn.
+    /// Returns the leader's identity or, under SIMD-0232, the collector of its vote account in the epoch stakes.
     fn fee_collector(&self) -> Pubkey {
         if !self.epoch_features.custom_commission_collector {
             return self.leader.identity;
@@ -151,11 +151,11 @@ impl Bank {
     }
 }
 
-/// solana_fee_calculator::DEFAULT_BURN_PERCENT; agave does not look at the genesis' own percentage.
+/// The share of signature fees that is burned. Like agave, we ignore the percentage in the genesis.
 const BURNED_PERCENT: u64 = solana_fee_calculator::DEFAULT_BURN_PERCENT as u64;
-/// A commission of the whole.
+/// 100 %, in basis points.
 const BPS_MAX: u16 = 10_000;
-/// Of the fee actually charged; the governor's rate only goes into sysvars and nonces.
+/// The fee that is charged per signature. The fee rate governor's rate only appears in sysvars and nonces.
 pub(crate) const LAMPORTS_PER_SIGNATURE: u64 = 5000;
 
 #[cfg(test)]
@@ -169,7 +169,7 @@ mod tests {
         solana_sdk_ids::sysvar::epoch_rewards,
     };
 
-    /// Of 5,000 lamports half is burned; 40 % of the rest is the leader's.
+    /// Half of the 5,000-lamport fee is burned, and the leader's commission is 40 % of the rest.
     #[test]
     fn the_delegators_part_waits_for_the_end_of_the_epoch_and_is_burned_there() {
         let World { start, payers, .. } = world();

@@ -1,4 +1,4 @@
-//! What all banks of a process share, and what moving the root does to it.
+//! The state that all banks share, and how setting a root prunes it.
 
 use {
     crate::{Bank, Statuses, capture::WriteCapture, deletions::Deletions, save::Saved},
@@ -14,14 +14,14 @@ use {
     tandem_types::{FeatureSettings, Slot},
 };
 
-/// Shared by every bank made from one genesis. (The program cache is shared too, inside the banks' processors.)
+/// The state that all banks of a chain share, such as the accounts-db, the status cache and the fork graph.
 #[derive(Default)]
 pub struct Forks {
     pub(crate) accounts: Accounts,
     pub(crate) statuses: RwLock<Statuses>,
-    /// In an `Arc` because the program cache wants a `Weak` of it.
+    /// The fork graph. It is in an `Arc` because the program cache needs a `Weak` reference to it.
     pub(crate) tree: Arc<RwLock<SlotTree>>,
-    /// The program cache of the banks' processors; set with the first bank.
+    /// The global program cache, which is set when the first bank is created.
     pub(crate) programs: OnceLock<Arc<RwLock<ProgramCache<SlotTree>>>>,
     records_transactions: AtomicBool,
     feature_settings: RwLock<Arc<FeatureSettings>>,
@@ -29,16 +29,16 @@ pub struct Forks {
     /// The id of the newest bank.
     pub(crate) last_bank_id: AtomicU64,
     pub(crate) deletions: Mutex<Option<Deletions>>,
-    /// Held while a root is written.
+    /// The bank metadata that the rooted store already has. The lock is held while a root is written.
     pub(crate) saved: Mutex<Saved>,
 }
 
-/// What a new root changed.
+/// The slots that a new root has rooted and pruned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RootReport {
-    /// Ascending; the new root is the last.
+    /// The newly rooted slots in ascending order, ending with the new root.
     pub rooted: Vec<Slot>,
-    /// Slots of forks that can no longer win.
+    /// The slots of the pruned forks.
     pub dropped: Vec<Slot>,
 }
 
@@ -47,16 +47,18 @@ impl Forks {
         Self { accounts, ..Self::default() }
     }
 
-    /// Of a process that begins at `root`, with everything in `accounts` rooted.
+    /// Creates the shared state for a start at `root`. Everything in `accounts` must be rooted.
     pub(crate) fn restored(accounts: Accounts, root: Slot) -> Self {
         let tree = SlotTree { root, highest: root, parents: HashMap::new() };
         Self { accounts, tree: Arc::new(RwLock::new(tree)), ..Self::default() }
     }
 
+    /// Returns the accounts-db of all forks.
     pub fn accounts(&self) -> &Accounts {
         &self.accounts
     }
 
+    /// Returns the root slot.
     pub fn root(&self) -> Slot {
         self.tree.read().expect("invariant: no panic while the tree is held").root
     }
@@ -71,12 +73,12 @@ impl Forks {
         *self.feature_settings.write().expect("invariant: no panic while the settings are held") = Arc::new(settings);
     }
 
-    /// Whether commits carry logs, inner instructions, return data and balances (an RPC node wants them; they cost time).
+    /// Sets whether commits record logs, inner instructions, return data and balances for RPC, which costs time.
     pub fn record_transactions(&self, on: bool) {
         self.records_transactions.store(on, Ordering::Relaxed);
     }
 
-    /// Whether anybody can ask for them.
+    /// Returns whether commits record logs, inner instructions, return data and balances.
     pub fn records_transactions(&self) -> bool {
         self.records_transactions.load(Ordering::Relaxed)
     }
@@ -92,8 +94,8 @@ impl Forks {
         self.capture.is_on()
     }
 
-    /// Makes `bank` the root: its line becomes final, every other fork is dropped. Banks of dropped forks must not be
-    /// used afterwards. On an error (the disk is full) nothing has changed.
+    /// Roots `bank` and its ancestors, and prunes all other forks, whose banks must not be used afterwards. After an
+    /// error, such as a full disk, nothing has changed.
     pub fn set_root(&self, bank: &Arc<Bank>) -> Result<RootReport, StoreError> {
         self.write_root(bank)?;
         Ok(self.finish_root(bank))
@@ -109,21 +111,20 @@ impl Forks {
         }
     }
 
-    /// The part of `set_root` that waits for the disk; what descends from `bank` may be executed meanwhile. Before the next one, `finish_root`.
+    /// Does the disk writes of `set_root`, while descendants may execute. Call `finish_root` before the next root.
     pub fn write_root(&self, bank: &Bank) -> Result<(), StoreError> {
         bank.freeze();
         let rooted = self.line_to(bank);
         if rooted.is_empty() { Ok(()) } else { self.commit_root(bank, &rooted) }
     }
 
-    /// The rest of `set_root`, after `write_root`.
+    /// Completes `set_root` after `write_root`, by pruning forks, the program cache and the status cache.
     pub fn finish_root(&self, bank: &Arc<Bank>) -> RootReport {
         let rooted = self.line_to(bank);
         if rooted.is_empty() {
             return RootReport::default();
         }
-        // A copy, because the program cache looks into the tree while it is locked: holding both the other way round
-        // could stop two threads for ever.
+        // The program cache locks the tree while it holds its own lock. Using a copy avoids a deadlock.
         let tree = self.tree.read().expect("invariant: no panic while the tree is held").clone();
         bank.prune_programs(&tree);
         let dropped = self.tree.write().expect("invariant: no panic while the tree is held").set_root(bank.slot());
@@ -137,13 +138,13 @@ impl Forks {
         RootReport { rooted, dropped }
     }
 
-    /// The slots after the root up to `bank`, ascending.
+    /// Returns the slots of `bank` and its unrooted ancestors, in ascending order.
     fn line_to(&self, bank: &Bank) -> Vec<Slot> {
         let root = self.root();
         bank.ancestors.iter().filter(|slot| *slot > root).collect()
     }
 
-    /// Forgets a slot that will be replaced by another version or that is dead. It must have no children.
+    /// Discards a slot that is dead or will be replaced by another version. It must have no children.
     pub fn purge(&self, slot: Slot) {
         self.accounts.purge(slot);
         self.statuses.write().expect("invariant: no panic while the statuses are held").purge(slot);
@@ -155,7 +156,7 @@ impl Forks {
     }
 }
 
-/// Parents of all living slots. The program cache asks it which deployments a block can see.
+/// The parent of each unrooted slot. The program cache uses it to decide which deployments a bank sees.
 #[derive(Clone, Debug, Default)]
 pub struct SlotTree {
     root: Slot,
@@ -178,7 +179,7 @@ impl SlotTree {
         self.parents.remove(&slot);
     }
 
-    /// Returns the slots it drops, ascending.
+    /// Sets the root, and returns the pruned slots in ascending order.
     fn set_root(&mut self, root: Slot) -> Vec<Slot> {
         let dropped = self.dropped_by(root);
         dropped.iter().for_each(|slot| self.remove(*slot));
@@ -187,7 +188,7 @@ impl SlotTree {
         dropped
     }
 
-    /// Every slot that is neither on the line to `root` nor on top of it.
+    /// Returns the other slots that are neither ancestors nor descendants of `root`, in ascending order.
     fn dropped_by(&self, root: Slot) -> Vec<Slot> {
         let mut dropped: Vec<Slot> = self
             .parents

@@ -1,4 +1,4 @@
-//! The end of a block: its ticks, its last writes, its hash (protocol.md 6.5-6.8; bank.rs:freeze, hash_internal_state).
+//! Registers ticks, freezes a bank and computes its hash (bank.rs: `freeze`, `hash_internal_state`).
 
 use {
     crate::Bank,
@@ -11,13 +11,13 @@ use {
 };
 
 impl Bank {
-    /// Keeps the bank from freezing while something is written to it; `None` if it is frozen already.
+    /// Returns a guard that keeps the bank from freezing during a write, or `None` if it is already frozen.
     pub(crate) fn hold_open(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let gate = self.gate.read().expect("invariant: freezing does not panic");
         (!self.is_frozen()).then_some(gate)
     }
 
-    /// Counts a tick; the last tick of the block gives it its blockhash. Not to be called by two threads at once.
+    /// Counts a tick, and registers the block's last one as its blockhash. Calls must not be concurrent.
     pub fn register_tick(&self, hash: &Hash) {
         let _open = self.hold_open().expect("invariant: ticks come before the bank is frozen");
         assert!(!self.is_complete(), "slot {} has all its ticks", self.slot);
@@ -29,11 +29,11 @@ impl Bank {
             }
             self.write_recent_blockhashes();
         }
-        // Only now, so that whoever sees a complete bank sees all its writes.
+        // The height rises last, so that a thread that sees a complete bank also sees all its writes.
         self.tick_height.fetch_add(1, Relaxed);
     }
 
-    /// Ends the block. Waits for commits that are under way; does nothing if it is frozen already.
+    /// Waits for running commits, makes the block's last writes and computes the bank hash. A second call does nothing.
     pub fn freeze(&self) {
         let _gate = self.gate.write().expect("invariant: freezing does not panic");
         if self.is_frozen() {
@@ -49,14 +49,14 @@ impl Bank {
             checksum = %lattice.checksum(), "bank frozen"
         );
         if self.slot == 0 {
-            // The forks' root is slot 0 from the beginning, so its children look for its accounts among the rooted ones.
+            // Slot 0 is the root from the start, so its children read its accounts from the rooted store.
             self.forks.accounts.root_genesis();
         }
         let is_first = self.lattice.set(lattice).is_ok() && self.frozen.set(hash).is_ok();
         assert!(is_first, "a bank is frozen once");
     }
 
-    /// Lamports sent to the incinerator in this slot leave the world.
+    /// Burns the lamports that were sent to the incinerator in this slot.
     fn empty_incinerator(&self) {
         let id = incinerator::id();
         if let Some(account) = self.forks.accounts.written_in(&id, self.slot).filter(|account| account.lamports() > 0) {
@@ -65,7 +65,7 @@ impl Bank {
         }
     }
 
-    /// The lattice hash computed anew from every account this bank sees: slow, for checks of the running sum.
+    /// Recomputes the lattice hash's checksum from all accounts. This is slow, and serves to check the incremental sum.
     pub fn recomputed_lt_hash_checksum(&self) -> Hash {
         let mut sum = LatticeSum::default();
         self.scan_accounts(|_, _| true).iter().for_each(|(key, account)| sum.add(key, account));

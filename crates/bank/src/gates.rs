@@ -1,8 +1,8 @@
-//! The feature gates of the network, and who has their rules here.
+//! Lists the known feature gates, and where the rules of each are implemented.
 //!
-//! A node needs every gate that is active, whether anybody uses its rule or not: the block that activates one writes the slot into the gate's account,
-//! and so into the bank hash. The engine's own list ends with its release; who has the rules of its gates is in `gates.toml`. What came later has a row here, what
-//! it has no more a line in `retired_gates.txt`.
+//! A node must know every gate, even if no transaction uses its rule, because the activation writes the gate's account
+//! and so changes the bank hash. `gates.toml` classifies the gates in the execution engine's list. Newer gates have a
+//! row in this file, and those that agave has removed are in `retired_gates.txt`.
 
 pub(crate) mod activations;
 pub(crate) mod ahead;
@@ -14,33 +14,33 @@ use {
     tandem_types::{AGAVE_RELEASE, Pubkey},
 };
 
-/// Who has the rules that begin with a gate.
+/// The component that implements a feature gate's rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {
-    /// The execution engine that is linked.
+    /// The linked execution engine implements the rules.
     Engine,
-    /// This crate, because the gate came after the engine.
+    /// Tandem implements the rules, because the gate is newer than the engine.
     Ours,
-    /// Nobody here. The gate is known to be real, so this version ends where it begins.
+    /// The gate is real but not implemented, so the node stops when it activates.
     Announced,
-    /// Nobody needs them: agave goes by this gate no more, whether it is active or not.
+    /// The gate needs no rules, because agave no longer reads it.
     Retired,
 }
 
-/// One gate.
+/// A feature gate that this version knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gate {
     pub id: Pubkey,
     pub name: &'static str,
-    /// The number of its proposal.
+    /// The number of the gate's SIMD.
     pub simd: Option<u16>,
-    /// A release of agave that has it; of a retired one the last.
+    /// An agave release that has the gate. For a retired gate it is the last such release.
     pub release: &'static str,
     pub rules: Rules,
 }
 
 impl Gate {
-    /// `None`: this version has never heard of it.
+    /// Returns the gate with this id, or `None` if this version does not know it.
     pub fn find(id: &Pubkey) -> Option<Self> {
         LATER
             .iter()
@@ -75,7 +75,7 @@ impl Gate {
     }
 }
 
-/// As a sentence names it, behind its id.
+/// Formats the gate's name, SIMD and agave release, which messages print after its id.
 impl fmt::Display for Gate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (", self.name)?;
@@ -87,14 +87,14 @@ impl fmt::Display for Gate {
     }
 }
 
-/// All gates that there are rules for, none of them active: where a bank begins to look. A gate that is missing here is never activated.
+/// Returns a feature set with all supported gates inactive. Banks check these and the gates that the operator allows.
 pub(crate) fn inactive() -> FeatureSet {
     let listed = FEATURE_NAMES.keys().copied().filter(|id| *id != GIVEN_UP_GATE);
     let later = LATER.iter().filter(|gate| gate.rules != Rules::Announced).map(|gate| gate.id);
     FeatureSet::new(Default::default(), listed.chain(later).collect())
 }
 
-/// The engine writes the proposal's number before the name: "SIMD-0268: Raise …", "SIMD-0437-1: Set …".
+/// Splits a feature description such as "SIMD-0268: Raise …" or "SIMD-0437-1: Set …" into its SIMD number and name.
 fn split(text: &'static str) -> (Option<u16>, &'static str) {
     let Some((number, name)) = text.strip_prefix("SIMD-").and_then(|text| text.split_once(": ")) else {
         return (None, text);
@@ -153,7 +153,7 @@ static LATER: [Gate; 17] = [
     ),
 ];
 
-/// By id. The old clusters have most of them, active for ever.
+/// The gates that agave has removed, by id. Most of them stay active forever on the older clusters.
 static RETIRED: LazyLock<BTreeMap<Pubkey, Gate>> = LazyLock::new(|| {
     let lines = include_str!("../retired_gates.txt").lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| retired(line).expect("invariant: a test reads each line")).collect()

@@ -1,4 +1,4 @@
-//! The bank of slot 0 (protocol.md 6.1; bank.rs:new_from_genesis). The order of the steps is agave's.
+//! Creates the bank of slot 0, with the steps in agave's order (bank.rs: `new_from_genesis`).
 
 use {
     crate::{
@@ -29,12 +29,12 @@ use {
 };
 
 impl Bank {
-    /// Slot 0 before its ticks. `genesis_hash` is the hash of the genesis' bytes.
+    /// Creates the bank of slot 0, without its ticks and with its accounts in memory.
     pub fn from_genesis(genesis: &GenesisConfig, genesis_hash: Hash) -> Result<Arc<Bank>, BankError> {
         Self::from_genesis_with(genesis, genesis_hash, HardForks::default(), Accounts::new())
     }
 
-    /// `accounts` are empty.
+    /// Works like `from_genesis`, with hard forks and a given accounts-db, which must be empty.
     pub fn from_genesis_with(
         genesis: &GenesisConfig,
         genesis_hash: Hash,
@@ -70,8 +70,7 @@ impl Bank {
         let genesis_slot_params =
             SlotParams::genesis(genesis.ns_per_slot(), genesis.slots_per_year(), genesis.hashes_per_tick());
         let stakes = Self::genesis_stakes(genesis);
-        // Old genesis files have vote accounts of a layout that counts for nothing today, or none with stake. They have a hash,
-        // and a slot 0, all the same; that nobody leads shows in the schedule.
+        // An old genesis may have only unstaked or obsolete vote accounts. It still has a slot 0, but no leaders.
         let leader = stakes.highest_staked_node().unwrap_or_default();
         let forks = Arc::new(Forks::over(accounts));
         let processor = TransactionBatchProcessor::new_uninitialized(0, 0);
@@ -138,14 +137,14 @@ impl Bank {
         })
     }
 
-    /// With the stake arithmetic of no features at all: agave builds the cache before it looks at them.
+    /// Builds the stakes cache as if no feature were active, because agave builds it before it reads the features.
     fn genesis_stakes(genesis: &GenesisConfig) -> StakesCache {
         let accounts: Vec<(&Pubkey, AccountSharedData)> =
             genesis.accounts.iter().map(|(pubkey, account)| (pubkey, account.clone().into())).collect();
         StakesCache::from_genesis(accounts.iter().map(|(pubkey, account)| (*pubkey, account)), &StakeMath::default())
     }
 
-    /// Rewards pools exist but are not counted.
+    /// Stores the genesis accounts and the rewards pools. The pools do not count towards the capitalization.
     fn store_genesis_accounts(&self, genesis: &GenesisConfig) -> Result<(), BankError> {
         if let Some(repeated) = genesis.rewards_pools.keys().find(|pubkey| genesis.accounts.contains_key(pubkey)) {
             return Err(BankError::RepeatedAccount(*repeated));
@@ -177,7 +176,7 @@ impl Bank {
         Ok(())
     }
 
-    /// The genesis' stakes count for every epoch whose leaders must be known already.
+    /// Uses the genesis stakes for every epoch whose leader schedule must be known at slot 0.
     fn start_epoch_stakes(&mut self) {
         let schedule = &self.chain.epoch_schedule;
         let entries = (0..=schedule.get_leader_schedule_epoch(0))

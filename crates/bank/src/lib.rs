@@ -1,8 +1,8 @@
-//! The state of a block: accounts, sysvars, stakes, fees, rewards, features, and the bank hash over all of it.
-//! Owns: how a child block begins, executes, and freezes; drives `solana-svm`.   Never knows: networks, votes, fork choice, shreds.
-//! In: genesis, entries' transactions, ticks.  Out: results, the bank hash, reads.  Invariant: a frozen bank never changes.
-//! Read first: `bank.rs`, then `child.rs`, `execute.rs`, `freeze.rs`; `epoch.rs` for boundaries; `alpenglow.rs` for its blocks.
-//! Must match: solana-runtime-4.4.0 bank.rs and bank/*, solana-ledger-4.4.0 blockstore_processor.rs (protocol.md 6, 8.3, 11).
+//! The bank holds a block's accounts, sysvars, stakes, fees, rewards and features. It executes transactions with
+//! `solana-svm` and computes the bank hash. A frozen bank never changes.
+//!
+//! Read `bank.rs` first, then `child.rs`, `execute.rs` and `freeze.rs`. Results must match bank.rs and bank/* of
+//! solana-runtime-4.4.0, and blockstore_processor.rs of solana-ledger-4.4.0.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,4 +1,4 @@
-//! From a transaction as it was sent to one the runtime can execute.
+//! Sanitizes a transaction and resolves its lookup tables, so that the runtime can execute it.
 
 use {
     crate::{Bank, PreparedTx},
@@ -16,12 +16,12 @@ use {
     tandem_types::{Hash, VersionedTransaction},
 };
 
-/// What is known about a transaction's signatures.
+/// The choice of whether signatures still need verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verify {
-    /// Nothing: check them now.
+    /// The signatures must be verified now.
     Signatures,
-    /// They were checked, or (in a simulation) shall not be.
+    /// The signatures are already verified, or a simulation skips them.
     Done,
 }
 
@@ -31,7 +31,7 @@ pub enum Verify {
 pub struct PreparedBy(Arc<ReservedAccountKeys>);
 
 impl Bank {
-    /// Size, counts, signatures, lookup tables (bank.rs:verify_transaction_with_serialized_message).
+    /// Sanitizes, verifies and resolves a transaction (bank.rs: `verify_transaction_with_serialized_message`).
     pub fn prepare(&self, tx: VersionedTransaction, verify: Verify) -> Result<PreparedTx, TransactionError> {
         check_transaction(&tx)?;
         let hash = match verify {
@@ -41,17 +41,17 @@ impl Bank {
         self.resolve(tx, hash)
     }
 
-    /// As `prepare`, if form and signatures were checked, and that gave the message's hash (`tandem_entry::verify_together`).
+    /// Works like `prepare` for a transaction that `tandem_entry::verify_together` has already checked and hashed.
     pub fn prepare_hashed(&self, tx: VersionedTransaction, hash: Hash) -> Result<PreparedTx, TransactionError> {
         self.resolve(tx, hash)
     }
 
-    /// To be kept with a transaction that another bank may execute.
+    /// Returns a token that lets `prepare_again` on another bank tell whether a transaction can be reused.
     pub fn prepared_by(&self) -> PreparedBy {
         PreparedBy(self.reserved.clone())
     }
 
-    /// What another bank has prepared, as this one would have. Mostly that is the same.
+    /// Resolves another bank's transaction again, if it uses lookup tables or the features may have changed.
     pub fn prepare_again(&self, tx: PreparedTx, by: &PreparedBy) -> Result<PreparedTx, TransactionError> {
         if Arc::ptr_eq(&by.0, &self.reserved) && tx.message().message_address_table_lookups().is_empty() {
             return Ok(tx);

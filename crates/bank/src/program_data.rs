@@ -1,14 +1,11 @@
-//! How much of a transaction's size limit the code of the programs takes that it names, since the gate `loaderv3_programdata_size_floor`.
+//! Implements `loaderv3_programdata_size_floor`, which changes a transaction's loaded accounts data size.
 //!
-//! A program of the upgradeable loader keeps its code in a second account, its program data. The engine counts the bytes of that account for each
-//! transaction that names the program and not the account itself. Since the gate these are at least as many as an account without code has, also where
-//! it is shorter, closed or missing.
+//! If a transaction references a loader v3 program but not its ProgramData account, that account's size counts too.
+//! Under this gate it counts as at least the ProgramData header, even if the account is shorter, closed or missing.
 //!
-//! The engine that is linked has no such floor, but it counts what it is given when it asks for an account: so it is given that much. Nobody can tell
-//! the difference, because no transaction of the batch names such an account, and a program can only see what its transaction names.
-//!
-//! Where another transaction of the batch does name it, the engine has to see what is really there, and counts too little. Such transactions cannot run in
-//! one batch.
+//! The linked engine lacks this floor, so the bank hands it a padded account. No program can see the padding, because
+//! no transaction of the batch references that account. If one does, the engine must get the real account and counts
+//! too little for the others, so those transactions run in separate batches.
 
 use {
     crate::{Bank, PreparedTx},
@@ -23,12 +20,12 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A bank's accounts as the engine is to count them for one batch.
+/// An account loader for one batch that pads short ProgramData accounts to the minimum counted size.
 pub(crate) struct Floored<'a> {
     bank: &'a Bank,
     txs: &'a [PreparedTx],
     named: HashSet<Pubkey>,
-    /// Programs that were loaded, each with its program data, where a transaction of the batch names that.
+    /// The loaded programs whose ProgramData account the batch references, each with that account's address.
     programs: RefCell<Vec<(Pubkey, Pubkey)>>,
 }
 
@@ -39,10 +36,10 @@ impl<'a> Floored<'a> {
         Self { bank, txs, named, programs: RefCell::default() }
     }
 
-    /// Which transactions were counted too little, by their index: they name a program, and another one of the batch names its program data, which is
-    /// short, or was at some time in the batch.
+    /// Returns the indexes of the transactions whose loaded size was undercounted. Each references a program whose
+    /// ProgramData account is referenced by another transaction, and was too short at some point of the batch.
     pub(crate) fn miscounted(&self, results: &[TransactionProcessingResult]) -> Vec<usize> {
-        // What the batch deploys the engine has without asking.
+        // The engine does not call this loader for programs that the batch itself deploys.
         let deployed = accounts_after(results).filter_map(|(key, account)| self.program(key, account));
         let mut short: HashSet<(Pubkey, Pubkey)> = self.programs.borrow().iter().copied().chain(deployed).collect();
         short.retain(|(_, data)| self.is_short(data, results));
@@ -57,7 +54,7 @@ impl<'a> Floored<'a> {
         !before.as_ref().is_some_and(is_whole) || after.any(|(_, account)| !is_whole(account))
     }
 
-    /// With its program data, if it is a program and a transaction of the batch names that.
+    /// Returns `key` and its ProgramData address, if it is a loader v3 program and the batch references that address.
     fn program(&self, key: &Pubkey, account: &AccountSharedData) -> Option<(Pubkey, Pubkey)> {
         if !bpf_loader_upgradeable::check_id(account.owner()) {
             return None;
@@ -69,7 +66,7 @@ impl<'a> Floored<'a> {
     }
 }
 
-/// As each transaction that was executed left them.
+/// Iterates over the accounts of each executed transaction, in their state after it.
 fn accounts_after(results: &[TransactionProcessingResult]) -> impl Iterator<Item = &(Pubkey, AccountSharedData)> {
     let executed = results.iter().filter_map(|result| match result {
         Ok(ProcessedTransaction::Executed(executed)) => Some(&executed.loaded_transaction.accounts),
@@ -87,7 +84,7 @@ impl AccountLoadCallback for Floored<'_> {
         if account.as_ref().is_some_and(is_whole) || self.named.contains(pubkey) {
             return account;
         }
-        // What no transaction names the engine asks for only as program data, or as the mint of a token account, which this is too short to be.
+        // The engine loads an unreferenced account only as ProgramData or as a mint, and this is too short for a mint.
         let mut padded = account.unwrap_or_else(|| AccountSharedData::new(1, 0, &system_program::id()));
         padded.resize(FLOOR, 0);
         Some(padded)
@@ -117,12 +114,11 @@ impl InvokeContextCallback for Floored<'_> {
     }
 }
 
-/// An account without lamports is closed, whatever bytes it still has.
+/// Returns whether the account reaches the size floor. One without lamports is closed, whatever data it has.
 fn is_whole(account: &AccountSharedData) -> bool {
     account.lamports() > 0 && account.data().len() >= FLOOR
 }
 
-/// What stands before the code.
 const FLOOR: usize = UpgradeableLoaderState::size_of_programdata_metadata();
 
 #[cfg(test)]
@@ -147,7 +143,7 @@ mod tests {
     const PROGRAM: Pubkey = Pubkey::new_from_array([201; 32]);
     const TWIN: Pubkey = Pubkey::new_from_array([202; 32]);
     const DATA: Pubkey = Pubkey::new_from_array([203; 32]);
-    /// A program's own account: 36 bytes, and 64 for each account.
+    /// The loaded size of a program account: 36 bytes of data, plus the 64 that every account counts.
     const EACH: u32 = 100;
 
     fn loader_account(data: Vec<u8>) -> AccountSharedData {
@@ -156,7 +152,7 @@ mod tests {
         account
     }
 
-    /// Two programs that share their data, which has this many bytes.
+    /// Creates a chain with two programs that share one ProgramData account of size `bytes`.
     fn world_of(bytes: Option<usize>, is_active: bool) -> World {
         let state = UpgradeableLoaderState::Program { programdata_address: DATA };
         let program = loader_account(bincode::serialize(&state).unwrap());
@@ -167,7 +163,7 @@ mod tests {
         world_with(accounts)
     }
 
-    /// Names accounts, may load so many bytes, and does nothing.
+    /// Returns a transaction that references `keys` and only sets its loaded data size limit.
     fn naming(bank: &Bank, payer: &Keypair, keys: &[Pubkey], bytes_max: u32) -> VersionedTransaction {
         let accounts = keys.iter().map(|key| AccountMeta::new_readonly(*key, false)).collect();
         let data = [&[SET_LOADED_BYTES_MAX][..], &bytes_max.to_le_bytes()].concat();
@@ -180,7 +176,7 @@ mod tests {
         bank.execute_entry(vec![tx], Verify::Signatures).unwrap()[0].loaded_accounts_bytes
     }
 
-    /// What the accounts add to a transaction.
+    /// Returns the bytes that referencing `keys` adds to a transaction's loaded data size.
     fn counted(bytes: Option<usize>, is_active: bool, keys: &[Pubkey]) -> u32 {
         let World { start, payers, .. } = world_of(bytes, is_active);
         let bank = Bank::child(&start, 1);
@@ -219,7 +215,7 @@ mod tests {
         }
     }
 
-    /// Anybody can send lamports there, and the engine then sees an account of no bytes.
+    /// Anybody can send lamports to the ProgramData address, and the engine then sees an account without data.
     #[test]
     fn it_counts_the_same_where_the_batch_touches_the_program_data() {
         let World { start, payers, .. } = world_of(None, true);
@@ -240,6 +236,6 @@ mod tests {
         assert_eq!(lamports(&bank, &DATA), SOL);
     }
 
-    /// Of the compute budget program.
+    /// The tag of the compute budget instruction SetLoadedAccountsDataSizeLimit.
     const SET_LOADED_BYTES_MAX: u8 = 4;
 }

@@ -1,4 +1,4 @@
-//! What others may ask a bank.
+//! The public accessors of a bank.
 
 use {
     crate::{Bank, BlockhashQueue, Forks, PreparedTx},
@@ -19,122 +19,138 @@ use {
 };
 
 impl Bank {
+    /// Returns this bank's slot.
     pub fn slot(&self) -> Slot {
         self.slot
     }
 
+    /// Returns the parent's slot, or 0 for the genesis bank.
     pub fn parent_slot(&self) -> Slot {
         self.parent_slot
     }
 
-    /// `None` for slot 0 and for rooted banks.
+    /// Returns the parent bank, or `None` once this bank has become the root.
     pub fn parent(&self) -> Option<Arc<Bank>> {
         self.parent.read().expect("invariant: no panic while the parent is held").clone()
     }
 
-    /// The bank hash; the default until the bank is frozen.
+    /// Returns the bank hash, or all zeros until the bank is frozen.
     pub fn hash(&self) -> Hash {
         self.frozen.get().copied().unwrap_or_default()
     }
 
-    /// The name of the block in votes, once frozen.
+    /// Returns the slot and the bank hash, or `None` until the bank is frozen.
     pub fn key(&self) -> Option<BlockKey> {
         self.frozen.get().map(|hash| BlockKey::new(self.slot, *hash))
     }
 
+    /// Returns the parent's bank hash.
     pub fn parent_hash(&self) -> Hash {
         self.parent_hash
     }
 
+    /// Returns whether the bank is frozen and has its hash.
     pub fn is_frozen(&self) -> bool {
         self.frozen.get().is_some()
     }
 
-    /// All ticks are there: nothing but `freeze` can follow.
+    /// Returns whether all ticks are registered, so that only `freeze` remains.
     pub fn is_complete(&self) -> bool {
         self.tick_height() == self.max_tick_height
     }
 
+    /// Returns the block id, or `None` until it is set.
     pub fn block_id(&self) -> Option<BlockId> {
         *self.block_id.read().expect("invariant: no panic while the block id is held")
     }
 
-    /// The merkle root of the block's last FEC set: what children are chained to.
+    /// Sets the block id: the last FEC set's Merkle root under Tower BFT, and the double Merkle root under Alpenglow.
     pub fn set_block_id(&self, id: BlockId) {
         *self.block_id.write().expect("invariant: no panic while the block id is held") = Some(id);
     }
 
+    /// Returns the epoch of this bank's slot.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
+    /// Returns the epoch schedule from the genesis.
     pub fn epoch_schedule(&self) -> &EpochSchedule {
         &self.chain.epoch_schedule
     }
 
+    /// Returns the number of blocks before this one on its fork.
     pub fn block_height(&self) -> u64 {
         self.block_height
     }
 
+    /// Returns the total supply in lamports.
     pub fn capitalization(&self) -> u64 {
         self.capitalization.load(Relaxed)
     }
 
-    /// Since genesis, with failed ones.
+    /// Returns the number of transactions since genesis, including failed ones.
     pub fn transaction_count(&self) -> u64 {
         self.transaction_count.load(Relaxed)
     }
 
-    /// Of this block.
+    /// Returns the number of transaction signatures in this block.
     pub fn signature_count(&self) -> u64 {
         self.signature_count.load(Relaxed)
     }
 
+    /// Returns the current tick height, counted from genesis.
     pub fn tick_height(&self) -> u64 {
         self.tick_height.load(Relaxed)
     }
 
+    /// Returns the tick height at which this block is complete.
     pub fn max_tick_height(&self) -> u64 {
         self.max_tick_height
     }
 
+    /// Returns the ticks per slot from the genesis.
     pub fn ticks_per_slot(&self) -> u64 {
         self.chain.ticks_per_slot
     }
 
+    /// Returns the PoH hashes per tick, or `None` if the cluster has no fixed count.
     pub fn hashes_per_tick(&self) -> Option<u64> {
         self.hashes_per_tick
     }
 
+    /// Returns the target duration of this slot in nanoseconds.
     pub fn ns_per_slot(&self) -> u128 {
         self.slot_params().ns_per_slot
     }
 
-    /// The row in force at this slot.
+    /// Returns the slot duration and the block limits that apply to this slot.
     pub fn slot_params(&self) -> &SlotParams {
         self.slot_params.at(self.slot)
     }
 
-    /// The row in force at another slot, as far as this bank's features say.
+    /// Returns the slot duration and the block limits for `slot`, according to this bank's features.
     pub fn slot_params_at(&self, slot: Slot) -> &SlotParams {
         self.slot_params.at(slot)
     }
 
+    /// Returns the identity and vote account of this slot's leader.
     pub fn leader(&self) -> SlotLeader {
         self.leader
     }
 
+    /// Returns the state that all banks share.
     pub fn forks(&self) -> &Arc<Forks> {
         &self.forks
     }
 
-    // Accounts.
 
+    /// Returns an account, or `None` if it has no lamports.
     pub fn account(&self, pubkey: &Pubkey) -> Option<AccountSharedData> {
         self.load(pubkey).map(|(account, _)| account)
     }
 
-    /// With the slot that wrote it.
+    /// Returns an account and the slot that last wrote it.
     pub fn account_with_slot(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
         self.load(pubkey)
     }
@@ -149,7 +165,7 @@ impl Bank {
         self.forks.accounts.scan(selection, &self.ancestors, is_cancelled, visit);
     }
 
-    /// Walks all accounts.
+    /// Reads all accounts, and returns those that `wanted` accepts.
     pub fn scan_accounts(
         &self,
         wanted: impl Fn(&Pubkey, &AccountSharedData) -> bool,
@@ -157,7 +173,7 @@ impl Bank {
         self.forks.accounts.collect(None, &self.ancestors, wanted)
     }
 
-    /// What this slot wrote so far; nothing once it is rooted.
+    /// Returns the addresses that this slot has written so far. The list is empty once the slot is rooted.
     pub fn written_accounts(&self) -> Vec<Pubkey> {
         self.forks.accounts.keys_written_in(self.slot)
     }
@@ -167,22 +183,23 @@ impl Bank {
         self.forks.accounts.pin(&self.ancestors)
     }
 
+    /// Returns the rent-exempt minimum for this data size, which is at least one lamport.
     pub fn minimum_balance(&self, data_bytes: usize) -> u64 {
         self.rent.minimum_balance(data_bytes).max(1)
     }
 
-    // Transactions.
 
+    /// Returns the newest blockhash, which is the parent's until this block's last tick.
     pub fn last_blockhash(&self) -> Hash {
         self.with_blockhashes(BlockhashQueue::last)
     }
 
-    /// Whether a transaction with this blockhash could be processed in this bank, nonces aside.
+    /// Returns whether `hash` is a recent blockhash that transactions may use in this bank. Nonces are not checked.
     pub fn is_blockhash_valid(&self, hash: &Hash) -> bool {
         self.with_blockhashes(|queue| queue.is_valid(hash, crate::checks::AGE_MAX))
     }
 
-    /// The last block height at which a transaction with this blockhash is good.
+    /// Returns the last block height at which a transaction with this blockhash is valid.
     pub fn blockhash_last_valid_block_height(&self, hash: &Hash) -> Option<u64> {
         let age = self.with_blockhashes(|queue| queue.age(hash))?;
         Some((self.block_height + crate::checks::AGE_MAX).saturating_sub(age))
@@ -194,29 +211,29 @@ impl Bank {
         Some(self.fee_details(tx, &config).total_fee())
     }
 
-    /// How a recent transaction ended, if it is in this block or an ancestor.
+    /// Returns the slot and result of a recent transaction, if it is in this block or an ancestor.
     pub fn signature_status(&self, signature: &Signature) -> Option<(Slot, Result<(), TransactionError>)> {
         let statuses = self.forks.statuses.read().expect("invariant: no panic while the statuses are held");
         statuses.status(signature, &self.ancestors)
     }
 
-    /// Fees, commissions and stake rewards this block paid.
+    /// Returns the fees, commissions and stake rewards that this block paid, and the admission tickets it charged.
     pub fn rewards(&self) -> Vec<(Pubkey, RewardInfo)> {
         self.rewards.lock().expect("invariant: no panic while the rewards are held").clone()
     }
 
-    // The chain.
 
+    /// Returns the cluster's genesis hash.
     pub fn genesis_hash(&self) -> Hash {
         self.chain.genesis_hash
     }
 
-    /// Restarts of the cluster that everybody agreed on: at which slots, and how often each.
+    /// Returns the slot of each hard fork, and how many times it was registered.
     pub fn hard_forks(&self) -> Vec<(Slot, u64)> {
         self.chain.hard_forks.iter().map(|(slot, count)| (*slot, *count as u64)).collect()
     }
 
-    /// The bank hash of a slot on the way to this bank, as the chain itself remembers it: of the last 512 blocks.
+    /// Returns the bank hash of this slot, or of one of the 512 ancestors in the SlotHashes sysvar.
     pub fn slot_hash(&self, slot: Slot) -> Option<Hash> {
         if slot == self.slot {
             return self.frozen.get().copied();
@@ -225,14 +242,17 @@ impl Bank {
         hashes.get(&slot).copied()
     }
 
+    /// Returns the creation time of the genesis in Unix seconds.
     pub fn genesis_creation_time(&self) -> UnixTimestamp {
         self.chain.genesis_creation_time
     }
 
+    /// Returns the rent parameters that apply to this slot.
     pub fn rent(&self) -> &Rent {
         &self.rent
     }
 
+    /// Returns the stored inflation parameters, which rewards ignore under SIMD-0607.
     pub fn inflation(&self) -> &Inflation {
         &self.inflation
     }
@@ -252,39 +272,40 @@ impl Bank {
         }
     }
 
+    /// Returns the feature set that applies to this slot.
     pub fn feature_set(&self) -> &Arc<FeatureSet> {
         &self.features
     }
 
-    /// The lattice hash in the short form agave logs; `None` until frozen.
+    /// Returns the lattice hash's checksum as agave logs it, or `None` until the bank is frozen.
     pub fn lt_hash_checksum(&self) -> Option<Hash> {
         self.lattice.get().map(tandem_accounts::LtHash::checksum)
     }
 
-    // Stakes.
 
-    /// As of now: changes with every vote.
+    /// Returns the current vote accounts from the stakes cache, which change with every vote.
     pub fn vote_accounts(&self) -> VoteAccounts {
         self.stakes.read().expect("invariant: no panic while the stakes are held").vote_accounts().clone()
     }
 
-    /// What was fixed for an epoch: weights of votes, of turbine, of leaders.
+    /// Returns the stakes that weight votes, Turbine and the leader schedule in `epoch`, if this bank has them.
     pub fn epoch_stakes(&self, epoch: Epoch) -> Option<Arc<EpochStakes>> {
         self.epoch_stakes.get(&epoch).map(|entry| entry.stakes.clone())
     }
 
+    /// Returns the leader schedule of `epoch`, if this bank has it.
     pub fn leader_schedule(&self, epoch: Epoch) -> Option<Arc<LeaderSchedule>> {
         self.epoch_stakes.get(&epoch)?.schedule.clone()
     }
 
-    /// Known for the epochs whose stakes are: this one and the next.
+    /// Returns the leader of `slot`. Leaders are known for the last few epochs, this one and the next.
     pub fn leader_at(&self, slot: Slot) -> Option<SlotLeader> {
         let (epoch, index) = self.chain.epoch_schedule.get_epoch_and_slot_index(slot);
         let schedule = self.epoch_stakes.get(&epoch)?.schedule.as_ref()?;
         Some(schedule.slot_leader(index))
     }
 
-    /// The stakes fixed during this epoch: what programs are told as the epoch's stake (bank.rs:current_epoch_stakes).
+    /// Returns the next epoch's stakes, which programs see as the epoch stake (bank.rs: `current_epoch_stakes`).
     pub(crate) fn next_epoch_stakes(&self) -> &EpochStakes {
         let entry =
             self.epoch_stakes.get(&self.epoch.saturating_add(1)).or_else(|| self.epoch_stakes.values().next_back());

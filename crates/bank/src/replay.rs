@@ -120,7 +120,7 @@ impl Bank {
         Ok((txs, signed))
     }
 
-    /// Its form first: a message is written out again for its signatures, and a leader can send anything.
+    /// Prepares a transaction for replay. Its format is checked first, because its untrusted message is reserialized.
     fn open(&self, tx: VersionedTransaction) -> Result<(PreparedTx, Signed), DeadBlock> {
         let dead = DeadBlock::caused_by(&tx);
         let signed =
@@ -129,7 +129,7 @@ impl Bank {
     }
 }
 
-/// No entry has a message twice. `counts`: how many transactions each has.
+/// Checks that no entry contains the same message twice. `counts` has each entry's number of transactions.
 fn check_doubles(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> {
     let mut txs = txs.iter();
     for count in counts {
@@ -144,5 +144,5 @@ fn check_doubles(txs: &[PreparedTx], counts: &[usize]) -> Result<(), DeadBlock> 
     Ok(())
 }
 
-/// The pool may be busy with earlier transactions, so a few are prepared sooner without it.
+/// The fewest transactions per thread for parallel preparation. Fewer are done sooner without the busy thread pool.
 const OPENED_A_THREAD_MIN: usize = 8 * TOGETHER;

@@ -1,5 +1,5 @@
-//! A bank as a snapshot describes it, frozen and rooted (bank.rs: new_from_snapshot, verify_snapshot_bank;
-//! snapshot_bank_utils.rs). Nothing in a snapshot is believed that can be computed.
+//! Restores a frozen root bank from a snapshot (bank.rs: `new_from_snapshot`, `verify_snapshot_bank`;
+//! snapshot_bank_utils.rs). Every value that can be recomputed is verified.
 
 mod check;
 
@@ -34,7 +34,7 @@ use {
     tandem_types::{BlockId, Epoch, EpochSchedule, Hash, Pubkey, Slot, UnixTimestamp},
 };
 
-/// What a snapshot says of the bank, besides its accounts. Names as in `Bank`.
+/// The bank fields in a snapshot, named as in `Bank`.
 pub struct RestoredBank {
     pub slot: Slot,
     pub hash: Hash,
@@ -66,7 +66,6 @@ pub struct RestoredBank {
 #[derive(Default)]
 pub struct RestoredStakes {
     pub history: StakeHistory,
-    /// Stake and account by vote account.
     pub vote_stakes: HashMap<Pubkey, (u64, AccountSharedData)>,
     pub delegations: Vec<(Pubkey, Delegation)>,
 }
@@ -77,7 +76,7 @@ pub struct RestoredEpochStakes {
     pub authorized_voters: BTreeMap<Pubkey, Pubkey>,
 }
 
-/// What does not hold together.
+/// The reason why a bank cannot be restored from a snapshot or from the stored root.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error(
@@ -109,9 +108,8 @@ pub enum RestoreError {
 }
 
 impl Bank {
-    /// `accounts` holds everything the snapshot does, rooted, and `totals` is what that adds up to. Checked: the cluster, the tick height, the leader,
-    /// stakes of all epochs needed, processed transactions against the slot history, the lattice hash and
-    /// the capitalization over all accounts, and the bank hash.
+    /// Restores a snapshot's bank from its rooted `accounts` and their `totals`. It verifies the genesis parameters,
+    /// tick height, leader, epoch stakes, status cache, lattice hash, capitalization and bank hash.
     pub fn restore(
         genesis: &Genesis,
         restored: RestoredBank,
@@ -121,7 +119,7 @@ impl Bank {
         Self::assemble(genesis, restored, accounts, |bank, said| bank.check_all(said, totals))
     }
 
-    /// As `restore`, also where this version cannot follow the cluster: `beyond_us` says so then, and no block may be built on this bank.
+    /// Works like `restore`, but accepts an unsupported chain. No block may be built on such a bank.
     pub fn restore_to_read(
         genesis: &Genesis,
         restored: RestoredBank,
@@ -132,7 +130,7 @@ impl Bank {
         Self::assemble_for(Purpose::Read, genesis, restored, accounts, check)
     }
 
-    /// `check` holds what the rooted accounts say against what was said of them.
+    /// Builds and verifies a bank from stored fields. `check` compares those fields with the rooted accounts.
     pub(crate) fn assemble(
         genesis: &Genesis,
         restored: RestoredBank,
@@ -154,7 +152,7 @@ impl Bank {
         bank.tower_until = bank.end_of_tower();
         bank.forks.set_feature_settings(genesis.features.clone());
         bank.restore_features()?;
-        // First of all checks: what such a snapshot says otherwise is judged by rules that do not hold there.
+        // This check comes first, because the others use rules that may not apply to an unsupported chain.
         let beyond = bank.beyond_us().map(RestoreError::BeyondUs);
         match (purpose, beyond) {
             (Purpose::Follow, Some(beyond)) => return Err(beyond),
@@ -163,7 +161,7 @@ impl Bank {
         Ok(Arc::new(bank))
     }
 
-    /// What depends on the features, and every check.
+    /// Runs all checks, rebuilds the stakes cache and the pending rewards, and marks the bank as frozen.
     fn complete(
         &mut self,
         hash: Hash,
@@ -188,7 +186,7 @@ impl Bank {
         Ok(())
     }
 
-    /// The runtime as the active features make it. (bank.rs: initialize_after_snapshot_restore)
+    /// Sets up the program runtime for the active features (bank.rs: `initialize_after_snapshot_restore`).
     fn restore_features(&mut self) -> Result<(), RestoreError> {
         let (features, _) = self.active_features(false);
         self.apply_features(features);
@@ -199,8 +197,8 @@ impl Bank {
         Ok(())
     }
 
-    /// A snapshot may be taken while the last epoch's rewards are being paid: what is left is computed again
-    /// (partitioned_epoch_rewards/calculation.rs: recalculate_partitioned_rewards_if_active).
+    /// Recalculates the unpaid stake rewards if the snapshot was taken during their distribution
+    /// (partitioned_epoch_rewards/calculation.rs: `recalculate_partitioned_rewards_if_active`).
     fn resume_rewards(&mut self) -> Result<(), RestoreError> {
         let Some(rewards) = self.sysvar::<EpochRewards>(&sysvar::epoch_rewards::id()).filter(|rewards| rewards.active)
         else {
@@ -217,7 +215,7 @@ impl Bank {
             let stakes = self.stakes.read().expect("invariant: no panic while the stakes are held");
             let inputs = RewardInputs {
                 rewarded_epoch,
-                // Only for the point value, which the sysvar holds.
+                // This input only determines the point value, which the sysvar already holds.
                 epoch_lamports: 0,
                 stakes: &stakes,
                 history: stakes.history(),
@@ -244,15 +242,15 @@ struct RestoredState {
     said: Said,
 }
 
-/// What a restored bank is for.
+/// The intended use of a restored bank.
 #[derive(Clone, Copy)]
 enum Purpose {
-    /// To go on from: only if this version has all rules of the cluster.
+    /// Blocks will be replayed on the bank, so this version must support all of the cluster's features.
     Follow,
     Read,
 }
 
-/// What the rooted accounts can be held against.
+/// The values from a snapshot that are checked against its accounts.
 pub(crate) struct Said {
     stakes: RestoredStakes,
     statuses: SnapshotStatuses,

@@ -27,7 +27,7 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// Derived from the features once per bank, because every batch wants it.
+/// The values that every batch needs from the feature set, computed in advance.
 #[derive(Clone)]
 pub(crate) struct RuntimeCaches {
     pub(crate) svm_features: SVMFeatureSet,
@@ -44,7 +44,7 @@ pub(crate) fn environment(features: &FeatureSet) -> Result<ProgramRuntimeEnviron
     create_program_runtime_environment(
         &syscalls::svm_features(features),
         &compute_budget(features).to_budget(),
-        false, // The check for deployments is the loader's.
+        false, // The loader applies the stricter checks for deployments itself.
         false,
     )
     .and_then(|environment| syscalls::extend(environment, features))
@@ -67,7 +67,7 @@ impl Bank {
         self.processor.add_builtin(builtin.program_id, ProgramCacheEntry::new_builtin(loader::register_fn(builtin)));
     }
 
-    /// The accounts of builtins and precompiles, where they do not exist yet (bank.rs:add_builtin_program_accounts).
+    /// Creates the missing accounts of active builtins and precompiles (bank.rs: `add_builtin_program_accounts`).
     pub(crate) fn write_builtin_accounts(&self) {
         for builtin in self.active_builtins() {
             self.write_builtin_account(builtin);
@@ -99,7 +99,7 @@ impl Bank {
         self.store_and_count(program, native_account(Vec::new()));
     }
 
-    /// Builtins whose feature is active and that were not replaced by an on-chain program.
+    /// Iterates over the builtins that are enabled and have not been migrated to core BPF.
     fn active_builtins(&self) -> impl Iterator<Item = &'static BuiltinPrototype> + '_ {
         BUILTINS.iter().filter(|builtin| {
             let is_replaced = builtin.core_bpf_migration_config.is_some()
@@ -110,8 +110,8 @@ impl Bank {
         })
     }
 
-    /// Towards the end of an epoch what is loaded is compiled for the next one's features, one program per block (bank.rs:
-    /// prepare_program_cache_for_upcoming_feature_set).
+    /// Recompiles one cached program per block for the next epoch's features, near the end of an epoch (bank.rs:
+    /// `prepare_program_cache_for_upcoming_feature_set`).
     pub(crate) fn prepare_programs_for_next_epoch(&mut self) {
         let schedule = &self.chain.epoch_schedule;
         let (_, slot_index) = schedule.get_epoch_and_slot_index(self.slot);
@@ -128,7 +128,7 @@ impl Bank {
         }
     }
 
-    /// As the features will be that wait for the next epoch.
+    /// Returns the runtime environment that will apply once the pending features activate.
     fn upcoming_environment(&self) -> ProgramRuntimeEnvironment {
         let (features, pending) = self.active_features(true);
         if pending.is_empty() {
@@ -155,7 +155,7 @@ impl Bank {
             preparation.upcoming_environment = Some(upcoming.clone());
             preparation.upcoming_epoch = self.epoch.saturating_add(1);
         }
-        // What another fork prepared for may differ; then it is compiled again when it is called.
+        // Another fork may have prepared a different environment. The program is then recompiled on its first use.
         if let Some(prepared) = preparation.upcoming_environment.clone()
             && let Some((key, program)) = preparation.programs_to_recompile.pop()
         {
@@ -175,7 +175,7 @@ impl Bank {
         self.processor.set_deployment_env_override(if is_prepared { prepared } else { upcoming });
     }
 
-    /// Which rules a program must obey that is deployed in this block.
+    /// Returns the runtime environment that verifies programs deployed in this block.
     pub(crate) fn environment_of_deployments(&self) -> ProgramRuntimeEnvironment {
         self.processor.deployment_env_override().unwrap_or(&self.processor.program_runtime_environment).clone()
     }
@@ -222,7 +222,7 @@ impl Bank {
         }
     }
 
-    /// Before this bank becomes the root (bank.rs:prune_program_cache).
+    /// Prunes the program cache before this bank becomes the root (bank.rs: `prune_program_cache`).
     pub(crate) fn prune_programs(&self, tree: &SlotTree) {
         let outdated = self
             .processor

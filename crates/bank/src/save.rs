@@ -1,13 +1,13 @@
-//! What a bank is besides its accounts, kept beside them: notes of the rooted store, written in the batch that makes it the root. So the next process
-//! goes on from the last root, without an archive and without replay.
+//! Stores the root bank's fields as named values (notes) in the accounts store, in the same batch as its accounts. A
+//! restart can then continue from the stored root without a snapshot archive.
 //!
 //! ```text
-//! "bank"               fields, blockhashes, lattice hash, which epochs and slots follow     every root
-//! "epoch 7"            the stakes of that epoch                                             once
-//! "statuses 1234"      transactions that slot processed                                     once, for 300 roots
-//! "statuses before"    what the snapshot knew that this chain of roots began with           once
+//! "bank"               fields, blockhashes, lattice hash, the epochs and slots below     every root
+//! "epoch 7"            the epoch stakes of epoch 7                                       once
+//! "statuses 1234"      the status cache entries of slot 1234                             once, kept for 300 roots
+//! "statuses before"    the status cache of the snapshot that the node started from       once
 //! ```
-//! What was deleted is noted beside it: see `deletions.rs`.
+//! `deletions.rs` adds notes for deleted accounts.
 
 use {
     crate::{
@@ -28,7 +28,7 @@ use {
     tandem_types::{BlockId, Epoch, Hash, Pubkey, Slot, UnixTimestamp},
 };
 
-/// Names as in `Bank`.
+/// The root bank's fields as the accounts store keeps them, named as in `Bank`.
 #[derive(Serialize, Deserialize)]
 pub struct SavedBank {
     form: u32,
@@ -46,13 +46,13 @@ pub struct SavedBank {
     capitalization: u64,
     hard_forks: HardForks,
     fees: FeeRateGovernor,
-    /// The governor's own is left out where it is serialized.
+    /// The current fee rate, which `FeeRateGovernor` does not serialize.
     lamports_per_signature: u64,
     inflation: Inflation,
     blockhashes: BlockhashQueue,
     lt_hash: Vec<u8>,
     epochs: Vec<Epoch>,
-    /// Whose transactions are remembered.
+    /// The rooted slots in the status cache.
     roots: BTreeSet<Slot>,
     unix_timestamp: UnixTimestamp,
 }
@@ -64,7 +64,7 @@ struct SavedEpoch {
     authorized_voters: BTreeMap<Pubkey, Pubkey>,
 }
 
-/// What the store has of the notes that are written once.
+/// The write-once bank metadata that the rooted store already has.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Saved {
     epochs: BTreeSet<Epoch>,
@@ -72,12 +72,12 @@ pub(crate) struct Saved {
 }
 
 impl Forks {
-    /// Keeps a root that no `set_root` has made: the bank of a snapshot.
+    /// Stores the fields of a bank that was loaded from a snapshot, and so was not rooted by `set_root`.
     pub fn save(&self, bank: &Bank) -> Result<(), StoreError> {
         self.commit_root(bank, &[])
     }
 
-    /// Moves the accounts of `rooted`, the line up to `bank`, into the rooted store, and the bank's own state with them.
+    /// Commits the accounts of the `rooted` slots, which end at `bank`, in one batch with the bank's fields.
     pub(crate) fn commit_root(&self, bank: &Bank, rooted: &[Slot]) -> Result<(), StoreError> {
         let mut saved = self.saved.lock().expect("invariant: no panic while it is held");
         let mut next = saved.clone();
@@ -148,9 +148,9 @@ impl SavedBank {
         }
     }
 
-    /// The last root of the process before; `None` if there was none.
+    /// Reads the last root that an earlier run stored, or returns `None` if there is none.
     pub fn read(store: &dyn RootedStore) -> Result<Option<Self>, RestoreError> {
-        // The form comes first, and says whether the rest can be read.
+        // The format version comes first, and decides whether the rest can be read.
         let Some(bytes) = store.note(BANK)? else { return Ok(None) };
         if bytes.first_chunk().map(|form| u32::from_le_bytes(*form)) != Some(FORM) {
             return Err(RestoreError::Saved(BANK.to_owned()));
@@ -158,11 +158,12 @@ impl SavedBank {
         decode(BANK, &bytes).map(Some)
     }
 
+    /// Returns the stored root's slot.
     pub fn slot(&self) -> Slot {
         self.slot
     }
 
-    /// What all accounts of that root add up to: the checksum of their lattice hash, and the lamports.
+    /// Returns the stored root's lattice hash checksum and capitalization.
     pub fn totals(&self) -> Result<(Hash, u64), RestoreError> {
         self.lattice_and_lamports().map(|(lattice, lamports)| (lattice.checksum(), lamports))
     }
@@ -182,7 +183,7 @@ impl SavedBank {
         store.commit(&Batch { slot: self.slot, accounts: &[], notes: &notes })
     }
 
-    /// By the clock of the chain.
+    /// Returns the time in the stored root's clock sysvar.
     pub fn unix_timestamp(&self) -> UnixTimestamp {
         self.unix_timestamp
     }
@@ -204,8 +205,8 @@ impl SavedEpoch {
 }
 
 impl Bank {
-    /// The bank that was the root when the process before ended. Its accounts are taken as they are: they were checked when they came, and each
-    /// has a checksum. The bank hash is computed, and so whether all of it belongs together.
+    /// Restores the root bank of the last run, and verifies its bank hash. The accounts are not hashed again, because
+    /// they were verified when they were stored and each has a checksum.
     pub fn resume(genesis: &Genesis, saved: SavedBank, accounts: Accounts) -> Result<Arc<Bank>, RestoreError> {
         if saved.genesis_hash != genesis.hash {
             return Err(RestoreError::OtherCluster { what: "genesis hash" });
@@ -291,7 +292,7 @@ fn decode<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, RestoreErr
 
 const BANK: &str = "bank";
 const STATUSES_BEFORE: &str = "statuses before";
-/// Another one whenever the layout of a note changes.
+/// The format version of the stored bank metadata. Raise it whenever a layout changes.
 const FORM: u32 = 1;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Running a transaction to see what it would do.
+//! Simulates a transaction without committing it.
 
 use {
     crate::{
@@ -20,7 +20,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// What `simulateTransaction` answers.
+/// The result that `simulateTransaction` reports.
 #[derive(Clone, Debug, Default)]
 pub struct SimulationResult {
     pub err: Option<TransactionError>,
@@ -30,14 +30,14 @@ pub struct SimulationResult {
     pub fee: Option<u64>,
     pub return_data: Option<TransactionReturnData>,
     pub inner_instructions: Option<InnerInstructionsList>,
-    /// The transaction's accounts after it, in its order; empty if it was not executed.
+    /// The transaction's accounts after execution, in the order of its keys. It is empty if nothing was executed.
     pub post_accounts: Vec<(Pubkey, AccountSharedData)>,
     pub balances: Option<TransactionBalances>,
 }
 
 impl Bank {
-    /// Runs the transaction on top of this bank and keeps nothing. Prepare it with `Verify::Done` to leave signatures
-    /// unchecked. Its blockhash must be young enough to survive the way to a leader.
+    /// Runs a transaction on this bank and discards its writes. Prepare it with `Verify::Done` to skip signature
+    /// checks. Its blockhash must stay valid long enough to be forwarded to a leader.
     pub fn simulate(&self, tx: &PreparedTx, with_inner_instructions: bool) -> SimulationResult {
         let txs = std::slice::from_ref(tx);
         let rules = CheckRules { age_max: AGE_MAX - MAX_TRANSACTION_FORWARDING_DELAY as u64, strict_nonce: true };
@@ -51,7 +51,7 @@ impl Bank {
                 enable_return_data_recording: true,
                 enable_transaction_balance_recording: true,
             },
-            // As a leader would judge it.
+            // A simulation applies the same checks as a leader.
             strict_nonce_size_check: true,
             drop_noop_transactions: true,
             drop_bail_out_transactions: true,
@@ -64,7 +64,7 @@ impl Bank {
         let mut simulation = SimulationResult { balances, ..SimulationResult::default() };
         match result {
             None => simulation.err = Some(TransactionError::InvalidProgramForExecution),
-            // The engine calls it invalid. Wallets and scripts know an empty payer by this error.
+            // Wallets and scripts expect `AccountNotFound` for an unfunded payer, and not the engine's error.
             Some(Err(TransactionError::InvalidAccountForFee)) if self.account(tx.fee_payer()).is_none() => {
                 simulation.err = Some(TransactionError::AccountNotFound);
             }
@@ -74,7 +74,7 @@ impl Bank {
         simulation
     }
 
-    /// A frozen bank's slot history names its own slot already; programs that run in the block do not see that yet.
+    /// Substitutes the parent's SlotHistory, because a frozen bank's has its own slot, which programs never see.
     fn simulation_overrides(&self, tx: &PreparedTx) -> AccountOverrides {
         let mut overrides = AccountOverrides::default();
         let id = sysvar::slot_history::id();

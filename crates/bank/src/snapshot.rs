@@ -1,12 +1,12 @@
-//! What only a snapshot says of a frozen bank; the way back is `restore.rs`.
+//! Gives the snapshot writer access to a root bank. `restore.rs` does the reverse.
 //!
-//! Writing one takes minutes, and the root moves on meanwhile. So whoever moves the root takes a view of it, which costs next to nothing:
+//! Writing takes minutes, during which the root advances. The thread that sets roots therefore takes a cheap view:
 //!
 //! ```text
-//!   root 100 --> RootView { bank 100            frozen: it never changes
-//!                           statuses            of the last 300 roots, shared with the living ones
-//!                           accounts            the log of the rooted store up to here, see `accounts/src/disk/walk.rs` }
-//!   root 101, 102, ...                          what they replace is remembered for the view until it has been written, or dropped
+//!   root 100 --> RootView { bank 100    is frozen, so it never changes
+//!                           statuses    has the last 300 roots, shared with the live status cache
+//!                           accounts    is the accounts log up to this root, see `accounts/src/disk/walk.rs` }
+//!   root 101, 102, ...                  keep the records that they replace until the view has read them or is dropped
 //! ```
 
 use {
@@ -17,7 +17,7 @@ use {
     tandem_epoch::{EpochStakes, StakesCache},
 };
 
-/// All that belongs to a root, as it was when it was the newest one.
+/// A root's bank, status cache and accounts, which stay readable while later roots are set.
 pub struct RootView {
     pub bank: Arc<Bank>,
     pub statuses: RootStatuses,
@@ -25,7 +25,7 @@ pub struct RootView {
 }
 
 impl RootView {
-    /// `bank` is the root, and whoever moves the root is the one who asks.
+    /// Takes a view of `bank`, which must be the current root. Only the thread that sets roots may call this.
     pub fn of(bank: &Arc<Bank>) -> Self {
         let forks = &bank.forks;
         assert_eq!(bank.slot, forks.root(), "accounts and statuses are of the newest root");
@@ -35,27 +35,27 @@ impl RootView {
 }
 
 impl Bank {
-    /// Of the whole state; `None` until the bank is frozen.
+    /// Returns the lattice hash of all accounts, or `None` until the bank is frozen.
     pub fn lt_hash(&self) -> Option<&LtHash> {
         self.lattice.get()
     }
 
-    /// As they are once this block has its last tick.
+    /// Returns the blockhash queue, which includes this block's hash after its last tick.
     pub fn blockhashes(&self) -> Arc<BlockhashQueue> {
         self.blockhashes.read().expect("invariant: no panic while held").clone()
     }
 
-    /// With the fee rate of this block's own transactions.
+    /// Returns the fee rate governor, with the rate that was derived for this block.
     pub fn fee_rate_governor(&self) -> &FeeRateGovernor {
         &self.fees
     }
 
-    /// After this block's writes. Cheap: most of it is shared.
+    /// Returns a copy of the current stakes cache. This is cheap, because the copy shares most of its data.
     pub fn stakes(&self) -> StakesCache {
         self.stakes.read().expect("invariant: no panic while the stakes are held").clone()
     }
 
-    /// Of every epoch that this bank knows, ascending.
+    /// Returns the stakes of every epoch that this bank has, in ascending epoch order.
     pub fn all_epoch_stakes(&self) -> Vec<Arc<EpochStakes>> {
         self.epoch_stakes.values().map(|entry| entry.stakes.clone()).collect()
     }

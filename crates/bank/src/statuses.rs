@@ -1,4 +1,4 @@
-//! Which transactions were processed, on which fork, and how they ended.
+//! The status cache, which records the slot and result of each recently processed transaction.
 
 mod slots;
 
@@ -15,21 +15,20 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// Kept for the last 300 roots: an older transaction's blockhash is out of age, or its nonce has advanced, so it cannot
-/// come again. Agave keys by blockhash and 20 bytes of the message hash; the message hash covers the blockhash, so the
-/// answers are the same (solana-runtime-4.4.0/src/status_cache.rs).
+/// The transaction results of all forks and the last 300 roots. An older transaction cannot repeat, because its
+/// blockhash has expired or its nonce has advanced. agave's key is the blockhash and 20 bytes of the message hash. Ours
+/// is the whole message hash, which covers the blockhash (solana-runtime-4.4.0/src/status_cache.rs).
 #[derive(Debug)]
 pub struct Statuses {
     slots: Slots,
     roots: BTreeSet<Slot>,
-    /// Of before this process began.
+    /// The entries that were loaded from a snapshot.
     restored: Arc<SnapshotStatuses>,
 }
 
-/// A transaction, and how it ended.
 pub(crate) type Ended = (Processed, TransactionResult<()>);
 
-/// What the newest root remembers, as it was when it was asked: cheap to have, and of use after the root has moved on.
+/// A cheap view of the status cache's rooted slots, which stays unchanged when the root advances.
 #[derive(Clone, Debug)]
 pub struct RootStatuses {
     roots: BTreeSet<Slot>,
@@ -37,44 +36,43 @@ pub struct RootStatuses {
     restored: Arc<SnapshotStatuses>,
 }
 
-/// How a processed transaction is found again.
+/// The keys under which the status cache finds a processed transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Processed {
-    /// None of a transaction by durable nonce: the nonce has advanced, so it cannot come again.
+    /// The message hash, or `None` for a durable nonce transaction, whose advanced nonce prevents a repeat.
     #[serde(with = "zeros_if_none")]
     pub message: Option<Hash>,
-    /// The one that the message names.
     pub blockhash: Hash,
     pub signature: Signature,
 }
 
-/// A node reads what its earlier version kept, which had a hash of every message.
+/// Serializes an optional hash without a tag, to stay compatible with versions that stored every message's hash.
 mod zeros_if_none {
     use {
         serde::{Deserialize, Deserializer, Serialize, Serializer},
         tandem_types::Hash,
     };
 
-    /// An absent hash as 32 zeros.
+    /// Writes `None` as 32 zeros.
     pub fn serialize<S: Serializer>(hash: &Option<Hash>, to: S) -> Result<S::Ok, S::Error> {
         hash.unwrap_or_default().serialize(to)
     }
 
-    /// 32 zeros as an absent hash.
+    /// Reads 32 zeros as `None`.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Hash>, D::Error> {
         Hash::deserialize(from).map(|hash| Some(hash).filter(|hash| *hash != Hash::default()))
     }
 }
 
-/// What a snapshot knows of processed transactions: 20 bytes of each key (of the message hash, and of the signature), beginning
-/// at a place that is the same for all keys of a blockhash in a slot.
+/// The status cache in a snapshot's format, which keeps 20 bytes of each message hash and signature. All keys of one
+/// blockhash in one slot are sliced at the same offset.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SnapshotStatuses {
     by_blockhash: HashMap<Hash, Vec<SlotKeys>>,
     roots: BTreeSet<Slot>,
 }
 
-/// Keys of one blockhash in one slot, each with how its transaction ended.
+/// The key slices and results of the transactions that used one blockhash in one slot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SlotKeys {
     slot: Slot,
@@ -91,11 +89,12 @@ impl Default for Statuses {
 }
 
 impl Statuses {
+    /// Records the result of a transaction that was processed in `slot`.
     pub fn insert(&mut self, slot: Slot, processed: Processed, result: TransactionResult<()>) {
         self.slots.insert(slot, processed, result);
     }
 
-    /// Takes over what a snapshot knows; all of it is rooted.
+    /// Adopts a snapshot's status cache, all of whose slots are rooted.
     pub(crate) fn restore(&mut self, restored: SnapshotStatuses) {
         self.roots.clone_from(&restored.roots);
         self.restored = Arc::new(restored);
@@ -106,12 +105,13 @@ impl Statuses {
         RootStatuses { roots: self.roots.clone(), by_slot, restored: self.restored.clone() }
     }
 
-    /// Whether the message, which names `blockhash`, was processed on this fork.
+    /// Returns whether the message with this hash and recent `blockhash` was processed on this fork.
     pub fn is_processed(&self, message: &Hash, blockhash: &Hash, ancestors: &Ancestors) -> bool {
         self.slots.with_message(message).any(|slot| self.is_on(slot, ancestors))
             || self.restored.contains(message, blockhash)
     }
 
+    /// Returns a transaction's slot and result on this fork. Entries loaded from a snapshot are not searched.
     pub fn status(&self, signature: &Signature, ancestors: &Ancestors) -> Option<(Slot, TransactionResult<()>)> {
         self.slots.with_signature(signature).find(|(slot, _)| self.is_on(*slot, ancestors))
     }
@@ -122,7 +122,7 @@ impl Statuses {
         move || of_slot.map(|of_slot| of_slot.ended().collect()).unwrap_or_default()
     }
 
-    /// The roots that `add_roots` will leave, and those it will forget.
+    /// Returns the roots that the cache would keep after `add_roots(new)`, and those that it would evict.
     pub(crate) fn roots_with(&self, new: &[Slot]) -> (BTreeSet<Slot>, Vec<Slot>) {
         let mut roots = self.roots.clone();
         roots.extend(new);
@@ -133,24 +133,25 @@ impl Statuses {
         (roots, outdated)
     }
 
-    /// Of before the first process on this chain of roots.
+    /// Returns the entries that remain from the snapshot that the node first started from.
     pub(crate) fn before(&self) -> Arc<SnapshotStatuses> {
         self.restored.clone()
     }
 
+    /// Marks slots as rooted, and evicts all but the newest 300 roots.
     pub fn add_roots(&mut self, roots: impl IntoIterator<Item = Slot>) {
         self.roots.extend(roots.into_iter().inspect(|root| self.slots.close(*root)));
         while self.roots.len() > ROOTS_KEPT {
             let oldest = self.roots.pop_first().expect("invariant: the set is longer than the limit");
             self.slots.purge_up_to(oldest);
-            // Not touched without need: somebody may be writing it down, and then it is copied.
+            // A snapshot writer may share these entries, so avoid the copy in `make_mut` unless one has expired.
             if self.restored.roots.first().is_some_and(|first| *first <= oldest) {
                 Arc::make_mut(&mut self.restored).forget(oldest);
             }
         }
     }
 
-    /// Forgets a dropped slot.
+    /// Removes the entries of a pruned or dead slot.
     pub fn purge(&mut self, slot: Slot) {
         self.slots.purge(slot);
     }
@@ -161,8 +162,8 @@ impl Statuses {
 }
 
 impl RootStatuses {
-    /// As a snapshot says it. Agave reads all keys of a blockhash from one place, whatever the slot says (status_cache.rs:
-    /// insert_with_slice), so new keys begin where those of an earlier snapshot do.
+    /// Converts the entries to a snapshot's format. New keys reuse the loaded snapshot's slice offset, because agave
+    /// uses one offset per blockhash for all slots (status_cache.rs: `insert_with_slice`).
     pub fn into_snapshot(self) -> SnapshotStatuses {
         let Self { roots, by_slot, restored } = self;
         let mut all = Arc::unwrap_or_clone(restored);
@@ -183,7 +184,7 @@ impl RootStatuses {
 }
 
 impl SnapshotStatuses {
-    /// `slice_begin` is at most 12, so that a slice lies within a hash.
+    /// Adds a key slice and its result. Panics if `slice_begin` exceeds 12, because a slice must lie within a hash.
     pub fn insert(
         &mut self,
         slot: Slot,
@@ -202,11 +203,12 @@ impl SnapshotStatuses {
         }
     }
 
+    /// Sets the rooted slots that the snapshot lists.
     pub fn set_roots(&mut self, roots: BTreeSet<Slot>) {
         self.roots = roots;
     }
 
-    /// As `set_roots`, and forgets what is older.
+    /// Works like `set_roots`, and also removes the entries of older slots.
     pub(crate) fn keep_roots(&mut self, roots: BTreeSet<Slot>) {
         let oldest = roots.first().copied().unwrap_or_default();
         self.roots = roots;
@@ -220,7 +222,7 @@ impl SnapshotStatuses {
         &self.roots
     }
 
-    /// Every root, ascending, with its keys in the order of their blockhashes.
+    /// Groups the keys by root, and sorts each root's groups by blockhash.
     pub fn by_root(&self) -> BTreeMap<Slot, Vec<(&Hash, &SlotKeys)>> {
         let mut by_root: BTreeMap<Slot, Vec<_>> = self.roots.iter().map(|root| (*root, Vec::new())).collect();
         for (blockhash, slots) in &self.by_blockhash {
@@ -232,16 +234,16 @@ impl SnapshotStatuses {
         by_root
     }
 
-    /// How many roots are remembered at most.
     pub(crate) fn roots_max(&self) -> usize {
         ROOTS_KEPT
     }
 
-    /// Keys of all slots.
+    /// Returns the number of keys in all slots.
     pub fn len(&self) -> usize {
         self.by_blockhash.values().flatten().map(|slot| slot.slices.len()).sum()
     }
 
+    /// Returns whether no slot has a key.
     pub fn is_empty(&self) -> bool {
         self.by_blockhash.is_empty()
     }
@@ -255,7 +257,6 @@ impl SnapshotStatuses {
         })
     }
 
-    /// Forgets the slots up to `slot`.
     fn forget(&mut self, slot: Slot) {
         self.roots = self.roots.split_off(&(slot + 1));
         self.by_blockhash.retain(|_, slots| {
@@ -265,9 +266,9 @@ impl SnapshotStatuses {
     }
 }
 
-/// solana_clock::MAX_RECENT_BLOCKHASHES, as agave's status cache.
+/// The number of roots in the status cache, which is the same as in agave.
 const ROOTS_KEPT: usize = solana_clock::MAX_RECENT_BLOCKHASHES;
-/// status_cache.rs: CACHED_KEY_SIZE.
+/// The length of a key slice (status_cache.rs: `CACHED_KEY_SIZE`).
 const KEY_SLICE_BYTES: usize = 20;
 
 #[cfg(test)]
@@ -290,7 +291,7 @@ mod tests {
         Processed { message: Some(message(n)), blockhash: blockhash(), signature: signature(n) }
     }
 
-    /// The notes of a node that was upgraded hold these (`save.rs`).
+    /// An upgraded node must be able to read the entries that its earlier version stored (`save.rs`).
     #[test]
     fn what_is_kept_has_the_layout_it_always_had() {
         let with_hash = processed(1);

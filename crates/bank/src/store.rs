@@ -1,4 +1,4 @@
-//! How a bank reads and writes accounts.
+//! Loads and stores a bank's accounts.
 
 use {
     crate::Bank,
@@ -11,13 +11,12 @@ use {
 };
 
 impl Bank {
-    /// The account with the slot that last wrote it.
     pub(crate) fn load(&self, pubkey: &Pubkey) -> Option<(AccountSharedData, Slot)> {
         self.forks.accounts.load(pubkey, &self.ancestors)
     }
 
-    /// Writes accounts and tells the stakes cache. The caller keeps the bank open (see `frozen`).
-    /// The bank's capitalization is not updated, so a caller that creates or burns lamports must adjust it.
+    /// Writes accounts and updates the stakes cache. The caller must keep the bank from freezing (see `hold_open`), and
+    /// must adjust the capitalization if it creates or burns lamports.
     pub fn store(&self, accounts: &[(Pubkey, AccountSharedData)]) {
         {
             let rules = self.cache_rules();
@@ -29,21 +28,21 @@ impl Bank {
         self.write(accounts);
     }
 
-    /// The one way of an account into this block: the lattice hash has to hear of it.
+    /// Writes accounts and updates the lattice hash. Every write of a bank must go through this function.
     pub(crate) fn write(&self, accounts: &[(Pubkey, AccountSharedData)]) {
         let (all, parent_view) = (&self.forks.accounts, self.ancestors.without_tip());
         let replaced = all.store(self.slot, accounts);
         self.running_sum.wrote(accounts, replaced, |key| all.load(key, &parent_view).map(|(account, _)| account));
     }
 
-    /// How the stakes cache takes in what this bank writes (bank.rs: in_epoch_rewards_period). The first block of an epoch
-    /// writes before it has computed the rewards.
+    /// Returns the rules for updating the stakes cache (bank.rs: `in_epoch_rewards_period`). An epoch's first block
+    /// counts as part of the reward period, because it writes accounts before it has computed the rewards.
     pub(crate) fn cache_rules(&self) -> CacheRules {
         let is_first = self.chain.epoch_schedule.get_epoch(self.parent_slot) < self.epoch;
         self.epoch_features.cache_rules(is_first || self.distribution.is_some())
     }
 
-    /// Writes one account and moves the capitalization by what it gained or lost.
+    /// Writes one account, and adjusts the capitalization by the change of its balance.
     pub(crate) fn store_and_count(&self, pubkey: &Pubkey, account: AccountSharedData) {
         let before = self.load(pubkey).map_or(0, |(account, _)| account.lamports());
         self.move_capitalization(before, account.lamports());
@@ -57,7 +56,7 @@ impl Bank {
         self.store_sysvar_with(pubkey, data, lamports);
     }
 
-    /// As `store_sysvar`, from given lamports: what the account holds above them and the minimum is burned.
+    /// Writes a sysvar with `lamports`, or the rent-exempt minimum if that is more. Any earlier surplus is burned.
     pub(crate) fn store_sysvar_with(&self, pubkey: &Pubkey, data: Vec<u8>, lamports: u64) {
         let rent_epoch = self.load(pubkey).map_or(INITIAL_RENT_EPOCH, |(account, _)| account.rent_epoch());
         let lamports = lamports.max(self.minimum_balance(data.len()));
@@ -71,7 +70,7 @@ impl Bank {
         self.store_and_count(pubkey, account);
     }
 
-    /// Takes an account that sits where a program of the runtime must be out of existence (bank.rs:burn_and_purge_account).
+    /// Burns an account that occupies a builtin's or precompile's address (bank.rs: `burn_and_purge_account`).
     pub(crate) fn burn(&self, pubkey: &Pubkey, mut account: AccountSharedData) {
         self.capitalization.fetch_sub(account.lamports(), Relaxed);
         account.set_lamports(0);
@@ -88,5 +87,5 @@ impl Bank {
     }
 }
 
-/// What a sysvar account is created with before the rent rule raises it.
+/// The initial balance of a builtin or sysvar account. A sysvar's is then raised to the rent-exempt minimum.
 pub(crate) const LAMPORTS_BEFORE_RENT: u64 = 1;

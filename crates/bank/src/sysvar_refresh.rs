@@ -12,7 +12,6 @@ pub(crate) struct LeaderBatches {
 }
 
 impl Bank {
-    /// Runs a batch of our own block.
     pub(crate) fn as_leader_batch<T>(&self, run: impl FnOnce() -> T) -> T {
         self.leader_batches().running += 1;
         let output = run();

@@ -1,6 +1,6 @@
-//! The sysvar accounts a block writes about itself.
+//! Writes the sysvar accounts.
 //!
-//! The two large ones are changed in place: building 131 KB of slot history anew would cost more than a small block.
+//! SlotHashes and SlotHistory are edited as bytes, because serializing 131 KB would cost more than a small block.
 
 use {
     crate::Bank,
@@ -13,6 +13,7 @@ use {
 };
 
 impl Bank {
+    /// Returns the clock sysvar.
     pub fn clock(&self) -> Clock {
         self.sysvar(&sysvar::clock::id()).unwrap_or_default()
     }
@@ -37,7 +38,7 @@ impl Bank {
         self.store_sysvar(&sysvar::stake_history::id(), data);
     }
 
-    /// Newest first, as many as fit; written when the last tick registers the block's hash.
+    /// Writes the newest 150 blockhashes to their sysvar, newest first. The block's last tick triggers this.
     pub(crate) fn write_recent_blockhashes(&self) {
         let newest = {
             let queue = self.blockhashes.read().expect("invariant: no panic while the blockhashes are held");
@@ -55,14 +56,12 @@ impl Bank {
         self.store_sysvar(&sysvar::recent_blockhashes::id(), data);
     }
 
-    /// Puts the parent's bank hash in front.
     pub(crate) fn write_slot_hashes(&self) {
         let before = self.load(&sysvar::slot_hashes::id()).map(|(account, _)| account);
         let data = pushed_slot_hash(before.as_ref().map(ReadableAccount::data), self.parent_slot, self.parent_hash);
         self.store_sysvar(&sysvar::slot_hashes::id(), data);
     }
 
-    /// Adds this slot's own bit.
     pub(crate) fn write_slot_history(&self) {
         let mut data = match self.load(&sysvar::slot_history::id()) {
             Some((account, _)) => account.data().to_vec(),
@@ -72,7 +71,7 @@ impl Bank {
         self.store_sysvar(&sysvar::slot_history::id(), data);
     }
 
-    /// The latest hard fork at or before this slot; written only when it changes.
+    /// Writes the latest hard fork at or before this slot to the LastRestartSlot sysvar, if it has changed.
     pub(crate) fn write_last_restart_slot(&self) {
         let id = sysvar::last_restart_slot::id();
         let now =
@@ -88,14 +87,14 @@ impl Bank {
     }
 }
 
-/// bincode in a buffer of the account's fixed size.
+/// Serializes `value` with bincode, and pads it with zeros to the account's size.
 pub(crate) fn serialized(value: &impl serde::Serialize, account_bytes: usize) -> Vec<u8> {
     let mut data = bincode::serialize(value).expect("invariant: sysvars have no unserializable parts");
     data.resize(data.len().max(account_bytes), 0);
     data
 }
 
-/// Layout: u64 count, then (slot u64, hash) descending by slot.
+/// Returns SlotHashes data with a new first entry. The layout is a u64 count, then (slot, hash) pairs, newest first.
 fn pushed_slot_hash(before: Option<&[u8]>, slot: Slot, hash: Hash) -> Vec<u8> {
     let count_before = before.map_or(0, |data| usize::try_from(read_u64(data, 0)).unwrap_or(0)).min(SLOT_HASHES_MAX);
     let kept = count_before.min(SLOT_HASHES_MAX - 1);
@@ -110,13 +109,13 @@ fn pushed_slot_hash(before: Option<&[u8]>, slot: Slot, hash: Hash) -> Vec<u8> {
     data
 }
 
-/// Layout: one byte 1, u64 count of words, the words, u64 count of bits, u64 next slot
-/// (bincode of a `BitVec<u64>` and a slot; solana-slot-history).
+/// Returns SlotHistory data with only slot 0. The layout is the byte 1, a u64 word count, the words, a u64 bit count
+/// and the next slot (bincode of a `BitVec<u64>` and a slot; solana-slot-history).
 fn empty_slot_history() -> Vec<u8> {
     let mut data = vec![0; SLOT_HISTORY_BYTES];
     data[0] = 1;
     data[1..9].copy_from_slice(&(SLOT_HISTORY_SLOTS / 64).to_le_bytes());
-    data[SLOT_HISTORY_WORDS] = 1; // Slot 0 is always in.
+    data[SLOT_HISTORY_WORDS] = 1; // Slot 0 is always set.
     data[SLOT_HISTORY_TAIL..SLOT_HISTORY_TAIL + 8].copy_from_slice(&SLOT_HISTORY_SLOTS.to_le_bytes());
     data[SLOT_HISTORY_TAIL + 8..].copy_from_slice(&1u64.to_le_bytes());
     data
@@ -140,7 +139,7 @@ fn add_to_slot_history(data: &mut [u8], slot: Slot) {
     data[SLOT_HISTORY_TAIL + 8..SLOT_HISTORY_TAIL + 16].copy_from_slice(&(slot + 1).to_le_bytes());
 }
 
-/// The newest slots of the history, at most `count`; `None` if it is not a slot history whose newest slot is `newest`.
+/// Returns up to `count` of the newest slots in SlotHistory data, or `None` unless it is valid and ends at `newest`.
 pub(crate) fn newest_slots(data: &[u8], newest: Slot, count: usize) -> Option<BTreeSet<Slot>> {
     let is_history = data.len() == SLOT_HISTORY_BYTES
         && data[0] == 1
@@ -160,7 +159,7 @@ fn read_u64(data: &[u8], at: usize) -> u64 {
     data.get(at..at + 8).and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_le_bytes)
 }
 
-// Account sizes: protocol.md 6.4.
+// Each account has the largest bincode size of its SDK type.
 const CLOCK_BYTES: usize = 40;
 const RENT_BYTES: usize = 17;
 const EPOCH_SCHEDULE_BYTES: usize = 33;

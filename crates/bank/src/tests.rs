@@ -1,4 +1,4 @@
-//! A small chain of one validator, and what a bank promises about it.
+//! Tests the bank on a small chain with one validator.
 
 use {
     crate::{Bank, DeadBlock, Fate, Mode, PreparedTx, Verify},
@@ -43,7 +43,7 @@ pub(crate) fn world() -> World {
     world_with(Vec::new())
 }
 
-/// As `world`, with accounts that are added or stand in for others.
+/// Works like `world`, with `accounts` added to the genesis or replacing those in it.
 pub(crate) fn world_with(accounts: Vec<(Pubkey, AccountSharedData)>) -> World {
     let start = Bank::from_genesis(&genesis_with(accounts), GENESIS_HASH).unwrap();
     finish(&start);
@@ -106,7 +106,6 @@ pub(crate) fn stake_account(vote: Pubkey) -> AccountSharedData {
     account
 }
 
-/// Ticks to the end, then freezes.
 pub(crate) fn finish(bank: &Bank) -> Hash {
     while !bank.is_complete() {
         let mut hash = [7; 32];
@@ -134,7 +133,6 @@ pub(crate) fn new_key(n: u8) -> Pubkey {
     Pubkey::new_from_array([n; 32])
 }
 
-/// Capitalization is what all accounts hold together.
 pub(crate) fn assert_sum(bank: &Bank) {
     let sum: u64 = bank.scan_accounts(|_, _| true).iter().map(|(_, account)| account.lamports()).sum();
     assert_eq!(bank.capitalization(), sum);
@@ -232,7 +230,7 @@ fn batches_committed_from_many_threads_end_in_the_same_bank() {
     assert_eq!(finish(&concurrent), expected);
     start.forks().purge(1);
 
-    // As entries of one replay, with conflicts between them: payer 0 pays in two entries.
+    // Replay the same transactions as separate entries. They conflict, because payer 0 pays in two.
     let replayed = Bank::child(&start, 1);
     let entry = |transactions| Entry { num_hashes: 1, hash: Hash::default(), transactions };
     let entries = txs.iter().map(|tx| entry(vec![tx.clone()])).collect();
@@ -244,7 +242,7 @@ fn batches_committed_from_many_threads_end_in_the_same_bank() {
 fn entries_that_conflict_run_in_order() {
     let World { start, payers, .. } = world();
     let bank = Bank::child(&start, 1);
-    // The second can only be paid from the first.
+    // The first transfer funds the second.
     let between = Keypair::new_from_array([77; 32]);
     let first = transfer(&bank, &payers[0], between.pubkey(), 2 * SOL);
     let second = transfer(&bank, &between, new_key(60), SOL);
@@ -374,11 +372,11 @@ fn schedules_and_stakes_are_known_for_this_epoch_and_the_next() {
     assert_eq!(start.epoch_stakes(1).unwrap().total_stake(), 1000 * SOL);
     let next = Bank::child(&start, SLOTS_PER_EPOCH);
     assert!(next.leader_schedule(2).is_some());
-    // The 200 ms row holds from the second epoch on.
+    // Slots take 200 ms from the second epoch on.
     assert_eq!((start.ns_per_slot(), next.ns_per_slot()), (400_000_000, 200_000_000));
 }
 
-/// Features that wait at a boundary: the rent rate falls, the token and the stake program are replaced from buffers.
+/// The pending gates in this test lower the rent, and replace the token and stake programs from buffers.
 #[test]
 fn pending_features_take_effect_at_the_boundary() {
     use agave_feature_set::{
@@ -447,7 +445,7 @@ pub(crate) fn buffer(elf: &[u8], authority: Option<Pubkey>) -> AccountSharedData
 fn a_genesis_in_which_nobody_can_lead_has_a_slot_zero() {
     let vote = Pubkey::new_from_array([101; 32]);
     let good = world().start;
-    // Tag 0: the layout of the first genesis files, which today counts as no vote account.
+    // Tag 0 is the layout of the oldest genesis files, which no longer counts as a vote account.
     let old = AccountSharedData::from(Account {
         lamports: SOL,
         data: vec![0; 3762],

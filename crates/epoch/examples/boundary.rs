@@ -1,5 +1,5 @@
-//! How long the first block of an epoch takes to close the stakes of the last one and compute those of the new:
-//! `cargo run --release --ignore-rust-version -p tandem-epoch --example boundary [DELEGATIONS]`. `RAYON_NUM_THREADS=1` shows one core.
+//! Measures how long the stake computation at an epoch boundary takes. Set `RAYON_NUM_THREADS=1` for one core.
+//! Run it with `cargo run --release --ignore-rust-version -p tandem-epoch --example boundary [DELEGATIONS]`.
 
 use {
     sha2::{Digest, Sha256},

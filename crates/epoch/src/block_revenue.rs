@@ -1,12 +1,12 @@
-//! SIMD-0123: the part of a block's fees that belongs to the delegators waits in the leader's vote account for the epoch's end.
+//! Keeps the delegators' share of block fees in the leader's vote account until the epoch ends (SIMD-0123).
 
 use {
     solana_account::{AccountSharedData, ReadableAccount, WritableAccount},
     solana_vote_interface::state::VoteStateV4,
 };
 
-/// Adds `lamports` to the account and to what it holds for delegators. False, and nothing is changed, if it is no vote
-/// account of the fourth layout, or would overflow (fee_distribution.rs: deposit_delegator_fees).
+/// Adds `lamports` to a vote account's balance and pending delegator rewards. Returns false and changes nothing if the
+/// account is not V4 or a sum would overflow (fee_distribution.rs: `deposit_delegator_fees`).
 pub fn credit_delegators(account: &mut AccountSharedData, lamports: u64) -> bool {
     let (Some(pending), Some(balance)) =
         (pending(account).and_then(|pending| pending.checked_add(lamports)), account.lamports().checked_add(lamports))
@@ -18,16 +18,16 @@ pub fn credit_delegators(account: &mut AccountSharedData, lamports: u64) -> bool
     true
 }
 
-/// Takes what the account holds for delegators out of it, and returns it. `closing_stake` is its effective stake in the
-/// epoch that ends: with 0 there is nobody to pay, and it keeps the lamports; unknown, it loses them all the same
-/// (partitioned_epoch_rewards/calculation.rs: sweep_vote_account). `None`: there was nothing to do.
+/// Clears a vote account's pending delegator rewards and returns the lamports withdrawn, or `None` if none are pending.
+/// The account keeps them only if `closing_stake`, its effective stake in the ending epoch, is `Some(0)`
+/// (partitioned_epoch_rewards/calculation.rs: `sweep_vote_account`).
 pub fn take_delegator_rewards(account: &mut AccountSharedData, closing_stake: Option<u64>) -> Option<u64> {
     let held = pending(account).filter(|pending| *pending > 0)?;
     set_pending(account, 0);
     if closing_stake == Some(0) {
         return Some(0);
     }
-    // The vote program does not let anybody withdraw them; only a genesis could say otherwise.
+    // The vote program forbids withdrawing pending rewards, so only a genesis account can hold less.
     let taken = held.min(account.lamports());
     account.set_lamports(account.lamports() - taken);
     Some(taken)
@@ -44,7 +44,7 @@ fn set_pending(account: &mut AccountSharedData, lamports: u64) {
 }
 
 const V4_TAG: [u8; 4] = 3_u32.to_le_bytes();
-/// After the tag, four keys and two commissions (`VoteStateV4`).
+/// The offset of `pending_delegator_rewards` in `VoteStateV4`, after the tag, four keys and two commissions.
 const PENDING_AT: usize = 4 + 4 * 32 + 2 * 2;
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
-//! Whether a certificate of Alpenglow holds: enough of the stake signed what it says. Blocks have them in their footers, voters send them to each other.
-//! Must match: agave-bls-cert-verify-4.4.0 cert_verify.rs, agave-votor-messages-4.4.0 certificate.rs (threshold).
+//! Verifies the stake threshold and signature of an Alpenglow certificate, from a block footer or a peer. Results must
+//! match cert_verify.rs of agave-bls-cert-verify-4.4.0, and certificate.rs of agave-votor-messages-4.4.0.
 
 use {
     crate::ranks::{Ranks, Voter},
     tandem_bls::{Aggregate, AggregateError, AsSignatureAffine, Certified, Vote},
 };
 
-/// Why a certificate proves nothing.
+/// The reason why a certificate is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CertificateError {
     #[error(transparent)]
@@ -16,7 +16,7 @@ pub enum CertificateError {
 }
 
 impl Ranks {
-    /// Those who prove it by their votes.
+    /// Verifies a certificate's stake threshold and signature, and returns its signers.
     pub fn certifiers(
         &self,
         proves: Certified,
@@ -25,14 +25,14 @@ impl Ranks {
     ) -> Result<Vec<&Voter>, CertificateError> {
         let signers = votes.signers(proves.votes(), self.voters().len())?;
         let stake: u128 = signers.iter().map(|(rank, _)| u128::from(self.voters()[*rank].stake)).sum();
-        // Before the signature: a pairing takes a thousand times as long.
+        // The stake is checked first, because a pairing takes a thousand times as long.
         if stake * 100 < u128::from(self.total_stake()) * percent(proves) {
             return Err(CertificateError::Stake);
         }
         Ok(self.signed(&signers, votes, shred_version)?)
     }
 
-    /// Those who cast `vote`, however few they are.
+    /// Verifies an aggregate signature of `vote` without a stake threshold, and returns its signers.
     pub fn casters(
         &self,
         vote: Vote,
@@ -56,7 +56,7 @@ impl Ranks {
     }
 }
 
-/// Of the stake that has to sign.
+/// Returns the percentage of the stake that must sign this kind of certificate.
 fn percent(proves: Certified) -> u128 {
     match proves {
         Certified::FinalizedFast { .. } => 80,
@@ -85,7 +85,7 @@ mod tests {
         Keypair::derive(&[n; 32]).unwrap()
     }
 
-    /// Voters 1, 2, 3, … with these stakes, most first.
+    /// Returns validators numbered from 1 with these stakes, which must be descending.
     fn ranks(stakes: &[u64]) -> Ranks {
         let account = |(n, stake): (u8, &u64)| {
             let bls = PubkeyCompressed::from(*pair(n).public).0;
@@ -94,7 +94,7 @@ mod tests {
         Ranks::new(&(1..).zip(stakes).map(account).collect::<VoteAccounts>())
     }
 
-    /// By how each rank votes: not at all, the first vote, or the fallback one.
+    /// Builds and verifies a certificate. `votes` has for each rank 0 (absent), 1 (main vote) or 2 (fallback vote).
     fn proof(ranks: &Ranks, proves: Certified, votes: &[u8]) -> Result<Vec<u8>, CertificateError> {
         let (first, fallback) = proves.votes();
         let signatures: Vec<_> = (1..)
@@ -124,7 +124,7 @@ mod tests {
             Certified::Finalized { slot },
             Certified::Skipped { slot },
         ];
-        // The stake of all clusters together is far below this: a product with 100 does not fit 64 bits.
+        // This total is far above any real stake, and overflows 64 bits when it is multiplied by 100.
         let all = u64::MAX / 10 * 10;
         for (proves, part) in
             six_tenths.map(|proves| (proves, 6)).into_iter().chain([(Certified::FinalizedFast { slot, block }, 8)])

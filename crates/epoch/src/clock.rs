@@ -1,4 +1,4 @@
-//! What time it is, by the votes: the stake-weighted median of validators' clocks, kept near the pace of slots.
+//! Computes the Tower BFT clock: the stake-weighted median of vote timestamps, with a bounded drift from slot time.
 
 use {
     crate::{epoch_stakes::EpochStakes, slot_params::SlotParamsTable, vote_accounts::VoteAccounts},
@@ -8,21 +8,21 @@ use {
     tandem_types::{Epoch, Slot, UnixTimestamp},
 };
 
-/// What the bank of `slot` knows before it executes anything.
+/// The inputs of a bank's timestamp estimate, taken before it executes any transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct TimestampInputs<'a> {
     pub slot: Slot,
-    /// All vote accounts of the parent, filtered or not: their last timestamps.
+    /// All of the parent's vote accounts, admitted or not, which supply the last timestamps.
     pub vote_accounts: &'a VoteAccounts,
-    /// Stakes of the epoch of `slot`; without them there is no estimate.
+    /// The stakes of the epoch of `slot`. Without them there is no estimate.
     pub epoch_stakes: Option<&'a EpochStakes>,
     pub schedule: &'a EpochSchedule,
     pub slot_params: &'a SlotParamsTable,
-    /// First slot of the epoch and its time; `None` leaves the estimate unbounded.
+    /// The epoch's first slot and its timestamp. `None` leaves the drift unbounded.
     pub epoch_start: Option<(Slot, UnixTimestamp)>,
 }
 
-/// `None` if no stake has voted with a timestamp within an epoch's length (stake_weighted_timestamp.rs).
+/// Returns the stake-weighted timestamp, unless no staked vote is under an epoch old (stake_weighted_timestamp.rs).
 pub fn timestamp_estimate(inputs: &TimestampInputs<'_>) -> Option<UnixTimestamp> {
     let stakes = inputs.epoch_stakes?;
     let elapsed = |from: Slot| elapsed(inputs.slot_params, from, inputs.slot);
@@ -47,8 +47,8 @@ pub fn timestamp_estimate(inputs: &TimestampInputs<'_>) -> Option<UnixTimestamp>
     Some(inputs.epoch_start.map_or(median, |(slot, start)| bounded(median, start, elapsed(slot))))
 }
 
-/// The clock sysvar of a bank. `parent` is the parent's clock (the default at genesis), `parent_epoch` the parent's epoch
-/// (`None` at genesis), `genesis_time` the creation time, which slot 0 has (bank.rs: update_clock).
+/// Returns the clock sysvar for `slot` (bank.rs: `update_clock`). Slot 0 gets `genesis_time`, and has the default clock
+/// as `parent` and `None` as `parent_epoch`.
 pub fn next_clock(
     parent: &Clock,
     slot: Slot,
@@ -75,15 +75,15 @@ pub fn next_clock(
     Clock { slot, epoch_start_timestamp, epoch, leader_schedule_epoch, unix_timestamp }
 }
 
-/// Time from the end of slot `from` to the end of slot `to`.
+/// Returns the nominal time from the end of slot `from` to the end of slot `to`.
 fn elapsed(slot_params: &SlotParamsTable, from: Slot, to: Slot) -> Duration {
     let ns = if from < to { slot_params.duration_ns(from + 1, to) } else { 0 };
-    // 2^64 seconds are more than any slot can be away.
+    // No slot is 2^64 seconds away.
     let seconds = u64::try_from(ns / NS_PER_SECOND).unwrap_or(u64::MAX);
     Duration::new(seconds, (ns % NS_PER_SECOND) as u32)
 }
 
-/// Since the epoch began the estimate may lag behind the slots' pace by 25 % of that time and run ahead of it by 150 %.
+/// Clamps the estimate to between 25 % behind and 150 % ahead of the nominal slot time since the epoch began.
 fn bounded(estimate: UnixTimestamp, epoch_start: UnixTimestamp, paced: Duration) -> UnixTimestamp {
     // Agave subtracts as u64 as well, so a clock before the start of the epoch counts as no time at all.
     let observed = Duration::from_secs((estimate as u64).saturating_sub(epoch_start as u64));
@@ -103,9 +103,9 @@ fn whole_seconds(span: Duration) -> i64 {
     span.as_secs() as i64
 }
 
-/// stake_weighted_timestamp.rs: MAX_ALLOWABLE_DRIFT_PERCENTAGE_SLOW_V2 (slots are slower than the clock says).
+/// The most that the clock may run ahead of slot time (agave's `MAX_ALLOWABLE_DRIFT_PERCENTAGE_SLOW_V2`).
 const AHEAD_PERCENT_MAX: u32 = 150;
-/// stake_weighted_timestamp.rs: MAX_ALLOWABLE_DRIFT_PERCENTAGE_FAST.
+/// The most that the clock may lag behind slot time (agave's `MAX_ALLOWABLE_DRIFT_PERCENTAGE_FAST`).
 const BEHIND_PERCENT_MAX: u32 = 25;
 const NS_PER_SECOND: u128 = 1_000_000_000;
 

@@ -1,4 +1,4 @@
-//! Stake rewards, spread over the blocks at the start of an epoch.
+//! Distributes partitioned stake rewards over the first blocks of an epoch.
 
 use {
     crate::{
@@ -20,16 +20,16 @@ use {
     tandem_types::{Epoch, Hash, Pubkey},
 };
 
-/// Which stake rewards are paid in which block. Cheap to clone; a bank keeps it until its last block is done.
+/// The stake rewards of an epoch, partitioned by block. Banks share it cheaply until the last partition is paid.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RewardDistribution {
     first_block_height: u64,
     rewards: Arc<Vec<StakeReward>>,
-    /// For each block the indexes into `rewards`.
+    /// The indexes into `rewards` that each block pays.
     partitions: Arc<Vec<Vec<usize>>>,
 }
 
-/// What one block writes.
+/// The stake rewards that one block pays.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct BlockRewards {
     /// The accounts to store, each with its inflation reward. A reward of zero is stored too, as its credits changed.
@@ -38,20 +38,20 @@ pub struct BlockRewards {
     pub entries: Vec<(Pubkey, RewardInfo)>,
     pub minted_lamports: u64,
     pub burned_lamports: u64,
-    /// Of blocks' fees, out of the sysvar's account: what the accounts got, and what nobody could get.
+    /// The block revenue that is paid from the EpochRewards sysvar. `burned_revenue` is the part that was not payable.
     pub revenue: u64,
     pub burned_revenue: u64,
-    /// The sysvar becomes inactive in this block, after the payments.
+    /// Whether this is the last partition, after which the EpochRewards sysvar becomes inactive.
     pub is_last: bool,
 }
 
 impl BlockRewards {
-    /// What counts as distributed in the sysvar.
+    /// Returns the lamports that the EpochRewards sysvar counts as distributed, which include burned ones.
     pub fn accounted_lamports(&self) -> u64 {
         self.minted_lamports.saturating_add(self.burned_lamports)
     }
 
-    /// The sysvar's content after this block. (Agave writes it twice in the last block; only the second write is seen.)
+    /// Returns the EpochRewards sysvar after this block. In the last block, it equals the second of agave's two writes.
     pub fn advance(&self, sysvar: &EpochRewards) -> EpochRewards {
         let mut next = sysvar.clone();
         next.distributed_rewards = next.distributed_rewards.saturating_add(self.accounted_lamports());
@@ -61,14 +61,14 @@ impl BlockRewards {
     }
 }
 
-/// Which of the blocks after an epoch's first, counted from 0, pays this stake account. `parent_blockhash`: the last blockhash before the epoch.
+/// Returns the index of the partition that pays a stake account. `parent_blockhash` is the last one before the epoch.
 pub fn reward_partition(stake: &Pubkey, partitions: usize, parent_blockhash: &Hash) -> usize {
     EpochRewardsHasher::new(partitions, parent_blockhash).hash_address_to_partition(stake)
 }
 
 impl RewardDistribution {
-    /// For the first block of the epoch, at `block_height`, after commissions of `commission_lamports`. Returns the sysvar's
-    /// content as well. `parent_blockhash` is the last blockhash of the parent block.
+    /// Starts the distribution in the epoch's first block, after `commission_lamports` were paid, and also returns the
+    /// EpochRewards sysvar. `parent_blockhash` is the parent bank's last blockhash.
     pub fn begin(
         rewards: Arc<Vec<StakeReward>>,
         point_value: PointValue,
@@ -89,9 +89,9 @@ impl RewardDistribution {
         (Self::resume(rewards, &sysvar), sysvar)
     }
 
-    /// From the sysvar's content: after a start from a snapshot.
+    /// Partitions the rewards as the EpochRewards sysvar describes, for example after loading a snapshot.
     pub fn resume(rewards: Arc<Vec<StakeReward>>, sysvar: &EpochRewards) -> Self {
-        // The sysvar is the bank's own; the count is at most a tenth of an epoch's slots.
+        // The bank wrote the sysvar, so the count is at most a tenth of an epoch's slots.
         let count = usize::try_from(sysvar.num_partitions).expect("invariant: a partition is a block of one epoch");
         let hasher = EpochRewardsHasher::new(count, &sysvar.parent_blockhash);
         let mut partitions = vec![Vec::new(); count];
@@ -106,16 +106,18 @@ impl RewardDistribution {
         }
     }
 
+    /// Returns the height of the block that pays the first partition.
     pub fn first_block_height(&self) -> u64 {
         self.first_block_height
     }
 
+    /// Returns the number of partitions, one per block.
     pub fn partitions(&self) -> usize {
         self.partitions.len()
     }
 
-    /// The rewards of the block at `block_height` of epoch `epoch`; `None` before the distribution begins.
-    /// Only delegations that `stakes` still has are paid. `load` returns their accounts.
+    /// Returns the rewards that the block at `block_height` pays, or `None` before the distribution begins. Only
+    /// delegations that `stakes` still has are paid. `load` returns their accounts.
     pub fn block(
         &self,
         block_height: u64,
@@ -159,7 +161,7 @@ impl RewardDistribution {
     }
 }
 
-/// Blocks the stake rewards are spread over: at most a tenth of the epoch's slots (mod.rs: get_reward_distribution_num_blocks).
+/// Returns the number of partitions, at most a tenth of an epoch (agave's `get_reward_distribution_num_blocks`).
 pub fn partition_count(rewards: usize, stores_per_block: u64, schedule: &EpochSchedule, epoch: Epoch) -> u64 {
     if schedule.warmup && epoch < schedule.first_normal_epoch {
         return 1;
@@ -167,8 +169,8 @@ pub fn partition_count(rewards: usize, stores_per_block: u64, schedule: &EpochSc
     (rewards as u64).div_ceil(stores_per_block.max(1)).clamp(1, (schedule.slots_per_epoch / 10).max(1))
 }
 
-/// SIMD-0232: who may collect, other than a vote account for itself (fee_distribution.rs: collector_type_checked).
-/// `account` is the collector after the deposit, `lamports_before` what it had.
+/// Returns whether an account other than the vote account may collect a commission (SIMD-0232; fee_distribution.rs:
+/// `collector_type_checked`). `account` is its state after the deposit.
 pub fn commission_collector_valid(
     collector: &Pubkey,
     lamports_before: u64,
@@ -185,7 +187,7 @@ pub fn commission_collector_valid(
         || (relax_post_exec_min_balance_check && lamports_before > 0)
 }
 
-/// The account with its reward (distribution.rs: build_updated_stake_reward).
+/// Adds a reward to its stake account, or returns `None` if it cannot (distribution.rs: `build_updated_stake_reward`).
 fn pay(
     reward: &StakeReward,
     mut account: AccountSharedData,
@@ -202,7 +204,7 @@ fn pay(
         let spendable = account.lamports().saturating_sub(rent.minimum_balance(account.data().len()));
         if stake.delegation.stake > spendable {
             stake.delegation.stake = spendable;
-            // Nothing is left to delegate: the stake ends at once, in the epoch that was paid.
+            // Nothing is left to delegate, so the stake is deactivated as of the rewarded epoch.
             if spendable == 0 {
                 stake.delegation.deactivation_epoch = epoch.saturating_sub(1);
             }
@@ -220,7 +222,7 @@ fn pay(
     Some((info, account))
 }
 
-/// The block that calculates pays no stakes (mod.rs: REWARD_CALCULATION_NUM_BLOCKS).
+/// The number of blocks that calculate rewards before payments start (agave's `REWARD_CALCULATION_NUM_BLOCKS`).
 const BLOCKS_OF_CALCULATION: u64 = 1;
 
 #[cfg(test)]

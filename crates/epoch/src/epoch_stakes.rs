@@ -1,4 +1,4 @@
-//! The stakes that count in one epoch: fixed when the epoch's leader schedule is, whatever happens to accounts later.
+//! The stakes of one epoch. They are fixed with its leader schedule, and ignore later changes to accounts.
 
 use {
     crate::{vote_account::VoteAccount, vote_accounts::VoteAccounts},
@@ -6,15 +6,15 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// Vote accounts of one identity that may vote in the epoch.
+/// The vote accounts of one identity that have an authorized voter in the epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeVoteAccounts {
-    /// In the order of their keys.
+    /// The addresses of the vote accounts, in ascending order.
     pub vote_accounts: Vec<Pubkey>,
     pub stake: u64,
 }
 
-/// Cheap to clone.
+/// The vote accounts, stakes and authorized voters that apply in one epoch. It is cheap to clone.
 #[derive(Clone, PartialEq, Debug)]
 pub struct EpochStakes {
     epoch: Epoch,
@@ -26,7 +26,7 @@ pub struct EpochStakes {
 }
 
 impl EpochStakes {
-    /// `epoch` is the one these stakes are for (the leader schedule epoch), not the one they were taken in.
+    /// Creates the stakes that apply in `epoch`, which is the leader schedule epoch and not the current one.
     pub fn new(epoch: Epoch, vote_accounts: VoteAccounts) -> Self {
         let mut total_stake = 0_u64;
         let mut nodes = BTreeMap::<Pubkey, NodeVoteAccounts>::new();
@@ -51,57 +51,63 @@ impl EpochStakes {
         }
     }
 
+    /// Returns the epoch in which these stakes apply.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
+    /// Returns the admitted vote accounts, as they were when the stakes were fixed.
     pub fn vote_accounts(&self) -> &VoteAccounts {
         &self.vote_accounts
     }
 
+    /// Returns the stake of all admitted vote accounts, in lamports.
     pub fn total_stake(&self) -> u64 {
         self.total_stake
     }
 
-    /// The account and its stake.
+    /// Returns a vote account's stake and content.
     pub fn vote_account(&self, vote: &Pubkey) -> Option<(u64, &VoteAccount)> {
         self.vote_accounts.get(vote).map(|account| (self.vote_accounts.stake(vote), account))
     }
 
+    /// Returns a vote account's stake, or 0 if it was not admitted.
     pub fn vote_account_stake(&self, vote: &Pubkey) -> u64 {
         self.vote_accounts.stake(vote)
     }
 
-    /// Identity behind a vote account.
+    /// Returns the validator identity of a vote account.
     pub fn node_of(&self, vote: &Pubkey) -> Option<&Pubkey> {
         self.vote_accounts.get(vote).map(VoteAccount::node)
     }
 
-    /// Who may sign votes of `vote` in this epoch.
+    /// Returns the key that may sign this vote account's votes in the epoch.
     pub fn authorized_voter(&self, vote: &Pubkey) -> Option<&Pubkey> {
         self.authorized_voters.get(vote)
     }
 
+    /// Returns the authorized voter of each staked vote account.
     pub fn authorized_voters(&self) -> &Arc<BTreeMap<Pubkey, Pubkey>> {
         &self.authorized_voters
     }
 
-    /// Identities with accounts that may vote.
+    /// Returns the staked vote accounts that have an authorized voter, grouped by identity.
     pub fn nodes(&self) -> &Arc<BTreeMap<Pubkey, NodeVoteAccounts>> {
         &self.nodes
     }
 
+    /// Returns an identity's stake in vote accounts that have an authorized voter.
     pub fn node_stake(&self, node: &Pubkey) -> Option<u64> {
         self.nodes.get(node).map(|node| node.stake)
     }
 
-    /// Stake by identity, also of accounts nobody may vote with: the weights of turbine and gossip.
+    /// Returns each identity's stake for Turbine and gossip, including vote accounts without an authorized voter.
     pub fn staked_nodes(&self) -> &Arc<BTreeMap<Pubkey, u64>> {
         &self.staked_nodes
     }
 }
 
-/// A bank forgets the stakes of epochs this many before the one it adds (bank.rs: MAX_LEADER_SCHEDULE_STAKES).
+/// The number of epochs whose stakes a bank keeps (bank.rs: `MAX_LEADER_SCHEDULE_STAKES`).
 pub const MAX_EPOCH_STAKES_KEPT: u64 = 5;
 
 #[cfg(test)]
@@ -126,7 +132,7 @@ mod tests {
         );
         assert_eq!(stakes.total_stake(), 35);
         assert_eq!(stakes.authorized_voter(&votes[0]), Some(&voter));
-        // Nobody may vote with the second account before epoch 8, yet its stake weighs in turbine.
+        // The second account has no authorized voter before epoch 8, but its stake still counts for Turbine.
         assert_eq!(stakes.authorized_voter(&votes[1]), None);
         assert_eq!(stakes.node_stake(&node), Some(10));
         assert_eq!(stakes.staked_nodes()[&node], 30);

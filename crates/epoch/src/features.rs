@@ -14,7 +14,7 @@ use {
     },
 };
 
-/// Which warm-up and cool-down arithmetic is in force.
+/// The stake warmup and cooldown rules that are in force.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StakeMath {
     /// The epoch in which the rate went from 25 % to 9 %; `None` while that feature is off.
@@ -22,42 +22,42 @@ pub struct StakeMath {
 }
 
 impl StakeMath {
-    /// Stake of `delegation` that counts in `epoch`.
+    /// Returns the effective stake of `delegation` in `epoch`.
     pub fn effective(&self, delegation: &Delegation, epoch: Epoch, history: &StakeHistory) -> u64 {
         self.status(delegation, epoch, history).effective
     }
 
-    /// Effective, activating and deactivating part of `delegation` in `epoch`.
+    /// Returns the effective, activating and deactivating stake of `delegation` in `epoch`.
     pub fn status(&self, delegation: &Delegation, epoch: Epoch, history: &StakeHistory) -> StakeActivationStatus {
         delegation.stake_activating_and_deactivating_v2(epoch, history, self.new_rate_activation_epoch)
     }
 
-    /// Whether `delegation` counts for nothing in `epoch`, and never will again.
+    /// Returns whether `delegation` is fully inactive in `epoch`, with no effective or activating stake.
     pub fn is_inert(&self, delegation: &Delegation, epoch: Epoch, history: &StakeHistory) -> bool {
         let status = self.status(delegation, epoch, history);
         status.effective == 0 && status.activating == 0
     }
 }
 
-/// What becomes of inert delegations (SIMD-0599).
+/// The stakes cache's policy for fully inactive delegations (SIMD-0599).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum InertStakes {
-    /// They are kept and looked at: the feature is off.
+    /// All inactive delegations are kept, because the feature is off.
     #[default]
     Kept,
-    /// Rewards are being paid: those that were not inert in the epoch before may be owed some.
+    /// Delegations that were active in the previous epoch are kept, because its rewards are still being paid.
     KeptIfOwed,
     Dropped,
 }
 
-/// How the stakes cache takes in an account.
+/// The rules that the stakes cache applies when an account changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CacheRules {
     pub math: StakeMath,
     pub inert: InertStakes,
 }
 
-/// Every feature this crate asks for.
+/// The state of the feature gates that affect stakes, rewards and block limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EpochFeatures {
     pub stake_math: StakeMath,
@@ -72,6 +72,7 @@ pub struct EpochFeatures {
 }
 
 impl EpochFeatures {
+    /// Reads the gates from a bank's feature set.
     pub fn new(features: &FeatureSet, schedule: &EpochSchedule) -> Self {
         Self {
             stake_math: StakeMath { new_rate_activation_epoch: features.new_warmup_cooldown_rate_epoch(schedule) },
@@ -86,7 +87,7 @@ impl EpochFeatures {
         }
     }
 
-    /// `rewards_under_way`: from an epoch's first block to the one that pays the last stake accounts.
+    /// Returns the stakes cache's rules. `rewards_under_way` holds from an epoch's first block to its last partition.
     pub fn cache_rules(&self, rewards_under_way: bool) -> CacheRules {
         let inert = match (self.remove_inactive_stakes, rewards_under_way) {
             (false, _) => InertStakes::Kept,

@@ -80,7 +80,7 @@ pub fn inflation_years(inputs: &InflationInputs<'_>) -> f64 {
     inputs.slot_params.duration_years(slots.start, slots.end)
 }
 
-/// SIMD-0550: falls twice as fast from now on, and goes on from today's rate (bank.rs: apply_double_disinflation_rate).
+/// Doubles the taper, continuing from the current rate (SIMD-0550; bank.rs: `apply_double_disinflation_rate`).
 pub fn with_double_disinflation(inflation: &Inflation, years: f64) -> Inflation {
     let mut doubled = *inflation;
     doubled.taper = double_disinflation_rate::TAPER;
@@ -88,7 +88,7 @@ pub fn with_double_disinflation(inflation: &Inflation, years: f64) -> Inflation 
     doubled
 }
 
-/// The slot inflation was switched on: the first of the full-inflation features, else of pico inflation, else 0.
+/// Returns the slot at which full inflation first activated, or else pico inflation, or else 0.
 fn inflation_start_slot(features: &FeatureSet) -> Slot {
     features
         .full_inflation_features_enabled()
@@ -103,7 +103,7 @@ fn inflation_start_slot(features: &FeatureSet) -> Slot {
 mod tests {
     use {super::*, crate::slot_params::SlotParams};
 
-    /// protocol.md 6.11 by hand: epoch 1 begins one epoch after the start, at the rate of that time.
+    /// An epoch pays the validator rate at its end, times the capitalization, times its length in years.
     #[test]
     fn first_epochs_of_a_development_cluster() {
         let schedule = EpochSchedule::custom(64, 64, false);

@@ -76,7 +76,7 @@ fn multiply(left: u128, right: u128) -> u128 {
 }
 
 const ONE: u128 = 1 << 64;
-/// 365.242199 days.
+/// A year of 365.242199 days, in nanoseconds.
 const YEAR_NS: u128 = 31_556_925_993_600_000;
 const INITIAL_RATE: u128 = RATE_SCALE * 8 / 100;
 const TERMINAL_RATE: u128 = RATE_SCALE * 15 / 1_000;

@@ -1,4 +1,4 @@
-//! Who leads which slot of an epoch.
+//! Computes an epoch's leader schedule from its stakes.
 
 use {
     crate::{epoch_stakes::EpochStakes, weighted_index::WeightedIndex},
@@ -7,20 +7,19 @@ use {
     tandem_types::{Epoch, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey},
 };
 
-/// The leader of a slot: its identity, and the vote account it was drawn by (whose owner is paid).
+/// The identity of a slot's leader, and the vote account whose stake won it the slot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct SlotLeader {
     pub identity: Pubkey,
     pub vote: Pubkey,
 }
 
-/// Leaders of one epoch. Cheap to clone.
+/// The leader of each slot in one epoch. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeaderSchedule {
     epoch: Epoch,
-    /// One per window of consecutive slots.
     windows: Arc<[SlotLeader]>,
-    /// For each identity its windows, ascending.
+    /// The indexes of the windows that each identity leads, in ascending order.
     windows_of: Arc<BTreeMap<Pubkey, Vec<u64>>>,
     slots: u64,
     slots_per_window: u64,
@@ -35,7 +34,7 @@ pub enum ScheduleError {
 }
 
 impl LeaderSchedule {
-    /// The schedule of `epoch`, of `slots` slots, from that epoch's stakes (solana-leader-schedule lib.rs).
+    /// Draws the schedule for an epoch of `slots` slots from that epoch's stakes (solana-leader-schedule lib.rs).
     pub fn new(epoch: Epoch, slots: u64, stakes: &EpochStakes) -> Result<Self, ScheduleError> {
         let candidates = stakes
             .vote_accounts()
@@ -44,7 +43,7 @@ impl LeaderSchedule {
         Self::from_weights(epoch, slots, NUM_CONSECUTIVE_LEADER_SLOTS, candidates)
     }
 
-    /// As `new`, for given weights; `repeat` slots in a row have the same leader.
+    /// Draws a schedule from weighted candidates, in which `repeat` consecutive slots have the same leader.
     fn from_weights(
         epoch: Epoch,
         slots: u64,
@@ -53,7 +52,7 @@ impl LeaderSchedule {
     ) -> Result<Self, ScheduleError> {
         assert!(slots >= repeat, "an epoch of {slots} slots has no window of {repeat}");
         let mut candidates: Vec<_> = candidates.filter(|(_, stake)| *stake > 0).collect();
-        // Descending by stake, then by vote account; the order decides who is drawn.
+        // The draw depends on this order: descending by stake, and then by vote account.
         candidates.sort_unstable_by(|(left, left_stake), (right, right_stake)| {
             right_stake.cmp(left_stake).then_with(|| right.vote.cmp(&left.vote))
         });
@@ -72,23 +71,24 @@ impl LeaderSchedule {
         Ok(Self { epoch, windows, windows_of: Arc::new(windows_of), slots, slots_per_window: repeat })
     }
 
+    /// Returns the epoch that this schedule covers.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Slots in the epoch.
+    /// Returns the number of slots in the epoch.
     pub fn slots(&self) -> u64 {
         self.slots
     }
 
-    /// The leader of the epoch's slot number `index` (from 0). Beyond the epoch the schedule repeats, as agave's does.
+    /// Returns the leader at a slot index of the epoch. Past the end, the schedule repeats, as agave's does.
     pub fn slot_leader(&self, index: u64) -> SlotLeader {
         let windows = self.windows.len() as u64;
         let window = index / self.slots_per_window % windows;
         self.windows[usize::try_from(window).expect("invariant: a remainder of a length is an index")]
     }
 
-    /// Slot numbers within the epoch that `identity` leads, ascending, from `from` on.
+    /// Iterates over the slot indexes that `identity` leads, ascending from index `from`.
     pub fn slots_of(&self, identity: &Pubkey, from: u64) -> impl Iterator<Item = u64> {
         let per_window = self.slots_per_window;
         let windows = self.windows_of.get(identity).map_or(&[][..], Vec::as_slice);
@@ -106,12 +106,12 @@ impl LeaderSchedule {
             .skip_while(move |slot| *slot < from)
     }
 
-    /// The leaders of all slots of the epoch, in order.
+    /// Iterates over the leaders of all slots of the epoch, in order.
     pub fn iter(&self) -> impl Iterator<Item = SlotLeader> {
         (0..self.slots).map(|index| self.slot_leader(index))
     }
 
-    /// Identities that lead at least one slot.
+    /// Iterates over the identities that lead at least one slot.
     pub fn leaders(&self) -> impl Iterator<Item = &Pubkey> {
         self.windows_of.keys()
     }
@@ -134,7 +134,7 @@ mod tests {
         schedule.iter().map(|leader| char::from(b'a' + leader.identity.to_bytes()[0])).collect()
     }
 
-    /// Golden values of solana-leader-schedule 4.4.0 (vote_keyed.rs: test_repeated_leader_schedule_specific).
+    /// The expected values are from solana-leader-schedule 4.4.0 (`test_repeated_leader_schedule_specific`).
     #[test]
     fn agave_golden_schedule() {
         assert_eq!(letters(&schedule(8, 1, &[(0, 2), (1, 1)])), "aaabaaaa");
@@ -157,7 +157,7 @@ mod tests {
                     assert_eq!(ours, expected, "key {key} from {from} of {slots}");
                 }
             }
-            // What is left over of the epoch starts the schedule again, as agave's index does.
+            // Slots after the last full window wrap around to the start of the schedule, as in agave.
             assert_eq!(schedule.slot_leader(96), schedule.slot_leader(0));
         }
         let schedule = schedule(96, 4, &weights);

@@ -1,8 +1,8 @@
-//! Arithmetic over stake and vote accounts: who leads, who has which weight, who is paid, what time it is.
-//! Owns: stakes cache, epoch stakes, admission filter, leader schedule, slot parameters, inflation, rewards, clock estimate.
-//! Never knows: accounts stores, transactions, networks.   In: accounts, votes, features.  Out: weights and accounts to write.
-//! Read first: `stakes.rs`, then `epoch_stakes.rs`, `rewards.rs`.
-//! Must match: solana-runtime 4.4.0 (stakes.rs, slot_params.rs, inflation_rewards, partitioned_epoch_rewards).
+//! Computes the stakes cache, epoch stakes, admission, leader schedule, slot parameters, inflation, rewards and clock.
+//! It does no I/O, and gives the same results on every node for the same accounts and features.
+//!
+//! Read `stakes.rs` first, then `epoch_stakes.rs` and `rewards.rs`. Results must match solana-runtime 4.4.0 (stakes.rs,
+//! slot_params.rs, inflation_rewards, partitioned_epoch_rewards).
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block_revenue;

@@ -1,4 +1,4 @@
-//! Points a delegation has earned, and what a stake account gets for them.
+//! Calculates the points that a delegation has earned, and its reward for them.
 
 use {
     crate::{
@@ -14,29 +14,29 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// Under which consensus an epoch's rewards were earned (alpenglow_epoch_type.rs).
+/// The consensus protocol under which an epoch's rewards were earned (alpenglow_epoch_type.rs).
 #[derive(Clone, Copy, Debug)]
 pub enum EarnedUnder<'a> {
-    /// Credits are a count of votes, and share the epoch's inflation.
+    /// Vote credits become points, which share the epoch's inflation.
     Tower,
-    /// Credits are lamports, and the delegators of a vote account share them.
+    /// Vote credits are lamports, which the vote account's delegators share.
     Alpenglow {
-        /// Effective stake at the end of the epoch, by vote account; of those alone that were admitted to the next one.
+        /// The effective stake at the end of the epoch, for each vote account that was admitted to the next one.
         closing_stakes: &'a HashMap<Pubkey, u64>,
-        /// How many of the epoch's slots still had Tower BFT, and how many it has: none, but in the epoch of the change.
+        /// The number of the epoch's `slots` that ran under Tower BFT. It is zero except in the migration epoch.
         tower_slots: u64,
         slots: u64,
     },
 }
 
-/// Lamports to split, over that many points.
+/// An epoch's total rewards in lamports, and the total points that share them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PointValue {
     pub rewards: u64,
     pub points: u128,
 }
 
-/// What earning is computed from, the same for every delegation of an epoch.
+/// The inputs of the reward calculation that are the same for every delegation of an epoch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PointRules<'a> {
     pub rewarded_epoch: Epoch,
@@ -46,7 +46,7 @@ pub(crate) struct PointRules<'a> {
     pub earned_under: EarnedUnder<'a>,
 }
 
-/// A stake account after its rewards are known, before they are paid.
+/// A delegation's calculated rewards and its new state, before they are paid.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Redeemed {
     pub stake: Stake,
@@ -56,16 +56,16 @@ pub(crate) struct Redeemed {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Earned {
-    /// Of Tower BFT.
+    /// The points earned under Tower BFT.
     points: u128,
-    /// Of Alpenglow.
+    /// The lamports earned under Alpenglow.
     lamports: u128,
     new_credits_observed: u64,
-    /// Credits are moved on although nothing is paid (the vote account was made anew with fewer credits).
+    /// Whether `credits_observed` is updated without a reward, as when the vote account was recreated.
     forced: bool,
 }
 
-/// Lamports of a stake account, and those it must keep.
+/// A stake account's balance and its rent-exempt minimum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Balance {
     pub lamports: u64,
@@ -73,12 +73,12 @@ pub(crate) struct Balance {
 }
 
 impl PointRules<'_> {
-    /// Points `stake` earned by the votes of its vote account that it was not paid for yet.
+    /// Returns the points that `stake` has earned from vote credits that it has not been paid for yet.
     pub fn points(&self, stake: &Stake, vote: &VoteState) -> u128 {
         self.earned(stake, vote).points
     }
 
-    /// `None` if nothing is to be written to the account (inflation_rewards/mod.rs: redeem_rewards).
+    /// Calculates a stake's rewards, or `None` if it needs no write (inflation_rewards/mod.rs: `redeem_rewards`).
     pub fn redeem(
         &self,
         stake: &Stake,
@@ -91,7 +91,7 @@ impl PointRules<'_> {
         let paid = self.paid(stake, vote, commission_bps, value, &status);
         let (staker_lamports, voter_lamports) = paid.map_or((0, 0), |paid| (paid.staker_lamports, paid.voter_lamports));
         let delegated = stake.delegation.stake.saturating_add(staker_lamports);
-        // Credits move on even when both sides get nothing, so a payment of zero is still a write.
+        // A reward of zero still updates `credits_observed`, so it needs a write.
         let write = paid.is_some()
             || (self.adjust_delegations_for_rent
                 && delegation_may_change(
@@ -110,7 +110,7 @@ impl PointRules<'_> {
         Some(Redeemed { stake, staker_lamports, voter_lamports })
     }
 
-    /// Whether an account without a vote account must be written, because its delegation exceeds what rent leaves.
+    /// Returns whether a stake whose vote account is gone must be written, because rent reduces its delegation.
     pub fn needs_rent_adjustment(&self, stake: &Stake, balance: Balance) -> bool {
         let delegated = stake.delegation.stake;
         let status = self.math.status(&stake.delegation, self.rewarded_epoch, self.history);
@@ -128,7 +128,7 @@ impl PointRules<'_> {
     ) -> Option<Paid> {
         let earned = self.earned(stake, vote);
         let nothing = Paid { staker_lamports: 0, voter_lamports: 0, new_credits_observed: earned.new_credits_observed };
-        // Without inflation, and in the epoch a stake was activated, credits move on and nothing is paid.
+        // Without inflation, and in a stake's activation epoch, `credits_observed` advances and nothing is paid.
         if earned.forced || value.rewards == 0 || stake.delegation.activation_epoch == self.rewarded_epoch {
             return Some(nothing);
         }
@@ -136,11 +136,11 @@ impl PointRules<'_> {
             let lamports = earned.lamports + of_tower(&earned, value, tower_slots, slots);
             let lamports = u64::try_from(lamports).expect("invariant: a part of an epoch's inflation fits");
             if lamports == 0 {
-                // What was earned counts for this epoch or never: only a stake that is no more keeps its credits.
+                // Credits do not carry over to a later epoch, so they advance unless the stake is inactive.
                 let moves_on = earned.new_credits_observed != stake.credits_observed;
                 return (moves_on && (status.effective > 0 || status.activating > 0)).then_some(nothing);
             }
-            // The voter has what the division leaves.
+            // The voter gets the rounding remainder.
             let bps = u128::from(10_000 - commission_bps.min(10_000));
             let staker_lamports = (u128::from(lamports) * bps / 10_000) as u64;
             return Some(Paid { staker_lamports, voter_lamports: lamports - staker_lamports, ..nothing });
@@ -158,7 +158,7 @@ impl PointRules<'_> {
             return None;
         }
         let (voter_lamports, staker_lamports) = commission_split(commission_bps, lamports);
-        // Both sides should get something and one would not: wait until there is enough for both.
+        // If either share rounds to zero, the credits carry over until there is enough for both.
         let is_split = (1..10_000).contains(&commission_bps);
         if is_split && (voter_lamports == 0 || staker_lamports == 0) {
             return None;
@@ -193,7 +193,7 @@ impl PointRules<'_> {
         }
     }
 
-    /// Up to the change to Alpenglow; whether there was one.
+    /// Sums the points up to the Alpenglow migration marker, and also returns whether it found that marker.
     fn of_tower<'a>(&self, stake: &Stake, credits: &mut impl Iterator<Item = &'a EpochCredits>) -> (Earned, bool) {
         let mut earned = Earned { new_credits_observed: stake.credits_observed, ..Earned::nothing() };
         for entry in credits {
@@ -208,7 +208,7 @@ impl PointRules<'_> {
         (earned, false)
     }
 
-    /// The stake's part of what its vote account earned in the epoch (points.rs: calculate_alpenglow_points).
+    /// Returns the stake's share of its vote account's earnings in the epoch (points.rs: `calculate_alpenglow_points`).
     fn of_alpenglow(
         &self,
         stake: &Stake,
@@ -238,7 +238,6 @@ impl Earned {
     }
 }
 
-/// Credits of an epoch that the stake was not paid for yet.
 fn unseen(entry: &EpochCredits, stake: &Stake, seen_since: u64) -> u64 {
     if stake.credits_observed < entry.previous {
         entry.credits.saturating_sub(entry.previous)
@@ -249,7 +248,7 @@ fn unseen(entry: &EpochCredits, stake: &Stake, seen_since: u64) -> u64 {
     }
 }
 
-/// In the epoch of the change: the part of inflation for the slots of Tower BFT.
+/// Returns a stake's reward for the Tower BFT slots of the migration epoch.
 fn of_tower(earned: &Earned, value: &PointValue, tower_slots: u64, slots: u64) -> u128 {
     let product = earned.points.saturating_mul(u128::from(value.rewards));
     let all = product.checked_div(value.points).unwrap_or(0);
@@ -263,7 +262,7 @@ struct Paid {
     new_credits_observed: u64,
 }
 
-/// Voter's and staker's part, each rounded down on its own: what is lost belongs to nobody.
+/// Returns the voter's and the staker's share. Each is rounded down, and the remainder is not paid.
 fn commission_split(commission_bps: u16, lamports: u64) -> (u64, u64) {
     match u128::from(commission_bps.min(10_000)) {
         0 => (0, lamports),
@@ -275,7 +274,7 @@ fn commission_split(commission_bps: u16, lamports: u64) -> (u64, u64) {
     }
 }
 
-/// SIMD-0392: lamports that rent needs must not count as delegated.
+/// Returns whether an active delegation changes once it is capped at the lamports above the rent minimum (SIMD-0392).
 fn delegation_may_change(current: u64, new: u64, lamports: u64, rent_min: u64, status: StakeActivationStatus) -> bool {
     (status.effective > 0 || status.activating > 0) && new.min(lamports.saturating_sub(rent_min)) != current
 }

@@ -6,8 +6,8 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A clone costs one counter. Its first change copies the list of shards, and the recent changes of one shard.
-/// Keys are split by their leading bits, so every node iterates in the order of the keys.
+/// A sharded copy-on-write map. A clone's first change copies the list of shards and one shard's recent changes. Keys
+/// are sharded by their leading bits, so iteration is in key order.
 #[derive(Clone, Debug)]
 pub struct PubkeyMap<V> {
     shards: Arc<Vec<Arc<Shard<V>>>>,
@@ -57,19 +57,23 @@ impl<V> Default for PubkeyMap<V> {
 }
 
 impl<V> PubkeyMap<V> {
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
+    /// Returns whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
+    /// Returns the value of `key`, if any.
     pub fn get(&self, key: &Pubkey) -> Option<&V> {
         let shard = &self.shards[shard_of(key)];
         shard.changes.get(key).map_or_else(|| shard.in_array(key), Option::as_ref)
     }
 
+    /// Returns whether `key` has a value.
     pub fn contains_key(&self, key: &Pubkey) -> bool {
         self.get(key).is_some()
     }
@@ -79,6 +83,7 @@ impl<V> PubkeyMap<V> {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
 
+    /// Iterates over the values in the order of their keys.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
@@ -113,6 +118,7 @@ impl<V: Send + Sync> PubkeyMap<V> {
 }
 
 impl<V: Clone> PubkeyMap<V> {
+    /// Sets the value of `key`, and returns its previous value.
     pub fn insert(&mut self, key: Pubkey, value: V) -> Option<V> {
         let shard = self.shard_mut(&key);
         let old = shard.changes.insert(key, Some(value)).unwrap_or_else(|| shard.in_array(&key).cloned());
@@ -120,6 +126,7 @@ impl<V: Clone> PubkeyMap<V> {
         old
     }
 
+    /// Removes `key`, and returns its value.
     pub fn remove(&mut self, key: &Pubkey) -> Option<V> {
         // A miss must not copy a shard: votes of unknown accounts would then cost one per block.
         let old = self.get(key)?.clone();
@@ -128,6 +135,7 @@ impl<V: Clone> PubkeyMap<V> {
         Some(old)
     }
 
+    /// Returns the value of `key` for a change that clones of the map do not see.
     pub fn get_mut(&mut self, key: &Pubkey) -> Option<&mut V> {
         let value = self.get(key)?.clone();
         self.shard_mut(key).changes.entry(*key).or_insert(Some(value)).as_mut()
@@ -175,7 +183,7 @@ fn shard_of(key: &Pubkey) -> usize {
     usize::from(u16::from_be_bytes([first, second]) >> (16 - SHARD_BITS))
 }
 
-/// 256 shards: a million stake accounts are 4,000 in a shard; a handful of votes in a block copy a handful of shards.
+/// The key bits that select a shard. A million stake accounts give 4,000 per shard, and a write copies only its shard.
 const SHARD_BITS: u32 = 8;
 const SHARDS: usize = 1 << SHARD_BITS;
 /// A block that pays stake rewards changes about 16 entries of each shard, so an array is rebuilt every 8 such blocks.
@@ -186,7 +194,7 @@ mod tests {
     use {super::*, proptest::prelude::*};
 
     proptest! {
-        /// Behaves as a BTreeMap, and a clone never sees what happens to the original afterwards.
+        /// The map behaves like a `BTreeMap`, and a clone never sees later changes to the original.
         #[test]
         fn same_as_btree_map(operations in prop::collection::vec((any::<[u8; 2]>(), any::<Option<u8>>()), 0..200)) {
             let mut ours = PubkeyMap::default();

@@ -1,4 +1,4 @@
-//! Who may vote under Alpenglow in an epoch, in the order that certificates count them by.
+//! Ranks the validators that may vote in an Alpenglow epoch. Certificates identify their signers by rank.
 
 use {
     crate::vote_accounts::VoteAccounts,
@@ -16,7 +16,7 @@ pub struct Voter {
     pub key: BlsPublicKey,
 }
 
-/// A voter's rank is its place.
+/// An epoch's voters in rank order. A voter's rank is its index in the signer bitmaps of certificates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ranks {
     voters: Vec<Voter>,
@@ -25,11 +25,11 @@ pub struct Ranks {
 }
 
 impl Ranks {
-    /// From an epoch's stakes: most stake first, among equals the lower key. Two vote accounts with one node, or with one key, are both
-    /// left out: nobody could say whose vote it was (runtime/src/epoch_stakes.rs: BLSPubkeyToRankMap).
+    /// Ranks vote accounts by descending stake, and then by ascending BLS key. Accounts that share an identity or a BLS
+    /// key are all omitted, because their votes would be ambiguous (epoch_stakes.rs: `BLSPubkeyToRankMap`).
     pub fn new(accounts: &VoteAccounts) -> Self {
         let staked: Vec<_> = accounts.iter().filter(|(_, stake, _)| *stake > 0).collect();
-        // Reading a key takes a tenth of a millisecond, and a block waits for all of them.
+        // Decompressing a key takes 0.1 ms, and a block waits for all of them.
         let candidates: Vec<(Voter, [u8; 48])> = staked
             .into_par_iter()
             .filter_map(|(vote, stake, account)| {
@@ -49,17 +49,17 @@ impl Ranks {
         Self { voters, by_node, total_stake }
     }
 
-    /// By rank.
+    /// Returns the voters, indexed by rank.
     pub fn voters(&self) -> &[Voter] {
         &self.voters
     }
 
-    /// Who votes with this identity.
+    /// Returns the rank of the validator with this identity.
     pub fn rank_of(&self, node: &Pubkey) -> Option<usize> {
         self.by_node.get(node).copied()
     }
 
-    /// Of those that have a rank.
+    /// Returns the total stake of the ranked voters.
     pub fn total_stake(&self) -> u64 {
         self.total_stake
     }
@@ -78,7 +78,6 @@ mod tests {
         crate::test_accounts::{key, vote_account},
     };
 
-    /// Points of the curve, by a number.
     fn point(n: u8) -> [u8; 48] {
         solana_bls_signatures::PubkeyCompressed::from(*solana_bls_signatures::Keypair::derive(&[n; 32]).unwrap().public)
             .0
@@ -99,7 +98,7 @@ mod tests {
             account(5, 0, 5, Some(point(5))),
             account(6, 50, 6, None),
             account(7, 50, 7, Some([1; 48])),
-            // One node, and one key, for two.
+            // Two accounts share an identity, and two share a BLS key.
             account(8, 50, 8, Some(point(8))),
             account(9, 50, 8, Some(point(9))),
             account(10, 50, 10, Some(point(10))),

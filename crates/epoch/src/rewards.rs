@@ -1,4 +1,4 @@
-//! Rewards of an epoch: computed once by its first block, commissions paid there, stakes paid in the blocks after it.
+//! Calculates an epoch's rewards in the first block of the next one, and pays the commissions.
 
 use {
     crate::{
@@ -19,48 +19,48 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// What the rewards of `rewarded_epoch` are computed from.
+/// The inputs of the reward calculation for `rewarded_epoch`.
 #[derive(Clone, Copy, Debug)]
 pub struct RewardInputs<'a> {
     /// The epoch that ended with the parent block.
     pub rewarded_epoch: Epoch,
-    /// From `InflationInputs::epoch_lamports`.
+    /// The epoch's total rewards, which `InflationInputs::epoch_lamports` computes.
     pub epoch_lamports: u64,
-    /// The cache before it enters the new epoch: all delegations.
+    /// The stakes cache before it moves to the new epoch, which supplies all delegations.
     pub stakes: &'a StakesCache,
-    /// With the entry of `rewarded_epoch` (`EpochActivation::history`).
+    /// The stake history, including the entry of `rewarded_epoch` (`EpochActivation::history`).
     pub history: &'a StakeHistory,
-    /// Vote accounts at the end of the rewarded epoch, admitted ones only; their credits count.
+    /// The admitted vote accounts at the end of the rewarded epoch, which supply the credits.
     pub distribution_votes: &'a VoteAccounts,
-    /// Epoch stakes of the epoch that begins: vote accounts at the start of the rewarded epoch.
+    /// The vote accounts at the start of the rewarded epoch, from the new epoch's epoch stakes.
     pub rewarded_votes: Option<&'a VoteAccounts>,
-    /// Epoch stakes of the rewarded epoch: vote accounts one epoch earlier still; their commission counts.
+    /// The vote accounts one epoch before the rewarded epoch began, which supply the delayed commission rates.
     pub snapshot_votes: Option<&'a VoteAccounts>,
     pub features: EpochFeatures,
     pub rent: &'a Rent,
     pub earned_under: EarnedUnder<'a>,
 }
 
-/// A stake account to be written in one of the blocks to come.
+/// A stake account's reward, which a later block pays.
 #[derive(Clone, PartialEq, Debug)]
 pub struct StakeReward {
     pub stake_account: Pubkey,
-    /// The stake as it will be, before the adjustment for rent.
+    /// The stake after the reward, before any adjustment for rent.
     pub stake: Stake,
     pub lamports: u64,
-    /// Its part of what the vote account kept of blocks' fees for its delegators (SIMD-0123). These lamports exist already.
+    /// The stake's share of its vote account's block revenue (SIMD-0123). These lamports are not newly minted.
     pub revenue: u64,
-    /// For the record of rewards; `None` once collectors can be chosen.
+    /// The commission that the reward entry shows. It is `None` once custom commission collectors are active.
     pub commission_bps: Option<u16>,
 }
 
-/// Commission for one collector, over all stakes of the vote accounts that named it.
+/// The total commission for one collector, from all vote accounts that name it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Commission {
     pub commission_bps: Option<u16>,
     pub lamports: u64,
     pub burned_lamports: u64,
-    /// The collector is the vote account itself, which needs no check.
+    /// Whether the collector is the vote account itself, which needs no validity check.
     pub is_vote_account: bool,
 }
 
@@ -68,12 +68,12 @@ pub struct Commission {
 pub struct RewardsCalculation {
     pub point_value: PointValue,
     pub commissions: BTreeMap<Pubkey, Commission>,
-    /// In the order of the stake accounts' keys.
+    /// The stake rewards, sorted by stake account address.
     pub stake_rewards: Arc<Vec<StakeReward>>,
     pub stake_lamports: u64,
 }
 
-/// One line of a block's record of rewards (what getBlock and getInflationReward answer).
+/// One reward entry of a block, as `getBlock` and `getInflationReward` report it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RewardInfo {
     pub reward_type: RewardType,
@@ -82,7 +82,7 @@ pub struct RewardInfo {
     pub commission_bps: Option<u16>,
 }
 
-/// What the first block of the epoch writes.
+/// The commission payments of an epoch's first block.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct CommissionPayments {
     pub accounts: Vec<(Pubkey, RewardInfo, AccountSharedData)>,
@@ -92,23 +92,23 @@ pub struct CommissionPayments {
 }
 
 impl CommissionPayments {
-    /// What the EpochRewards sysvar counts as distributed in the first block.
+    /// Returns the lamports that the EpochRewards sysvar counts as distributed in the first block.
     pub fn accounted_lamports(&self) -> u64 {
         self.distributed_lamports.saturating_add(self.incinerator_lamports).saturating_add(self.burned_lamports)
     }
 
-    /// What the first block adds to the capitalization; the incinerator takes its part away again at freeze.
+    /// Returns the lamports that commissions add to the capitalization. The incinerator's part is burned at the freeze.
     pub fn minted_lamports(&self) -> u64 {
         self.distributed_lamports.saturating_add(self.incinerator_lamports)
     }
 }
 
-/// Points, commissions and stake rewards of the epoch (calculation.rs: calculate_validator_rewards). Nobody earned a
-/// point: an empty calculation with a point value of zero.
+/// Calculates the epoch's points, commissions and stake rewards (calculation.rs: `calculate_validator_rewards`). The
+/// result is empty if the epoch had Tower BFT slots and no stake earned a point.
 pub fn calculate_rewards(inputs: &RewardInputs<'_>) -> RewardsCalculation {
     let delegations = delegations(inputs);
     let rules = inputs.rules();
-    // Credits of Alpenglow are what they are worth.
+    // Alpenglow credits are already lamports, so they need no points.
     let has_points = !matches!(inputs.earned_under, EarnedUnder::Alpenglow { tower_slots: 0, .. });
     let points = match has_points {
         true => delegations
@@ -138,8 +138,8 @@ pub fn calculate_rewards(inputs: &RewardInputs<'_>) -> RewardsCalculation {
     calculation
 }
 
-/// The stake rewards once more, after a start from a snapshot taken while they were being paid: the point value comes from
-/// the EpochRewards sysvar, commissions are paid already.
+/// Recalculates the stake rewards after loading a snapshot that was taken during their distribution. The point value
+/// comes from the EpochRewards sysvar, and the commissions are already paid.
 pub fn recalculate_stake_rewards(inputs: &RewardInputs<'_>, point_value: PointValue) -> Arc<Vec<StakeReward>> {
     let delegations = delegations(inputs);
     let mut rewards = Vec::with_capacity(delegations.len());
@@ -147,7 +147,7 @@ pub fn recalculate_stake_rewards(inputs: &RewardInputs<'_>, point_value: PointVa
     Arc::new(rewards)
 }
 
-/// Adds the commissions to the collectors' accounts as they are now. `is_reserved` says which keys may not be written.
+/// Adds the commissions to the collectors' current accounts, and returns those. An invalid collector's is burned.
 pub fn pay_commissions(
     calculation: &RewardsCalculation,
     features: &EpochFeatures,
@@ -158,7 +158,7 @@ pub fn pay_commissions(
     for (collector, commission) in &calculation.commissions {
         let account = accounts.load(collector);
         if account.is_none() && !features.custom_commission_collector {
-            // Not even counted as burned: agave forgets these lamports (load_and_reward_commission_accounts).
+            // agave does not even count these lamports as burned (`load_and_reward_commission_accounts`).
             continue;
         }
         let mut account = account.unwrap_or_default();
@@ -194,17 +194,17 @@ pub fn pay_commissions(
     payments
 }
 
-/// What `pay_commissions` must ask the bank.
+/// The access to the bank that `pay_commissions` needs.
 pub trait CommissionAccounts {
-    /// The account as of now; `None` if it does not exist.
+    /// Returns the current account, or `None` if it does not exist.
     fn load(&mut self, key: &Pubkey) -> Option<AccountSharedData>;
-    /// Whether the key is a sysvar, a builtin or otherwise reserved.
+    /// Returns whether the key is a sysvar, a builtin or otherwise reserved.
     fn is_reserved(&self, key: &Pubkey) -> bool;
 }
 
 struct Redemption {
     reward: StakeReward,
-    /// With who collects it. `None`: there is only revenue, of which the leaders had their part.
+    /// The collector and its commission. It is `None` for block revenue alone, whose commission is already paid.
     commission: Option<(Pubkey, Commission)>,
 }
 
@@ -219,7 +219,7 @@ impl<'a> RewardInputs<'a> {
         }
     }
 
-    /// Of what the vote account keeps for its delegators; Tower BFT burns it (calculation.rs: calculate_block_reward).
+    /// Returns a stake's share of block revenue. Tower BFT burns it instead (calculation.rs: `calculate_block_reward`).
     fn revenue(&self, account: &StakeAccount) -> u64 {
         let EarnedUnder::Alpenglow { closing_stakes, .. } = self.earned_under else { return 0 };
         let delegation = account.delegation();
@@ -232,7 +232,7 @@ impl<'a> RewardInputs<'a> {
         u64::try_from(part).unwrap_or(u64::MAX).min(held)
     }
 
-    /// The commission an epoch ago, so that nobody can raise it in the last moment.
+    /// Returns the commission rate. With `delay_commission_updates` it is an epoch old, to prevent last-minute raises.
     fn commission_bps(&self, vote: &Pubkey, current: &VoteAccount) -> u16 {
         let account = if self.features.delay_commission_updates {
             let of = |votes: Option<&'a VoteAccounts>| votes.and_then(|votes| votes.get(vote));
@@ -248,7 +248,7 @@ impl<'a> RewardInputs<'a> {
     }
 }
 
-/// Those that may have earned something. How many are paid decides over how many blocks that is spread (SIMD-0599).
+/// Returns the delegations that may earn rewards. Omitting inactive ones (SIMD-0599) can change the partition count.
 fn delegations<'a>(inputs: &RewardInputs<'a>) -> Vec<(&'a Pubkey, &'a StakeAccount)> {
     let math = inputs.features.stake_math;
     let all = inputs.stakes.par_delegations();
@@ -309,8 +309,8 @@ fn redeem(
     let recorded = |bps: u16| (!custom_collector).then_some(bps);
     let balance = account.balance(inputs.rent);
     let Some(vote_account) = inputs.distribution_votes.get(vote) else {
-        // No vote account, no reward; but the delegation may have to shrink. The collector is a vote account that does not
-        // exist: it is not valid, so nothing is written to it.
+        // Without a vote account there is no reward, but rent may still reduce the delegation. The missing vote account
+        // is an invalid collector, so nothing is written to it.
         return rules.needs_rent_adjustment(account.stake(), balance).then(|| Redemption {
             reward: StakeReward {
                 stake_account: *key,
@@ -351,8 +351,8 @@ fn redeem(
     })
 }
 
-/// Two vote accounts name one collector. If it is a vote account that also names itself, only its own commission is paid:
-/// to the other it is no valid collector (SIMD-0232; calculation.rs: accumulate_lamports).
+/// Adds up two commissions for one collector. A vote account may collect only its own commission, so that of another
+/// vote account is burned (SIMD-0232; calculation.rs: `accumulate_lamports`).
 fn accumulate(sum: &mut Commission, more: &Commission) {
     let burned = sum.burned_lamports.saturating_add(more.burned_lamports);
     *sum = match (sum.is_vote_account, more.is_vote_account) {

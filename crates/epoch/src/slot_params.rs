@@ -1,4 +1,4 @@
-//! What depends on how long a slot is, and from which slot on which row of that table is in force.
+//! The parameters that depend on the slot duration (SIMD-0525), and the slots from which each set of them applies.
 
 use {
     agave_feature_set::{
@@ -10,7 +10,7 @@ use {
     tandem_types::{Epoch, Pubkey, Slot},
 };
 
-/// Compute units and bytes a block may use.
+/// The compute units and allocated bytes that a block may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CostLimits {
     pub account_cost: u64,
@@ -18,12 +18,12 @@ pub struct CostLimits {
     pub allocated_bytes: u64,
 }
 
-/// One row (protocol.md 8.3; solana-runtime slot_params.rs).
+/// The timing and block limits for one slot duration (slot_params.rs). `entry_bytes_max` binds only the leader.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct SlotParams {
     pub ns_per_slot: u128,
     pub slots_per_year: f64,
-    /// Of the table. A cluster whose genesis has no hash count keeps none: ask `hashes_per_tick_after`.
+    /// The nominal hashes per tick. Use `hashes_per_tick_after`, because a cluster without a count never gains one.
     pub hashes_per_tick: Option<u64>,
     base_limits: CostLimits,
     pub data_shreds_max: u32,
@@ -34,11 +34,12 @@ pub struct SlotParams {
 }
 
 impl SlotParams {
-    /// Row of slot 0: what the genesis says, and the constants of 400 ms slots for the rest.
+    /// Returns the parameters of slot 0: the timing from the genesis, and the limits of 400 ms slots.
     pub fn genesis(ns_per_slot: u128, slots_per_year: f64, hashes_per_tick: Option<u64>) -> Self {
         Self { ns_per_slot, slots_per_year, hashes_per_tick, ..LEGACY }
     }
 
+    /// Returns the cost limits. The feature raises both compute unit limits by a factor of 100/60.
     pub fn cost_limits(&self, raise_block_limits_to_100m: bool) -> CostLimits {
         let raised = |limit: u64| if raise_block_limits_to_100m { limit * 100 / 60 } else { limit };
         CostLimits {
@@ -48,22 +49,22 @@ impl SlotParams {
         }
     }
 
-    /// Hashes per tick once this row is in force in a cluster that had `current` (bank.rs: apply_slot_time_persistent_changes).
+    /// Returns the new hashes per tick of a cluster that had `current` (bank.rs: `apply_slot_time_persistent_changes`).
     pub fn hashes_per_tick_after(&self, current: Option<u64>) -> Option<u64> {
         current.and(self.hashes_per_tick)
     }
 }
 
-/// Which row is in force at which slot. Cheap to clone; equal on every node with equal features.
+/// The slot parameters for each range of slots. It is cheap to clone, and depends only on the genesis and features.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SlotParamsTable {
-    /// The first slot of each row; always has slot 0.
+    /// The parameters by the first slot to which they apply. Slot 0 is always present.
     rows: Arc<BTreeMap<Slot, SlotParams>>,
 }
 
 impl SlotParamsTable {
-    /// A row activated in epoch `e` is in force from the first slot of `e + 1`, unless a row at least as short is by then, or
-    /// the genesis' own slots are shorter.
+    /// Builds the table from the slot time gates. Each applies from the epoch after its activation, unless an earlier
+    /// gate or the genesis has already made slots shorter.
     pub fn new(features: &FeatureSet, schedule: &EpochSchedule, genesis: SlotParams) -> Self {
         Self::from_activations(|id| features.activated_slot(id), schedule, genesis)
     }
@@ -89,18 +90,18 @@ impl SlotParamsTable {
         Self { rows: Arc::new(rows) }
     }
 
-    /// The row in force at `slot`.
+    /// Returns the parameters that apply at `slot`.
     pub fn at(&self, slot: Slot) -> &SlotParams {
         let (_, row) = self.rows.range(..=slot).next_back().expect("invariant: there is a row from slot 0 on");
         row
     }
 
-    /// First slots and their rows, ascending.
+    /// Iterates over each set of parameters with its first slot, in ascending order.
     pub fn rows(&self) -> impl Iterator<Item = (Slot, &SlotParams)> {
         self.rows.iter().map(|(slot, row)| (*slot, row))
     }
 
-    /// Wall-clock time of the slots `first..=last`, in nanoseconds; 0 if the range is empty.
+    /// Returns the nominal duration of the slots `first..=last` in nanoseconds, or 0 if the range is empty.
     pub fn duration_ns(&self, first: Slot, last: Slot) -> u128 {
         if first > last {
             return 0;
@@ -115,7 +116,7 @@ impl SlotParamsTable {
         duration.saturating_add((u128::from(last - cursor) + 1).saturating_mul(row.ns_per_slot))
     }
 
-    /// Wall-clock time of the slots `first..end`, in years. The order of the additions is consensus: they round.
+    /// Returns the duration of the slots `first..end` in years. The additions round, so consensus fixes their order.
     pub fn duration_years(&self, first: Slot, end: Slot) -> f64 {
         if first >= end {
             return 0.0;
@@ -136,7 +137,7 @@ impl SlotParamsTable {
         years + (end - cursor) as f64 / row.slots_per_year
     }
 
-    /// Length of `epoch` as a part of a year, by the row of its first slot.
+    /// Returns the length of `epoch` in years, using the duration of its first slot.
     pub fn epoch_years(&self, epoch: Epoch, schedule: &EpochSchedule) -> f64 {
         schedule.get_slots_in_epoch(epoch) as f64 / self.at(schedule.get_first_slot_in_epoch(epoch)).slots_per_year
     }

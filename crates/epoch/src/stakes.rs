@@ -1,4 +1,4 @@
-//! The stakes cache: what vote and stake accounts say, kept up to date after every transaction.
+//! The stakes cache, which holds the parsed vote and stake accounts and is updated after every transaction.
 
 use {
     crate::{
@@ -44,10 +44,12 @@ impl StakeAccount {
         Some(Self { stake, lamports: account.lamports(), data_bytes: account.data().len() })
     }
 
+    /// Returns the delegation with its observed credits.
     pub fn stake(&self) -> &Stake {
         &self.stake
     }
 
+    /// Returns the delegated amount, its vote account and its activation epochs.
     pub fn delegation(&self) -> &Delegation {
         &self.stake.delegation
     }
@@ -70,12 +72,12 @@ fn read_stake(data: &[u8]) -> Option<Stake> {
     state.starts_with(&2_u32.to_le_bytes()).then_some(Stake { delegation, credits_observed })
 }
 
-/// Every vote account, every delegation, and the sums over them, as of one bank. Clone it for the child bank.
+/// One bank's vote accounts, delegations and stake totals. A child bank clones it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct StakesCache {
     vote_accounts: VoteAccounts,
     delegations: PubkeyMap<CachedStake>,
-    /// Effective stake by vote account, also for accounts that do not exist: they may come back.
+    /// The effective stake of each vote account, including missing accounts, which may be recreated.
     delegated: PubkeyMap<u64>,
     epoch: Epoch,
     history: Arc<StakeHistory>,
@@ -84,24 +86,24 @@ pub struct StakesCache {
 #[derive(Clone, PartialEq, Debug)]
 struct CachedStake {
     account: StakeAccount,
-    /// What this delegation added to `delegated`, so that exactly that is taken away again.
+    /// The stake that this delegation added to `delegated`, so that its removal subtracts the same amount.
     effective: u64,
 }
 
-/// What the first bank of an epoch needs before it may change its cache: rewards are computed from these.
+/// The stakes of a new epoch. Rewards are calculated from them before they are applied to the stakes cache.
 #[derive(Clone, PartialEq, Debug)]
 pub struct EpochActivation {
     pub history: Arc<StakeHistory>,
     /// All vote accounts, with the stakes of the new epoch.
     pub vote_accounts: VoteAccounts,
-    /// Effective stake of the epoch that ends, by vote account; 0 for one that only has inert delegations.
+    /// The effective stake of each vote account in the ending epoch. It is 0 if all its delegations are inactive.
     pub closing_stakes: HashMap<Pubkey, u64>,
     delegations: PubkeyMap<CachedStake>,
     delegated: PubkeyMap<u64>,
 }
 
 impl StakesCache {
-    /// The cache of slot 0, from every account of the genesis.
+    /// Builds the cache of slot 0 from the genesis accounts.
     pub fn from_genesis<'a>(
         accounts: impl IntoIterator<Item = (&'a Pubkey, &'a AccountSharedData)>,
         math: &StakeMath,
@@ -110,7 +112,7 @@ impl StakesCache {
         Self::restored(accounts, 0, StakeHistory::default(), &rules)
     }
 
-    /// The cache of a bank that was loaded from a snapshot.
+    /// Builds the cache for `epoch` from existing accounts and their stake history.
     pub fn restored<'a>(
         accounts: impl IntoIterator<Item = (&'a Pubkey, &'a AccountSharedData)>,
         epoch: Epoch,
@@ -149,8 +151,8 @@ impl StakesCache {
         Self { delegated: delegated_by_vote(&delegations), delegations, ..empty }
     }
 
-    /// Takes in an account a successful transaction (or the bank itself) wrote. Accounts of other owners are ignored: an
-    /// account whose owner changes stays in the cache, as in agave (stakes.rs: check_and_store).
+    /// Updates the cache with an account that a successful transaction or the bank wrote. It ignores accounts of other
+    /// programs, so one whose owner changes stays cached, as in agave (stakes.rs: `check_and_store`).
     pub fn update(&mut self, key: &Pubkey, account: &AccountSharedData, rules: &CacheRules) {
         if vote::check_id(account.owner()) {
             self.update_vote_account(key, VoteAccount::parse(account).ok());
@@ -168,43 +170,47 @@ impl StakesCache {
         }
     }
 
+    /// Returns all vote accounts with their effective stakes.
     pub fn vote_accounts(&self) -> &VoteAccounts {
         &self.vote_accounts
     }
 
-    /// In the order of the stake accounts' keys.
+    /// Iterates over the delegations, sorted by stake account address.
     pub fn delegations(&self) -> impl Iterator<Item = (&Pubkey, &StakeAccount)> {
         self.delegations.iter().map(|(key, cached)| (key, &cached.account))
     }
 
-    /// The same on all cores.
     pub(crate) fn par_delegations(&self) -> impl ParallelIterator<Item = (&Pubkey, &StakeAccount)> {
         self.delegations.par_iter().map(|(key, cached)| (key, &cached.account))
     }
 
+    /// Returns the cached stake account at `key`, if any.
     pub fn delegation(&self, key: &Pubkey) -> Option<&StakeAccount> {
         self.delegations.get(key).map(|cached| &cached.account)
     }
 
+    /// Returns the number of cached delegations.
     pub fn delegations_len(&self) -> usize {
         self.delegations.len()
     }
 
+    /// Returns the stake history of the finished epochs.
     pub fn history(&self) -> &StakeHistory {
         &self.history
     }
 
+    /// Returns the epoch for which the effective stakes were computed.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// The leader of slot 0.
+    /// Returns the validator with the most stake, which counts as the leader of slot 0.
     pub fn highest_staked_node(&self) -> Option<SlotLeader> {
         let (vote, account) = self.vote_accounts.highest_staked()?;
         Some(SlotLeader { identity: *account.node(), vote: *vote })
     }
 
-    /// Closes this epoch in the stake history and computes the stakes of `next_epoch`; changes nothing yet.
+    /// Computes this epoch's stake history entry and the stakes of `next_epoch`, without changing the cache.
     pub fn plan_epoch(&self, next_epoch: Epoch, rules: &CacheRules) -> EpochActivation {
         let math = &rules.math;
         let closed = by_vote(&self.delegations, add_status, |cached| {
@@ -221,7 +227,7 @@ impl StakesCache {
                 deactivating: closing.deactivating,
             },
         );
-        // Whoever is inert in the epoch that ends is owed nothing for it.
+        // A delegation that is inactive in the ending epoch earns no reward for it.
         let stays = |delegation: &Delegation| {
             rules.inert == InertStakes::Kept || !math.is_inert(delegation, self.epoch, &self.history)
         };
@@ -238,13 +244,13 @@ impl StakesCache {
         EpochActivation { history: Arc::new(history), vote_accounts, closing_stakes, delegations, delegated }
     }
 
-    /// Enters `next_epoch` with what `plan_epoch` computed from this very cache.
+    /// Moves the cache to `next_epoch`. `activation` must come from `plan_epoch` on this same cache.
     pub fn activate_epoch(&mut self, next_epoch: Epoch, activation: EpochActivation) {
         let EpochActivation { history, vote_accounts, delegations, delegated, closing_stakes: _ } = activation;
         *self = Self { vote_accounts, delegations, delegated, epoch: next_epoch, history };
     }
 
-    /// The vote accounts that count for an epoch's stakes.
+    /// Returns the vote accounts that pass the admission filter for an epoch's stakes (SIMD-0357).
     pub fn admitted_vote_accounts(
         vote_accounts: &VoteAccounts,
         features: &EpochFeatures,
@@ -255,7 +261,7 @@ impl StakesCache {
         vote_accounts.admitted(MAX_ADMITTED_VOTE_ACCOUNTS, balance_min, features.block_revenue_sharing)
     }
 
-    /// The stakes for `leader_schedule_epoch` as this cache has them now (slot 0, and epochs nobody prepared).
+    /// Returns epoch stakes from the cache's current state, for slot 0 and for epochs that no ancestor computed.
     pub fn epoch_stakes(
         &self,
         leader_schedule_epoch: Epoch,
@@ -267,7 +273,7 @@ impl StakesCache {
         EpochStakes::new(leader_schedule_epoch, admitted)
     }
 
-    /// Whether the cache holds such a delegation, or forgets it as inert.
+    /// Returns whether the cache keeps this delegation, instead of dropping it as inactive.
     pub fn is_kept(&self, delegation: &Delegation, rules: &CacheRules) -> bool {
         let is_inert = |epoch| rules.math.is_inert(delegation, epoch, &self.history);
         match rules.inert {
@@ -306,7 +312,6 @@ impl StakesCache {
     }
 }
 
-/// Returns the effective stake of each vote account that has some.
 fn delegated_by_vote(delegations: &PubkeyMap<CachedStake>) -> PubkeyMap<u64> {
     let sums = by_vote(delegations, u64::saturating_add, |cached| cached.effective);
     sums.into_iter().filter(|(_, stake)| *stake > 0).collect()

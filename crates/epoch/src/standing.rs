@@ -1,4 +1,4 @@
-//! Why the votes of a vote account would not count, for its operator: the rules themselves are in `vote_accounts.rs` and `ranks.rs`.
+//! Explains to an operator why a vote account is not admitted. The rules are in `vote_accounts.rs` and `ranks.rs`.
 
 use {crate::vote_accounts::VoteAccounts, solana_account::ReadableAccount, tandem_types::Pubkey};
 
@@ -6,7 +6,7 @@ use {crate::vote_accounts::VoteAccounts, solana_account::ReadableAccount, tandem
 pub enum Uncounted {
     NoStake,
     NoKey,
-    /// Lamports: what it has of its own, and the least that is asked of it.
+    /// The account's own lamports, without pending delegator rewards, are below the admission minimum.
     Balance {
         has: u64,
         needs: u64,
@@ -18,7 +18,7 @@ pub enum Uncounted {
 }
 
 impl VoteAccounts {
-    /// Why votes of `vote` would not count if an epoch had these accounts. `balance_min` and `revenue_is_shared`: as `admitted` takes them.
+    /// Returns why `vote` would be excluded from an epoch with these accounts. See `admitted` for the other arguments.
     pub fn obstacle(
         &self,
         vote: &Pubkey,
@@ -49,13 +49,12 @@ mod tests {
         crate::{Ranks, test_accounts::vote_account},
     };
 
-    /// Points of the curve, by a number.
     fn point(n: u8) -> [u8; 48] {
         solana_bls_signatures::PubkeyCompressed::from(*solana_bls_signatures::Keypair::derive(&[n; 32]).unwrap().public)
             .0
     }
 
-    /// Vote account, node, BLS key, stake, lamports.
+    /// A test account: the seeds of its address, identity and BLS key, then its stake and lamports.
     type Entry = (u8, u8, Option<u8>, u64, u64);
 
     fn accounts(entries: &[Entry]) -> VoteAccounts {

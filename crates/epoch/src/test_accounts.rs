@@ -14,14 +14,17 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
+/// Returns an address that repeats `byte`.
 pub fn key(byte: u8) -> Pubkey {
     Pubkey::new_from_array([byte; 32])
 }
 
+/// Returns a V4 vote account with 1 SOL.
 pub fn vote_data(state: VoteStateV4) -> AccountSharedData {
     vote_data_with_lamports(state, 1_000_000_000)
 }
 
+/// Returns a V4 vote account with this balance.
 pub fn vote_data_with_lamports(state: VoteStateV4, lamports: u64) -> AccountSharedData {
     let mut data = bincode::serialize(&VoteStateVersions::new_v4(state)).unwrap();
     data.resize(VoteStateV4::size_of(), 0);
@@ -40,6 +43,7 @@ impl NewVote for AccountSharedData {
     }
 }
 
+/// Returns a parsed vote account whose identity is also its authorized voter.
 pub fn vote_account(node: Pubkey, bls: Option<[u8; 48]>, lamports: u64) -> VoteAccount {
     let state = VoteStateV4 {
         node_pubkey: node,
@@ -50,6 +54,7 @@ pub fn vote_account(node: Pubkey, bls: Option<[u8; 48]>, lamports: u64) -> VoteA
     VoteAccount::parse(&vote_data_with_lamports(state, lamports)).unwrap()
 }
 
+/// Returns a parsed vote account with these authorized voters by epoch.
 pub fn vote_account_with_voters(node: Pubkey, voters: &[(Epoch, Pubkey)]) -> VoteAccount {
     let mut authorized_voters = AuthorizedVoters::default();
     for (epoch, voter) in voters {
@@ -59,6 +64,7 @@ pub fn vote_account_with_voters(node: Pubkey, voters: &[(Epoch, Pubkey)]) -> Vot
     VoteAccount::parse(&vote_data(state)).unwrap()
 }
 
+/// Returns a stake account that holds `stake`, which must delegate to `vote`.
 pub fn stake_account(vote: Pubkey, lamports: u64, stake: Stake) -> AccountSharedData {
     assert_eq!(vote, stake.delegation.voter_pubkey);
     let state = StakeStateV2::Stake(Meta::default(), stake, StakeFlags::empty());
@@ -69,6 +75,7 @@ pub fn stake_account(vote: Pubkey, lamports: u64, stake: Stake) -> AccountShared
     account
 }
 
+/// Returns a delegation to `vote` without observed credits.
 pub fn stake(vote: Pubkey, stake: u64, activation: Epoch, deactivation: Epoch) -> Stake {
     Stake {
         delegation: Delegation {
@@ -82,7 +89,7 @@ pub fn stake(vote: Pubkey, stake: u64, activation: Epoch, deactivation: Epoch) -
     }
 }
 
-/// An account of the fifth layout, its fields put at their places by hand: two commissions of each kind, two voters, two sums of lamports.
+/// Returns a V5 vote account with two commissions of each kind, two authorized voters and two epoch credits entries.
 pub fn v5_data() -> AccountSharedData {
     let mut data = vec![0; 951];
     let mut put = |at: usize, bytes: &[u8]| data[at..at + bytes.len()].copy_from_slice(bytes);
@@ -95,18 +102,18 @@ pub fn v5_data() -> AccountSharedData {
     }
     for (at, number) in [
         (144, 99_u64),
-        // From which epochs on.
+        // The epochs from which the commissions apply.
         (160, 7),
         (168, 9),
         (200, 7),
         (208, 8),
-        // Latest vote, root.
+        // The latest vote and the root.
         (288, 130),
         (296, 98),
-        // Voters.
+        // The epochs of the authorized voters.
         (312, 3),
         (352, 5),
-        // Sums of lamports: epoch, total, total before.
+        // The epoch credits: epoch, total and previous total.
         (472, 6),
         (480, 40),
         (488, 10),

@@ -1,4 +1,4 @@
-//! A vote account with its content read: made once when the account changes, then shared.
+//! Parses a vote account once when it changes, so that banks can share the result.
 
 use {
     crate::vote_layout::{VoteLayoutError, VoteState, VoteStateVersion, as_v4},
@@ -9,7 +9,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Cheap to clone. Equal if the accounts are equal.
+/// A vote account with its parsed state. It is cheap to clone, and equality compares the raw accounts.
 #[derive(Clone, Debug)]
 pub struct VoteAccount(Arc<Inner>);
 
@@ -54,19 +54,22 @@ impl VoteAccount {
         }
     }
 
+    /// Returns the raw account.
     pub fn account(&self) -> &AccountSharedData {
         &self.0.account
     }
 
+    /// Returns the balance, which includes pending delegator rewards.
     pub fn lamports(&self) -> u64 {
         self.0.account.lamports()
     }
 
+    /// Returns the parsed vote state.
     pub fn state(&self) -> &VoteState {
         &self.0.state
     }
 
-    /// An account of the fifth layout written in the fourth, for readers that know no later one.
+    /// Converts a V5 account to V4, for readers that do not know V5. Returns `None` for other versions.
     pub fn in_v4(&self) -> Option<AccountSharedData> {
         let state = (self.0.state.version == VoteStateVersion::V5).then(|| as_v4(&self.0.state))?;
         let mut account = self.0.account.clone();
@@ -77,7 +80,7 @@ impl VoteAccount {
         Some(account)
     }
 
-    /// Identity of the validator that votes with this account.
+    /// Returns the identity of the validator that votes with this account.
     pub fn node(&self) -> &Pubkey {
         &self.0.state.node
     }

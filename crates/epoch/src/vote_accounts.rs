@@ -8,35 +8,39 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Cheap to clone; iteration is in the order of the vote accounts' keys.
+/// A set of vote accounts with their delegated stakes. It is cheap to clone.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct VoteAccounts {
     accounts: PubkeyMap<(u64, VoteAccount)>,
 }
 
 impl VoteAccounts {
+    /// Returns the number of vote accounts, including unstaked ones.
     pub fn len(&self) -> usize {
         self.accounts.len()
     }
 
+    /// Returns whether there are no vote accounts.
     pub fn is_empty(&self) -> bool {
         self.accounts.is_empty()
     }
 
+    /// Returns the vote account at this address, if any.
     pub fn get(&self, vote: &Pubkey) -> Option<&VoteAccount> {
         self.accounts.get(vote).map(|(_, account)| account)
     }
 
-    /// Stake delegated to `vote`; 0 if there is no such account.
+    /// Returns the stake delegated to `vote`, or 0 if there is no such account.
     pub fn stake(&self, vote: &Pubkey) -> u64 {
         self.accounts.get(vote).map_or(0, |(stake, _)| *stake)
     }
 
+    /// Iterates over each address, stake and account, sorted by address.
     pub fn iter(&self) -> impl Iterator<Item = (&Pubkey, u64, &VoteAccount)> {
         self.accounts.iter().map(|(vote, (stake, account))| (vote, *stake, account))
     }
 
-    /// Stake by identity, over accounts that have any.
+    /// Returns the total stake of each identity that has any.
     pub fn staked_nodes(&self) -> BTreeMap<Pubkey, u64> {
         let mut nodes = BTreeMap::<Pubkey, u64>::new();
         for (_, stake, account) in self.iter().filter(|(_, stake, _)| *stake > 0) {
@@ -46,14 +50,14 @@ impl VoteAccounts {
         nodes
     }
 
-    /// The account with the most stake; among equals the one with the greatest key. It leads slot 0.
+    /// Returns the account with the most stake, which leads slot 0. The greatest address wins a tie.
     pub fn highest_staked(&self) -> Option<(&Pubkey, &VoteAccount)> {
         self.iter().max_by_key(|(vote, stake, _)| (*stake, **vote)).map(|(vote, _, account)| (vote, account))
     }
 
-    /// SIMD-0357: the `count_max` most staked accounts that have a BLS key, stake, and the lamports that `balance_min` asks of their size. If the cut
-    /// falls between equals, all of them are out: a key must not decide (solana-vote vote_account.rs: clone_and_filter_for_vat).
-    /// `revenue_is_shared`: what an account holds for delegators is not its own (SIMD-0123).
+    /// Returns the `count_max` most staked accounts that have stake, a BLS key and the `balance_min` for their size
+    /// (SIMD-0357; agave's `clone_and_filter_for_vat`). A tie at the cutoff excludes all tied accounts, so that
+    /// addresses never decide. With `revenue_is_shared`, pending delegator rewards do not count as balance (SIMD-0123).
     pub fn admitted(
         &self,
         count_max: usize,
@@ -102,13 +106,13 @@ impl FromIterator<(Pubkey, (u64, VoteAccount))> for VoteAccounts {
     }
 }
 
-/// Lamports a vote account of so many bytes must hold to be admitted. Under Alpenglow it must also afford one epoch's ticket.
+/// Returns the balance that a vote account needs for admission: rent exemption, plus one ticket under Alpenglow.
 pub fn admission_balance_min(rent: &Rent, features: &EpochFeatures, params: &SlotParams, bytes: usize) -> u64 {
     let rent_min = rent.minimum_balance(bytes);
     if features.alpenglow { rent_min.saturating_add(params.admission_ticket_lamports) } else { rent_min }
 }
 
-/// Agave bank.rs: MAX_ALPENGLOW_VOTE_ACCOUNTS.
+/// The most vote accounts that are admitted to an epoch (bank.rs: `MAX_ALPENGLOW_VOTE_ACCOUNTS`).
 pub const MAX_ADMITTED_VOTE_ACCOUNTS: usize = 2_000;
 
 #[cfg(test)]
@@ -142,7 +146,7 @@ mod tests {
         assert_eq!(keys(&all.admitted(10, |_| 100, true)), [1]);
     }
 
-    /// SIMD-0701: rent is asked for the bytes that an account has, and one ticket.
+    /// Under SIMD-0701, admission needs rent exemption for the account's actual size, plus one admission ticket.
     #[test]
     fn the_smaller_layout_needs_a_smaller_balance() {
         let features = EpochFeatures { alpenglow: true, ..EpochFeatures::default() };

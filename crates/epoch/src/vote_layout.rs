@@ -1,19 +1,19 @@
-//! The bytes of a vote account, of every version there has been, read into one form.
+//! Parses every version of the vote state into one type.
 
 use {
     solana_vote_interface::state::{BLS_PUBLIC_KEY_COMPRESSED_SIZE, BlockTimestamp, VoteStateVersions},
     tandem_types::{Epoch, Pubkey, Slot},
 };
 
-/// Which layout the account has. The number is the tag in its first four bytes.
+/// The version of a vote state. The number is the tag in the account's first four bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteStateVersion {
-    /// Found in old genesis files only; the runtime treats such an account as no vote account at all.
+    /// The version in old genesis files. The runtime does not treat it as a vote account.
     V0_23_5 = 0,
     V1_14_11 = 1,
     V3 = 2,
     V4 = 3,
-    /// Of validators that have said where they are (SIMD-0701).
+    /// The version for validators that have registered their geographic location (SIMD-0701).
     V5 = 4,
 }
 
@@ -22,11 +22,11 @@ pub enum VoteStateVersion {
 pub struct LandedVote {
     pub slot: Slot,
     pub confirmation_count: u32,
-    /// Slots between the vote's slot and the block it landed in; 0 where the layout does not record it.
+    /// The slots between the voted slot and the block in which the vote landed, or 0 if the version omits it.
     pub latency: u8,
 }
 
-/// Credits of one epoch: the total at its end and at its beginning.
+/// A vote account's total credits at the end and at the start of one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochCredits {
     pub epoch: Epoch,
@@ -40,19 +40,19 @@ pub struct VoteState {
     pub version: VoteStateVersion,
     pub node: Pubkey,
     pub authorized_withdrawer: Pubkey,
-    /// Who gets the commission on inflation rewards; `None` before V4, where it is the vote account.
+    /// The recipient of the inflation commission. Before V4 it is `None`, and the vote account collects.
     pub inflation_rewards_collector: Option<Pubkey>,
-    /// Who gets fees of blocks; `None` before V4, where it is the node.
+    /// The recipient of block fees. Before V4 it is `None`, and the identity collects.
     pub block_revenue_collector: Option<Pubkey>,
-    /// In basis points. Layouts before V4 store percent: 255 percent is possible, so this can exceed 10,000.
+    /// The inflation commission in basis points. It can exceed 10,000, because versions before V4 store up to 255 %.
     pub inflation_rewards_commission_bps: u16,
     pub block_revenue_commission_bps: u16,
     pub pending_delegator_rewards: u64,
     pub bls_pubkey: Option<[u8; BLS_PUBLIC_KEY_COMPRESSED_SIZE]>,
-    /// Oldest first.
+    /// The tower's votes, oldest first.
     pub votes: Vec<LandedVote>,
     pub root: Option<Slot>,
-    /// Ascending by the epoch from which the key may vote.
+    /// The authorized voters, sorted by the epoch from which each may vote.
     pub authorized_voters: Vec<(Epoch, Pubkey)>,
     pub epoch_credits: Vec<EpochCredits>,
     pub last_timestamp: BlockTimestamp,
@@ -73,7 +73,7 @@ pub enum VoteLayoutError {
 }
 
 impl VoteState {
-    /// Reads the account's data. Bytes after the vote state are ignored, as agave's view ignores them; the fifth layout has none.
+    /// Parses a vote account's data. Trailing bytes are ignored, as in agave, except that V5 allows none.
     pub fn parse(data: &[u8]) -> Result<Self, VoteLayoutError> {
         let mut reader = Reader { rest: data };
         match reader.u32()? {
@@ -86,26 +86,27 @@ impl VoteState {
         }
     }
 
-    /// Whether the data has the size of a layout, and its tag.
+    /// Returns whether the data has the size and tag of an initialized vote state.
     pub fn is_initialized(data: &[u8]) -> bool {
         VoteStateVersions::is_correct_size_and_initialized(data) || v5::is_named(data)
     }
 
-    /// Who may vote in `epoch`: the key of the latest epoch that is not after it.
+    /// Returns the authorized voter for `epoch`, which is the latest one set at or before it.
     pub fn authorized_voter(&self, epoch: Epoch) -> Option<&Pubkey> {
         self.authorized_voters.iter().rev().find(|(from, _)| *from <= epoch).map(|(_, voter)| voter)
     }
 
-    /// All credits ever earned.
+    /// Returns the total credits that the account has ever earned.
     pub fn credits(&self) -> u64 {
         self.epoch_credits.last().map_or(0, |entry| entry.credits)
     }
 
+    /// Returns the slot of the newest vote, if any.
     pub fn last_voted_slot(&self) -> Option<Slot> {
         self.votes.last().map(|vote| vote.slot)
     }
 
-    /// The commission as the percentage that layouts before V4 had.
+    /// Returns the inflation commission in whole percent, as versions before V4 store it.
     pub fn commission_percent(&self) -> u8 {
         u8::try_from(self.inflation_rewards_commission_bps / 100).unwrap_or(u8::MAX)
     }
@@ -130,7 +131,7 @@ fn parse_v4(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
     })
 }
 
-/// V1_14_11 and V3: they differ in whether a vote carries its latency.
+/// Parses V1_14_11 or V3, which differ only in whether a vote has a latency.
 fn parse_percent(reader: &mut Reader<'_>, version: VoteStateVersion) -> Result<VoteState, VoteLayoutError> {
     let node = reader.pubkey()?;
     let authorized_withdrawer = reader.pubkey()?;
@@ -162,7 +163,7 @@ fn parse_percent(reader: &mut Reader<'_>, version: VoteStateVersion) -> Result<V
     })
 }
 
-/// One authorized voter, with the epoch it was set in, and prior voters of four fields.
+/// Parses V0_23_5, which has a single authorized voter and four fields per prior voter.
 fn parse_v0_23_5(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
     let node = reader.pubkey()?;
     let voter = reader.pubkey()?;
@@ -271,9 +272,9 @@ impl Reader<'_> {
     }
 }
 
-/// 32 x (key, epoch, epoch), the index and the "is empty" byte.
+/// The size of the prior voters: 32 x (key, epoch, epoch), an index and an `is_empty` byte.
 const PRIOR_VOTERS_BYTES: usize = 32 * (32 + 8 + 8) + 8 + 1;
-/// 32 x (key, epoch, epoch, slot) and the index.
+/// The size of the prior voters in V0_23_5: 32 x (key, epoch, epoch, slot) and an index.
 const PRIOR_VOTERS_0_23_5_BYTES: usize = 32 * (32 + 8 + 8 + 8) + 8;
 
 mod v5;

@@ -1,4 +1,4 @@
-//! What Alpenglow writes into a vote account: no program does, but the blocks themselves, by the certificates in their footers.
+//! Updates vote accounts under Alpenglow, where the bank does so from footer certificates, without the vote program.
 
 use {
     solana_account::{AccountSharedData, ReadableAccount},
@@ -8,7 +8,7 @@ use {
     tandem_types::{Epoch, Pubkey, Slot},
 };
 
-/// Before the first credits of Alpenglow in an account, which are lamports: those before it are of Tower BFT (agave-votor-messages migration.rs).
+/// The epoch credits entry that separates Tower BFT credits from Alpenglow's (agave-votor-messages migration.rs).
 pub(crate) const FIRST_OF_ALPENGLOW: (Epoch, u64, u64) = (u64::MAX, u64::MAX, u64::MAX);
 
 /// A vote account while a block's votes are written into it.
@@ -19,14 +19,14 @@ pub struct VoteRecord {
 }
 
 impl VoteRecord {
-    /// `None`: it has another layout than those with a key for Alpenglow have.
+    /// Deserializes a vote account for an update. Returns `None` unless it is an initialized V4 account.
     pub fn read(vote: &Pubkey, account: &AccountSharedData) -> Option<Self> {
         let is_v4 = VoteStateV4::is_correct_size_and_initialized(account.data());
         let state = is_v4.then(|| VoteStateV4::deserialize(account.data(), vote).ok())??;
         Some(Self { account: account.clone(), state: Box::new(state) })
     }
 
-    /// It voted for the block of `slot`, or to skip it, at `time_ns` since 1970 (vote_reward.rs: maybe_update_votes).
+    /// Records a vote for `slot` at the Unix time `time_ns` (vote_reward.rs: `maybe_update_votes`).
     pub fn voted(&mut self, slot: Slot, time_ns: i64) {
         let last = self.state.votes.back().map_or(0, |vote| vote.lockout.slot());
         let latest = slot.max(last).max(self.state.root_slot.unwrap_or(0));
@@ -37,12 +37,13 @@ impl VoteRecord {
         }
     }
 
-    /// The block of `slot` is final.
+    /// Raises the account's root to the finalized `slot`.
     pub fn rooted(&mut self, slot: Slot) {
         self.state.root_slot = Some(self.state.root_slot.unwrap_or(slot).max(slot));
     }
 
-    /// Lamports, for `epoch`; paid when it has ended. `changed_in`: the epoch in which Alpenglow began (vote_reward.rs: increment_credits).
+    /// Adds `lamports` to the credits of `epoch`, which are paid after it ends. `changed_in` is the epoch in which
+    /// Alpenglow began (vote_reward.rs: `increment_credits`).
     pub fn earned(&mut self, lamports: u64, epoch: Epoch, changed_in: Epoch) {
         let credits = &mut self.state.epoch_credits;
         if epoch == changed_in && !credits.contains(&FIRST_OF_ALPENGLOW) {
@@ -66,7 +67,7 @@ impl VoteRecord {
         credits.drain(..surplus);
     }
 
-    /// The account as it is to be stored: of the same size, what is left of it zero.
+    /// Serializes the updated state into an account of the same size, padded with zeros.
     pub fn into_account(self) -> AccountSharedData {
         let Self { account, state } = self;
         let mut data = vec![0; account.data().len()];

@@ -1,20 +1,20 @@
-//! Draws an index with a probability by weight, with the sequence `rand` 0.8 had for `WeightedIndex<u64>`.
+//! Draws weighted random indexes, in the same sequence as `WeightedIndex<u64>` of `rand` 0.8.
 
 use rand_chacha::rand_core::RngCore;
 
-/// The protocol's schedules depend on the exact draws of rand 0.8; later versions of `rand` draw otherwise
+/// A weighted sampler. The leader schedule depends on the exact draws of `rand` 0.8, which later versions changed
 /// (agave-random weighted.rs, range.rs).
 #[derive(Clone, Debug)]
 pub struct WeightedIndex {
-    /// Sums of the weights up to and including each index.
+    /// The sums of the weights up to and including each index.
     sums: Vec<u64>,
     total: u64,
-    /// Products whose low half is above this are drawn again: the range does not divide 2^64.
+    /// The rejection threshold for the low half of a draw's product. It avoids bias if `total` does not divide 2^64.
     zone: u64,
 }
 
 impl WeightedIndex {
-    /// `None` if there is no weight, or their sum does not fit.
+    /// Creates a sampler. Returns `None` if the sum of the weights is zero or overflows.
     pub fn new(weights: impl IntoIterator<Item = u64>) -> Option<Self> {
         let mut total = 0_u64;
         let mut sums = Vec::new();
@@ -29,6 +29,7 @@ impl WeightedIndex {
         Some(Self { sums, total, zone })
     }
 
+    /// Draws an index with a probability proportional to its weight.
     pub fn sample(&self, rng: &mut impl RngCore) -> usize {
         let chosen = loop {
             let product = u128::from(rng.next_u64()) * u128::from(self.total);
@@ -47,7 +48,7 @@ mod tests {
         rand_chacha::{ChaChaRng, rand_core::SeedableRng},
     };
 
-    /// Golden values of agave-random 4.4.0 (weighted.rs: test_weighted_u64_index_example).
+    /// The expected values are from agave-random 4.4.0 (weighted.rs: `test_weighted_u64_index_example`).
     #[test]
     fn same_draws_as_rand_0_8() {
         for (count, power, expected) in [

@@ -1,4 +1,4 @@
-//! genesis.tar.bz2: how a genesis travels. Comes from other nodes, so nothing in it is believed, and nothing is unpacked.
+//! Reads and writes genesis.tar.bz2. It comes from other nodes, so it is untrusted and never unpacked to disk.
 
 use {
     crate::{
@@ -16,12 +16,12 @@ use {
     tar::{Builder, EntryType, Header},
 };
 
-/// The bytes of the archive's genesis.bin. The blockstore that solana-genesis puts beside it is passed over, as agave does
-/// (hardened_unpack.rs: is_valid_genesis_archive_entry); anything else is refused.
+/// Returns the archive's genesis.bin. Like agave, it skips the blockstore that solana-genesis adds, and rejects any
+/// other member (hardened_unpack.rs: `is_valid_genesis_archive_entry`).
 pub(crate) fn read(path: &Path, file: impl Read, bytes_max: u64) -> Result<Vec<u8>, GenesisError> {
     let broken = |source| GenesisError::Archive { path: path.to_owned(), source };
     let too_large = || GenesisError::TooLarge { path: path.to_owned(), max: bytes_max };
-    // Everything in the archive counts, so that a small file cannot keep us unpacking for hours.
+    // The limit covers skipped members too, so that a small file cannot keep us unpacking for hours.
     let compressed = Arc::default();
     let unpacked =
         EXPANSION.limit(BzDecoder::new(Counted { source: file, bytes: Arc::clone(&compressed) }), compressed.clone());
@@ -51,7 +51,7 @@ pub(crate) fn read(path: &Path, file: impl Read, bytes_max: u64) -> Result<Vec<u
     genesis.ok_or_else(|| GenesisError::ArchiveEmpty { path: path.to_owned() })
 }
 
-/// An archive with genesis.bin alone: equal bytes for equal genesis, no time and no owner in it.
+/// Writes an archive with only genesis.bin. It has no timestamp or owner, so it is reproducible.
 pub(crate) fn write(file: &mut impl Write, genesis: &[u8]) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_size(genesis.len() as u64);
@@ -87,11 +87,11 @@ fn is_blockstore(folder: &OsStr) -> bool {
     folder == "rocksdb" || folder == "rocksdb_fifo"
 }
 
-/// By default agave unpacks at most 10 MiB.
+/// The limit on decompression. For comparison, agave unpacks at most 10 MiB by default.
 const EXPANSION: Expansion = Expansion { free_bytes: 64 << 20, ratio: 1_000 };
-/// hardened_unpack.rs: MAX_GENESIS_ARCHIVE_UNPACKED_COUNT.
+/// The most members that an archive may have (hardened_unpack.rs: `MAX_GENESIS_ARCHIVE_UNPACKED_COUNT`).
 const ENTRIES_MAX: usize = 100;
-/// Headers, names and padding of that many entries.
+/// The allowance for the tar headers, names and padding of `ENTRIES_MAX` members.
 const OVERHEAD_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

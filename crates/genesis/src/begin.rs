@@ -1,7 +1,7 @@
-//! The word that a cluster begins: a file that whoever makes a genesis leaves beside it, and that stays until its first voter speaks.
+//! The marker file of a new cluster. It is written with the genesis, and removed before the first vote.
 //!
-//! A voter that comes back to an empty disk looks like one that has never voted. So that nothing is known is no sign of a beginning, and neither is the
-//! genesis itself, which everybody has.
+//! A validator that lost its disk looks like one that has never voted, and every node has the genesis. Only this marker
+//! therefore shows that an empty vote history is correct.
 
 use {
     crate::error::GenesisError,
@@ -12,32 +12,31 @@ use {
     },
 };
 
-/// In the ledger folder.
 const FILE: &str = "cluster-begins-here";
 
-/// Who starts on this ledger folder begins the cluster.
+/// Writes the marker that lets the validator on this ledger folder start a new cluster.
 pub fn say_begins(ledger: &Path) -> Result<(), GenesisError> {
     let path = ledger.join(FILE);
     let text = "The validator that starts on this folder begins the cluster. Its first vote takes this file away.\n";
     fs::write(&path, text).map_err(|source| GenesisError::Write { path, source })
 }
 
-/// Whether that was said, and nobody has voted on this folder since.
+/// The marker file of a new cluster, which exists only until the first vote from its ledger folder.
 #[derive(Default, Debug)]
 pub struct Beginning(Option<PathBuf>);
 
 impl Beginning {
-    /// Takes nothing away.
+    /// Checks for the marker file without removing it.
     pub fn read(ledger: &Path) -> Self {
         Self(Some(ledger.join(FILE)).filter(|path| path.exists()))
     }
 
-    /// This start begins the cluster.
+    /// Returns whether the marker exists, so that this run starts a new cluster.
     pub fn is_said(&self) -> bool {
         self.0.is_some()
     }
 
-    /// It will not be said again, whatever happens after this. To be called before anything that binds this voter leaves the machine.
+    /// Removes the marker durably. Call this before a vote or anything else that binds the validator is sent.
     pub fn end(&mut self) -> Result<(), GenesisError> {
         let Some(path) = &self.0 else { return Ok(()) };
         let folder = path.parent().unwrap_or(path);

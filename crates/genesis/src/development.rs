@@ -1,4 +1,4 @@
-//! Makes the genesis of a development cluster, with the content solana-genesis gives one.
+//! Builds the genesis of a development cluster, with the same content as solana-genesis.
 
 mod alpenglow;
 
@@ -37,21 +37,21 @@ use {
     tandem_types::{Epoch, Keypair, Pubkey, UnixTimestamp},
 };
 
-/// A validator that is there from the start.
+/// A bootstrap validator, whose accounts are in the genesis.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ValidatorSpec {
     pub identity: Pubkey,
     pub vote: Pubkey,
     pub stake: Pubkey,
-    /// Of the identity.
+    /// The balance of the identity account.
     pub lamports: u64,
-    /// Of the stake account, its rent included.
+    /// The balance of the stake account, including its rent-exempt reserve.
     pub stake_lamports: u64,
-    /// From `bls_pubkey`; `None` is 48 zero bytes as solana-genesis writes without one, which admits the validator too.
+    /// The key from `bls_pubkey`. `None` writes 48 zeros, as solana-genesis does, which still passes admission.
     pub bls: Option<[u8; 48]>,
 }
 
-/// What the cluster shall be like. `new` gives what `solana-genesis --cluster-type development` gives by default.
+/// The settings of a development genesis. `new` has the defaults of `solana-genesis --cluster-type development`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct DevelopmentGenesis {
     pub creation_time: UnixTimestamp,
@@ -61,21 +61,20 @@ pub struct DevelopmentGenesis {
     pub slots_per_epoch: u64,
     pub ticks_per_slot: u64,
     pub slot_duration: Duration,
-    /// `None`: no hash count, ticks are paced by the clock alone.
+    /// The PoH hashes per tick. With `None`, only the clock paces the ticks.
     pub hashes_per_tick: Option<u64>,
-    /// Whether the cluster votes by Alpenglow, and not by Tower BFT. Its validators need BLS keys, and there is no hash count.
+    /// Whether the cluster runs Alpenglow. Its validators then need BLS keys, and `hashes_per_tick` is ignored.
     pub alpenglow: bool,
     /// The release whose feature gates are active from slot 0. Every validator of the cluster must know them all.
     pub release: AgaveRelease,
     /// The gates that stay inactive. Each may be named by its id in either release.
     pub deactivated_features: Vec<Pubkey>,
-    /// See `standard_programs`.
+    /// The programs that are deployed in the genesis, such as `standard_programs`.
     pub programs: Vec<Program>,
     pub rent: Rent,
     pub vote_commission_percent: u8,
 }
 
-/// The feature of that name.
 pub const ALPENGLOW: Pubkey = alpenglow_feature::ID;
 
 #[derive(Debug, thiserror::Error)]
@@ -106,14 +105,13 @@ pub enum DevelopmentError {
 #[error("deriving a BLS key from the identity")]
 pub struct BlsKeyError(#[from] solana_bls_signatures::BlsError);
 
-/// The BLS key that belongs to an identity: the CLI derives the same one for `create-vote-account`
-/// (solana-cli vote.rs: process_create_vote_account).
+/// Derives an identity's BLS key as `create-vote-account` does (solana-cli vote.rs: `process_create_vote_account`).
 pub fn bls_pubkey(identity: &Keypair) -> Result<[u8; 48], BlsKeyError> {
     Ok(BlsKeypair::derive_from_signer(identity, BLS_KEY_SEED)?.public.to_bytes_compressed())
 }
 
-/// Deactivate these for a cluster whose slots stay as long as the genesis says, and into which programs built for SBPF
-/// before version 3 can be deployed: what one wants on a desk.
+/// Returns the gates to deactivate for local development, so that slots keep the duration from the genesis and programs
+/// built for SBPF before version 3 can be deployed.
 pub fn features_for_steady_slots() -> Vec<Pubkey> {
     vec![
         reduce_slot_time_to_350ms::id(),
@@ -124,7 +122,7 @@ pub fn features_for_steady_slots() -> Vec<Pubkey> {
     ]
 }
 
-/// The execution engine goes by these whether they are active or not; agave before 4.5 asks.
+/// The gates whose rules the execution engine applies even if they are inactive. agave before 4.5 checks them.
 pub const FEATURES_ALWAYS_OBEYED: [Pubkey; 4] = [
     curve25519_syscall_enabled::ID,
     enable_bls12_381_syscall::ID,
@@ -133,7 +131,7 @@ pub const FEATURES_ALWAYS_OBEYED: [Pubkey; 4] = [
 ];
 
 impl DevelopmentGenesis {
-    /// 400 ms slots of 64 ticks without hash count, 8,192 slots an epoch, all features but Alpenglow, no programs.
+    /// Returns the defaults: 400 ms slots, 64 ticks, 8,192 slots per epoch, all features but Alpenglow, no programs.
     pub fn new(
         creation_time: UnixTimestamp,
         faucet: Pubkey,
@@ -158,10 +156,11 @@ impl DevelopmentGenesis {
         }
     }
 
+    /// Validates the settings and builds the genesis.
     pub fn build(&self) -> Result<Genesis, DevelopmentError> {
         self.check()?;
         let mut accounts = BTreeMap::new();
-        // In solana-genesis' order: what comes later replaces what has the same key.
+        // The order is that of solana-genesis, because a later account replaces an earlier one with the same key.
         accounts.insert(self.faucet, system_account(self.faucet_lamports));
         accounts.insert(stake_config_id(), self.stake_config_account());
         accounts.insert(sysvar::epoch_rewards::id(), self.epoch_rewards_account());
@@ -252,11 +251,11 @@ impl DevelopmentGenesis {
 
     fn feature_account(&self) -> Account {
         let data = bytes_of(&Feature { activated_at: Some(0) });
-        // The largest form of the data is reserved, which `Some` happens to be.
+        // A feature account has the size of its largest state, which is `Some`.
         self.rent_exempt(data, feature::id())
     }
 
-    /// A relic that some programs still read: warm-up rate and slash penalty, behind an empty list of config keys.
+    /// Returns the deprecated stake config, which some programs still read. An empty list of config keys precedes it.
     #[allow(deprecated)]
     fn stake_config_account(&self) -> Account {
         let mut data = vec![0];
@@ -287,7 +286,7 @@ impl DevelopmentGenesis {
         Account { lamports: rent.lamports.saturating_add(ADMISSION_TICKETS_LAMPORTS), ..rent }
     }
 
-    /// Delegated from the epoch that stands for "at the beginning": effective at once.
+    /// Returns a bootstrap stake account. Its activation epoch is `Epoch::MAX`, which makes it effective at once.
     fn stake_account(&self, spec: &ValidatorSpec) -> Account {
         let rent_min = self.rent.minimum_balance(StakeStateV2::size_of());
         #[allow(deprecated)]
@@ -319,9 +318,9 @@ fn stake_config_id() -> Pubkey {
     solana_stake_interface::config::id()
 }
 
-/// agave-votor-messages consensus_message.rs: BLS_KEYPAIR_DERIVE_SEED.
+/// The seed for deriving a BLS key (agave-votor-messages consensus_message.rs: `BLS_KEYPAIR_DERIVE_SEED`).
 const BLS_KEY_SEED: &[u8] = b"alpenglow";
-/// solana-genesis main.rs: DEFAULT_VAT_MINIMUM_LAMPORTS, a hundred epochs of admission tickets at 1.6 SOL.
+/// The funds for 100 admission tickets of 1.6 SOL (solana-genesis main.rs: `DEFAULT_VAT_MINIMUM_LAMPORTS`).
 const ADMISSION_TICKETS_LAMPORTS: u64 = 100 * 1_600_000_000;
 
 #[cfg(test)]

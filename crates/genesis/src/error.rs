@@ -1,4 +1,4 @@
-//! What can be wrong with a genesis, for the operator: which file, why, and what to do.
+//! The errors of reading and writing a genesis, with advice for the operator.
 
 use std::{io, path::PathBuf};
 

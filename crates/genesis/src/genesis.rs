@@ -1,4 +1,4 @@
-//! A genesis as read from a file or made here, with its name: the hash.
+//! Reads, validates and writes a genesis, and computes its hash.
 
 use {
     crate::{archive, error::GenesisError, slot_zero::SlotZero},
@@ -19,7 +19,7 @@ use {
 pub struct Genesis {
     pub config: GenesisConfig,
     pub hash: Hash,
-    /// Of a cluster that had no hard fork yet.
+    /// The cluster's shred version before any hard fork.
     pub shred_version: u16,
     /// The operator's settings for the banks of this cluster. They are no part of the genesis file.
     pub features: tandem_types::FeatureSettings,
@@ -31,22 +31,22 @@ impl Genesis {
         self.config.accounts.contains_key(&agave_feature_set::alpenglow::id())
     }
 
-    /// Names `config`. Refuses what no bank could be made of.
+    /// Computes the genesis hash and shred version of `config`. Fails if no bank could be created from it.
     pub fn new(mut config: GenesisConfig) -> Result<Self, GenesisError> {
         check_usable(&config)?;
-        // This field is in no file, so every node that reads one starts with zero; bank 0 depends on it.
+        // This field is not serialized, so every node that reads the file starts with zero. Bank 0 depends on it.
         config.fee_rate_governor.lamports_per_signature = 0;
         let hash = Hash::new_from_array(Sha256::digest(encode(&config)?).into());
         Ok(Self { config, hash, shred_version: shred_version(&hash, &[]), features: Default::default() })
     }
 
-    /// Content of a genesis.bin. As agave does, the hash is that of the configuration: bytes after it do not count.
+    /// Parses a genesis.bin. As in agave, the hash covers the re-encoded configuration, and not trailing bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, GenesisError> {
         Self::new(bincode::deserialize(bytes).map_err(GenesisError::Decode)?)
     }
 
-    /// From a genesis.bin, a genesis.tar.bz2, or a folder that has one of them (the former is preferred, as it is what the
-    /// node itself unpacked or was given).
+    /// Loads a genesis.bin, a genesis.tar.bz2 or a folder with either. In a folder it prefers genesis.bin, which the
+    /// node itself unpacked or was given.
     pub fn load(path: &Path) -> Result<Self, GenesisError> {
         if path.is_dir() {
             let candidates = [path.join(GENESIS_FILE), path.join(ARCHIVE_FILE)];
@@ -69,12 +69,12 @@ impl Genesis {
         Self::from_bytes(&bytes).map_err(unusable)
     }
 
-    /// Content of genesis.bin.
+    /// Returns the bytes of genesis.bin.
     pub fn encode(&self) -> Result<Vec<u8>, GenesisError> {
         encode(&self.config)
     }
 
-    /// Writes genesis.bin and genesis.tar.bz2 (what nodes download) into `ledger`, which is made if need be.
+    /// Writes genesis.bin, and genesis.tar.bz2 for peers to download, into `ledger`. It creates a missing folder.
     pub fn write(&self, ledger: &Path) -> Result<(), GenesisError> {
         let bytes = self.encode()?;
         let path = ledger.join(GENESIS_FILE);
@@ -85,17 +85,18 @@ impl Genesis {
         replace(&path, |file| archive::write(file, &bytes)).map_err(|source| GenesisError::Write { path, source })
     }
 
-    /// The first slot's entries, shreds and block id. Hashes `ticks_per_slot * hashes_per_tick` times: call it once.
+    /// Builds slot 0's entries, shreds and block id. This takes a whole slot of PoH hashes, so call it once.
     pub fn slot_zero(&self) -> SlotZero {
         SlotZero::new(self)
     }
 
+    /// Returns the cluster's epoch schedule.
     pub fn epoch_schedule(&self) -> &EpochSchedule {
         &self.config.epoch_schedule
     }
 }
 
-/// The accounts of a genesis would fill screens.
+/// Prints only the number of accounts, because a genesis has too many to list.
 impl fmt::Debug for Genesis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Genesis {{ hash: {}, accounts: {} }}", self.hash, self.config.accounts.len())
@@ -112,7 +113,7 @@ fn encode(config: &GenesisConfig) -> Result<Vec<u8>, GenesisError> {
     bincode::serialize(config).map_err(GenesisError::Decode)
 }
 
-/// What would otherwise be a panic, a division by zero or an endless slot later.
+/// Rejects a configuration that would later cause a panic, a division by zero or an endless slot.
 fn check_usable(config: &GenesisConfig) -> Result<(), GenesisError> {
     let GenesisConfig { ticks_per_slot, epoch_schedule, poh_config, .. } = config;
     let refuse = |reason| Err(GenesisError::Unusable(reason));
@@ -142,7 +143,7 @@ fn check_usable(config: &GenesisConfig) -> Result<(), GenesisError> {
     Ok(())
 }
 
-/// A crash leaves the old file or the new one, never half of one.
+/// Replaces a file atomically, so that a crash leaves either the old or the new content.
 fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let unfinished = path.with_extension("unfinished");
     let mut file = File::create(&unfinished)?;
@@ -153,11 +154,11 @@ fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::
 
 pub const GENESIS_FILE: &str = "genesis.bin";
 pub const ARCHIVE_FILE: &str = "genesis.tar.bz2";
-/// A generous bound on what a download can make us unpack; the largest real one has some megabytes.
+/// The largest genesis that is read or unpacked. Real ones have a few megabytes at most.
 pub const GENESIS_BYTES_MAX: u64 = 1 << 30;
 const ARCHIVE_MAGIC: &[u8; 3] = b"BZh";
 const TICKS_PER_SLOT_MAX: u64 = 1 << 16;
-/// solana-epoch-schedule: MINIMUM_SLOTS_PER_EPOCH.
+/// The shortest allowed epoch (solana-epoch-schedule: `MINIMUM_SLOTS_PER_EPOCH`).
 const SLOTS_PER_EPOCH_MIN: u64 = 32;
 const SLOTS_PER_EPOCH_MAX: u64 = 100_000_000;
 const LEADER_SCHEDULE_EPOCHS_MAX: u64 = 4;

@@ -1,8 +1,8 @@
-//! The beginning of a cluster: its configuration, its accounts, its first slot.
-//! Owns: reading and writing genesis.bin and genesis.tar.bz2, the content of slot 0, making a development genesis.
-//! Never knows: banks, ledgers, networks.   In: files, or a description of a cluster.  Out: `Genesis`, `SlotZero`.
-//! Read first: `genesis.rs`, then `development.rs`.
-//! Must match: solana-genesis 4.4.0 (main.rs), solana-ledger blockstore.rs:create_new_ledger; tests/peer.rs compares.
+//! Reads and writes genesis.bin and genesis.tar.bz2, builds slot 0, and creates the genesis of a development cluster. A
+//! configuration is validated before it becomes a `Genesis`.
+//!
+//! Read `genesis.rs` first, then `development.rs`. Results must match solana-genesis 4.4.0 (main.rs) and
+//! solana-ledger's `create_new_ledger`; `tests/peer.rs` compares them.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod archive;

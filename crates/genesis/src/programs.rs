@@ -1,4 +1,4 @@
-//! Programs that a development cluster has from the start: since agave 4 staking, lookup tables and config are programs too.
+//! The programs in a development genesis. Since agave 4, stake, lookup tables and config are BPF programs too.
 
 use {
     solana_account::{Account, ReadableAccount},
@@ -16,8 +16,8 @@ pub struct Program {
     pub accounts: Vec<(Pubkey, Account)>,
 }
 
-/// The set that the test genesis of agave peers has: stake, config, address lookup table, token, token-2022, associated
-/// token account, memo. The all-zero upgrade authority is what solana-genesis makes of "none".
+/// Returns the programs of agave's test genesis: stake, config, address lookup table, token, token-2022, associated
+/// token account and memo. Their upgrade authority is all zeros, which solana-genesis writes for "none".
 pub fn standard_programs(rent: &Rent) -> Vec<Program> {
     let mut accounts: BTreeMap<Pubkey, Account> = core_bpf_programs(rent, |_| true)
         .into_iter()

@@ -1,4 +1,4 @@
-//! Slot 0: nobody leads it. Every node makes it from the genesis alone (protocol.md 0.3).
+//! Builds slot 0, which no leader produces. Every node derives it from the genesis, and ignores peers' shreds of it.
 
 use {
     crate::genesis::Genesis,
@@ -8,14 +8,14 @@ use {
     tandem_types::{BlockId, Hash, Keypair, Signer},
 };
 
-/// What slot 0 consists of.
+/// The entries, shreds and block id of slot 0.
 #[derive(Clone, Debug)]
 pub struct SlotZero {
-    /// One tick entry per tick.
+    /// The slot's entries, which are all ticks.
     pub entries: Vec<Entry>,
-    /// Where slot 1's hash chain starts.
+    /// The last tick's hash, from which slot 1's PoH chain starts.
     pub last_blockhash: Hash,
-    /// Which slot 1's first shreds must name as what they are chained to.
+    /// The Merkle root to which slot 1's first FEC set must be chained.
     pub block_id: BlockId,
     pub data_shreds: Vec<Shred>,
     pub code_shreds: Vec<Shred>,
@@ -27,12 +27,12 @@ impl SlotZero {
         let hashes_per_tick = config.poh_config.hashes_per_tick.unwrap_or(0);
         let entries = create_ticks(config.ticks_per_slot, hashes_per_tick, genesis.hash);
         let last_blockhash = entries.last().map_or(genesis.hash, |tick| tick.hash);
-        // Quirk of create_new_ledger (blockstore.rs): the version is made of the last tick's hash, not of the genesis hash,
-        // and slot 0 is chained to the genesis hash.
+        // As in agave's `create_new_ledger`, the shred version derives from the last tick's hash instead of the genesis
+        // hash, and slot 0 is chained to the genesis hash.
         let version = shred_version(&last_blockhash, &[]);
         let shredder = Shredder::new(0, 0, version, 0).expect("invariant: slot 0 is its own parent");
-        // Agave signs with a key it throws away; no node checks that signature, and it is no part of the block id. A key of
-        // the genesis hash makes slot 0 the same on every node of ours.
+        // agave signs with a throwaway key, as no node checks the signature and the block id omits it. A key derived
+        // from the genesis hash makes slot 0 identical on all Tandem nodes.
         let key = Keypair::new_from_array(genesis.hash.to_bytes());
         let sign = |root: &Hash| Ok::<_, Infallible>(key.sign_message(root.as_ref()));
         let Shredded { data, code, next } = shredder

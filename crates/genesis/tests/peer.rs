@@ -9,13 +9,12 @@ use {
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
-/// The cluster that both programs are asked for.
 struct Case {
     validators: u8,
     slots_per_epoch: u64,
     hashes_per_tick: Option<u64>,
     all_features: bool,
-    /// Stake of all but the first.
+    /// The stake of each validator except the first.
     stake_lamports: Option<u64>,
     alpenglow: bool,
 }
@@ -162,7 +161,7 @@ fn agave(program: &str) -> Command {
 const FAUCET_LAMPORTS: u64 = 500_000_000_000_000_000;
 const PROGRAM_DATA_HEADER_BYTES: usize = 45;
 
-/// The genesis our tests compare must be the one agave would pace its slots by.
+/// The default tick duration of our genesis must equal agave's, which is 6.25 ms.
 #[test]
 fn tick_duration_is_the_default() {
     let genesis = DevelopmentGenesis::new(0, Pubkey::default(), 1, Vec::new());

@@ -1,9 +1,9 @@
-//! The accounts that one slot wrote, one record behind the other (solana-accounts-db-4.4.0/src/append_vec.rs, meta.rs).
+//! Reads and writes a snapshot's account files (solana-accounts-db-4.4.0/src/append_vec.rs, meta.rs). Each record is:
 //!
 //! ```text
-//! write version u64 | data bytes u64 | key 32 | lamports u64 | rent epoch u64 | owner 32 | executable u8 | 7 pad | hash 32 | data | pad to 8
+//! unused write version u64 | data bytes u64 | key 32 | lamports u64 | rent epoch u64 | owner 32 | executable u8
+//! 7 pad | unused hash 32 | data | pad to 8
 //! ```
-//! The write version and the hash are remains of older versions and mean nothing.
 
 use {
     crate::decode::DATA_BYTES_MAX, solana_account::ReadableAccount, std::io, tandem_accounts::AccountRef,
@@ -55,7 +55,6 @@ pub(crate) fn for_each(mut records: &[u8], visit: &mut dyn FnMut(&Pubkey, &Accou
     }
 }
 
-/// Adds a record, padded.
 pub(crate) fn append(file: &mut Vec<u8>, key: &Pubkey, account: &impl ReadableAccount) {
     let data = account.data();
     let begin = file.len();

@@ -1,4 +1,4 @@
-//! An archive's members, one after the other, without unpacking anything to disk.
+//! Streams the members of a snapshot archive without unpacking them to disk. The manifest must precede the accounts.
 
 use {
     crate::{ArchiveName, Compression, Member, SnapshotError},
@@ -13,7 +13,7 @@ use {
     tar::EntryType,
 };
 
-/// What a member is, by its name (agave-snapshots-4.4.0/src/hardened_unpack.rs: is_valid_snapshot_archive_entry).
+/// The kind of an archive member, by its path (hardened_unpack.rs: `is_valid_snapshot_archive_entry`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
     Version,
@@ -36,7 +36,7 @@ impl Content {
     }
 }
 
-/// Hands over each member with its bytes, in the archive's order. `bytes_read` follows how much of the file is behind us.
+/// Visits each member with its size and content, in archive order. `bytes_read` counts the compressed bytes read.
 pub(crate) fn for_each_member(
     path: &Path,
     file: Box<dyn Read>,
@@ -75,7 +75,7 @@ pub(crate) fn for_each_member(
         visit(content, bytes, &mut BufReader::with_capacity(BUFFER_BYTES, entry))
             .map_err(|(member, source)| damaged(member, source))?;
     }
-    // The archive's own checksum stands behind its last member: reading to the end is what compares it.
+    // The compression checksum follows the last member, so only reading to the end verifies it.
     io::copy(&mut archive.into_inner().into_inner().take(TRAILER_BYTES_MAX), &mut io::sink()).map_err(list)?;
     Ok(())
 }
@@ -89,7 +89,7 @@ fn decompress(
     Ok(match compression {
         Compression::Zstd => {
             let mut decoder = zstd::Decoder::new(file).map_err(failed)?;
-            // Archives are written with a long window only by hand; the default bound keeps a hostile one from asking for gigabytes.
+            // No validator writes a longer window, and this limit keeps a hostile archive from claiming gigabytes.
             decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(failed)?;
             Box::new(decoder)
         }
@@ -132,11 +132,11 @@ fn number(text: &str) -> Option<u64> {
 const EXPANSION: Expansion = Expansion { free_bytes: 16 << 20, ratio: 250 };
 const NAME_BYTES_SHOWN: usize = 200;
 const BUFFER_BYTES: usize = 1 << 17;
-/// zstd's own bound for decoders: 128 MiB.
+/// The base-2 logarithm of the largest zstd window. This is zstd's default limit of 128 MiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-/// A tar ends with zeros up to a full block of 10 KiB.
+/// The most bytes that are read after the last member. A normal tar file only pads to a multiple of 10 KiB.
 const TRAILER_BYTES_MAX: u64 = 1 << 20;
-/// hardened_unpack.rs: MAX_SNAPSHOT_ARCHIVE_UNPACKED_COUNT, MAX_SNAPSHOT_ARCHIVE_UNPACKED_ACTUAL_SIZE.
+/// The most members of an archive. This and `BYTES_MAX` are agave's `MAX_SNAPSHOT_ARCHIVE_UNPACKED_*` limits.
 const MEMBERS_MAX: usize = 5_000_000;
 const BYTES_MAX: u64 = 4 << 40;
 

@@ -94,7 +94,6 @@ impl Drop for Chunk {
     }
 }
 
-/// Fills `buffer` as far as `file` reaches, and returns how far that is.
 fn read_up_to(file: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {

@@ -13,7 +13,6 @@ use {
     },
 };
 
-/// Reads one value.
 pub(crate) fn decode<T: DeserializeOwned>(file: &mut impl BufRead) -> io::Result<T> {
     let options = bincode::options().with_fixint_encoding().allow_trailing_bytes();
     options.deserialize_from_custom(Stream(file)).map_err(|error| match *error {
@@ -81,5 +80,4 @@ impl<'de, R: Read> BincodeRead<'de> for Stream<R> {
     }
 }
 
-/// No account has more data than this.
 pub(crate) const DATA_BYTES_MAX: usize = 10 * 1024 * 1024;

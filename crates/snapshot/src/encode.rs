@@ -1,4 +1,4 @@
-//! Bincode with fixed-size integers, as agave writes snapshots.
+//! Writes bincode with fixed-size integers, the encoding of agave's snapshots.
 
 use {
     serde::Serialize,

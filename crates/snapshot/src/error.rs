@@ -1,4 +1,4 @@
-//! Why an archive is not used.
+//! The errors of loading a snapshot archive.
 
 use {
     std::{fmt, io, path::PathBuf},
@@ -7,7 +7,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Archives come from other nodes: nothing in them is believed, and every refusal says which file to throw away.
+/// The reason why a snapshot cannot be loaded. Where one archive is at fault, the error names it.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     #[error(
@@ -36,7 +36,7 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// The archive that cannot be used, where it is known which of two it is.
+    /// Returns the unusable archive, if the error shows whether the full or the incremental one is at fault.
     pub fn archive(&self) -> Option<&PathBuf> {
         match self {
             Self::Name(path) | Self::Read { path, .. } | Self::Damaged { path, .. } | Self::Refused { path, .. } => {
@@ -47,7 +47,7 @@ impl SnapshotError {
     }
 }
 
-/// Where in the archive it went wrong.
+/// The part of an archive in which an error occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Member {
     Archive,

@@ -1,8 +1,8 @@
-//! Agave's snapshot archives: the state of the cluster at one slot, in a file that travels.
-//! Owns: archive names, the members of an archive and their bytes, and the checks on them.   Never knows: consensus, ledgers, networks.
-//! In: `tar.zst` and `tar.lz4` files.  Out: a frozen `Bank`; and back.  Invariant: a bank comes out only if its accounts give the bank hash that the archive says.
-//! Read first: `load.rs`, then `manifest.rs`, `account_file.rs`; the way back is `write.rs`.
-//! Must match: agave-snapshots-4.4.0, solana-runtime-4.4.0 serde_snapshot.rs and snapshot_bank_utils.rs, solana-accounts-db-4.4.0 append_vec (protocol.md 9).
+//! Loads agave's snapshot archives (`tar.zst`, `tar.lz4`) into a frozen `Bank`, and writes them. Archives are
+//! untrusted: a load succeeds only if the accounts reproduce the bank hash in the manifest.
+//!
+//! Read `load.rs` first, then `manifest.rs`, `account_file.rs` and `write.rs`. The format must match agave 4.4.0
+//! (agave-snapshots, serde_snapshot.rs, snapshot_bank_utils.rs, append_vec).
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

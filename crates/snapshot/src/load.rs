@@ -1,4 +1,4 @@
-//! From archives to a bank.
+//! Loads a bank from snapshot archives.
 
 use {
     crate::{
@@ -28,25 +28,25 @@ use {
     tandem_types::{BlockId, Pubkey, Slot},
 };
 
-/// A full archive and, if there is one, the increment on top of it.
+/// The paths of a full snapshot archive and of an optional incremental one.
 #[derive(Clone, Debug)]
 pub struct Source {
     pub full: PathBuf,
     pub incremental: Option<PathBuf>,
 }
 
-/// Where loading is; given now and then.
+/// A periodic progress report of a snapshot load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes of the archives read so far, and of both together.
+    /// The compressed bytes read so far, out of `bytes_total` in all archives.
     pub bytes: u64,
     pub bytes_total: u64,
-    /// Accounts found so far; a deletion counts.
+    /// The account records read so far, including deletions.
     pub accounts: u64,
 }
 
 impl Progress {
-    /// For a person: how far it is, how fast, and how long it will take at this rate.
+    /// Formats the percentage read, the rate and the estimated time left for an operator.
     pub fn told(&self, elapsed: Duration) -> String {
         let Self { bytes, bytes_total, accounts } = *self;
         let percent = bytes.saturating_mul(100).checked_div(bytes_total).unwrap_or(100);
@@ -59,14 +59,13 @@ impl Progress {
 pub struct Loaded {
     pub bank: Arc<Bank>,
     pub accounts: u64,
-    /// What the increment says was deleted after the full snapshot, and in which slot: the next increment on it has to say so too.
+    /// The accounts deleted since the full snapshot, with their slots. The next incremental one must list them too.
     pub deletions: Vec<(Pubkey, Slot)>,
-    /// Of the archives.
+    /// The total size of the archive files.
     pub bytes: u64,
 }
 
-/// Reads the archives and makes the bank they describe. Every check that agave makes is made (bank.rs: new_from_snapshot,
-/// verify_snapshot_bank; snapshot_bank_utils.rs): `Bank::restore` says which. `accounts` are empty, and take what is in the archives.
+/// Loads the archives into the empty `accounts`, with all of agave's checks (see `Bank::restore`).
 pub fn load(
     source: &Source,
     genesis: &Genesis,
@@ -77,7 +76,7 @@ pub fn load(
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
-/// As `load`, also where this version cannot follow the cluster: `Bank::beyond_us` of what comes out says so then, and it is only to be read.
+/// Works like `load`, but accepts a chain that this version cannot follow. Such a bank may only be read.
 pub fn load_to_read(
     source: &Source,
     genesis: &Genesis,
@@ -88,7 +87,7 @@ pub fn load_to_read(
     contents.restored(|restored, totals| Bank::restore_to_read(genesis, restored, accounts, totals))
 }
 
-/// As `load`, for archives that hold only some of the accounts, as those cut out of a live cluster's do. `Bank::restore_part` says what that spares them.
+/// Works like `load` for archives with a subset of a cluster's accounts. See `Bank::restore_part` for the checks.
 pub fn load_part(
     source: &Source,
     genesis: &Genesis,
@@ -124,7 +123,6 @@ pub fn load_increment(
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
-/// Holds an archive that is about to be read.
 struct Input<'a> {
     path: &'a Path,
     name: ArchiveName,
@@ -147,7 +145,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Archives that were read to their end; their accounts are where they belong.
+/// The data from archives that were read completely. Their accounts are already in the store.
 struct Contents {
     archive: ArchiveState,
     totals: Totals,
@@ -206,14 +204,12 @@ fn check_pair(full_path: &Path, names: (ArchiveName, Option<ArchiveName>)) -> Re
 
 struct Reading<'a> {
     out: &'a ChunkSender,
-    /// Counts the versions of accounts so far.
     accounts: u64,
     bytes_read: Arc<AtomicU64>,
     bytes_total: u64,
     progress: &'a mut dyn FnMut(Progress),
 }
 
-/// What an archive says besides its accounts.
 struct ArchiveState {
     manifest: Manifest,
     statuses: SnapshotStatuses,
@@ -253,7 +249,7 @@ impl Reading<'_> {
                     let storage = listed
                         .flatten()
                         .ok_or_else(|| (member.clone(), invalid("the fields of the bank do not list the file")))?;
-                    // As agave has it: otherwise nobody could say which version of an account counts.
+                    // Like agave, allow one file per slot. Otherwise an account's newest version would be ambiguous.
                     if files.insert(slot, id).is_some() {
                         return Err((member, invalid("there is another file of that slot")));
                     }
@@ -365,7 +361,7 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
 
-/// snapshot_version.rs.
+/// The snapshot format version (snapshot_version.rs).
 const VERSION: &str = "1.2.0";
 const VERSION_BYTES_MAX: u64 = 8;
 const ONE_AT_LEAST: &str = "invariant: at least one archive is read";

@@ -1,7 +1,7 @@
-//! The fields of the bank, and which account files belong to it (solana-runtime-4.4.0/src/serde_snapshot.rs): three
-//! structures of bincode with fixed-size integers, one behind the other.
+//! Reads a snapshot's manifest: the bank fields, the list of account files and the extra fields, in bincode with
+//! fixed-size integers (solana-runtime-4.4.0/src/serde_snapshot.rs).
 //!
-//! Field names are agave's, so that the two can be held side by side. `unused…` are remains of older versions.
+//! Fields have agave's names, for easy comparison. Those called `unused…` are left over from older versions.
 
 use {
     crate::decode::{at_most, decode},
@@ -22,8 +22,8 @@ use {
 
 pub(crate) struct Manifest {
     pub(crate) bank: BankFields,
-    /// Empty in archives of agave 4.4.0, which leaves the list out (solana-runtime-4.4.0/src/serde_snapshot.rs): then each file
-    /// counts in full, and whether one is missing shows in the lattice hash.
+    /// The account files of each slot. agave 4.4.0 leaves this list empty. Every file is then read in full, and a
+    /// missing one makes the lattice hash differ.
     pub(crate) storages: BTreeMap<Slot, Vec<Storage>>,
     pub(crate) lamports_per_signature: u64,
     pub(crate) epoch_stakes: BTreeMap<Epoch, EpochStakesFields>,
@@ -31,7 +31,7 @@ pub(crate) struct Manifest {
     pub(crate) block_id: Option<Hash>,
 }
 
-/// `DeserializableVersionedBank`.
+/// The bank's fields, in the layout of agave's `DeserializableVersionedBank`.
 #[derive(Deserialize)]
 pub(crate) struct BankFields {
     pub(crate) blockhash_queue: BlockhashQueueFields,
@@ -68,7 +68,7 @@ pub(crate) struct BankFields {
     _is_delta: bool,
 }
 
-/// solana-accounts-db-4.4.0/src/blockhash_queue.rs.
+/// The serialized blockhash queue (solana-accounts-db-4.4.0/src/blockhash_queue.rs).
 #[derive(Deserialize)]
 pub(crate) struct BlockhashQueueFields {
     pub(crate) last_hash_index: u64,
@@ -90,17 +90,17 @@ struct UnusedRentCollector {
     _epoch: Epoch,
     _epoch_schedule: EpochSchedule,
     _slots_per_year: f64,
-    /// Lamports per byte and year, exemption threshold, burn percent.
+    /// The rent's lamports per byte-year, exemption threshold and burn percentage.
     _rent: (u64, f64, u8),
 }
 
-/// solana-runtime-4.4.0/src/stakes/serde_stakes.rs: `DeserializableDelegationStakes`.
+/// The serialized stakes cache (solana-runtime-4.4.0/src/stakes/serde_stakes.rs: `DeserializableDelegationStakes`).
 #[derive(Deserialize)]
 pub(crate) struct StakesFields<T> {
-    /// Stake and account by vote account.
+    /// The delegated stake and the content of each vote account.
     #[serde(deserialize_with = "at_most::<VOTE_ACCOUNTS_MAX, _, _>")]
     pub(crate) vote_accounts: Vec<(Pubkey, (u64, Account))>,
-    /// There are a million of these, and serde reads words much faster than the bytes of a key.
+    /// The delegations by address. There are a million, and serde reads a key much faster as words than as bytes.
     #[serde(deserialize_with = "at_most::<DELEGATIONS_MAX, _, _>", bound = "T: Deserialize<'de>")]
     stake_delegations: Vec<([u64; 4], T)>,
     _unused: u64,
@@ -109,7 +109,6 @@ pub(crate) struct StakesFields<T> {
 }
 
 impl StakesFields<[u64; 8]> {
-    /// Returns each stake account's key with its delegation.
     pub(crate) fn delegations(&self) -> Vec<(Pubkey, Delegation)> {
         let key =
             |words: [u64; 4]| Pubkey::new_from_array(std::array::from_fn(|at| words[at / 8].to_le_bytes()[at % 8]));
@@ -122,8 +121,8 @@ impl StakesFields<[u64; 8]> {
     }
 }
 
-/// solana-runtime-4.4.0/src/epoch_stakes.rs: `DeserializableVersionedEpochStakes`, its only variant. The delegations are of
-/// another type there; both are written as nothing.
+/// The serialized epoch stakes (solana-runtime-4.4.0/src/epoch_stakes.rs: `DeserializableVersionedEpochStakes`).
+/// agave's delegations have another type, which does not matter because the list is written empty.
 #[derive(Deserialize)]
 enum VersionedEpochStakes {
     Current(EpochStakesFields),
@@ -139,7 +138,7 @@ pub(crate) struct EpochStakesFields {
     pub(crate) epoch_authorized_voters: Vec<(Pubkey, Pubkey)>,
 }
 
-/// `AccountsDbFields`.
+/// The list of account files, in the layout of agave's `AccountsDbFields`.
 #[derive(Deserialize)]
 struct AccountsFields {
     #[serde(deserialize_with = "at_most::<SLOTS_MAX, _, _>")]
@@ -154,7 +153,7 @@ struct AccountsFields {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 pub(crate) struct Storage {
     pub(crate) id: u64,
-    /// Bytes of the file that hold records.
+    /// The length of the part of the account file that holds records.
     pub(crate) bytes: u64,
 }
 
@@ -178,7 +177,7 @@ struct UnusedIncrementalPersistence {
 struct EpochStakesList(#[serde(deserialize_with = "at_most::<EPOCHS_MAX, _, _>")] Vec<(Epoch, VersionedEpochStakes)>);
 
 impl Manifest {
-    /// What counts of the file `accounts/SLOT.ID` of so many bytes; `None` if it does not belong to the bank.
+    /// Returns the used length of the file `accounts/SLOT.ID` of size `bytes`, or `None` if the manifest excludes it.
     pub(crate) fn storage(&self, slot: Slot, id: u64, bytes: u64) -> Option<Storage> {
         if self.storages.is_empty() {
             return Some(Storage { id, bytes });
@@ -227,12 +226,12 @@ fn unique<V>(entries: impl IntoIterator<Item = (u64, V)>, otherwise: &str) -> io
     Ok(map)
 }
 
-/// Fields at the end were added by later versions; an older writer's file ends before them.
+/// Decodes a trailing field, or returns its default if the manifest is from an older version and ends before it.
 fn decode_or_default<T: DeserializeOwned + Default>(file: &mut impl BufRead) -> io::Result<T> {
     if file.fill_buf()?.is_empty() { Ok(T::default()) } else { decode(file) }
 }
 
-/// An `Option` that must not be `None`.
+/// Reads the lattice hash, which is serialized as an `Option` but is required.
 fn read_lt_hash(file: &mut impl BufRead) -> io::Result<LtHash> {
     let mut tag = [0];
     file.read_exact(&mut tag)?;
@@ -248,11 +247,11 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
 
-/// A bank keeps 301 blockhashes.
+/// The most blockhashes that a manifest may list. A real bank keeps 301.
 const BLOCKHASHES_MAX: usize = 10_000;
 const VOTE_ACCOUNTS_MAX: usize = 1_000_000;
 const DELEGATIONS_MAX: usize = 50_000_000;
-/// An archive has no more members than this.
+/// The most slots that a manifest may list, which equals the limit on archive members.
 const SLOTS_MAX: usize = 5_000_000;
 /// A bank keeps the stakes of 5 epochs. Loading computes a leader schedule of several megabytes for each.
 const EPOCHS_MAX: usize = 16;

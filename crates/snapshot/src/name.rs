@@ -1,4 +1,4 @@
-//! What a snapshot archive is called: the name says what is in it (agave-snapshots-4.4.0/src/paths.rs).
+//! Parses the file names of snapshot archives, and finds archives in a folder (agave-snapshots-4.4.0/src/paths.rs).
 
 use {
     crate::SnapshotError,
@@ -14,7 +14,7 @@ use {
 pub struct ArchiveName {
     pub kind: Kind,
     pub slot: Slot,
-    /// Checksum of the bank's lattice hash.
+    /// The checksum of the bank's lattice hash.
     pub hash: Hash,
     pub compression: Compression,
 }
@@ -22,7 +22,7 @@ pub struct ArchiveName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Full,
-    /// What changed after the full snapshot of slot `base`.
+    /// An archive of the changes since the full snapshot of slot `base`.
     Incremental {
         base: Slot,
     },
@@ -43,6 +43,7 @@ impl ArchiveName {
         }
     }
 
+    /// Parses the file name of `path`. Fails if it is not that of a snapshot archive.
     pub fn of(path: &Path) -> Result<Self, SnapshotError> {
         path.file_name()
             .and_then(|name| name.to_str())
@@ -88,13 +89,13 @@ impl fmt::Display for ArchiveName {
     }
 }
 
-/// The newest state that the archives in `folder` hold: a full one, and what goes on top of it if there is something. A
-/// full snapshot without an increment wins over an older one whose increment ends at the same slot. Other files are passed over.
+/// Returns the full archive and optional incremental one in `folder` that reach the highest slot. The newer full
+/// archive wins a tie. Other files are ignored.
 pub fn find_newest(folder: &Path) -> Result<Option<(PathBuf, Option<PathBuf>)>, SnapshotError> {
     find_newest_upto(folder, Slot::MAX)
 }
 
-/// As `find_newest`, of the archives up to `slot`.
+/// Works like `find_newest`, but ignores archives after `slot`.
 pub fn find_newest_upto(folder: &Path, slot: Slot) -> Result<Option<(PathBuf, Option<PathBuf>)>, SnapshotError> {
     let mut archives = archives(folder)?;
     archives.retain(|(name, _)| name.slot <= slot);
@@ -112,7 +113,7 @@ pub fn find_newest_upto(folder: &Path, slot: Slot) -> Result<Option<(PathBuf, Op
     Ok(newest.map(|(_, full, increment)| (full.clone(), increment.map(|(_, path)| path.clone()))))
 }
 
-/// Every state that the archives in `folder` hold, the newest first: what to try where the one before cannot be loaded.
+/// Returns every loadable combination of archives in `folder`, newest first, as fallbacks if a load fails.
 pub fn find_states(folder: &Path) -> Result<Vec<(PathBuf, Option<PathBuf>)>, SnapshotError> {
     let archives = archives(folder)?;
     let mut states = Vec::new();
@@ -131,8 +132,8 @@ pub fn find_increment(folder: &Path, root: Slot) -> Result<Option<(ArchiveName, 
     Ok(archives(folder)?.into_iter().filter(|(name, _)| fits(name)).max_by_key(|(name, _)| (name.slot, name.base())))
 }
 
-/// The full snapshot of the latest slot, and its latest increment: what a node offers to others (agave-snapshots-4.4.0/src/paths.rs:
-/// get_highest_full_snapshot_archive_info).
+/// Returns the highest full snapshot and its highest incremental one, which a node offers to its peers
+/// (agave-snapshots-4.4.0/src/paths.rs: `get_highest_full_snapshot_archive_info`).
 pub fn find_highest(folder: &Path) -> Result<Option<(ArchiveName, Option<ArchiveName>)>, SnapshotError> {
     let archives = archives(folder)?;
     let highest =
@@ -187,7 +188,7 @@ const REMOTE: &str = "remote";
 /// Incremental archives are written into this subfolder, if it exists.
 pub(crate) const INCREMENTAL: &str = "incremental";
 
-/// Digits alone: `+5` would parse too, and `05` would be another name for 5.
+/// Parses a slot in canonical form only, so that `+5` and `05` are not other names for slot 5.
 fn parse_slot(text: &str) -> Option<Slot> {
     let slot: Slot = text.parse().ok()?;
     (slot.to_string() == text).then_some(slot)

@@ -1,4 +1,4 @@
-//! Which archives to keep (solana-runtime-4.4.0/src/snapshot_utils.rs: purge_old_snapshot_archives).
+//! Removes old snapshot archives (solana-runtime-4.4.0/src/snapshot_utils.rs: `purge_old_snapshot_archives`).
 
 use {
     crate::{ArchiveName, Kind},
@@ -11,16 +11,16 @@ use {
     tandem_types::Slot,
 };
 
-/// The newest so many are kept.
+/// The numbers of newest full and incremental archives to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     pub full_max: NonZeroUsize,
-    /// On the newest full one. An older full one keeps its newest increment only.
+    /// The incremental archives to keep for the newest full one. Each older full archive keeps only its newest.
     pub incremental_max: NonZeroUsize,
 }
 
 impl Retention {
-    /// Removes the others from `folder` and says which they were. What is later than `newest` is nobody's here, and is left alone.
+    /// Removes the surplus archives from `folder`, and returns their paths. It ignores archives after slot `newest`.
     pub fn apply(self, folder: &Path, newest: Slot) -> io::Result<Vec<PathBuf>> {
         let archives = crate::name::list(folder)?.into_iter();
         let removed = self.surplus(archives.filter(|(name, _)| name.slot <= newest).collect());
@@ -29,7 +29,7 @@ impl Retention {
     }
 
     fn surplus(self, archives: Vec<(ArchiveName, PathBuf)>) -> Vec<PathBuf> {
-        // By base, which for a full one is nothing.
+        // Group the archives by base slot, which is `None` for full ones.
         let mut groups: BTreeMap<Option<Slot>, Vec<(ArchiveName, PathBuf)>> = BTreeMap::new();
         for (name, path) in archives {
             let base = match name.kind {

@@ -1,9 +1,9 @@
-//! Which transactions the last 300 rooted slots processed (solana-runtime-4.4.0/src/serde_snapshot/status_cache.rs).
+//! Reads and writes a snapshot's status cache (solana-runtime-4.4.0/src/serde_snapshot/status_cache.rs).
 //!
 //! ```text
-//! slots u64, each: slot u64 | rooted u8 | blockhashes u64, each: blockhash 32 | where the key slices begin u64 | keys u64, each: slice 20 | result
+//! slots u64, each: slot u64 | rooted u8 | blockhashes u64,
+//!     each: blockhash 32 | offset of the key slices u64 | keys u64, each: slice 20 | result
 //! ```
-//! Results are passed over: that the transaction was processed is all that a block needs to know.
 
 use {
     crate::encode::put,
@@ -48,7 +48,7 @@ pub(crate) fn read(mut file: impl BufRead) -> io::Result<SnapshotStatuses> {
     Ok(statuses)
 }
 
-/// `Result<(), SerdeTransactionError>`: the SDK's type, but for a text that one variant has lost since.
+/// Reads a transaction result in the SDK's format, and skips the string that `BorshIoError` has in snapshots.
 fn read_result(file: &mut impl BufRead) -> io::Result<TransactionResult<()>> {
     use bincode::Options;
     let options = bincode::options().with_limit(RESULT_BYTES_MAX).with_fixint_encoding().allow_trailing_bytes();
@@ -69,7 +69,6 @@ fn has_text(result: &TransactionResult<()>) -> bool {
     matches!(result, Err(TransactionError::InstructionError(_, InstructionError::BorshIoError)))
 }
 
-/// Writes the member.
 pub(crate) fn write(out: &mut impl Write, statuses: &SnapshotStatuses) -> io::Result<()> {
     let by_root = statuses.by_root();
     put(out, &(by_root.len() as u64))?;
@@ -107,15 +106,15 @@ fn invalid(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// status_cache.rs: MAX_ROOT_ENTRIES.
+/// The most roots in a status cache (status_cache.rs: `MAX_ROOT_ENTRIES`).
 const SLOTS_MAX: u64 = 300;
-/// A full block has fewer than 100,000 transactions, each with two keys.
+/// The limit on a slot's key counts. A full block has fewer than 100,000 transactions, each with two keys.
 const KEYS_MAX: u64 = 2_000_000;
 const TEXT_BYTES_MAX: u64 = 1 << 16;
-/// A hash is 32 bytes, a slice of it 20.
+/// The highest offset at which a 20-byte key slice fits in a 32-byte hash.
 const SLICE_BEGIN_MAX: usize = 12;
 
-/// The longest is 13.
+/// The size limit of a serialized transaction result. The longest real one has 13 bytes.
 const RESULT_BYTES_MAX: u64 = 64;
 
 #[cfg(test)]

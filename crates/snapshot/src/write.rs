@@ -1,4 +1,4 @@
-//! From a root to an archive.
+//! Writes a root to a snapshot archive. An lz4 archive is a single frame, because agave reads only the first.
 
 use {
     crate::{
@@ -18,25 +18,24 @@ use {
     tandem_types::{Hash, Pubkey, Slot},
 };
 
-/// What is to be written.
+/// The root and the options of an archive to write.
 pub struct Snapshot {
     pub root: RootView,
-    /// Of an incremental snapshot.
+    /// The base of an incremental snapshot, or `None` for a full one.
     pub base: Option<Base>,
     pub compression: Compression,
 }
 
 pub struct Base {
-    /// Of the full snapshot below.
+    /// The slot of the full snapshot that the incremental one builds on.
     pub slot: Slot,
-    /// Accounts deleted after it; those that came back may be among them.
+    /// The accounts deleted since the full snapshot, some of which may exist again.
     pub deletions: Vec<Pubkey>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     pub path: PathBuf,
-    /// Of the archive.
     pub bytes: u64,
     pub accounts: u64,
 }
@@ -45,7 +44,7 @@ pub struct Written {
 pub enum WriteError {
     #[error("cannot write {}{}", path.display(), disk_remedy(source))]
     Write { path: PathBuf, source: io::Error },
-    /// The node's own accounts: worse than a missing snapshot.
+    /// The node's own accounts store failed, which is more serious than a missing snapshot.
     #[error("the accounts of a snapshot cannot be read")]
     Accounts(#[from] StoreError),
     #[error("the writing of a snapshot was stopped")]
@@ -77,7 +76,7 @@ pub fn write(
         Ok(Written { path: path.clone(), bytes, accounts })
     });
     if written.is_err() {
-        // What is left of it is of no use, and the disk may be full. If this fails too, the next start removes it.
+        // The partial file is useless, and the disk may be full. If removing it fails, the next start retries.
         let _kept = fs::remove_file(&beside);
     }
     written
@@ -95,7 +94,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Removes what earlier writers left half done: ours, and agave's, which calls them the same. Nobody may be writing there.
+/// Removes unfinished archives, including agave's, which have the same prefix. No writer may be active in `folder`.
 pub fn remove_leftovers(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut removed = Vec::new();
     for entry in fs::read_dir(folder)?.chain(fs::read_dir(folder.join(crate::name::INCREMENTAL)).into_iter().flatten())
@@ -125,7 +124,7 @@ fn name(snapshot: &Snapshot) -> ArchiveName {
     ArchiveName { kind, slot: bank.slot(), hash, compression: snapshot.compression }
 }
 
-/// Returns how many accounts there are, deletions included.
+/// Writes and syncs the archive. Returns the number of accounts in it, including deletions.
 fn write_content(
     path: &Path,
     snapshot: Snapshot,
@@ -173,10 +172,10 @@ fn write_bank(out: impl Write, bank: &Bank, statuses: SnapshotStatuses) -> io::R
     out.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
 }
 
-/// agave-snapshots paths.rs: TMP_SNAPSHOT_ARCHIVE_PREFIX.
+/// The name prefix of an unfinished archive (agave-snapshots paths.rs: `TMP_SNAPSHOT_ARCHIVE_PREFIX`).
 const LEFTOVER_PREFIX: &str = "tmp-snapshot-archive-";
-/// snapshot_version.rs.
+/// The snapshot format version (snapshot_version.rs).
 const VERSION: &[u8] = b"1.2.0";
-/// As agave: higher levels cost far more time than they save space.
+/// The compression level, which is agave's too. Higher levels cost much time and save little space.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 const BUFFER_BYTES: usize = 1 << 17;

@@ -1,4 +1,4 @@
-//! The fields of a frozen bank, as `manifest.rs` reads them: same order, agave's names.
+//! Writes a frozen bank's manifest, in the order in which `manifest.rs` reads it.
 
 use {
     crate::encode::put,
@@ -15,32 +15,32 @@ pub(crate) fn write(out: &mut impl Write, bank: &Bank) -> io::Result<()> {
     write_accounts(out, bank.slot())?;
 
     put(out, &bank.fee_rate_governor().lamports_per_signature)?;
-    // Unused: incremental persistence, epoch accounts hash.
+    // The incremental persistence and the epoch accounts hash are unused.
     put(out, &(None::<()>, None::<()>))?;
     let epochs = bank.all_epoch_stakes();
     put(out, &(epochs.len() as u64))?;
     for stakes in epochs {
         write_epoch_stakes(out, &stakes, bank.stakes().history())?;
     }
-    // An `Option`, as the next one.
+    // The lattice hash is serialized as `Some`.
     put(out, &1u8)?;
     out.write_all(&bank.lt_hash().expect("invariant: only a frozen bank is written").to_bytes())?;
     put(out, &bank.block_id().map(|id| id.0))
 }
 
-/// `SerializableVersionedBank`.
+/// Writes the bank's fields in the layout of agave's `SerializableVersionedBank`.
 fn write_bank(out: &mut impl Write, bank: &Bank) -> io::Result<()> {
     write_blockhashes(out, bank)?;
-    // No ancestors.
+    // The list of ancestors is empty.
     put(out, &0u64)?;
     put(out, &(bank.hash(), bank.parent_hash(), bank.parent_slot(), bank.hard_forks()))?;
     put(out, &(bank.transaction_count(), bank.tick_height(), bank.signature_count(), bank.capitalization()))?;
     put(out, &(bank.max_tick_height(), bank.hashes_per_tick(), bank.ticks_per_slot(), bank.ns_per_slot()))?;
     put(out, &(bank.genesis_creation_time(), bank.slot_params().slots_per_year))?;
-    // The bytes of all accounts, which agave counts itself when it loads them.
+    // The accounts data length is left zero, because agave recomputes it during a load.
     put(out, &0u64)?;
     put(out, &(bank.slot(), UNUSED, bank.block_height(), bank.leader().identity))?;
-    // Collector fees, fee calculator; collected rent, rent collector.
+    // The collector fees, fee calculator, collected rent and rent collector are unused.
     put(out, &(UNUSED, UNUSED, bank.fee_rate_governor(), UNUSED))?;
     out.write_all(&[0; UNUSED_RENT_COLLECTOR_BYTES])?;
     put(out, &(bank.epoch_schedule(), bank.inflation()))?;
@@ -53,7 +53,7 @@ fn write_bank(out: &mut impl Write, bank: &Bank) -> io::Result<()> {
     }
     put(out, &(UNUSED, stakes.epoch(), stakes.history()))?;
 
-    // Three empty collections of accounts, and epoch stakes as they were written before 4.2.
+    // Three unused collections of accounts and the epoch stakes in the format before 4.2 are empty.
     put(out, &(0u64, 0u64, 0u64, 0u64))?;
     let is_delta = true;
     put(out, &is_delta)
@@ -63,28 +63,27 @@ fn write_blockhashes(out: &mut impl Write, bank: &Bank) -> io::Result<()> {
     let queue = bank.blockhashes();
     put(out, &(queue.last_index(), Some(queue.last()), queue.iter().len() as u64))?;
     for (hash, index, lamports_per_signature) in queue.iter() {
-        // When the hash was registered, by the writer's own clock: nobody reads it.
+        // No reader uses the time at which a hash was registered.
         let timestamp_ms = 0u64;
         put(out, &(hash, lamports_per_signature, index, timestamp_ms))?;
     }
     put(out, &BLOCKHASH_AGE_MAX)
 }
 
-/// `SerializableAccountsDb`, without a list of files: agave 4.2.2 takes their sizes from the archive, 4.4.0 writes none either.
+/// Writes `SerializableAccountsDb` without a file list, like agave 4.4.0. agave 4.2.2 takes the sizes from the archive.
 fn write_accounts(out: &mut impl Write, slot: Slot) -> io::Result<()> {
     put(out, &(0u64, UNUSED, slot))?;
     out.write_all(&[0; UNUSED_BANK_HASH_INFO_BYTES])?;
-    // Historical roots, without and with hashes.
+    // Both lists of historical roots are empty.
     put(out, &(0u64, 0u64))
 }
 
-/// An epoch, and its `VersionedEpochStakes::Current`.
 fn write_epoch_stakes(out: &mut impl Write, stakes: &EpochStakes, history: &StakeHistory) -> io::Result<()> {
     let current = 0u32;
     put(out, &(stakes.epoch(), current))?;
     write_vote_accounts(out, stakes.vote_accounts())?;
     let delegations = 0u64;
-    // The epoch in which they were taken, and the history then: written and read, and used by nobody.
+    // The format includes the epoch in which the stakes were fixed and a stake history, but no reader uses them.
     put(out, &(delegations, UNUSED, stakes.epoch().saturating_sub(1), history))?;
     put(out, &(stakes.total_stake(), stakes.nodes().len() as u64))?;
     for (node, accounts) in &**stakes.nodes() {
@@ -106,9 +105,9 @@ fn write_vote_account(out: &mut impl Write, key: &Pubkey, stake: u64, account: &
 }
 
 const UNUSED: u64 = 0;
-/// Epoch, epoch schedule, slots per year, rent.
+/// The size of the rent collector's epoch, epoch schedule, slots per year and rent.
 const UNUSED_RENT_COLLECTOR_BYTES: usize = 8 + 33 + 8 + 17;
-/// Two hashes and five counters.
+/// The size of the bank hash info, which has two hashes and five counters.
 const UNUSED_BANK_HASH_INFO_BYTES: usize = 32 + 32 + 5 * 8;
-/// solana_clock::MAX_RECENT_BLOCKHASHES.
+/// The `max_age` of the serialized blockhash queue (`solana_clock::MAX_RECENT_BLOCKHASHES`).
 const BLOCKHASH_AGE_MAX: u64 = 300;

@@ -1,4 +1,4 @@
-//! An archive's members, written one after the other to a stream that nobody can go back in: the size of each is known first.
+//! Writes tar members to a stream that cannot seek, so each member's size must be known in advance.
 
 use {
     std::io::{self, Write},
@@ -18,7 +18,7 @@ impl<W: Write> Members<W> {
         self.head(name, EntryType::Directory, 0o755, 0)
     }
 
-    /// `write` is called twice, first to be counted, and must say the same both times.
+    /// Adds a file. `write` is called twice, first to measure the size, and must write the same bytes both times.
     pub(crate) fn written(&mut self, name: &str, write: impl Fn(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
         let mut counted = Counted { out: io::sink(), bytes: 0 };
         write(&mut counted)?;
@@ -35,12 +35,10 @@ impl<W: Write> Members<W> {
     }
 }
 
-/// Returns the block that stands before a file of `size` bytes.
 pub(crate) fn file_header(name: &str, size: u64) -> io::Result<[u8; BLOCK_BYTES]> {
     header(name, EntryType::Regular, 0o644, size)
 }
 
-/// Returns the zeros that follow a file of `size` bytes.
 pub(crate) fn padding(size: u64) -> &'static [u8] {
     &[0; BLOCK_BYTES][..(size.next_multiple_of(BLOCK_BYTES as u64) - size) as usize]
 }

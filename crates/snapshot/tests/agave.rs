@@ -1,4 +1,4 @@
-//! Archives written by agave 4.4.0 (a development cluster of one validator, 64 slots an epoch; see testdata/README.md).
+//! Loads archives that agave 4.4.0 wrote for one validator with 64 slots per epoch (see testdata/README.md).
 
 #![allow(clippy::unwrap_used)]
 
@@ -29,7 +29,7 @@ fn load_here(source: &Source) -> Result<Loaded, SnapshotError> {
     load(source, &genesis, Accounts::new(), |_| {})
 }
 
-/// What agave logged when it froze the bank.
+/// The values that agave logged when it froze a bank.
 struct Frozen {
     slot: u64,
     hash: &'static str,
@@ -59,7 +59,7 @@ fn an_incremental_snapshot_goes_on_top() {
     assert!(both.bytes > full.bytes);
 }
 
-/// Of a cluster that began under Tower BFT, as the public ones did.
+/// This snapshot is from a cluster that began under Tower BFT, as the public ones did.
 #[test]
 fn a_cluster_that_went_over_to_alpenglow_goes_on_by_it() {
     let folder = testdata().join("migrated");
@@ -71,13 +71,13 @@ fn a_cluster_that_went_over_to_alpenglow_goes_on_by_it() {
     assert_eq!(loaded.bank.alpenglow_certificate().unwrap().slot, 5255);
 }
 
-/// Agave 4.5 reads that list no more, so it may be stale. The accounts have the same in them.
+/// agave 4.5 no longer reads the manifest's delegations, so they may be stale. The stake accounts are used instead.
 #[test]
 fn what_a_snapshot_says_of_stakes_decides_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let full = newest().full;
     let mut tar = zstd::decode_all(fs::File::open(&full).unwrap()).unwrap();
-    // A delegation of the genesis has no first and no last epoch. The list comes before the accounts, whose hash would show a change.
+    // Both epochs of a genesis delegation are `u64::MAX`. The first match is in the manifest, which no hash covers.
     let at = tar.windows(16).position(|bytes| bytes == [0xff; 16]).unwrap();
     tar[at - 8] ^= 1;
     let stale = folder.path().join(full.file_name().unwrap());
@@ -95,8 +95,8 @@ fn progress_ends_at_the_whole() {
     assert!(last.bytes > last.bytes_total / 2, "{last:?}");
 }
 
-/// Every cut is refused. A changed byte is refused, or it is one that no hash covers (a write version, a time in the tar header, a
-/// count of transactions) and the very same bank comes out. Nothing panics.
+/// Every truncated archive is rejected. A changed byte is either rejected, or no hash covers it (a write version, a tar
+/// timestamp, the transaction count) and the same bank results. Nothing panics.
 #[test]
 fn a_damaged_archive_gives_no_other_bank() {
     let folder = tempfile::tempdir().unwrap();
@@ -139,7 +139,7 @@ fn frames_and_compressions_make_no_difference() {
     fs::write(&lz4, encoder.finish().unwrap()).unwrap();
     check(&load_here(&Source { full: lz4.into(), incremental: None }).unwrap(), &FULL);
 
-    // A last frame that is missing is not an end.
+    // An archive that lacks its last frames is rejected.
     let first = zstd::encode_all(&tar[..tar.len() / 3], 1).unwrap();
     fs::write(&several, first).unwrap();
     assert!(load_here(&Source { full: several, incremental: None }).is_err());
@@ -186,6 +186,6 @@ const MIGRATED: Frozen = Frozen {
 };
 const FULL: Frozen =
     Frozen { slot: 200, hash: "9rrC6Nx4w2pBD2zj7XCtPw1tUcXMCs3JbfdbhvyuTwSW", capitalization: 500_010_732_479_561_975 };
-/// In the next epoch.
+/// The bank of the incremental snapshot, which is one epoch after the full one.
 const INCREMENTAL: Frozen =
     Frozen { slot: 300, hash: "HvmKK4W7s2yYynKj2LY8fkJisW5hUJGVZ7QDUBHGTa69", capitalization: 500_010_747_892_346_785 };

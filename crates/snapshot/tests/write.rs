@@ -1,5 +1,5 @@
-//! What this crate writes, it loads: banks that agave 4.4.0 wrote, and a small chain of our own. That agave loads it too is shown with a
-//! real one, by validator/tests/agave/long/snapshots.rs.
+//! Writes and reloads snapshots of banks from agave 4.4.0 and from a small chain of our own.
+//! validator/tests/agave/long/snapshots.rs tests that agave loads them too.
 
 #![allow(clippy::unwrap_used)]
 
@@ -84,7 +84,7 @@ fn an_agave_snapshot_written_again_is_the_same() {
     assert_same(&ours.bank, &agaves.bank);
 }
 
-/// Our increment on agave's full snapshot, and on our own.
+/// Our incremental snapshot loads on top of both agave's full snapshot and our own.
 #[test]
 fn an_agave_increment_written_again_is_the_same() {
     let folder = tempfile::tempdir().unwrap();
@@ -101,7 +101,6 @@ fn an_agave_increment_written_again_is_the_same() {
     }
 }
 
-/// A chain of one validator, whose faucet pays.
 struct Chain {
     genesis: Genesis,
     faucet: Keypair,
@@ -126,7 +125,7 @@ impl Chain {
         Self { genesis, faucet, tip }
     }
 
-    /// A rooted block in which `from` pays.
+    /// Adds and roots a block with one transfer.
     fn block(&mut self, from: &Keypair, to: &Pubkey, lamports: u64) {
         let slot = self.tip.slot() + 1;
         let bank = Bank::child(&self.tip, slot);
@@ -202,7 +201,7 @@ fn a_bank_loaded_from_a_snapshot_pays_the_same_integer_inflation() {
     }
 }
 
-/// Minutes pass while an archive is written, and the chain does not wait.
+/// Writing an archive takes minutes, and later roots must not change its content.
 #[test]
 fn the_root_moves_on_while_it_is_written() {
     let folder = tempfile::tempdir().unwrap();
@@ -227,7 +226,7 @@ fn whoever_asks_for_a_snapshot_may_think_again() {
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
-/// Slot 0 has no leader, and leaves an increment to slot 1 a single slot for accounts and deletions.
+/// Slot 0 has no leader, and an incremental snapshot at slot 1 must fit its accounts and deletions in one slot.
 #[test]
 fn the_first_slots_can_be_written() {
     let folder = tempfile::tempdir().unwrap();
@@ -260,7 +259,7 @@ fn what_a_killed_writer_left_is_removed_and_nothing_else() {
     let written = write_to(folder.path(), &Chain::new().tip, None);
     let half = folder.path().join("tmp-snapshot-archive-7.tar.zst");
     fs::write(&half, b"half").unwrap();
-    // Agave packs a folder.
+    // agave leaves a staging folder behind, and not only a file.
     let agaves = folder.path().join("tmp-snapshot-archive-7-x1y2");
     fs::create_dir_all(agaves.join("snapshots")).unwrap();
     let mut removed = remove_leftovers(folder.path()).unwrap();

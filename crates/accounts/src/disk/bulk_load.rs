@@ -33,7 +33,6 @@ pub(super) struct Increment {
     first_segment: u32,
 }
 
-/// Holds what one worker has written.
 struct Worker {
     totals: TotalsChange,
     /// The new entries of each shard. A deletion is listed twice, so that it is read like a key that occurs twice.
@@ -46,7 +45,6 @@ struct Worker {
     secondary: RunBuilder,
 }
 
-/// Holds one version of a key that has several.
 struct Contender {
     place: Place,
     head: Head,

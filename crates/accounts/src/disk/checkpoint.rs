@@ -33,7 +33,7 @@ use {
     tandem_types::Slot,
 };
 
-/// Holds what a checkpoint says of one segment.
+/// The metadata that an index checkpoint stores for one log segment.
 pub(super) struct SegmentState {
     pub(super) number: u32,
     pub(super) usage: Usage,
@@ -213,7 +213,6 @@ impl Writer {
     }
 }
 
-/// Computes the checksum and the length of what is written to a file.
 struct Summed {
     file: File,
     sum: crc32fast::Hasher,

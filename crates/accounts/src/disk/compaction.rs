@@ -15,7 +15,6 @@ use {
     std::{cmp::Reverse, sync::Arc},
 };
 
-/// Holds a live record that is about to be moved.
 struct LiveRecord {
     head: Head,
     place: Place,
@@ -157,9 +156,9 @@ impl DiskStore {
 /// The log may have an eighth of its live bytes as garbage, or this many segments if that is more.
 const LIVE_BYTES_PER_GARBAGE: u64 = 8;
 const GARBAGE_SEGMENTS: u64 = 2;
-/// Writing a piece of this size takes some milliseconds.
+/// The bytes that compaction moves in one step, which takes a few milliseconds.
 const PIECE_BYTES: u64 = 1 << 20;
 /// A shard is merged when it has one change for so many entries. The changes then take 0.2 bytes an account.
 const ENTRIES_PER_CHANGE: usize = 128;
-/// All shards fill at the same rate, so this limit spreads their merges over time.
+/// The most index shards merged in one pass. All shards fill at the same rate, so this spreads out their merges.
 const MERGES_AT_ONCE: usize = 64;

@@ -1,4 +1,4 @@
-//! What can be wrong with a folder of accounts, and what to do about it.
+//! The errors of the accounts store, with advice for the operator.
 
 use {
     std::{
@@ -48,11 +48,9 @@ pub enum Damage {
     Checksum,
     Kind,
     Short,
-    /// A batch without its end.
     Uncommitted,
-    /// A file of the store is missing.
     Missing,
-    /// Of another version, or no index at all.
+    /// The file is not an accounts index, or has an unsupported format version.
     Form,
 }
 
@@ -69,7 +67,6 @@ impl StoreError {
         Self::Damaged { path: path.to_owned(), at, account: None, damage }
     }
 
-    /// Damage, with whose it is.
     pub(super) fn of_account(self, key: Pubkey) -> Self {
         match self {
             Self::Damaged { path, at, damage, .. } => Self::Damaged { path, at, account: Some(key), damage },
@@ -77,7 +74,7 @@ impl StoreError {
         }
     }
 
-    /// Room may come back, and then the same call succeeds.
+    /// Returns whether the disk is full. The failed call can then be retried once space is free.
     pub fn is_full(&self) -> bool {
         match self {
             Self::Io { source, .. } | Self::Disk(DiskError::Io { source, .. }) => is_disk_full(source),

@@ -68,7 +68,7 @@ impl Folders {
         self.paths.iter().map(PathBuf::as_path)
     }
 
-    /// Lists the other folders in the first one, so that the ledger tools need only be told of that one.
+    /// Lists the other folders in a file in the first one, so that the ledger tools need only that folder's path.
     pub(super) fn write_list(&self) -> Result<(), StoreError> {
         let mut list = Vec::new();
         for folder in &self.paths[1..] {

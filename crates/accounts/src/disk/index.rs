@@ -33,7 +33,7 @@ pub(super) type Seed = [u64; 2];
 struct Shard {
     file: Option<Arc<ShardFile>>,
     added: HashTable<Entry>,
-    /// These places are in the file, but their records were replaced or deleted.
+    /// The locations in `file` whose records have since been replaced or deleted.
     removed: HashSet<Place, RandomState>,
 }
 
@@ -83,7 +83,6 @@ impl Index {
         Hashed::from_bits(hasher.finish())
     }
 
-    /// Returns the places where the key's record may lie.
     pub(super) fn candidates(&self, key: Hashed) -> Result<Candidates, StoreError> {
         let shard = self.read(key.shard);
         let mut found = Candidates::default();
@@ -221,7 +220,7 @@ impl Shard {
     }
 }
 
-/// Lists the places that a key may have. The first one needs no allocation.
+/// The log locations that may hold a key's record. The first one needs no allocation.
 #[derive(Default)]
 pub(super) struct Candidates {
     first: Option<Place>,
@@ -233,7 +232,6 @@ impl Candidates {
         self.first.into_iter().chain(self.others.iter().copied())
     }
 
-    /// Returns the place if there is exactly one.
     pub(super) fn only(&self) -> Option<Place> {
         self.first.filter(|_| self.others.is_empty())
     }
@@ -251,5 +249,5 @@ fn spread(tag: u32) -> u64 {
     u64::from(tag).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-/// With this many shards, readers rarely meet the writer, and a merge at mainnet's size writes 10 MB.
+/// The number of shards. With this many, readers rarely wait for the writer, and a merge on mainnet writes 10 MB.
 pub(super) const SHARDS: usize = 1_024;

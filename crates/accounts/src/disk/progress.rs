@@ -1,4 +1,4 @@
-//! How far a long work on a store is, for whoever waits for it.
+//! Progress reports for long operations on the accounts store.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// For a person: how far, how fast, and how long it will take at this rate.
+    /// Formats the percentage done, the rate and the estimated time left for an operator.
     pub fn told(&self, elapsed: Duration) -> String {
         let Self { doing, done, of, unit } = *self;
         let percent = done.saturating_mul(100).checked_div(of).unwrap_or(100);

@@ -51,7 +51,7 @@ impl DiskStore {
         });
     }
 
-    /// Asks the kernel to read these bytes of a segment in the background, so that the disk works on many reads at once.
+    /// Asks the kernel to read these bytes of a segment in the background, so that many disk reads overlap.
     pub(super) fn prefetch(&self, segment: u32, bytes: Range<u64>) {
         if let Some(segment) = self.segment(Place::new(segment, bytes.start)) {
             segment.prefetch(bytes);
@@ -85,5 +85,5 @@ fn whole_record(bytes: &[u8]) -> Option<(Head, &[u8])> {
 }
 
 const RECORDS_PER_TASK: usize = 1_024;
-/// Copying a page that nobody needs costs less than another system call.
+/// The largest gap between records that share one read. Copying an unneeded page costs less than a system call.
 const GAP_BYTES_MAX: u64 = 4_096;

@@ -1,9 +1,9 @@
-//! What lies in the log, one record behind the other, each beginning at a multiple of 8 (little-endian):
+//! The record format of the accounts log. Integers are little-endian, and the checksum covers the header and data.
 //!
 //! ```text
-//! key 32 | owner 32 | lamports u64 | rent epoch u64 | slot u64 | data bytes (28 bits) and kind (4) u32 | CRC-32 u32 | data | pad to 8
+//! key 32 | owner 32 | lamports u64 | rent epoch u64 | slot u64 | data bytes (28 bits) and kind (4) u32 | CRC-32 u32
+//! data | pad to 8
 //! ```
-//! The checksum covers the record up to itself, and the data.
 
 use {
     super::Damage,
@@ -18,13 +18,11 @@ pub(super) enum Kind {
     Account,
     /// An account that is marked executable.
     Program,
-    /// The account is gone.
     Deletion,
-    /// Not an account: what the owner of the store keeps beside them.
+    /// A named value that is stored beside the accounts, such as the root bank's fields.
     Note,
-    /// A note is gone.
     NoteDeletion,
-    /// Ends a batch: `lamports` is how many records it has, `slot` its slot. A batch without it never happened.
+    /// The end of a batch, with its record count in `lamports`. Recovery discards a batch that lacks this record.
     Commit,
 }
 
@@ -40,7 +38,7 @@ pub(super) struct Head {
     checksum: u32,
 }
 
-/// Says where in the log a record begins.
+/// The position in the log at which a record begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Place {
     pub(super) segment: u32,
@@ -103,8 +101,8 @@ impl Head {
         Self { slot, lamports: records as u64, ..Self::bare(Kind::Commit) }
     }
 
-    /// The first record of a segment: a batch of nothing, with where the segment before it ended. A power cut may have taken the end of that one,
-    /// or all of it.
+    /// Returns the first record of a segment: an empty commit that holds the previous segment's length. It lets
+    /// recovery detect that a power cut truncated or lost that segment.
     pub(super) fn begin(end_before: u64) -> Self {
         Self { rent_epoch: end_before, ..Self::bare(Kind::Commit) }
     }
@@ -135,7 +133,7 @@ impl Head {
         matches!(self.kind, Kind::Note | Kind::NoteDeletion)
     }
 
-    /// Appends the record to a buffer whose length is a multiple of 8; returns the head as it was written.
+    /// Appends the record to a buffer whose length is a multiple of 8. Returns the header with its size and checksum.
     pub(super) fn write(self, data: &[u8], buffer: &mut Vec<u8>) -> Self {
         let begin = buffer.len();
         let data_bytes = u32::try_from(data.len()).expect("invariant: callers keep data below DATA_BYTES_MAX");
@@ -153,7 +151,7 @@ impl Head {
         Self { data_bytes, checksum, ..self }
     }
 
-    /// What it says is good only once `check` has seen the data too.
+    /// Parses a record header. Its fields can be trusted only after `check` has verified the checksum.
     pub(super) fn parse(bytes: &[u8; HEAD_BYTES]) -> Result<Self, Damage> {
         let u64_at = |at: usize| u64::from_le_bytes(field(bytes, at));
         let size = u32::from_le_bytes(field(bytes, 88));

@@ -34,7 +34,7 @@ pub(super) struct Secondary {
     pub(super) wanted: AccountIndex,
     seed: Seed,
     state: RwLock<State>,
-    /// Only one build or merge runs at a time.
+    /// The lock that lets only one build or merge run at a time.
     upkeep: Mutex<()>,
 }
 
@@ -86,8 +86,7 @@ impl Secondary {
         self.read().needs_checkpoint
     }
 
-    /// Returns the hashes of the addresses that may match, or `None` if no index has at most `count_max` entries for
-    /// the selection.
+    /// Returns the hashes of the addresses that may match, or `None` if no index narrows them to `count_max`.
     fn find(&self, selection: &Selection, count_max: usize) -> Option<impl Iterator<Item = Hashed> + use<>> {
         let tags = selection.keys().filter(|key| self.wanted.covers(key)).map(|key| self.tag(&key));
         let mut fewest: Option<(usize, run::Merged)> = None;
@@ -186,7 +185,7 @@ impl DiskStore {
     }
 }
 
-/// Loading this many accounts is always fast enough.
+/// A number of candidate accounts that is always fast enough to load one by one.
 const FEW_ENTRIES: usize = 1_000;
-/// Reading all accounts in order is faster than loading more than one in so many.
+/// A full scan is faster than an index that selects more than one account in this many.
 const ACCOUNTS_PER_CANDIDATE: usize = 20;

@@ -1,4 +1,4 @@
-//! A file of the log: records are only ever added at its end, so whoever knows a record's place can read it without a lock.
+//! One file of the accounts log. It is append-only, so a record at a known location can be read without a lock.
 
 use {
     super::{
@@ -58,7 +58,7 @@ impl Segment {
         Ok(Self { number, path, file, newest_slot: AtomicU64::new(newest) })
     }
 
-    /// The numbers of the segments in a folder, ascending.
+    /// Returns the numbers of the segments in a folder, in ascending order.
     pub(super) fn list(folder: &Path) -> Result<Vec<u32>, StoreError> {
         numbered_files(folder, EXTENSION)
     }
@@ -108,7 +108,7 @@ impl Segment {
         self.newest_slot.load(Relaxed)
     }
 
-    /// Before records of this slot or of earlier ones are added.
+    /// Raises the segment's newest slot to `slot`. Call this before appending records of that slot.
     pub(super) fn reaches(&self, slot: Slot) {
         self.newest_slot.fetch_max(slot, Relaxed);
     }
@@ -123,7 +123,7 @@ impl Segment {
         let _known = self.newest_slot.compare_exchange(Slot::MAX, newest, Relaxed, Relaxed);
     }
 
-    /// The head alone, unchecked: enough to know whose record it is.
+    /// Reads a record's header without verifying the checksum, to learn which account the record belongs to.
     pub(super) fn head(&self, place: Place) -> Result<Head, StoreError> {
         let mut bytes = [0; HEAD_BYTES];
         self.file.read_exact_at(&mut bytes, place.at_bytes()).map_err(StoreError::io("reading", &self.path))?;
@@ -173,8 +173,8 @@ impl Segment {
         Ok(filled)
     }
 
-    /// Gives each record from `from` on to `visit`, up to `until` or the first that is not whole; returns where that was.
-    /// What is not whole is the end of a log that a crash cut off, or damage: the caller knows which.
+    /// Visits the records from offset `from` up to `until` or the first invalid record, and returns where it stopped.
+    /// The caller decides whether an invalid record is damage or a write that a crash interrupted.
     pub(super) fn walk(
         &self,
         from: u64,
@@ -184,7 +184,6 @@ impl Segment {
         self.walk_until_break(from, until, |place, head, data| visit(place, head, data).map(ControlFlow::Continue))
     }
 
-    /// Works like `walk`, and also stops reading when `visit` breaks.
     pub(super) fn walk_until_break(
         &self,
         from: u64,
@@ -228,15 +227,14 @@ impl Segment {
     }
 }
 
-/// How far a walk came.
+/// The offset at which a scan of a segment stopped, and why.
 #[derive(Debug)]
 pub(super) struct Walked {
     pub(super) end: u64,
-    /// Why it did not come to the end.
     pub(super) damage: Option<Damage>,
 }
 
-/// Reads from a place of its own: several walks go through a file at once.
+/// A file reader with its own offset, so that several scans can read one segment at once.
 struct ReadFrom<'a> {
     file: &'a File,
     at: u64,
@@ -262,7 +260,7 @@ pub(super) fn start_writeback(file: &File, range: Range<u64>) {
 }
 
 const EXTENSION: &str = "log";
-/// Only a store of 32 GiB or more has such segments. A smaller one may well stay in the page cache.
+/// The scan size from which pages are not cached. Only stores of 32 GiB or more reach it; smaller ones may fit in RAM.
 const UNCACHED_BYTES_MIN: u64 = 512 << 20;
 const WALK_BUFFER_BYTES: usize = 1 << 20;
 pub(super) const FIRST_READ_BYTES: usize = 512;

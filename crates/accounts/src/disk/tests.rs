@@ -1,4 +1,4 @@
-//! The store against a model: any order of writes, restarts, compactions, and a process that ends in the middle of any write.
+//! Tests the disk store against a model, with random writes, restarts, compactions and crashes during writes.
 
 mod bulk_load;
 mod crashes;
@@ -70,7 +70,7 @@ fn random_batch(rng: &mut StdRng, slot: Slot) -> (Vec<Version>, Vec<Note>) {
     (accounts, vec![("slot".to_owned(), Some(slot.to_le_bytes().to_vec())), ("sometimes".to_owned(), note)])
 }
 
-/// All that a store says.
+/// All accounts and notes that can be read from a store.
 #[derive(Debug, PartialEq)]
 struct Content {
     accounts: BTreeMap<Pubkey, (AccountSharedData, Slot)>,
@@ -150,7 +150,7 @@ fn a_store_is_what_was_committed_through_restarts_and_compactions() {
     }
 }
 
-/// The process, or the power, ends at any byte of the log: what is there then is the state after some batch, and none that was synced is lost.
+/// After a crash at any byte of the log, the store holds the state after some batch, and no synced batch is lost.
 #[test]
 fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
     for seed in 0..8 {
@@ -173,7 +173,7 @@ fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
         }
         for _ in 0..25 {
             let (end, _) = &history[rng.random_range(0..history.len())];
-            // Of several files a power cut may take the end of one and leave the next: also exactly between two batches.
+            // A power cut may truncate one segment and keep the next, even exactly between two batches.
             let at = if rng.random() { end.at } else { rng.random_range(0..=end.at) };
             let cut = LogEnd { segment: end.segment, at };
             let copy = TempDir::new().unwrap();
@@ -206,9 +206,9 @@ fn a_log_cut_off_anywhere_ends_with_a_whole_batch() {
             let before = history.iter().rposition(|(end, _)| *end <= cut).unwrap();
             let found = content(&store);
             let more = history[before..].iter().position(|(_, state)| *state == found).expect("a state that was");
-            // Where a file ends anyway nothing was cut off, and the next one follows.
+            // A cut at the very end of a segment loses nothing, so recovery continues in the next segment.
             assert!(more == 0 || history[before].0 == cut, "seed {seed}, cut at {cut:?}");
-            // It goes on from there.
+            // The recovered store accepts new batches.
             let (accounts, notes) = random_batch(&mut rng, 1_000);
             store.commit(&Batch { slot: 1_000, accounts: &accounts, notes: &notes }).unwrap();
             let written = content(&store);
@@ -228,14 +228,14 @@ fn a_walk_sees_one_moment_while_the_root_moves_on() {
         store.commit(&Batch { slot, accounts: &accounts, notes: &notes }).unwrap();
     }
     let before = content(&store);
-    // An incremental snapshot wants the younger ones only.
+    // An incremental snapshot reads only the accounts written after its base slot.
     for after in [None, Some(60), Some(98), Some(99)] {
         let copy = TempDir::new().unwrap();
         fs::read_dir(folder.path()).unwrap().for_each(|entry| {
             let path = entry.unwrap().path();
             fs::copy(&path, copy.path().join(path.file_name().unwrap())).unwrap();
         });
-        // Just opened, the store does not know which slots lie where; after a walk it does.
+        // A store that was just opened may not know each segment's newest slot. It learns that during a scan.
         let (store, mut slot) = (open(copy.path()), 100);
         for is_known in [false, true] {
             let mut wanted = if is_known { content(&store).accounts } else { before.accounts.clone() };
@@ -281,7 +281,7 @@ fn a_walk_that_waits_remembers_each_account_once() {
     assert_eq!(seen, 7, "it was told to stop");
 }
 
-/// As in a node: roots are written on one thread, and another one compacts and writes checkpoints.
+/// One thread commits roots while another compacts and writes checkpoints, as in a node.
 #[test]
 fn what_is_tended_meanwhile_is_the_same_after_a_restart() {
     for seed in 0..2 {
@@ -330,7 +330,7 @@ fn garbage_is_given_back() {
     assert!(bytes < 450_000, "{bytes} bytes");
 }
 
-/// A snapshot that turns out to be damaged, or a process that ends while it loads one, costs nothing of what was there.
+/// The existing store survives both a damaged snapshot and a crash while a snapshot is loading.
 #[test]
 fn what_is_loaded_beside_a_store_counts_once_it_takes_its_place() {
     let write = |store: &DiskStore, rng: &mut StdRng| {
@@ -350,7 +350,7 @@ fn what_is_loaded_beside_a_store_counts_once_it_takes_its_place() {
         let beside = store.begin_beside(&options()).unwrap();
         write(&beside, &mut rng);
         drop(beside);
-        // Of what was never synced any part may be gone.
+        // Any part of the unsynced data may be lost.
         for number in Segment::list(folder.path()).unwrap().into_iter().filter(|number| !ours.contains(number)) {
             let segment = Segment::open(folder.path(), number, Access::ReadWrite).unwrap();
             match rng.random_range(0..3) {
@@ -370,7 +370,7 @@ fn what_is_loaded_beside_a_store_counts_once_it_takes_its_place() {
         let now = Segment::list(folder.path()).unwrap();
         assert!(now.iter().all(|number| !ours.contains(number)));
         drop(beside);
-        // The process ended before it had removed everything.
+        // Simulate a crash before all old segments were removed.
         fs::write(folder.path().join("00000000.log"), old).unwrap();
         assert_eq!(content(&open(folder.path())), after, "seed {seed}");
         assert_eq!(Segment::list(folder.path()).unwrap(), now);

@@ -23,15 +23,15 @@ use {
 
 pub(super) struct Frozen {
     index: Arc<Index>,
-    /// Each with where it ended.
+    /// The log's segments, each with its length when the view was taken.
     segments: Vec<(Arc<Segment>, u64)>,
     replaced: Arc<Replaced>,
     len: usize,
 }
 
-/// Records that a walk still has to see although the index names others by now.
+/// The records that were replaced after a scan's view was taken, and that the scan must still visit.
 pub(super) struct Replaced {
-    /// What was written from here on is not of that moment.
+    /// The segment and offset at which the log ended when the view was taken. The scan ignores later records.
     end: (u32, u64),
     ahead: Mutex<Ahead>,
 }
@@ -122,7 +122,7 @@ impl Frozen {
         Ok(flow)
     }
 
-    /// Whose record is damaged, if that can still be read and the index agrees.
+    /// Returns the address in a damaged record, if its header is readable and the index confirms it.
     fn account_at(&self, segment: &Segment, at: u64) -> Option<Pubkey> {
         let place = Place::new(segment.number, at);
         let head = segment.head(place).ok()?;

@@ -33,5 +33,5 @@ impl DiskStore {
 
 const NOTE: &str = "read cache";
 const CACHED_BYTES_MIN: u64 = 32 << 20;
-/// Mainnet's blocks touch about 30,000 accounts within 32 slots.
+/// The most addresses saved for warming the read cache. Mainnet touches about 30,000 accounts in 32 slots.
 const KEYS_MAX: usize = 32_768;

@@ -32,13 +32,11 @@ pub(super) struct Written<'a> {
     pub(super) account: Option<&'a AccountSharedData>,
 }
 
-/// Returns the bytes that a batch takes in the log.
 pub(super) fn batch_bytes(batch: &Batch<'_>) -> u64 {
     let bytes = |(_, data, _): Record<'_>| (HEAD_BYTES + data.len()).next_multiple_of(8) as u64;
     records(batch).map(bytes).sum::<u64>() + HEAD_BYTES as u64
 }
 
-/// Holds a record's header and data, and the account if it is one.
 type Record<'a> = (Head, &'a [u8], Option<&'a AccountSharedData>);
 
 fn records<'a>(batch: &Batch<'a>) -> impl Iterator<Item = Record<'a>> + use<'a> {
@@ -80,7 +78,6 @@ impl DiskStore {
         written.into_iter().try_for_each(|record| self.apply(&mut writer, record))
     }
 
-    /// Continues the log in a new segment.
     pub(super) fn begin_segment(&self, writer: &mut Writer) -> Result<(), StoreError> {
         let next = Arc::new(self.folders.create_segment(writer.tail.number + 1)?.begin(writer.end)?);
         self.segments.write().expect(NO_PANIC).insert(next.number, next.clone());
@@ -89,7 +86,7 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Makes the index name a record instead of the one before it.
+    /// Points the index at a newly written record, and counts the record that it replaces as garbage.
     pub(super) fn apply(&self, writer: &mut Writer, written: Written<'_>) -> Result<(), StoreError> {
         let Written { head, place, tags, account } = written;
         let (hashed, old) = (self.index.hashed(&head.key), self.newest(&head)?);

@@ -28,7 +28,7 @@ struct Hashed {
     lamports: u64,
     tail: [u8; 65],
     element: LtHash,
-    /// This is empty for an account that is not large.
+    /// The BLAKE3 chaining value of each 16 KiB piece of a large account. It is empty for other accounts.
     pieces: Vec<ChainingValue>,
 }
 
@@ -98,7 +98,7 @@ impl Hashed {
         hashed(LtHash::from_output(merge_subtrees_root_xof(&merge(left), &merge(right), Mode::Hash)), pieces)
     }
 
-    /// A buffer that has a weak reference never changes, because a write moves its content to a new one first.
+    /// Returns whether the cached hash is of this version. A weakly referenced buffer never changes: a write moves it.
     fn is_of(&self, key: &Pubkey, account: &AccountSharedData) -> bool {
         std::ptr::eq(self.data.as_ptr(), Arc::as_ptr(&account.data_clone()))
             && (self.lamports, self.tail) == (account.lamports(), message_tail(key, account))
@@ -139,13 +139,13 @@ impl Weighter<Pubkey, Arc<Hashed>> for HeldBytes {
     }
 }
 
-/// This has room for all vote accounts, and for the accounts that mainnet writes within some seconds.
+/// The size of the hash cache, which fits all vote accounts and a few seconds of mainnet's writes.
 const BYTES_MAX: u64 = 64 << 20;
 /// A hash takes 2 KB itself, so keeping it for a smaller account costs more than it saves.
 const CACHED_DATA_BYTES_MIN: usize = 2_048;
 const PIECE_BYTES: usize = 16 << 10;
 const LARGE_BYTES_MIN: usize = 2 * PIECE_BYTES;
-/// Comparing 2 MiB takes longer than waking a thread.
+/// The fewest pieces of account data per thread. Comparing these 2 MiB takes longer than waking the thread.
 const PIECES_A_THREAD_MIN: usize = 128;
 
 #[cfg(test)]

@@ -21,16 +21,15 @@ pub struct RunningSum(Mutex<SoFar>);
 
 #[derive(Default)]
 struct SoFar {
-    /// This is `None` before the first write and after the end, because frozen banks are many.
+    /// The sum so far. It is `None` before the first write and after the freeze, to keep frozen banks small.
     sum: Option<Box<LtHash>>,
     deferred: AHashMap<Pubkey, Deferred>,
     /// Lists the deferred accounts that were written since they were last hashed.
     stale: Vec<Pubkey>,
 }
 
-/// Describes an account whose hashing is deferred.
 struct Deferred {
-    /// The sum stands for this version of the account.
+    /// The version of the account that the lattice sum currently includes.
     summed: Option<AccountSharedData>,
     is_stale: bool,
     is_being_hashed: bool,
@@ -132,9 +131,9 @@ fn is_same(before: &AccountSharedData, after: &AccountSharedData) -> bool {
         && before.data() == after.data()
 }
 
-/// Below about a megabyte one core is done before a second one has woken up.
+/// The least work that is hashed in parallel. With less, one core finishes before a second one has woken up.
 const PARALLEL_BYTES_MIN: usize = 1 << 20;
-/// Making 2 KB of hash from anything costs as much as hashing this many bytes, or less.
+/// An upper estimate of the fixed cost of one 2 KiB lattice hash, expressed in bytes of input.
 const ELEMENT_BYTES_ESTIMATE: usize = 4_096;
 /// An idle thread looks at this many marked accounts, so that it holds the lock only briefly.
 const CANDIDATES_MAX: usize = 128;
@@ -155,7 +154,7 @@ mod tests {
         sum
     }
 
-    /// Few keys and few contents, so that accounts are written again, come back to what they were, grow, shrink and go.
+    /// Returns a random write from few keys and values, so that accounts are often restored, resized and deleted.
     fn any_write(rng: &mut StdRng) -> (Pubkey, AccountSharedData) {
         let bytes = [0, 10, 2_048, 40_000][rng.random_range(0..4)];
         let account = AccountSharedData::new(rng.random_range(0..3), bytes, &Pubkey::default());

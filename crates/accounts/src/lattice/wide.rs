@@ -1,7 +1,7 @@
-//! BLAKE3 with 2 KB of output, eight blocks of it at once.
+//! Computes 2 KiB of BLAKE3 output with AVX2, eight output blocks at a time.
 //!
-//! The blocks of a long output are the last compression over and over, with a counter that goes up (section 2.6 of the BLAKE3 paper). The `blake3` crate makes
-//! them one by one unless the processor has AVX-512; without it, nearly half of a start from a snapshot went into that. Everything else is left to the crate.
+//! A long output repeats the last compression with a rising counter (section 2.6 of the BLAKE3 paper). Without AVX-512
+//! the `blake3` crate computes these blocks one by one, which costs nearly half of a snapshot load.
 
 mod batch;
 
@@ -20,7 +20,6 @@ use {
     },
 };
 
-/// Mixes the columns of the state, then its diagonals.
 macro_rules! round {
     ($state:ident, $block:ident, $order:expr) => {
         mix!($state, $block, $order, COLUMNS, 0, 16, 12);
@@ -30,7 +29,7 @@ macro_rules! round {
     };
 }
 
-/// Half of the function G, for four columns or diagonals at the same time: none needs another.
+/// Applies half of BLAKE3's function G to four columns or diagonals, which are independent of each other.
 macro_rules! mix {
     ($state:ident, $block:ident, $order:expr, $words:ident, $first:literal, $turn_d:literal, $turn_b:literal) => {
         let [a, b, c, d] = $words;
@@ -50,7 +49,6 @@ macro_rules! mix {
     };
 }
 
-/// Each word to the right.
 macro_rules! turn {
     ($words:expr, $bits:literal) => {{
         let words = $words;
@@ -82,7 +80,7 @@ fn hash_eight_wide(parts: [&[u8]; 3]) -> LtHash {
         here.copy_from_slice(part);
         free = rest;
     }
-    // The last block is never an empty one, but for the hash of nothing.
+    // The last block is empty only if the whole message is.
     let last = length.saturating_sub(1) / BLOCK_BYTES;
     let blocks = chunk.as_chunks::<BLOCK_BYTES>().0;
     let mut chained = IV.map(|word| same(word));
@@ -116,7 +114,7 @@ fn words(block: &[u8; BLOCK_BYTES]) -> [u32; 16] {
     std::array::from_fn(|at| u32::from_le_bytes(block.as_chunks::<4>().0[at]))
 }
 
-/// Everything the root gives, from its last block.
+/// Computes all 2 KiB of output from the last block of BLAKE3's root node.
 #[target_feature(enable = "avx2")]
 fn output(chained: &[__m256i; 8], block: &[u32; 16], block_bytes: usize, flags: u32) -> LtHash {
     let mut hash = LtHash::identity();
@@ -151,7 +149,7 @@ fn compress(
     state[12] = counters;
     state[14] = block_bytes;
     state[15] = same(flags);
-    // All written out by macros: in loops or calls the state would not stay in registers, which takes three times as long.
+    // Macros unroll the rounds. With loops or calls the state leaves the registers, which is three times slower.
     round!(state, block, &ORDER[0]);
     round!(state, block, &ORDER[1]);
     round!(state, block, &ORDER[2]);
@@ -166,7 +164,7 @@ fn compress(
     state
 }
 
-/// Turns lanes into rows: what comes out at `n` is what was in lane `n` of each.
+/// Transposes an 8 x 8 matrix of words, so that row `n` of the result holds lane `n` of each input.
 #[target_feature(enable = "avx2")]
 #[inline]
 fn transpose(from: [__m256i; 8]) -> [__m256i; 8] {
@@ -197,23 +195,23 @@ fn same(word: u32) -> __m256i {
 #[target_feature(enable = "avx2")]
 #[inline]
 fn store(row: __m256i, counters: &mut [u16; 16]) {
-    // SAFETY: the counters are as many bytes as the row, and this instruction takes them at any address.
+    // SAFETY: `counters` has as many bytes as `row`, and this store needs no alignment.
     unsafe { _mm256_storeu_si256(counters.as_mut_ptr().cast(), row) }
 }
 
 const BLOCK_BYTES: usize = 64;
 
-// Section 2.2 of the paper.
+// These constants are from section 2.2 of the BLAKE3 paper.
 const CHUNK_START: u32 = 1 << 0;
 const CHUNK_END: u32 = 1 << 1;
 const PARENT: u32 = 1 << 2;
 const ROOT: u32 = 1 << 3;
 const IV: [u32; 8] =
     [0x6A09_E667, 0xBB67_AE85, 0x3C6E_F372, 0xA54F_F53A, 0x510E_527F, 0x9B05_688C, 0x1F83_D9AB, 0x5BE0_CD19];
-/// The words a, b, c and d of the four.
+/// The state indexes of the words a, b, c and d for each of BLAKE3's four columns.
 const COLUMNS: [[usize; 4]; 4] = [[0, 1, 2, 3], [4, 5, 6, 7], [8, 9, 10, 11], [12, 13, 14, 15]];
 const DIAGONALS: [[usize; 4]; 4] = [[0, 1, 2, 3], [5, 6, 7, 4], [10, 11, 8, 9], [15, 12, 13, 14]];
-/// In which order each round takes the words of the message in.
+/// The order in which each BLAKE3 round reads the message words.
 const ORDER: [[u8; 16]; 7] = {
     let permutation = [2, 6, 3, 10, 7, 0, 4, 13, 1, 11, 12, 5, 9, 14, 15, 8];
     let mut order = [[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15]; 7];

@@ -92,7 +92,7 @@ fn owners_are_followed_through_rooting() {
     assert_eq!(sorted(&[9]), [key(2), key(3)]);
 }
 
-/// Random trees of writes and roots against a model that walks parents.
+/// Compares random fork trees, writes and roots with a model that searches each block's ancestors.
 #[test]
 fn agrees_with_a_walk_over_parents() {
     for seed in 0..50 {

@@ -1,4 +1,4 @@
-//! What the first block of an epoch writes under Alpenglow: how much there is to earn, the tickets of those who may vote, and whose stake was how large.
+//! The writes of an epoch's first Alpenglow block: the inflation budget, admission tickets and end-of-epoch stakes.
 
 use {
     super::{CLOSING_STAKES, INFLATION},
@@ -10,7 +10,7 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// What an epoch's votes can earn in all, fixed when it begins.
+/// The total rewards that an epoch's votes can earn, which are fixed when the epoch begins.
 #[derive(Clone, Copy)]
 pub(crate) struct Inflation {
     pub(crate) lamports: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Inflation {
 }
 
 impl Bank {
-    /// Whether rewards of `epoch`, which is over, are Alpenglow's, all or some.
+    /// Returns whether some or all rewards of the finished `epoch` were earned under Alpenglow.
     pub(crate) fn ended_under_alpenglow(&self, epoch: Epoch) -> bool {
         self.tower_until.is_some_and(|slot| self.chain.epoch_schedule.get_epoch(slot) <= epoch)
     }
@@ -34,7 +34,7 @@ impl Bank {
         EarnedUnder::Alpenglow { closing_stakes, tower_slots, slots: schedule.get_slots_in_epoch(epoch) }
     }
 
-    /// What this epoch or the one before can earn.
+    /// Returns the reward budget of `epoch`, which is stored only for the current and the previous epoch.
     pub(crate) fn inflation_of(&self, epoch: Epoch) -> Option<Inflation> {
         let (account, _) = self.load(&INFLATION)?;
         let (current, rest) = Inflation::read(account.data())?;
@@ -42,7 +42,8 @@ impl Bank {
         [Some(current), previous].into_iter().flatten().find(|inflation| inflation.epoch == epoch)
     }
 
-    /// `capitalization`: at the end of the epoch before, with all that is still paid for it, so that an early vote earns no less than a late one.
+    /// Stores the new epoch's reward budget. `capitalization` includes the previous epoch's unpaid rewards, so that an
+    /// early vote earns as much as a late one.
     pub(crate) fn write_inflation(&self, capitalization: u64) {
         let lamports = self.inflation_inputs().epoch_lamports(capitalization, self.epoch);
         let current = Inflation { lamports, slots: self.chain.epoch_schedule.slots_per_epoch, epoch: self.epoch };
@@ -54,7 +55,8 @@ impl Bank {
         self.write_own(&INFLATION, self.minimum_balance(data.len()), data);
     }
 
-    /// Of those admitted to the new epoch, and written down: whoever starts in the middle of the payments needs them (alpenglow_epoch_type.rs).
+    /// Stores and returns the end-of-epoch stakes of the admitted vote accounts. A node that starts during the reward
+    /// distribution needs them (alpenglow_epoch_type.rs).
     pub(crate) fn keep_closing_stakes(
         &self,
         closing: &HashMap<Pubkey, u64>,
@@ -74,7 +76,7 @@ impl Bank {
         kept.into_iter().collect()
     }
 
-    /// As they were kept: for a start from a snapshot that was taken while the epoch's rewards were being paid.
+    /// Reads the stored end-of-epoch stakes, for a start from a snapshot taken during the reward distribution.
     pub(crate) fn kept_closing_stakes(&self) -> HashMap<Pubkey, u64> {
         let data = self.load(&CLOSING_STAKES).map(|(account, _)| account.data().to_vec()).unwrap_or_default();
         let (stakes, _) = data.get(16..).unwrap_or_default().as_chunks::<40>();
@@ -85,7 +87,7 @@ impl Bank {
         stakes.iter().filter_map(read).collect()
     }
 
-    /// SIMD-0357: who is admitted to an epoch pays for it.
+    /// Charges each admitted vote account the validator admission ticket, and burns it (SIMD-0357).
     pub(crate) fn burn_tickets(&self, admitted: &EpochStakes) {
         if !self.epoch_features.alpenglow {
             return;
@@ -115,7 +117,6 @@ impl Bank {
 }
 
 impl Inflation {
-    /// With what comes after it.
     fn read(data: &[u8]) -> Option<(Self, &[u8])> {
         let (lamports, rest) = data.split_first_chunk()?;
         let (slots, rest) = rest.split_first_chunk()?;

@@ -1,5 +1,5 @@
-//! Sums of votes that were found true a moment ago. A block's certificate is looked at when the block arrives and again when it is executed, and the next
-//! block may bring the same; each look would cost a pairing.
+//! Caches recently verified aggregate signatures, because each verification costs a pairing. A certificate is checked
+//! when its block arrives and again during replay, and the next block may repeat it.
 
 use {
     std::{
@@ -12,16 +12,16 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// What a sum of votes is to show.
+/// The statement that an aggregate signature is meant to prove.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Shows {
-    /// These have cast it, however few they are.
+    /// The signers cast this vote. No stake threshold applies.
     Cast(Vote),
     Certified(Certified),
 }
 
 impl Shows {
-    /// Which the votes are for.
+    /// Returns the slot that the votes are for.
     pub fn slot(self) -> Slot {
         self.votes().0.slot()
     }
@@ -34,12 +34,12 @@ impl Shows {
     }
 }
 
-/// Of one epoch's voters; with the shred version.
+/// The recently verified aggregates of one epoch, each with its statement and shred version.
 #[derive(Debug, Default)]
 pub(crate) struct Proven(Mutex<VecDeque<(Shows, u16, Aggregate)>>);
 
 impl Proven {
-    /// Whether it is true. `ranks`: always the same.
+    /// Verifies an aggregate unless it is cached. `ranks` must be the same in every call.
     pub(super) fn check(
         &self,
         ranks: &Ranks,
@@ -66,7 +66,7 @@ impl Proven {
     }
 }
 
-/// The vote accounts that it names, true or not.
+/// Returns the vote accounts in an aggregate's signer bitmap, without verifying the signature.
 pub(super) fn named(ranks: &Ranks, shows: Shows, votes: &Aggregate) -> Result<Vec<Pubkey>, CertificateError> {
     let signers = read(votes).signers(shows.votes(), ranks.voters().len())?;
     Ok(signers.into_iter().map(|(rank, _)| ranks.voters()[rank].vote).collect())
@@ -76,5 +76,5 @@ fn read(votes: &Aggregate) -> tandem_bls::Aggregate<'_, [u8; 96]> {
     tandem_bls::Aggregate { signature: &votes.signature, signers: &votes.signers }
 }
 
-/// Those of some twenty blocks.
+/// The capacity of the cache, which covers the certificates of about twenty blocks.
 const KNOWN_MAX: usize = 64;

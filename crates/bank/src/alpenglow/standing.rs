@@ -1,4 +1,4 @@
-//! Whether the votes of a vote account count, as far ahead as a bank can tell.
+//! Reports whether a vote account is admitted to vote, in the current and the coming epochs.
 
 use {
     crate::Bank,
@@ -6,24 +6,24 @@ use {
     tandem_types::{Epoch, Pubkey, Slot},
 };
 
-/// Of one epoch.
+/// The admission status of a vote account in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Standing {
     pub epoch: Epoch,
-    /// `None`: its votes count.
+    /// The reason why the account's votes do not count, or `None` if they do.
     pub obstacle: Option<Uncounted>,
 }
 
 impl Bank {
-    /// Whose votes count as this account's, and who makes its blocks. Under Alpenglow that is settled when the epoch's stakes are taken: what
-    /// `vote-update-validator` says holds one or two epochs later.
+    /// Returns the identity that votes and leads for this vote account. Under Alpenglow it comes from the epoch stakes,
+    /// so `vote-update-validator` takes effect one or two epochs later.
     pub fn identity_of(&self, vote: &Pubkey) -> Option<Pubkey> {
         let named = self.vote_accounts().get(vote).map(|account| *account.node())?;
         let stakes = self.epoch_stakes.get(&self.epoch).filter(|_| self.is_alpenglow());
         Some(stakes.and_then(|entry| entry.stakes.node_of(vote)).copied().unwrap_or(named))
     }
 
-    /// From which epoch on the account's votes are to count as another identity's, and whose.
+    /// Returns the epoch in which the vote account's identity will change under Alpenglow, and the new identity.
     pub fn next_identity(&self, vote: &Pubkey) -> Option<(Epoch, Pubkey)> {
         let now = self.identity_of(vote).filter(|_| self.is_alpenglow())?;
         let settled = self.epoch_stakes.range(self.epoch + 1..);
@@ -32,22 +32,21 @@ impl Bank {
         settled.chain(named).find(|(_, node)| *node != now)
     }
 
-    /// The epoch whose stakes are taken next.
     fn next_taking(&self) -> Epoch {
         self.chain.epoch_schedule.get_leader_schedule_epoch(self.slot).saturating_add(1)
     }
 
-    /// The key that votes of `vote` for this slot are checked with. `None`: they are not counted then.
+    /// Returns the BLS key that verifies this vote account's votes for `slot`, or `None` if they do not count.
     pub fn bls_key(&self, vote: &Pubkey, slot: Slot) -> Option<[u8; 48]> {
         let entry = self.epoch_stakes.get(&self.epoch_schedule().get_epoch(slot)).filter(|_| self.is_alpenglow())?;
         let is_counted = entry.ranks().voters().iter().any(|voter| voter.vote == *vote);
         entry.stakes.vote_accounts().get(vote).filter(|_| is_counted)?.state().bls_pubkey
     }
 
-    /// From this bank's epoch on, the last being the one whose stakes are taken next: there it is as if that were now.
+    /// Returns the vote account's admission status from this epoch on. The last entry is a forecast from current state.
     pub fn standing(&self, vote: &Pubkey) -> Vec<Standing> {
         let settled = self.epoch_stakes.range(self.epoch..).map(|(epoch, entry)| {
-            // Who was not admitted is not among them, and why is not known any more.
+            // Epoch stakes omit an account that was not admitted, so the original reason is no longer known.
             let obstacle = entry.stakes.vote_accounts().obstacle(vote, |_| 0, false);
             Standing { epoch: *epoch, obstacle }
         });

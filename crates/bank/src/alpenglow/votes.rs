@@ -1,4 +1,4 @@
-//! Who voted, by a footer's certificates, and what they get for it (vote_reward.rs, validated_reward_certificate.rs).
+//! Records and rewards the votes in a footer's certificates (vote_reward.rs, validated_reward_certificate.rs).
 
 use {
     super::{
@@ -14,26 +14,26 @@ use {
     tandem_types::{Pubkey, Slot},
 };
 
-/// Votes for one slot, checked. Whom they name votes with these accounts.
+/// The vote accounts that signed a footer's certificates for one slot.
 pub struct SlotVoters {
     pub slot: Slot,
     pub voters: BTreeSet<Pubkey>,
 }
 
-/// All that a footer has.
+/// The signers of a footer's reward and finalization certificates.
 pub struct FooterVotes {
-    /// For Notarize and Skip, and nothing else, validators are paid.
+    /// The signers of the reward certificates. Only Notarize and Skip votes earn rewards.
     paid: Option<SlotVoters>,
     finalized: Option<SlotVoters>,
 }
 
 impl Bank {
-    /// Whose votes this block pays, and for which slot.
+    /// Returns the slot and the vote accounts that this block's footer rewards.
     pub fn paid_votes(&self) -> Option<&SlotVoters> {
         self.footer_votes.get()?.paid.as_ref()
     }
 
-    /// Who made the newest block final that the leader of this one knew to be so.
+    /// Returns the slot and the signers of the finalization certificate in this block's footer.
     pub fn finalizing_votes(&self) -> Option<&SlotVoters> {
         self.footer_votes.get()?.finalized.as_ref()
     }
@@ -69,14 +69,14 @@ impl Bank {
         Ok(FooterVotes { paid: of_slot(&paid)?, finalized: of_slot(&finalized)? })
     }
 
-    /// The vote accounts of those who made a block final, if that is true. This bank has to know the stakes of that block's epoch, and nothing else of it.
+    /// Verifies a finalization certificate and returns its vote accounts. Any bank with that epoch's stakes can do so.
     pub fn finalizers_of(&self, said: &Finalized, shred_version: u16) -> Result<BTreeSet<Pubkey>, FooterError> {
         let sums = proofs(said);
         self.check_sums(&sums, shred_version)?;
         self.named_in(&sums)
     }
 
-    /// Our vote waits for these. Side by side where there are cores to spare.
+    /// Verifies aggregate signatures. Our vote waits for this, so it runs in parallel if there are enough cores.
     fn check_sums(&self, sums: &[Sum<'_>], shred_version: u16) -> Result<(), FooterError> {
         let check = |(shows, votes): &Sum<'_>| {
             let (slot, entry) = (shows.slot(), self.entry_of(shows.slot())?);
@@ -100,7 +100,7 @@ impl Bank {
         Ok(voters)
     }
 
-    /// Who may vote in a slot, if this bank knows the stakes of its epoch.
+    /// Returns the ranked validators that may vote in `slot`. Fails if this bank lacks that epoch's stakes.
     pub fn ranks(&self, slot: Slot) -> Result<&Ranks, FooterError> {
         self.entry_of(slot).map(EpochEntry::ranks)
     }
@@ -177,7 +177,7 @@ impl Bank {
     }
 }
 
-/// What all stake together would earn by one slot, as a part of the epoch's inflation.
+/// The reward for one vote: each staked lamport earns `lamports / shares`.
 struct Prize {
     lamports: u64,
     shares: u128,
@@ -190,7 +190,6 @@ impl Prize {
     }
 }
 
-/// Votes of many under one signature.
 type Sum<'a> = (Shows, &'a Aggregate);
 
 /// Returns a footer's reward certificates and its finalization certificates.
@@ -213,11 +212,11 @@ fn proofs(said: &Finalized) -> Vec<Sum<'_>> {
     }
 }
 
-/// A part takes longer than waking a thread.
+/// The vote accounts per parallel task, chosen so that a task takes longer than waking a thread.
 const VOTERS_A_PART: usize = 64;
 const STAKES_ARE_WHOLE: &str = "invariant: no panic while the stakes are held";
 const SPARE_FROM_THREADS: usize = 4;
-/// Slots from a vote to the block that pays it (reward_certificate.rs: NUM_SLOTS_FOR_REWARD).
+/// The distance in slots from a vote to the block that rewards it (agave's reward_certificate.rs).
 const PAID_AFTER: u64 = 8;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Programs that a gate replaces, each on the small chain of `crate::tests`.
+//! Tests core BPF migrations on the small chain of `crate::tests`.
 
 use {
     super::*,
@@ -12,14 +12,14 @@ use {
 const ATA: &Migration = &MIGRATIONS[2];
 const LYING_THERE: u64 = 77;
 
-/// The associated token program as it is in loader v2, and its code, which stands for the new one.
+/// Returns the associated token program's loader v2 account, and its code, which the tests reuse as the new code.
 fn ata() -> (AccountSharedData, Vec<u8>) {
     let accounts = solana_program_binaries::by_id(&ATA.program, &Rent::default()).unwrap();
     let [(_, program)] = &accounts[..] else { panic!("{} accounts", accounts.len()) };
     (program.clone(), program.data().to_vec())
 }
 
-/// The first block of an epoch with which `gates` begin. Somebody has sent lamports to the address of the program data, and SIMD-0444 is not active.
+/// Returns the bank that activates `gates`. The ProgramData address holds lamports, and SIMD-0444 is inactive.
 fn after_the_boundary(gates: &[Pubkey], buffer: AccountSharedData) -> Arc<Bank> {
     let pending = |id: &Pubkey| (*id, feature::create_account(&Feature { activated_at: None }, 1_000_000));
     let mut accounts: Vec<_> = gates.iter().map(pending).collect();
@@ -74,7 +74,7 @@ fn without_its_gate_a_program_stays() {
     is_as_before(&after_the_boundary(&[MIGRATION_HASHES], buffer(&ata().1, None)));
 }
 
-/// The code is not the one whose hash the table has.
+/// The code in the buffer does not have the hash that `MIGRATIONS` lists.
 #[test]
 fn code_of_another_hash_is_refused_and_the_epoch_goes_on() {
     is_as_before(&after_the_boundary(&[P_ATA, MIGRATION_HASHES], buffer(&ata().1, None)));

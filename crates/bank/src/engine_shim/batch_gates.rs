@@ -13,9 +13,9 @@ use {
 /// The gates of loader v3 that `SVMFeatureSet` lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LoaderGates {
-    /// SIMD-0684.
+    /// Whether a deployment accepts a ProgramData address that already holds lamports (SIMD-0684).
     pub(super) allow_prefunded_program_data: bool,
-    /// SIMD-0685.
+    /// Whether the ExtendProgram instruction is rejected (SIMD-0685).
     pub(super) remove_extend_program: bool,
 }
 
@@ -41,7 +41,6 @@ impl BatchGates {
         Self { previous: CURRENT.replace(Some(gates)), _not_send: PhantomData }
     }
 
-    /// Returns the gates of the batch that this thread is executing.
     pub(super) fn current() -> LoaderGates {
         CURRENT.get().expect("invariant: builtins run only inside Bank::run, which enters the bank's gates")
     }

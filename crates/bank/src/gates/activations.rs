@@ -79,7 +79,7 @@ impl UnknownActivations {
     }
 }
 
-/// Each candidate takes 2 KiB.
+/// The most pending unknown gates that are considered. Each takes 2 KiB of memory.
 const CANDIDATES_MAX: usize = 4_096;
-/// This is enough for any choice among 12 candidates, three among 50, and two among 250.
+/// The most combinations of gates that are tried: enough for any among 12, three among 50, or two among 250.
 const GUESSES_MAX: u32 = 32_768;

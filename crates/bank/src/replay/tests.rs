@@ -7,7 +7,7 @@ use {
     tandem_types::{Keypair, Pubkey, Signer},
 };
 
-/// Two hundred transfers among eight payers, so large that it depends on their order which of them fail.
+/// Returns 200 transfers among eight payers, with amounts so large that their order decides which ones fail.
 fn crowded(bank: &Bank, payers: &[Keypair]) -> Vec<VersionedTransaction> {
     let pays = |n: usize| transfer(bank, &payers[n * n / 3 % 8], payers[n * 7 / 5 % 8].pubkey(), 30 * SOL + n as u64);
     (0..200).map(pays).collect()

@@ -20,7 +20,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A transaction of a block, and what became of it.
+/// A replayed transaction and its result.
 pub type ReplayedTx = (PreparedTx, CommitInfo);
 
 /// Returns for each transaction whether all of its signatures are valid.
@@ -42,11 +42,11 @@ struct Board {
     /// This is taken away at the end, so that a worker that starts late holds no bank.
     bank: Option<Arc<Bank>>,
     graph: DependencyGraph,
-    /// Has a place for each node of the graph.
+    /// The state of each node of the dependency graph.
     places: Vec<Place>,
-    /// The places before this one were returned to the caller.
+    /// The number of leading graph nodes whose results were returned to the caller.
     returned: usize,
-    /// Each batch has the number of its first transaction.
+    /// The signature batches that await verification, each with the index of its first transaction.
     unverified: VecDeque<(usize, Vec<Signed>)>,
     /// Has the first transaction of each batch that waits for verification or is being verified.
     unproven: BTreeSet<usize>,
@@ -55,7 +55,7 @@ struct Board {
     uncompiled: VecDeque<Pubkey>,
     named: AHashSet<Pubkey>,
     running: usize,
-    /// Counts the workers that were called and have not started.
+    /// The number of workers that were spawned and have not started yet.
     called: usize,
     /// The caller waits or has waited, so no optional work is begun.
     is_awaited: bool,
@@ -70,7 +70,7 @@ enum Place {
     Waiting(Box<PreparedTx>),
     Running,
     Finished(Box<Result<ReplayedTx, DeadBlock>>),
-    /// The node is no transaction, or it was returned.
+    /// The graph node is not a transaction, or its result was already returned.
     Empty,
 }
 
@@ -89,6 +89,7 @@ enum Outcome {
 }
 
 impl Workers {
+    /// Creates the shared state of a bank's replay workers, without starting any.
     pub fn new(bank: &Arc<Bank>, verify_batch: VerifyBatch) -> Self {
         let board = Mutex::new(Board { bank: Some(bank.clone()), ..Board::default() });
         let (threads, cost_waiver) = (rayon::current_num_threads(), OnceLock::new());
@@ -118,7 +119,7 @@ impl Workers {
         }
     }
 
-    /// Returns the next transactions that have finished and whose signatures are valid. After a fault it works like `wait`.
+    /// Returns the next finished transactions whose signatures are valid. After a failure it works like `wait`.
     pub fn finished(&self) -> Result<Vec<ReplayedTx>, DeadBlock> {
         let mut board = self.0.board();
         if !board.graph.has_failed() {
@@ -211,7 +212,7 @@ impl Shared {
         }
     }
 
-    /// A task's panic is caught without the lock, so the board is whole even if the lock is poisoned.
+    /// Locks the work queue. Tasks panic outside the lock, so the queue is consistent even if the lock is poisoned.
     fn board(&self) -> MutexGuard<'_, Board> {
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -306,8 +307,8 @@ impl Board {
         Ok(finished)
     }
 
-    /// The engine's set-up for a batch costs as much as a transfer, but whoever waits for one transaction of a batch
-    /// waits for all of them. So only fast transactions are batched.
+    /// Returns the largest batch size. The engine's setup for a batch costs as much as a transfer, but a dependent
+    /// transaction waits for the whole batch. Only fast transactions are therefore batched.
     fn batch_max(&self) -> usize {
         let fitting = self.usual_time.map_or(1, |usual| BATCH_TIME.as_nanos() / usual.as_nanos().max(1));
         (fitting as usize).clamp(1, BATCH_MAX)

@@ -1,4 +1,4 @@
-//! What was said of a bank, held against what its accounts say.
+//! Verifies a snapshot's bank fields against its accounts.
 
 use {
     super::{RestoreError, RestoredBank, RestoredStakes, Said, differs},
@@ -15,8 +15,8 @@ use {
 };
 
 impl Bank {
-    /// As `restore`, where `accounts` holds only some of those that the cluster has: what all of them add up to is believed, and nothing else. What a
-    /// block reads has to be there, or it gives another hash than the cluster's; and so have all vote and stake accounts.
+    /// Works like `restore` for a subset of the accounts, so it trusts the lattice hash and capitalization. The subset
+    /// needs all vote and stake accounts and all that later blocks read, or their bank hashes will differ.
     pub fn restore_part(
         genesis: &Genesis,
         restored: RestoredBank,
@@ -69,7 +69,7 @@ impl Bank {
         self.stakes = RwLock::new(stakes);
     }
 
-    /// As `cache_rules`, before what is left of the rewards is known.
+    /// Works like `cache_rules`, but reads the EpochRewards sysvar, because the distribution is not restored yet.
     fn restored_cache_rules(&self) -> CacheRules {
         let rewards = self.sysvar::<EpochRewards>(&sysvar::epoch_rewards::id());
         self.epoch_features.cache_rules(rewards.is_some_and(|rewards| rewards.active))
@@ -113,7 +113,7 @@ impl Bank {
         vote.map(|key| ("vote account", key)).or(stake.map(|key| ("stake account", key)))
     }
 
-    /// This epoch's and, as far as its leaders must be known, the next one's; none later.
+    /// Checks that each epoch from this one to the leader schedule epoch has stakes, and that no later one does.
     pub(super) fn check_epoch_stakes(&self) -> Result<(), RestoreError> {
         let last = self.chain.epoch_schedule.get_leader_schedule_epoch(self.slot);
         let needed = |epoch: &Epoch| self.epoch_stakes.get(epoch).is_some_and(|entry| entry.schedule.is_some());
@@ -126,7 +126,7 @@ impl Bank {
         }
     }
 
-    /// Nobody was drawn to lead slot 0; the identity with the most stake counts as its leader.
+    /// Sets the slot's leader and compares it with the snapshot's. For slot 0 it is the node with the most stake.
     pub(super) fn check_leader(&mut self, said: Pubkey) -> Result<(), RestoreError> {
         let leader = if self.slot == 0 {
             self.stakes.get_mut().expect("invariant: no panic while the stakes are held").highest_staked_node()
@@ -137,8 +137,8 @@ impl Bank {
         differs("leader", said, self.leader.identity)
     }
 
-    /// The slots of the list must be the newest ones that the slot history knows (snapshot_bank_utils.rs:
-    /// verify_slot_deltas): a slot left out would let its transactions be processed again.
+    /// Checks that the status cache has exactly the newest slots of the SlotHistory sysvar. A missing slot would let
+    /// its transactions run again (snapshot_bank_utils.rs: `verify_slot_deltas`).
     pub(super) fn check_statuses(&self, statuses: &SnapshotStatuses) -> Result<(), RestoreError> {
         let no_history = || RestoreError::NoAccount(sysvar::slot_history::id());
         let (account, _) = self.load(&sysvar::slot_history::id()).ok_or_else(no_history)?;

@@ -38,7 +38,6 @@ use {
 #[derive(Clone, Copy)]
 enum GateState {
     Active,
-    /// The gate activates at the next epoch boundary.
     Pending,
     Off,
 }

@@ -1,4 +1,4 @@
-//! A chain whose node restarts again and again is the chain of one that never does.
+//! Tests that a node that restarts repeatedly computes the same banks as one that never does.
 
 use {
     crate::{
@@ -36,7 +36,6 @@ fn resume(folder: &Path) -> Arc<Bank> {
     .unwrap()
 }
 
-/// The next block, with a transfer in it.
 fn grow(parent: &Arc<Bank>, slot: Slot) -> (Arc<Bank>, VersionedTransaction) {
     let bank = Bank::child(parent, slot);
     let payers = payers();
@@ -52,7 +51,7 @@ fn restarts_leave_no_trace_in_the_chain() {
     let mut steady = first_bank(Accounts::new());
     let mut restarted = first_bank(Accounts::over(Arc::new(store(folder.path()))));
     let mut sent = Vec::new();
-    // Over several epochs, and through the slots that pay their rewards.
+    // The run covers several epochs and their reward distributions.
     for slot in 1..SLOTS_PER_EPOCH * 4 {
         let tx;
         (steady, tx) = grow(&steady, slot);

@@ -1,5 +1,5 @@
-//! The processed transactions of each slot, and how one is found. A minute of full blocks has millions, so each key is here once, and nothing is
-//! allocated for one that succeeded: some 160 bytes each.
+//! Stores and indexes the status cache's entries by slot. A minute of full blocks has millions, so each key is stored
+//! once, and a successful transaction takes about 160 bytes and no allocation of its own.
 
 use {
     super::{Ended, Processed},
@@ -13,13 +13,13 @@ use {
 
 #[derive(Debug, Default)]
 pub(super) struct Slots {
-    /// Shared with whoever writes a snapshot; a rooted slot's never change.
+    /// The entries of each slot. Those of a rooted slot never change, so the snapshot writer shares them.
     by_slot: BTreeMap<Slot, Arc<OfSlot>>,
     messages: Index,
     signatures: Index,
 }
 
-/// In the order in which they were committed.
+/// The transactions of one slot, in commit order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OfSlot {
     rows: Vec<Row>,
@@ -31,13 +31,13 @@ pub(super) struct OfSlot {
 struct Row {
     message: Option<Hash>,
     signature: Signature,
-    /// Of `blockhashes`.
+    /// An index into the slot's `blockhashes`.
     blockhash: u32,
-    /// Of `errors`, counted from 1.
+    /// An index into the slot's `errors`, counted from 1, or `None` after success.
     error: Option<NonZero<u32>>,
 }
 
-/// Where a key may be. Its hash is one that nobody outside can foresee.
+/// A table from a key's hash to the rows that may hold the key. The hash is seeded against crafted collisions.
 #[derive(Debug, Default)]
 struct Index {
     hasher: RandomState,
@@ -48,7 +48,7 @@ struct Index {
 struct Place {
     slot: Slot,
     row: u32,
-    /// Of the key's hash: the table grows without a look at the rows.
+    /// The low 32 bits of the key's hash, which let the table grow without reading the rows.
     tag: u32,
 }
 
@@ -59,13 +59,12 @@ impl Slots {
         self.signatures.insert(processed.signature.as_ref(), slot, row);
     }
 
-    /// The slots that have it, on any fork.
     pub(super) fn with_message(&self, message: &Hash) -> impl Iterator<Item = Slot> {
         let has_it = |place: &Place| self.at(place).1.message == Some(*message);
         self.messages.find(message.as_ref()).filter(has_it).map(|place| place.slot)
     }
 
-    /// The same, with how it ended there.
+    /// Returns the slots, on any fork, that processed this signature, each with the result.
     pub(super) fn with_signature(&self, signature: &Signature) -> impl Iterator<Item = (Slot, TransactionResult<()>)> {
         self.signatures.find(signature.as_ref()).filter_map(|place| {
             let (of_slot, row) = self.at(&place);
@@ -77,7 +76,7 @@ impl Slots {
         self.by_slot.get(&slot)
     }
 
-    /// Nothing more comes into it.
+    /// Frees the spare capacity of a slot that will get no more entries.
     pub(super) fn close(&mut self, slot: Slot) {
         if let Some(of_slot) = self.by_slot.get_mut(&slot).and_then(Arc::get_mut) {
             of_slot.rows.shrink_to_fit();
@@ -112,7 +111,7 @@ impl OfSlot {
         })
     }
 
-    /// Returns the number of its row.
+    /// Appends a transaction and returns its row number.
     fn push(&mut self, Processed { message, blockhash, signature }: Processed, result: TransactionResult<()>) -> u32 {
         let mut last = self.blockhashes.iter().enumerate().rev().take(BLOCKHASHES_COMPARED);
         let blockhash = last.find(|(_, known)| **known == blockhash).map(|(at, _)| at).unwrap_or_else(|| {
@@ -144,7 +143,7 @@ impl Index {
         entry.expect("invariant: every row has its place").remove();
     }
 
-    /// Rarely another key's too.
+    /// Returns the rows that may hold `key`. In rare cases they include a row of another key with the same tag.
     fn find(&self, key: &[u8]) -> impl Iterator<Item = Place> {
         let tag = self.tag(key);
         self.places.iter_hash(spread(tag)).copied().filter(move |place| place.tag == tag)
@@ -155,7 +154,7 @@ impl Index {
     }
 }
 
-/// The table goes by the lowest bits and by the highest.
+/// Repeats the tag in both halves of a hash, because the table uses both the lowest and the highest bits.
 fn spread(tag: u32) -> u64 {
     u64::from(tag) << 32 | u64::from(tag)
 }
@@ -164,7 +163,7 @@ fn number(count: usize) -> u32 {
     count.try_into().expect("invariant: a block has room for far fewer transactions")
 }
 
-/// Most of a block's transactions name one of a few; one that is not among the last is kept again.
+/// The number of a slot's latest blockhashes that are searched for a duplicate. Most transactions use one of a few.
 const BLOCKHASHES_COMPARED: usize = 32;
 
 #[cfg(test)]
@@ -206,7 +205,7 @@ mod tests {
         assert!(slots.messages.places.is_empty() && slots.signatures.places.is_empty());
     }
 
-    /// Of 300,000 keys that are not there some twenty have the tag of one that is.
+    /// About twenty of the 300,000 absent keys have the same 32-bit tag as a key that is present.
     #[test]
     fn an_equal_tag_is_not_an_equal_key() {
         let slots = slots(0..300_000);

@@ -11,7 +11,7 @@ use {
 
 const START: i64 = 1_578_909_061;
 
-/// Estimate at `slot` of votes (stake, slot of the timestamp, timestamp), the epoch having begun at slot 0 and START.
+/// Estimates the time at `slot` from (stake, slot, timestamp) votes. The epoch began in slot 0 at `START`.
 fn estimate(slot: Slot, votes: &[(u64, Slot, i64)], bound: bool, features: &FeatureSet) -> Option<i64> {
     let schedule = EpochSchedule::custom(64, 64, false);
     let slot_params = SlotParamsTable::new(features, &schedule, SlotParams::genesis(400_000_000, 78_892_314.984, None));
@@ -43,16 +43,16 @@ fn bounded_to(slot: Slot, votes: &[(u64, Slot, i64)]) -> i64 {
     estimate(slot, votes, true, &FeatureSet::default()).unwrap()
 }
 
-/// stake_weighted_timestamp.rs: test_calculate_stake_weighted_timestamp_uses_median.
+/// The cases follow agave's `test_calculate_stake_weighted_timestamp_uses_median`.
 #[test]
 fn median_by_stake() {
     let big = 1_000_000;
     assert_eq!(free(5, &[(1, 5, 0), (1, 5, START), (big, 5, START), (big, 5, START), (big, 5, START)]), Some(START));
     assert_eq!(free(5, &[(1, 5, i64::MAX), (1, 5, 0), (big, 5, START), (big, 5, START), (big, 5, START)]), Some(START));
-    // Two of three parts of the stake lie: they win.
+    // A false time wins if two thirds of the stake report it.
     assert_eq!(free(5, &[(big, 5, 0), (big, 5, i64::MAX), (big, 5, i64::MAX)]), Some(i64::MAX));
     assert_eq!(free(5, &[(big, 5, 0), (big, 5, 0), (big, 5, START)]), Some(0));
-    // Exactly half below is not yet more than half.
+    // The median needs more than half of the stake, and exactly half is not enough.
     assert_eq!(free(5, &[(1, 5, 10), (1, 5, 20)]), Some(20));
     assert_eq!(free(5, &[(0, 5, 10)]), None);
     assert_eq!(free(5, &[]), None);
@@ -66,14 +66,14 @@ fn old_votes_are_carried_forward_or_dropped() {
     assert_eq!(free(69, &[(1, 5, 100)]), Some(125));
     assert_eq!(free(70, &[(1, 5, 100)]), None, "older than an epoch");
     assert_eq!(free(4, &[(1, 5, 100)]), None, "from the future");
-    // From slot 64 on 200 ms: slots 61..=63 at 400, 64..=66 at 200 are 1.8 seconds; 67 makes it two.
+    // Slots 61..=63 take 400 ms and later ones 200 ms, so 1.8 seconds have passed at slot 66, and two at slot 67.
     let mut features = FeatureSet::default();
     features.activate(&reduce_slot_time_to_200ms::id(), 0);
     assert_eq!(estimate(66, &[(1, 60, 100)], false, &features), Some(101));
     assert_eq!(estimate(67, &[(1, 60, 100)], false, &features), Some(102));
 }
 
-/// As test_calculate_stake_weighted_timestamp_poh, with the limits of 25 % behind and 150 % ahead: 20 slots are 8 seconds.
+/// The cases follow agave's `test_calculate_stake_weighted_timestamp_poh`. The 20 slots take 8 seconds.
 #[test]
 fn kept_near_the_pace_of_slots() {
     let at = |offset| bounded_to(20, &[(1, 20, START + offset)]);
@@ -96,7 +96,7 @@ fn clock_of_a_bank() {
     };
     let clock = child(&genesis, 1, 0, Some(START + 3));
     assert_eq!((clock.unix_timestamp, clock.epoch_start_timestamp, clock.slot), (START + 3, START, 1));
-    // Backwards is not a direction, and no estimate is no progress.
+    // The clock keeps the parent's time if the estimate is earlier or missing.
     assert_eq!(child(&clock, 2, 0, Some(START)).unix_timestamp, START + 3);
     assert_eq!(child(&clock, 2, 0, None).unix_timestamp, START + 3);
     let next = child(&clock, 70, 0, Some(START + 30));

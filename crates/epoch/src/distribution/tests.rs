@@ -98,7 +98,7 @@ fn a_stake_account_that_is_gone_burns_its_reward() {
     assert_eq!((block.accounts.len(), block.minted_lamports, block.burned_lamports), (0, 0, 10));
 }
 
-/// SIMD-0392: lamports 1,000 above rent, so not more than that stays delegated; with nothing above rent the stake ends.
+/// Under SIMD-0392 only the lamports above the rent-exempt minimum stay delegated. With none, the stake deactivates.
 #[test]
 fn rent_comes_before_the_delegation() {
     let rent = Rent::default();

@@ -32,11 +32,11 @@ fn redeem(stake: &Stake, vote: &VoteState, bps: u16, rewards: u64, points: u128)
         .map(|redeemed| (redeemed.staker_lamports, redeemed.voter_lamports, redeemed.stake.credits_observed))
 }
 
-/// Cases of inflation_rewards/mod.rs: test_stake_state_calculate_rewards.
+/// The cases follow agave's `test_stake_state_calculate_rewards` in inflation_rewards/mod.rs.
 #[test]
 fn agave_cases() {
     let mut history = StakeHistory::default();
-    // Observed everything already: nothing is written.
+    // All credits are already observed, so nothing is written.
     assert_eq!(redeem(&staked(1, 0), &vote(&[]), 0, 1_000_000_000, 1), None);
     let two_at_0 = vote(&[(0, 2, 0)]);
     assert_eq!(redeem(&staked(1, 0), &two_at_0, 0, 1, 1), Some((2, 0, 2)));
@@ -46,22 +46,22 @@ fn agave_cases() {
     let four = vote(&[(0, 2, 0), (1, 3, 2), (2, 4, 3)]);
     assert_eq!(redeem(&staked(1, 2), &four, 0, 2, 2), Some((2, 0, 4)));
     assert_eq!(redeem(&staked(1, 0), &four, 0, 4, 4), Some((4, 0, 4)));
-    // One side would get nothing for its percent: wait.
+    // One share would round to zero, so the payment is deferred.
     assert_eq!(redeem(&staked(1, 0), &four, 100, 4, 4), None);
     assert_eq!(redeem(&staked(1, 0), &four, 9_900, 4, 4), None);
-    // No inflation: credits move on, nothing is paid.
+    // Without inflation, the credits advance and nothing is paid.
     assert_eq!(redeem(&staked(1, 0), &four, 0, 0, 4), Some((0, 0, 4)));
-    // The vote account was made anew with fewer credits.
+    // The vote account was recreated with fewer credits.
     assert_eq!(redeem(&staked(1, 1_000), &four, 0, 4, 4), Some((0, 0, 4)));
-    // Less than a lamport.
+    // The reward is less than a lamport.
     assert_eq!(redeem(&staked(1, 0), &four, 0, 3, 100), None);
-    // Activated in the rewarded epoch: credits move on only.
+    // A stake that activated in the rewarded epoch only advances its credits.
     history.add(0, Default::default());
     let activated = Stake { ..test_accounts::stake(test_accounts::key(9), 1, 0, u64::MAX) };
     assert_eq!(redeem(&activated, &four, 0, 4, 4), Some((0, 0, 4)));
 }
 
-/// points.rs: test_stake_state_calculate_points_with_typical_values: 10 million SOL for one epoch of votes.
+/// 10 million SOL vote for one epoch, as in agave's `test_stake_state_calculate_points_with_typical_values`.
 #[test]
 fn typical_points() {
     let history = StakeHistory::default();
@@ -114,7 +114,7 @@ fn delegations_shrink_to_what_rent_leaves() {
     assert!(!PointRules { rewarded_epoch: 3, ..rules }.needs_rent_adjustment(&ended, short));
 }
 
-/// By hand after inflation_rewards/points.rs: calculate_alpenglow_points, calculate_migration_points.
+/// The expected values are derived from agave's `calculate_alpenglow_points` and `calculate_migration_points`.
 #[test]
 fn credits_of_alpenglow_are_lamports_that_delegators_share() {
     let (history, vote_key) = (StakeHistory::default(), test_accounts::key(9));
@@ -126,12 +126,12 @@ fn credits_of_alpenglow_are_lamports_that_delegators_share() {
         redeemed.map(|redeemed| (redeemed.staker_lamports, redeemed.voter_lamports, redeemed.stake.credits_observed))
     };
     let value = PointValue { rewards: 1_000_000, points: 0 };
-    // A quarter of what the vote account earned; the voter gets what the split leaves.
+    // The stake earns a quarter of the vote account's credits, and the voter gets the rounding remainder.
     assert_eq!(pay(0, &staked(100, 50), &[(4, 50, 0), (5, 1_056, 50)], 3_333, &value), Some((167, 84, 1_056)));
-    // Nothing earned in this epoch, and too little to pay a lamport: the second moves on.
+    // Credits do not advance if nothing was earned in this epoch, but do if less than a lamport was.
     assert_eq!(pay(0, &staked(100, 40), &[(4, 50, 0)], 0, &value), None);
     assert_eq!(pay(0, &staked(100, 50), &[(5, 53, 50)], 0, &value), Some((0, 0, 53)));
-    // The epoch of the change: one of its 100 slots was Tower BFT's, whose points share the inflation.
+    // In this migration epoch, one of 100 slots ran under Tower BFT, so points share 1 % of the inflation.
     let change = [(5, 50, 0), FIRST_OF_ALPENGLOW, (5, 850, 50)];
     let value = PointValue { rewards: 1_000_000, points: 100 * 50 };
     assert_eq!(pay(1, &staked(100, 0), &change, 0, &value), Some((10_000 + 200, 0, 850)));

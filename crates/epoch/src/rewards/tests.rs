@@ -103,7 +103,7 @@ fn by_stake_and_credits() {
     assert_eq!(calculation.stake_rewards[0].commission_bps, None);
 }
 
-/// What it earned counts, and the commission that it entered last.
+/// A V5 vote account's reward uses its credits and its most recently set commission.
 #[test]
 fn a_vote_account_of_the_fifth_layout_earns_as_others_do() {
     let older = VoteAccount::parse(&v5_data()).unwrap().in_v4().unwrap();
@@ -128,7 +128,7 @@ fn commission_of_an_epoch_ago_counts() {
     assert_eq!(commission(FEATURES, None), 1_000_000);
     let at_once = EpochFeatures { delay_commission_updates: false, ..FEATURES };
     assert_eq!(commission(at_once, Some(&before.votes)), 1_000_000);
-    // In whole percents until basis points are active.
+    // The commission is rounded down to whole percents until basis points are active.
     let odd = case(&[(1, vote(1, 555, 0))]);
     let percents = EpochFeatures { commission_rate_in_basis_points: false, ..FEATURES };
     assert_eq!(commission(percents, Some(&odd.votes)), 50_000);
@@ -137,8 +137,8 @@ fn commission_of_an_epoch_ago_counts() {
 
 #[test]
 fn collectors_are_checked_when_they_are_paid() {
-    // Votes 1..=6 of equal weight, each 100 % to: itself, a rich system account, the same again, a missing account,
-    // a reserved key, the incinerator.
+    // Six equal vote accounts take 100 % commission. Their collectors are: itself, a funded system account (twice), a
+    // missing account, a reserved key and the incinerator.
     let incinerator = solana_sdk_ids::incinerator::id();
     let mut accounts = vec![
         (1, vote(1, 10_000, 10)),
@@ -175,7 +175,7 @@ fn collectors_are_checked_when_they_are_paid() {
     assert_eq!((payments.accounted_lamports(), payments.minted_lamports()), (6_000, 4_000));
     let (_, info, account) = payments.accounts.iter().find(|(address, ..)| *address == key(60)).unwrap();
     assert_eq!((info.post_balance, account.lamports(), info.reward_type), (10_002_000, 10_002_000, RewardType::Voting));
-    // Before collectors could be chosen, everything went to the vote accounts, and those that are gone got nothing.
+    // Without custom collectors, commissions go to the vote accounts, and missing ones get nothing.
     let fixed = EpochFeatures { custom_commission_collector: false, ..FEATURES };
     let calculation = case(&accounts).calculate(6_000, fixed, None);
     assert_eq!(calculation.stake_rewards[0].commission_bps, Some(10_000));
@@ -183,7 +183,7 @@ fn collectors_are_checked_when_they_are_paid() {
     assert_eq!((payments.accounts.len(), payments.distributed_lamports, payments.burned_lamports), (1, 1_000, 0));
 }
 
-/// Vote account 2 names vote account 1, which names itself: 2's commission is burned, whoever comes first.
+/// One vote account names another as its collector. Its commission is burned, whichever is processed first.
 #[test]
 fn a_vote_account_collects_for_itself_only() {
     for (own, other) in [(1, 2), (2, 1)] {
@@ -236,7 +236,7 @@ fn a_delegation_without_vote_account_is_only_adjusted() {
 }
 
 proptest::proptest! {
-    /// Never more than the epoch's lamports, and the sums are the sums.
+    /// The rewards never exceed the epoch's budget, and the reported totals match the individual rewards.
     #[test]
     fn nothing_is_made_of_nothing(
         votes in proptest::collection::vec((0_u16..12_000, 0_u64..5_000), 1..5),

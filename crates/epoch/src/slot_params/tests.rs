@@ -40,15 +40,15 @@ fn rows_come_one_by_one() {
         starts(&table(&[(a350, 5), (b300, 70), (c250, 130), (d200, 200)], 400)),
         [(0, 400), (64, 350), (128, 300), (192, 250), (256, 200)]
     );
-    // Slots never get longer again: a longer row that comes later, or together, is passed over.
+    // Slots never get longer again, so a longer duration that activates later or in the same epoch is ignored.
     assert_eq!(starts(&table(&[(d200, 5), (a350, 70)], 400)), [(0, 400), (64, 200)]);
     assert_eq!(starts(&table(&[(c250, 64), (b300, 65), (a350, 1)], 400)), [(0, 400), (64, 350), (128, 250)]);
-    // Rows longer than the genesis' own slots are passed over.
+    // Durations longer than that of the genesis are ignored.
     assert_eq!(starts(&table(&ids().map(|id| (id, 0)), 225)), [(0, 225), (64, 200)]);
     assert_eq!(starts(&table(&ids().map(|id| (id, 0)), 100)), [(0, 100)]);
 }
 
-/// SIMD-0525, and agave's test_cost_limits_scaling_matches_simd_0525.
+/// The expected limits are from SIMD-0525 and agave's `test_cost_limits_scaling_matches_simd_0525`.
 #[test]
 fn cost_limits() {
     for (row, account, block, bytes) in [

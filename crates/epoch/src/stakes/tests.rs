@@ -49,7 +49,7 @@ fn update_follows_every_change() {
     let mut cache = genesis(&[(1, vote(101)), (2, vote(102)), (10, delegating(1, 70, Epoch::MAX))]);
     let stakes = |cache: &StakesCache| [1, 2].map(|vote| cache.vote_accounts().stake(&key(vote)));
     assert_eq!(stakes(&cache), [70, 0]);
-    // Redelegated, then split, then one part withdrawn.
+    // The stake is redelegated and split, and then one part is withdrawn.
     cache.update(&key(10), &delegating(2, 60, Epoch::MAX), &RULES);
     assert_eq!(stakes(&cache), [0, 60]);
     cache.update(&key(11), &delegating(1, 10, Epoch::MAX), &RULES);
@@ -57,7 +57,7 @@ fn update_follows_every_change() {
     cache.update(&key(10), &AccountSharedData::new(0, 0, &stake::id()), &RULES);
     assert_eq!(stakes(&cache), [10, 0]);
     assert_eq!(cache.delegations_len(), 1);
-    // An account that stops to delegate is no delegation.
+    // An account that no longer delegates leaves the cache.
     cache.update(&key(11), &AccountSharedData::new(5, 200, &stake::id()), &RULES);
     assert_eq!((stakes(&cache), cache.delegations_len()), ([0, 0], 0));
     // Stake that is activated now counts from the next epoch on.
@@ -82,7 +82,7 @@ fn vote_accounts_leave_and_come_back_with_their_stake() {
         assert_eq!(cache.vote_accounts().stake(&key(1)), 70);
         assert_eq!(cache.vote_accounts().staked_nodes(), BTreeMap::from([(key(103), 70)]));
     }
-    // Other owners are none of the cache's business, even for an address it knows (agave keeps the entry as well).
+    // The cache ignores accounts of other owners, even at a cached address. agave keeps the entry too.
     cache.update(&key(1), &AccountSharedData::new(1, 0, &key(99)), &RULES);
     assert_eq!(cache.vote_accounts().stake(&key(1)), 70);
 }
@@ -92,7 +92,7 @@ fn inert_delegations_are_forgotten_once_nothing_is_owed_to_them() {
     let ended = |epoch| stake_account(key(1), 70, stake(key(1), 70, Epoch::MAX, epoch));
     let begun = genesis(&[(1, vote(101)), (10, ended(0)), (11, delegating(1, 1_000, Epoch::MAX))]);
     let rules = |inert| CacheRules { math: MATH, inert };
-    // Effective in epoch 0, in which it was deactivated; so little that all of it may leave at once.
+    // The stake is effective in epoch 0, in which it deactivates, and is small enough to cool down in one epoch.
     let mut cache = begun.clone();
     let plan = cache.plan_epoch(1, &rules(InertStakes::KeptIfOwed));
     assert_eq!(plan.closing_stakes[&key(1)], 1_070);
@@ -111,7 +111,7 @@ fn inert_delegations_are_forgotten_once_nothing_is_owed_to_them() {
     }
 }
 
-/// 1,000 effective, 1,000 activating: at 9 % an epoch the warm-up admits 90, then 9 % of 1,090 and so on.
+/// With 1,000 lamports effective and 1,000 activating, the 9 % warmup rate activates 90, then 9 % of 1,090, and so on.
 #[test]
 fn warm_up_is_rationed() {
     let mut cache = genesis(&[
@@ -189,7 +189,7 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 proptest! {
-    /// However it came about, the cache is what one would build from the accounts as they are at the end.
+    /// After any sequence of updates, the cache equals one that is built from the final accounts.
     #[test]
     fn updates_add_up_to_a_rebuild(changes in prop::collection::vec(change(), 0..60)) {
         let mut cache = genesis(&[]);

@@ -156,7 +156,7 @@ fn v5_by_hand() {
     let older = VoteAccount::parse(&account).unwrap().in_v4().unwrap();
     assert_eq!(VoteState::parse(older.data()).unwrap(), VoteState { version: VoteStateVersion::V4, ..wanted });
 
-    // It has not voted, and nothing is final.
+    // All ones in these fields mean no vote and no root.
     let mut new = account.data().to_vec();
     new[288..304].fill(255);
     let state = VoteState::parse(&new).unwrap();
@@ -210,13 +210,13 @@ fn a_damaged_v5_is_no_vote_account() {
         bad.set_data_from_slice(&data);
         assert!(VoteAccount::parse(&bad).is_err(), "{bytes} bytes");
     }
-    // Others of this size were none before.
+    // An account of V5's size with another version's tag is not a vote account.
     let mut fourth = good.clone();
     fourth.data_as_mut_slice()[0] = 3;
     assert_eq!(VoteAccount::parse(&fourth).unwrap_err(), VoteAccountError::Uninitialized);
 }
 
-/// As SIMD-0674 has them: a city in each hemisphere, and what lies just on either side of the limits.
+/// The locations follow SIMD-0674: a city in each hemisphere, and points just inside and outside the limits.
 #[test]
 fn a_place_is_on_the_earth() {
     let is_place = |place: [i32; 3]| {

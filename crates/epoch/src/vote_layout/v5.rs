@@ -1,12 +1,12 @@
-//! The fifth layout (SIMD-0701): every field has its place, and an account with anything else in it is no vote account.
+//! Parses vote state V5 (SIMD-0701). Every field has a fixed offset, and any other content makes the account invalid.
 //!
-//! | at | | at | |
+//! | offset | fields | offset | fields |
 //! |---|---|---|---|
-//! | 0 | tag, node, withdrawer, two collectors | 240 | key for Alpenglow |
-//! | 132 | place | 288 | latest vote, root |
-//! | 144 | lamports for delegators | 304 | how many voters, how many sums |
-//! | 152 | how many commissions of each kind | 312, 472 | voters, sums of lamports |
-//! | 160, 200 | on inflation and on block revenue: epochs, basis points | 592, 608, 618 | last timestamp, rank, zeros |
+//! | 0 | tag, node, withdrawer, two collectors | 240 | BLS key |
+//! | 132 | location | 288 | latest vote, root |
+//! | 144 | pending delegator rewards | 304 | counts of voters and epoch credits |
+//! | 152 | count of each kind of commission | 312, 472 | authorized voters, epoch credits |
+//! | 160, 200 | inflation and revenue commissions: epochs, bps | 592, 608, 618 | last timestamp, rank, zeros |
 
 use {
     super::{EpochCredits, LandedVote, Reader, VoteLayoutError, VoteState, VoteStateVersion},
@@ -18,12 +18,12 @@ use {
     tandem_types::{Epoch, Slot},
 };
 
-/// Whether an account's data says that it has this layout.
+/// Returns whether the data has the size and tag of V5.
 pub fn is_named(data: &[u8]) -> bool {
     data.len() == BYTES && data.starts_with(&(VoteStateVersion::V5 as u32).to_le_bytes())
 }
 
-/// What follows the tag. Of its votes such an account knows the latest, and its credits are lamports.
+/// Parses the bytes after the tag. V5 stores only the latest vote, and its credits are lamports.
 pub fn parse(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
     ensure(reader.rest.len() == BYTES - 4, "another size than 951 bytes")?;
     let (node, authorized_withdrawer) = (reader.pubkey()?, reader.pubkey()?);
@@ -61,7 +61,7 @@ pub fn parse(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
     })
 }
 
-/// The same content in the fourth layout, for readers that know no later one. The place has no room there.
+/// Converts a vote state to V4, for readers that do not know V5. The validator's location is lost.
 pub fn as_v4(state: &VoteState) -> VoteStateV4 {
     let mut authorized_voters = AuthorizedVoters::default();
     state.authorized_voters.iter().for_each(|(epoch, voter)| authorized_voters.insert(*epoch, *voter));
@@ -83,7 +83,7 @@ pub fn as_v4(state: &VoteState) -> VoteStateV4 {
     }
 }
 
-/// The last one entered is what is paid by; each says from which epoch on.
+/// Reads a list of commissions with their first epochs, and returns the last one, which rewards use.
 fn commission(reader: &mut Reader<'_>, count: u32) -> Result<u16, VoteLayoutError> {
     let epochs: Vec<Epoch> = list(reader, count, 4, 8, Reader::u64)?;
     let basis_points = list(reader, count, 4, 2, Reader::u16)?;
@@ -92,7 +92,7 @@ fn commission(reader: &mut Reader<'_>, count: u32) -> Result<u16, VoteLayoutErro
     Ok(WHOLE_BPS.min(*last))
 }
 
-/// `count` items of `bytes` each, where there is room for more. Behind the last one are zeros.
+/// Reads `count` items of `bytes` each from an array with `room` entries. The unused entries must be zero.
 fn list<'a, T>(
     reader: &mut Reader<'a>,
     count: u32,
@@ -117,7 +117,7 @@ fn slot(reader: &mut Reader<'_>) -> Result<Option<Slot>, VoteLayoutError> {
     reader.u64().map(|slot| Some(slot).filter(|slot| *slot != Slot::MAX))
 }
 
-/// Each begins with the total of the one before. Between those of Tower BFT and of Alpenglow stands one mark.
+/// Returns whether each entry continues the previous one's total, apart from at most one Alpenglow migration marker.
 fn follow_one_another(sums: &[EpochCredits]) -> bool {
     let is_mark = |sum: &EpochCredits| (sum.epoch, sum.credits, sum.previous) == FIRST_OF_ALPENGLOW;
     let follows =
@@ -125,7 +125,7 @@ fn follow_one_another(sums: &[EpochCredits]) -> bool {
     sums.is_sorted_by(follows) && sums.iter().filter(|sum| is_mark(sum)).count() <= 1
 }
 
-/// SIMD-0674: metres from the earth's centre. Coordinates that are too large go first, then nothing can overflow.
+/// Checks a location in metres from the earth's centre (SIMD-0674). The range check comes first to prevent overflow.
 fn is_on_earth(place: [i32; 3]) -> bool {
     let square = |metres: i32| i64::from(metres) * i64::from(metres);
     let [x, y, z] = place.map(square);

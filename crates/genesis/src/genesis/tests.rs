@@ -33,7 +33,7 @@ fn written_and_read_again() {
     }
     fs::remove_file(ledger.join(GENESIS_FILE)).unwrap();
     assert_eq!(Genesis::load(&ledger).unwrap(), genesis);
-    // The SDK's own idea of the name.
+    // The SDK computes the same genesis hash.
     assert_eq!(genesis.hash, genesis.config.hash());
 }
 

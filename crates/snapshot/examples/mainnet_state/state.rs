@@ -205,7 +205,6 @@ fn draw_size(rng: &mut StdRng) -> usize {
     unreachable!("the draw is below the sum of the shares")
 }
 
-/// The accounts that the store has kept, and the generated ones.
 struct AllAccounts {
     kept: Box<dyn FrozenAccounts>,
     plan: Plan,

@@ -104,7 +104,6 @@ impl ShardFile {
         self.layout.entries
     }
 
-    /// Returns the places of the entries with this tag.
     pub(super) fn find(&self, tag: u32) -> Result<impl Iterator<Item = Place>, StoreError> {
         let (bucket, place_bits) = (self.layout.bucket_of(tag), self.layout.place_bits());
         let wanted = u64::from(tag) << place_bits >> place_bits;
@@ -112,7 +111,6 @@ impl ShardFile {
         Ok(matching.map(move |packed| self.layout.unpack(bucket, packed).place))
     }
 
-    /// Returns all entries in their order.
     pub(super) fn entries(&self) -> Result<Vec<Entry>, StoreError> {
         self.read_ahead();
         let mut entries = Vec::with_capacity(self.len() + self.len() / 32);

@@ -123,7 +123,7 @@ impl Run {
         Ok(())
     }
 
-    /// Lets the file go when the run is dropped.
+    /// Marks the run's file for deletion when the run is dropped.
     pub(super) fn release(&self) {
         self.file.is_kept.store(false, Relaxed);
     }
@@ -278,5 +278,5 @@ const PAGE_ENTRIES: usize = PAGE_BYTES / ENTRY_BYTES - 1;
 const CHECKSUM_AT: usize = PAGE_BYTES - 4;
 const PAGES_READ_AHEAD: usize = 32;
 const PAGES_PER_SYNC: usize = 8_192;
-/// A builder takes 12 MiB.
+/// The entries that a `RunBuilder` buffers before it writes a run. They take 12 MiB.
 const BUILDER_ENTRIES: usize = 1 << 19;

@@ -2,7 +2,7 @@
 //! ignore the section and drop it with their next checkpoint, so a later start knows that it must build them again.
 //!
 //! ```text
-//! CRC-32 of the rest u32 | "TDMSIDX1" | kinds as bits u8 | 1 if the keys are those left out u8 | count u64, each key 32
+//! CRC-32 of the rest u32 | "TDMSIDX1" | kinds as bits u8 | 1 if the keys are excluded u8 | count u64, each key 32
 //! runs: count u64, each id and entries u64 | changes: count u64, each an entry as in a run
 //! ```
 

@@ -135,8 +135,8 @@ fn due_for_merge(mut runs: Vec<Arc<Run>>) -> Vec<Arc<Run>> {
     runs.iter().position(is_due).map_or_else(Vec::new, |first| runs.split_off(first))
 }
 
-/// With the default options, the changes take about 1 MiB before they are written.
+/// The factor that sets how many index changes are buffered. With the default options, they take about 1 MiB.
 const CHANGES_PER_SHARD_CHANGE: usize = 64;
-/// This keeps the files within a quarter of the largest run's size above it.
+/// The size ratio that triggers a merge. It keeps all runs together within 125 % of the largest one.
 const ENTRIES_PER_NEW_ENTRY: usize = 4;
 const ACCOUNTS_PER_LOG_LINE: usize = 20_000_000;

@@ -1,4 +1,4 @@
-//! A log that is damaged, and one that a crash has ended.
+//! Tests that the store distinguishes a damaged log from one that a crash truncated.
 
 use super::*;
 

@@ -2,7 +2,6 @@
 
 use {super::*, std::process::Command};
 
-/// Holds a small file system.
 struct SmallDisk(TempDir);
 
 impl Drop for SmallDisk {

@@ -1,4 +1,4 @@
-//! The benchmark behind `ci/bench/index`: the index alone, at mainnet's size. Its entries name records that do not exist.
+//! Benchmarks the index alone at mainnet's size, for `ci/bench/index`. Its entries point to no real records.
 
 use {
     super::*,

@@ -1,4 +1,4 @@
-//! Accounts that rest are copied once, and a move counts only with its checkpoint.
+//! Tests that compaction copies unchanged accounts only once, and that only a checkpoint commits the move.
 
 use super::*;
 

@@ -1,6 +1,6 @@
 use super::*;
 
-/// An operator adds, changes or takes away an index between two runs; a tool that asks for none leaves what there is.
+/// The indexed owners may change between two runs. A tool that sets none keeps the existing owner index.
 #[test]
 fn the_accounts_of_an_owner_are_found_after_a_start_with_another_index() {
     let folder = TempDir::new().unwrap();

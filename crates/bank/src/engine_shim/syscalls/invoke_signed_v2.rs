@@ -45,7 +45,6 @@ struct SerializedAccount<'a> {
     record_addr: u64,
 }
 
-/// The syscall `sol_invoke_signed_v2`.
 pub(super) struct InvokeSignedV2;
 
 impl BuiltinFunctionDefinition<InvokeContext<'_, '_>> for InvokeSignedV2 {

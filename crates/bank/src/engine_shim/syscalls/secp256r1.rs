@@ -28,7 +28,6 @@ type PointBytes = [u8; 64];
 type ScalarBytes = [u8; 32];
 type Context = InvokeContext<'static, 'static>;
 
-/// Replaces the engine's four curve syscalls by ones that also know secp256r1.
 pub(super) fn replace_curve_syscalls(registry: &mut BuiltinProgram<Context>) -> Result<(), Error> {
     replace::<ValidatePoint>(registry, "sol_curve_validate_point")?;
     replace::<Decompress>(registry, "sol_curve_decompress")?;

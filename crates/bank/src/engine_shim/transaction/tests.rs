@@ -49,7 +49,7 @@ fn only_the_withdrawn_gate_raises_the_limit_of_version_0() {
     }
 }
 
-/// Under the withdrawn gate the engine's own transaction type, like agave's bank, executes such a version 0.
+/// The reference is a version 0 transaction, which the engine runs under `increase_tx_account_lock_limit`.
 #[test]
 fn a_wide_transaction_leaves_the_same_accounts_as_version_0_with_a_lookup_table() {
     let (ours, engines) = (start(ON, OFF), start(OFF, ON));

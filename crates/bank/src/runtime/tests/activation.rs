@@ -251,7 +251,6 @@ fn has_big_mod_exp(bank: &Bank) -> bool {
     is_new(outcome.result.map(|result| (result, outcome.units)), Err(ProgramFailedToComplete), Ok((expected, 424)))
 }
 
-/// Returns an ExtendProgram instruction without accounts.
 fn extend_nothing() -> Instruction {
     Instruction::new_with_bytes(bpf_loader_upgradeable::id(), &[6, 0, 0, 0, 1, 0, 0, 0], Vec::new())
 }

@@ -45,7 +45,6 @@ impl Program {
         MM_BYTECODE_START + FILE_HEADER_LEN + append_aligned(&mut self.rodata, bytes)
     }
 
-    /// Writes a u64 to VM memory.
     pub(super) fn write(&mut self, addr: u64, value: u64) {
         self.load_register(1, addr);
         self.load_register(2, value);
@@ -92,7 +91,6 @@ impl Program {
         self.steps = steps;
     }
 
-    /// Writes the last syscall's return value to VM memory.
     pub(super) fn save_return_value(&mut self, addr: u64) {
         self.load_register(1, addr);
         self.emit(ebpf::ST_DW_REG, 1, 0, 0, 0);
@@ -221,7 +219,6 @@ pub(super) enum Arg<'a> {
 pub(super) struct SyscallOutcome {
     /// The return value and the 64 bytes at `Arg::Output`, or the error that ended the program.
     pub(super) result: Result<(u64, Vec<u8>), InstructionError>,
-    /// The units that the syscall charged.
     pub(super) units: u64,
     /// The transaction's last log line, which names the error if there is one.
     pub(super) last_log: String,
@@ -229,7 +226,6 @@ pub(super) struct SyscallOutcome {
 
 pub(super) const UNTOUCHED: [u8; 64] = [0xa5; 64];
 
-/// Runs a program that makes one syscall.
 pub(super) fn call_syscall(bank: &Bank, name: &'static str, args: &[Arg]) -> SyscallOutcome {
     call_syscall_from(bank, Program::new(), name, args, None)
 }

@@ -37,7 +37,6 @@ const SUBTRACT: u64 = 1;
 const MULTIPLY: u64 = 2;
 
 const INFINITY: [u8; 64] = [0; 64];
-/// An address that is not mapped in the VM.
 const UNMAPPED: Arg = Value(0);
 
 /// P-256 by OpenSSL, on the syscalls' encodings in big endian.

@@ -121,7 +121,6 @@ enum Version {
     V1,
 }
 
-/// Random numbers from the hash of a counter.
 struct Random(u64);
 
 impl Random {

@@ -205,7 +205,6 @@ fn layout(bank: &Bank) -> Vec<Record> {
     records(&addresses().into_iter().zip(data_lens(bank)).collect::<Vec<_>>())
 }
 
-/// Random numbers from the hash of a counter.
 struct Random(u64);
 
 impl Random {
@@ -225,7 +224,6 @@ impl Random {
         call
     }
 
-    /// Returns one change, or two that belong together.
     fn changes(&mut self) -> Vec<(usize, Change)> {
         let (index, other, keys) = (self.below(ACCOUNT_COUNT), self.below(ACCOUNT_COUNT), addresses());
         let change = match self.below(11) {
