@@ -29,11 +29,11 @@ use {
 /// The reason why a block's footer is invalid, which makes the block dead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FooterError {
-    #[error("the block's time is not between its parent's and twice the time of the slots since")]
+    #[error("the block's time must be after its parent's, by at most twice the elapsed slot time")]
     Time,
-    #[error("the votes of slot {0} are not paid in this block")]
+    #[error("this block may not reward the votes of slot {0}")]
     NotPaidHere(Slot),
-    #[error("nobody knows who could vote in slot {0}")]
+    #[error("the epoch stakes for slot {0} are unknown")]
     Voters(Slot),
     #[error("votes for slot {slot}: {error}")]
     Votes { slot: Slot, error: CertificateError },

@@ -18,7 +18,7 @@ use {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BeyondUs {
     #[error(
-        "the cluster goes over to Alpenglow ({what} {key}), which this version cannot do with it: run one that can, or start from a snapshot of after the change"
+        "the cluster migrates to Alpenglow ({what} {key}), and this version cannot follow the migration: run one that can, or start from a snapshot taken after it"
     )]
     Alpenglow { what: &'static str, key: Pubkey },
     /// The unsupported active gates, sorted by their activation slots.
@@ -29,7 +29,7 @@ pub enum BeyondUs {
     Features(Vec<(Slot, GateAccount)>),
     /// The genesis activated gates that agave has since retired or given other ids.
     #[error(
-        "the cluster was made by an older release: {} has held since its genesis, and {} more such features; run the version of that time, or make a new cluster",
+        "the cluster was made by an older release: {} is active in its genesis, and {} more such features; run the version of that time, or make a new cluster",
         .0[0], .0.len() - 1
     )]
     Older(Vec<GateAccount>),
@@ -224,7 +224,7 @@ mod tests {
         check(retired, feature_account(Some(1)), None);
         let start = world_with(vec![(retired, feature_account(Some(0)))]).start;
         let said = start.beyond_us().unwrap().to_string();
-        assert!(said.contains("sysvar_via_syscall (until agave 1.8) has held since its genesis"), "{said}");
+        assert!(said.contains("sysvar_via_syscall (until agave 1.8) is active in its genesis"), "{said}");
         let start = world_with(vec![(retired, feature_account(None))]).start;
         assert!(start.foreign_gates().is_empty() && start.ends_at().is_none());
         assert_eq!(Bank::child(&start, SLOTS_PER_EPOCH).feature(&retired).unwrap().activated_at, None);

@@ -9,7 +9,7 @@ use {
 /// The reason why no bank can be created from a genesis.
 #[derive(Debug, thiserror::Error)]
 pub enum BankError {
-    #[error("account {0} is twice in the genesis; make a new genesis")]
+    #[error("account {0} appears twice in the genesis; make a new genesis")]
     RepeatedAccount(Pubkey),
     #[error("ticks per slot of the genesis is 0; make a new genesis")]
     NoTicks,

@@ -75,7 +75,7 @@ impl ExecutedBatch<'_> {
             _ => result.as_ref(),
         });
         results.zip(&self.used).map(|(result, used)| match result {
-            Ok(_) => Fate::Processed { cost: used.expect("invariant: fates are a leader's") },
+            Ok(_) => Fate::Processed { cost: used.expect("invariant: only a leader asks for outcomes") },
             Err(
                 TransactionError::AccountInUse
                 | TransactionError::WouldExceedMaxBlockCostLimit

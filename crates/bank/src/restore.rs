@@ -99,7 +99,7 @@ pub enum RestoreError {
     Statuses(Slot),
     #[error("the snapshot is of a cluster that this version cannot follow: {0}")]
     BeyondUs(BeyondUs),
-    #[error("{0:?}, which a node keeps beside its accounts, is missing or of another version")]
+    #[error("the record {0:?} in the accounts store is missing or has another format version")]
     Saved(String),
     #[error("the bank cannot be set up")]
     Bank(#[from] BankError),

@@ -68,7 +68,7 @@ pub enum VoteLayoutError {
     ListTooLong(u64),
     #[error("an option has tag {0} instead of 0 or 1")]
     BadOption(u8),
-    #[error("an account of the fifth layout has {0}")]
+    #[error("a V5 vote account has {0}")]
     Fifth(&'static str),
 }
 

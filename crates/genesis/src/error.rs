@@ -21,7 +21,7 @@ pub enum GenesisError {
         #[source]
         source: io::Error,
     },
-    #[error("{} is larger than {max} bytes, which no genesis is; check that this is the right file", path.display())]
+    #[error("{} is larger than {max} bytes, the genesis limit; check that this is the right file", path.display())]
     TooLarge { path: PathBuf, max: u64 },
     #[error("{} is not a genesis archive; download it again", path.display())]
     Archive {
@@ -42,8 +42,8 @@ pub enum GenesisError {
         #[source]
         source: Box<GenesisError>,
     },
-    #[error("these bytes are no genesis configuration (bincode of GenesisConfig): the file is damaged, fetch it again")]
+    #[error("this is not a genesis configuration (bincode of GenesisConfig): the file is damaged, fetch it again")]
     Decode(#[source] bincode::Error),
-    #[error("the genesis configuration makes no cluster: {0}; it was not made by solana-genesis, make it again")]
+    #[error("the genesis configuration is invalid: {0}; it was not made by solana-genesis, make it again")]
     Unusable(&'static str),
 }

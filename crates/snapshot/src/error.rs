@@ -22,12 +22,12 @@ pub enum SnapshotError {
     #[error("snapshot archive {} is refused: {reason}; fetch another one", path.display())]
     Refused { path: PathBuf, reason: String },
     #[error(
-        "the incremental snapshot stands on slot {wanted}, the full snapshot is of slot {found}: use the pair that belongs together"
+        "the incremental snapshot is based on slot {wanted}, the full snapshot is of slot {found}: use the pair that belongs together"
     )]
     WrongBase { wanted: Slot, found: Slot },
-    #[error("the accounts of the snapshot cannot be kept")]
+    #[error("the accounts of the snapshot cannot be stored")]
     Store(#[from] StoreError),
-    #[error("the snapshot's content does not hold together")]
+    #[error("the snapshot's content fails verification")]
     Restore(#[from] RestoreError),
     #[error(
         "the accounts of the snapshot give the hash {computed}, its file name says {named}: it was changed or mixed up; fetch another one"

@@ -198,7 +198,7 @@ fn check_pair(full_path: &Path, names: (ArchiveName, Option<ArchiveName>)) -> Re
             Err(SnapshotError::WrongBase { wanted: base, found: names.0.slot })
         }
         (Kind::Full, Some(Kind::Full)) => Err(refused("two full snapshots do not go together")),
-        (Kind::Incremental { .. }, _) => Err(refused("an incremental snapshot needs the full one it stands on")),
+        (Kind::Incremental { .. }, _) => Err(refused("an incremental snapshot needs its full snapshot")),
     }
 }
 
@@ -233,7 +233,7 @@ impl Reading<'_> {
                 Content::BankFields { slot } => {
                     let read = Manifest::read(file).map_err(|error| (Member::BankFields, error))?;
                     if slot != name.slot || read.bank.slot != slot || manifest.is_some() {
-                        return Err((Member::BankFields, invalid("fields of another slot than the name's")));
+                        return Err((Member::BankFields, invalid("the slot differs from the file name's")));
                     }
                     manifest = Some(read);
                 }
@@ -269,7 +269,7 @@ impl Reading<'_> {
         if !version_seen {
             return Err(refused("it has no version".into()));
         }
-        let manifest = manifest.ok_or_else(|| refused("it has no fields of a bank".into()))?;
+        let manifest = manifest.ok_or_else(|| refused("it has no bank fields".into()))?;
         let statuses = statuses.ok_or_else(|| refused("it has no status cache".into()))?;
         let missing = manifest
             .storages

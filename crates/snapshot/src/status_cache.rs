@@ -42,7 +42,7 @@ pub(crate) fn read(mut file: impl BufRead) -> io::Result<SnapshotStatuses> {
         }
     }
     if !file.fill_buf()?.is_empty() {
-        return Err(invalid("bytes behind its end".into()));
+        return Err(invalid("bytes after its end".into()));
     }
     statuses.set_roots(slots);
     Ok(statuses)

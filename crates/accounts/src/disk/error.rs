@@ -95,11 +95,11 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Checksum => "the checksum differs",
-            Self::Kind => "a record of no known kind",
+            Self::Kind => "a record has an unknown kind",
             Self::Short => "it ends too early",
-            Self::Uncommitted => "a batch has no end",
+            Self::Uncommitted => "a batch has no commit record",
             Self::Missing => "the file is missing",
-            Self::Form => "it is no index of this version",
+            Self::Form => "it is not an index of this version",
         })
     }
 }

@@ -382,7 +382,7 @@ fn a_folder_of_something_else_is_refused_and_an_unfinished_one_begun_again() {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("index"), b"something else, and rather longer").unwrap();
     let error = DiskStore::open(folder.path(), &options(), &mut |_| {}).err().unwrap().to_string();
-    assert!(error.contains("no index of this version"), "{error}");
+    assert!(error.contains("not an index of this version"), "{error}");
 
     fs::remove_file(folder.path().join("index")).unwrap();
     fs::write(folder.path().join("00000003.log"), b"cut off before its first checkpoint").unwrap();

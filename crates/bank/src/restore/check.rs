@@ -79,7 +79,7 @@ impl Bank {
     /// explain why another node computes other rewards at the end of the epoch.
     pub(super) fn compare_stakes(&self, said: &RestoredStakes) {
         if let Some((what, key)) = self.first_difference(said) {
-            tracing::warn!(what, %key, "the snapshot's list of stakes differs from its accounts, which count");
+            tracing::warn!(what, %key, "the snapshot's list of stakes differs from its accounts, which are used");
         }
     }
 
